@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.admin.pairs.view import PairView, label
+from broker_trio.model.addresses import host_of
 from broker_trio.model.pair import MemberStatus, PairState
 from broker_trio.ops.drill.catalogue import CUT_OFF, Drill
 from broker_trio.ops.drill.records import DrillGuard
@@ -107,11 +108,6 @@ def _ledger(drill: Drill, seen: StateBefore) -> DrillGuard:
     hit = bool(there) and any(step.do in CUT_OFF for step in drill.steps)
     fact = f"it is kept on {own}, beside {there[0]}" if hit else "it is kept elsewhere"
     return DrillGuard("the ledger outlives the fault", not hit, fact)
-
-
-def host_of(address: str) -> str:
-    """The host of an address."""
-    return address.rpartition(":")[0]
 
 
 def _alerts(seen: StateBefore) -> DrillGuard:

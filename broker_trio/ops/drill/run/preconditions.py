@@ -15,9 +15,10 @@ import trio
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.statistics import Summary
 from broker_trio.client.errors import ClientError
+from broker_trio.model.addresses import host_of
 from broker_trio.model.pair import MemberStatus
 from broker_trio.ops.drill.catalogue import OF_THE_HOST, Drill, fault_seconds
-from broker_trio.ops.drill.guards import StateBefore, guards_of, host_of, roles
+from broker_trio.ops.drill.guards import StateBefore, guards_of, roles
 from broker_trio.ops.drill.modes import drill_of, mode_of
 from broker_trio.ops.drill.records import DrillGuard, DrillRun
 from broker_trio.ops.drill.run.monitoring import firing
