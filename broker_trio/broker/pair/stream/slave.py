@@ -397,5 +397,8 @@ class Slave:
                 told = state
             elif news.is_set():
                 self._news = trio.Event()
+            elif not settled and fsynced < written and self._clock.monotonic() < self._hurry_until:
+                # Sends wait until this record settles, which needs the log on disk (rule 11).
+                await self._replica_log.flushed(written)
             else:
                 await news.wait()
