@@ -75,6 +75,7 @@ class Machine:
         self.paused_until = NEVER
         self.held = False  # while a record is being made
         self.following: Record | None = None  # the record of the master that this slave follows
+        self.has_handed_over = False  # the last record of another store was a handover
         self.agreed = False  # the other member confirmed the current epoch (handover)
         self._witness_sent: dict[str, float] = {}
         self._member_sent = NEVER
@@ -139,6 +140,7 @@ class Machine:
         if record.handover and member and record.start != log_end:
             return f"the handover begins at {record.start}, but this log ends at {log_end}"
         self._change(promised=record.epoch, proposed=None)
+        self.has_handed_over = record.handover
         self._forget()
         return ""
 

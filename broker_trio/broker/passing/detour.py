@@ -7,6 +7,10 @@
 An ordinary send never comes here. While any send is on this detour, `Admission.check_role` is
 replaced so that all later ones queue behind it. Once a hold has been in vain, sends are refused at
 once until there is a master again, so that a broken pair does not slow clients that have others.
+
+When a host was silent, TCP delivers sends to it long after their clients have repeated them at the
+new master. So a master that was replaced without a handover passes nothing on from the connections
+that it had until then. It closes them, and a client that still waits repeats its send on a new one.
 """
 
 from dataclasses import replace
@@ -27,6 +31,7 @@ from broker_trio.broker.takeover.memory import TakeoverMemory
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import PairState
+from broker_trio.remoting.connection import Connection
 from broker_trio.remoting.dispatch import (
     PARKED,
     Diverted,
@@ -65,7 +70,8 @@ class Detour:
         self._memory, self._link, self._clock = memory, link, clock
         self.held = HeldSends()
         self.counts = dict.fromkeys(OUTCOMES, 0)
-        self.used_at = NEVER
+        self.used_at = self._deposed_at = NEVER
+        self._led = replica.machine.leads
         self._passing: list[HeldSend] = []
         self._is_in_vain = self._is_closed = False
         self._some = trio.Event()
@@ -85,6 +91,10 @@ class Detour:
 
     def _role_changed(self) -> None:
         self._is_in_vain = False
+        machine = self._replica.machine
+        if self._led and not machine.leads and not machine.has_handed_over:
+            self._deposed_at = trio.current_time()
+        self._led = machine.leads
         if self._replica.owns:
             self._link.cut_short()
 
@@ -99,6 +109,12 @@ class Detour:
             or isinstance(request.session, DistantSession)  # it has had its one hop
             or self._replica.machine.state_now(now) in HOPELESS
         ):
+            return self._refuse()
+        session = request.session
+        is_old = isinstance(session, Connection) and session.opened <= self._deposed_at
+        if is_old and not self._led:
+            self.counts["abandoned"] += 1
+            session.give_up()
             return self._refuse()
         try:
             self.held.add(request)
