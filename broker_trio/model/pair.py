@@ -259,6 +259,7 @@ class TakeoverStatus(msgspec.Struct, frozen=True, kw_only=True):
     paused_ms: AgeMs = 0  # how long the pause that this replica was given still lasts
     barred_ms: AgeMs = 0  # how long the last takeover still bars another
     stopping: bool = False
+    passing: bool = False  # it has handed over, and clients still send through it
     orders: tuple[AutomaticOrder, ...] = ()
 
 

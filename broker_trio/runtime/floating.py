@@ -47,6 +47,7 @@ class FloatingAddress:
 
     def __init__(self, address: str, peer: str) -> None:
         self._ip, self._peer, self._device = IPv4Address(address), peer, ""
+        self.is_at_peer = False  # as found by the last call of `obstacle`
 
     def obstacle(self) -> str:
         """Find the address's device, and return why this host must not take it, or ""."""
@@ -90,9 +91,9 @@ class FloatingAddress:
     def _strangers(self) -> set[str]:
         """Return the hardware addresses that answer for the address, but not for the peer."""
         holders = self._holders(self._ip)
-        if not holders:
-            return holders
-        return holders - self._holders(IPv4Address(socket.gethostbyname(self._peer)))
+        peers = self._holders(IPv4Address(socket.gethostbyname(self._peer))) if holders else set()
+        self.is_at_peer = bool(holders & peers)
+        return holders - peers
 
     def _holders(self, wanted: IPv4Address) -> set[str]:
         """Ask who has an address. A probe names no sender, so it changes nobody's ARP cache."""

@@ -44,8 +44,12 @@ class OurPair:
         return BROKERS[owner.replica_id - 1]
 
     def whole(self) -> bool:
-        """Return whether both copies count."""
-        return verdict(self._view()).whole
+        """Return whether both copies count, and a floating address has reached the master."""
+        return verdict(self._view()).whole and (not self._floating or self._has_floated())
+
+    def _has_floated(self) -> bool:
+        addresses = self.lab.execute(self.master(), "ip", "-4", "address").stdout
+        return f" {FLOATING['broker_address']}/" in addresses
 
     def ready(self) -> bool:
         """Return whether the pair is whole, and its last takeover does not bar the next."""

@@ -142,7 +142,7 @@ def test_preflight_and_the_program_refuse_an_address_with_the_reason(pair: Fleet
 
 
 def test_a_switchover_fails_no_send(pair: Fleet, producer: Driver) -> None:
-    """The producer's connection is reset, and its own retry reaches the new master."""
+    """The address moves only when the producer has left it, which returns with a later route."""
     old = pair.master()
     with sending(pair, producer, "switchover", old) as told:
         pair.play("switchover", pair="broker-a")

@@ -70,8 +70,8 @@ class AutoPair(PairPrograms):
         return trio.current_time() - began
 
 
-async def auto_pair(world: World) -> AutoPair:
-    pair = AutoPair(world, SYNC, "sync", "ab")
+async def auto_pair(world: World, store=SYNC) -> AutoPair:
+    pair = AutoPair(world, store, "sync", "ab")
     await pair.up(*pair.nameserver_names)
     await pair.up("a", "b")
     await pair.writable("a")
@@ -153,6 +153,7 @@ async def test_switchovers_fail_no_send_and_keep_the_order(world: World):
     async with (await OldRoute.to(pair, "a")).never_failing(0.003, 3):
         await pair.switch("a", "b")
         await until(lambda: "passed_on" in pair.counts("a"))
+        assert pair.replica("a").status().takeover.passing
         await pair.switch("b", "a")
     assert pair.counts("a").keys() == {"handled", "passed_on"}
 
@@ -181,6 +182,38 @@ async def test_a_lost_slave_and_its_return_fail_no_send(world: World):
         await pair.up("b")
         await until(lambda: pair.replica("a").min_copies == 2)
     assert pair.counts("a").keys() == {"handled"}
+
+
+@simulated(14)
+async def test_a_restore_does_not_wait_for_the_slaves_next_flush(world: World):
+    """Under ASYNC_FLUSH that would hold all sends for up to the flush interval."""
+    pair = await auto_pair(
+        world, msgspec.structs.replace(SYNC, flush_disk_type="ASYNC_FLUSH", flush_interval_ms=2_000)
+    )
+    old, waits = await OldRoute.to(pair, "a"), []
+    await pair.end("b")
+    assert (await old.ask(send_of(0))).code == 0
+    await pair.up("b")
+    while pair.replica("a").min_copies == 1 or waits[-1][1] != "replicated":
+        began = trio.current_time()
+        answer = await old.ask(send_of(1))
+        waits.append((trio.current_time() - began, answer.ext["durability"]))
+        await trio.sleep(0.01)
+    assert max(waits)[0] < 0.3
+
+
+@simulated(15)
+async def test_a_deposed_master_passes_nothing_on_from_its_old_connections(world: World):
+    """Such a send may have been repeated long ago. One on a new connection is passed on."""
+    pair = await auto_pair(world)
+    old = await OldRoute.to(pair, "a")
+    await pair.order("b", "promote")
+    await pair.writable("b")
+    await trio.sleep(1)
+    await old.send(2)
+    assert await old.answers(2) == []
+    assert (await (await OldRoute.to(pair, "a", "new")).ask(send_of(2))).code == 0
+    assert pair.counts("a") == {"abandoned": 2, "passed_on": 1}
 
 
 @simulated(3)

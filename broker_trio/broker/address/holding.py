@@ -3,13 +3,16 @@
 Each status of a broker that owns the pair with a lease grants the address for a short time. Silence
 grants nothing, so a stalled broker loses the address before its slave may take over.
 
-A broker that changes its record or has just handed over uses up its last grant, without announcing
-the address. So its last answers reach their clients, and the address is never nowhere in a
-switchover: a client whose SYN is lost waits for a whole second.
+A broker that changes its record uses up its last grant, without announcing the address.
+
+A send that is under way when the address moves may fail. So after a handover the former master
+keeps the address while it passes sends on, and the new one waits for it. Routes show the new
+master's own address meanwhile, and the floating one moves when the last client has left it.
 """
 
 from typing import Final, final
 
+from broker_trio.broker.passing.lingering import LINGER_S_MAX
 from broker_trio.model.pair import LEADING, MemberStatus, PairState
 
 ASK_EVERY_S: Final = 0.1
@@ -26,22 +29,30 @@ class AddressGrant:
     def __init__(self, takeover_after_s: float) -> None:
         self._takeover_after_s = takeover_after_s
         self._leads = False
-        self.until = float("-inf")
+        self.until = self._led_at = float("-inf")
+        self.yields = False  # the other replica's host may keep the address if it has it
         self.reason = "the broker has not answered yet"
 
     def answered(self, asked_at: float, status: MemberStatus) -> None:
         """Take the broker's status. Times count from the question, since answers may be late."""
         self._leads = status.state in LEADING
+        takeover, kept = status.takeover, status.kept
+        self.yields = bool(takeover and takeover.peer_is_auto and kept and kept.settled.handover)
         if not self._leads:
             self.reason = f"the broker's state is {status.state}"
             if status.state in WITHOUT_RIGHT:
                 self.until = min(self.until, asked_at)
+            elif takeover is not None and takeover.passing:
+                self.until = min(asked_at + GRANT_S, self._led_at + LINGER_S_MAX)
+            else:
+                self.until = min(self.until, self._led_at + GRANT_S)
             return
+        self._led_at = asked_at
         limits = [
             (GRANT_S, f"the broker has not answered for {GRANT_S:g} s"),
             (status.lease_ms / 1_000, "the broker's lease has ended"),
         ]
-        if status.takeover is not None and (vitals := status.takeover.vitals) is not None:
+        if takeover is not None and (vitals := takeover.vitals) is not None:
             # A slave takes over without waiting for the end of the lease.
             after_s = self._takeover_after_s
             limits += [

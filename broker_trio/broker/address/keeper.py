@@ -23,6 +23,7 @@ from broker_trio.wire.bodies.pair import Naming
 
 RENEW_EVERY_S: Final = 0.5
 RETRY_S: Final = 1.0  # after the address was refused
+YIELD_S: Final = 0.25  # between two probes while the former master keeps the address
 INSIST_S: Final = GRANT_S + 1.0  # the former holder may answer ARP until its grant ends
 
 log = structlog.get_logger()
@@ -30,6 +31,8 @@ log = structlog.get_logger()
 
 class HostAddress(Protocol):
     """The floating address on this host. Each method may block briefly and raise `OSError`."""
+
+    is_at_peer: bool  # as found by the last call of `obstacle`
 
     def obstacle(self) -> str: ...
 
@@ -101,6 +104,8 @@ class AddressKeeper:
             self._retry_at = now + RETRY_S
             if self._obstacle != before:
                 log.error("address.refused", reason=self._obstacle)
+        elif self._grant.yields and self._address.is_at_peer:
+            self._retry_at = now + YIELD_S
         elif self._grant.may_claim(now):
             self._taken_at = self._renew_at = now
             self._keep(now, is_new=True)

@@ -29,6 +29,7 @@ class Lingering:
     ) -> None:
         self._detour, self._autopilot, self._stats, self._clock = detour, autopilot, stats, clock
         self._puts, self._put_at = 0, NEVER
+        autopilot.is_passing = self._is_needed
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Sample the count of stored sends until cancelled, so that no send must note its time."""

@@ -7,6 +7,7 @@ disk that hangs, so everything that other programs ask of this replica is comput
 """
 
 from collections import Counter, deque
+from collections.abc import Callable
 from typing import Final, final
 
 import structlog
@@ -74,6 +75,7 @@ class Autopilot:
         self.memory = TakeoverMemory(disk, clock)
         self.counts: Counter[tuple[AutomaticVerb, Cause]] = Counter()
         self.is_stopping = False
+        self.is_passing: Callable[[], bool] = lambda: False  # `Lingering` sets it
         self._orders: deque[AutomaticOrder] = deque(maxlen=ORDERS_KEPT)
         self._news = trio.Event()
         self._changed_at = self._owner_seen_at = self._looked_at = self._highest_at = now
@@ -255,8 +257,8 @@ class Autopilot:
         state = self._machine.state
         is_free = state.proposed is None or state.promised == self._replica.ordered_epoch
         is_free = is_free or state.settled.epoch == NO_EPOCH
-        found = self.situation(self._clock.monotonic())
-        self._is_withheld = not is_free and bool(rules.against_announcing(found))
+        now = self._clock.monotonic()
+        self._is_withheld = not is_free and bool(rules.against_announcing(self.situation(now)))
         return not self._is_withheld
 
     def against_restoring(self) -> str:
@@ -300,6 +302,7 @@ class Autopilot:
             paused_ms=_ms(self.memory.paused_until - now),
             barred_ms=_ms(found.barred_s),
             stopping=self.is_stopping,
+            passing=self._machine.has_handed_over and self.is_passing(),
             orders=tuple(self._orders),
         )
 

@@ -10,6 +10,7 @@ import trio
 
 from broker_trio.broker.address.holding import ASK_EVERY_S, AddressGrant
 from broker_trio.broker.pair.machine import NEVER
+from broker_trio.broker.passing.lingering import LINGER_S_MAX
 from broker_trio.broker.takeover.rules import TakeoverSettings
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.pair import Pair
@@ -49,7 +50,9 @@ class AddressWatch:
         silent_s = now - min(self._leased_at, self._disk_at)
         if replica is None or not replica.owns or not disk.is_well or silent_s > SLACK_S:
             self._unfit_at = now
-        if grant.may_keep(now) and silent_s > AFTER_S + SLACK_S and self._pair.is_automatic:
+        is_passing = replica is not None and replica.machine.has_handed_over and not replica.leads
+        allowed_s = AFTER_S + SLACK_S + (LINGER_S_MAX if is_passing else 0)
+        if grant.may_keep(now) and silent_s > allowed_s and self._pair.is_automatic:
             text = f"{name} keeps the address, {silent_s:.1f} s after it had lease and disk"
             raise Violation("I23", text)
         if not grant.may_claim(now) and now - self._unfit_at > AFTER_S:

@@ -4,13 +4,22 @@ import errno
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from broker.test_registrar import Kit
 from broker_trio.broker.address.holding import GRANT_S, AddressGrant
 from broker_trio.broker.address.keeper import AddressKeeper
 from broker_trio.broker.address.listening import floating_addresses, register_floating
 from broker_trio.broker.config import BrokerConfig, ReplicationSection, check
-from broker_trio.model.pair import MemberStatus, PairState, TakeoverStatus, Vitals
+from broker_trio.broker.passing.lingering import LINGER_S_MAX
+from broker_trio.model.pair import (
+    NO_RECORD,
+    DurableState,
+    MemberStatus,
+    PairState,
+    TakeoverStatus,
+    Vitals,
+)
 from broker_trio.remoting.client import Unreachable
 from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.floating import LIFETIME_S
@@ -27,6 +36,7 @@ class Host:
     def __init__(self):
         self.broker, self.against = status(PairState.SLAVE), ""
         self.expires = self.announced = float("-inf")
+        self.is_at_peer = False
         self.stopping = trio.Event()
 
     @property
@@ -100,6 +110,28 @@ async def test_a_former_owner_keeps_it_briefly_and_silently(host, autojump_clock
     assert await host.after(1.5, status(PairState.SLAVE))
     assert not await host.after(0.7, status(PairState.SLAVE))
     assert host.announced < handed_over
+
+
+@pytest.mark.parametrize(("passing", "within_s"), [(False, 0.15), (True, 3.2)])
+async def test_a_former_owner_keeps_it_while_clients_use_it(
+    host, autojump_clock, passing, within_s
+):
+    """It drops the address when they have left, or when every route has been renewed."""
+    await host.after(1.05, status())
+    used = replace(status(PairState.SLAVE), takeover=TakeoverStatus(passing=True))
+    assert await host.after(LINGER_S_MAX - 3, used)
+    assert not await host.after(within_s, replace(used, takeover=TakeoverStatus(passing=passing)))
+
+
+@pytest.mark.parametrize("handover", [False, True])
+async def test_only_after_a_handover_the_new_owner_waits_for_it(host, autojump_clock, handover):
+    """After a takeover the former master serves nobody, whatever its kernel answers."""
+    kept = DurableState(store_id="1" * 16, settled=replace(NO_RECORD, handover=handover))
+    owner = replace(status(), kept=kept, takeover=TakeoverStatus(peer_is_auto=True))
+    host.is_at_peer = True
+    assert await host.after(5, owner) != handover
+    host.is_at_peer = False
+    assert await host.after(0.5, owner)
 
 
 async def test_an_address_with_an_obstacle_is_taken_once_that_is_gone(host, autojump_clock):
