@@ -48,7 +48,9 @@ class PairReceipts:
 
         def reply(durability: str) -> SendReply:
             suffix, offset = self._suffixes[durability], appended.queue_offset
-            return SendReply(suffix, message_id, queue_id, offset, scanned.uniq_key)
+            return SendReply(
+                suffix, message_id, queue_id, offset, scanned.uniq_key, scanned.recall_handle
+            )
 
         if not scanned.wait:
             self._receipts.memory += 1

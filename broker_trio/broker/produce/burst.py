@@ -77,6 +77,8 @@ class Bursts:
         plain, queue_ids = known.plain, cut.queue_ids
         if max(queue_ids) >= plain.target.queue_id_max:
             return None
+        if plain.diversion is not None and len(str(min(queue_ids))) != len(str(max(queue_ids))):
+            return ONE_BY_ONE  # REAL_QID would give the records different sizes
         host, host_flag = self._send.host_of(session)
         before, after = plain.before, plain.after
         run = MessageRun(
@@ -90,11 +92,12 @@ class Bursts:
             [before + key + after for key in cut.uniq_keys],
             plain.tags_code,
         )
-        appended = self._send.append_plain(plain, run)
-        begin, size, offsets = appended
+        (begin, size, offsets), handles = self._send.append_plain(plain, run, cut.uniq_keys)
         prefix = self._send.id_prefix.encode()
         form = known.form
-        replies = RunReplies(form.command.serialize, form.opaque, cut, offsets, begin, size, prefix)
+        replies = RunReplies(
+            form.command.serialize, form.opaque, cut, offsets, begin, size, prefix, handles
+        )
         burst = Burst(len(queue_ids), cut.size)
         self._send.answer_plain(burst, replies)
         return burst

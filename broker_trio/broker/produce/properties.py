@@ -7,7 +7,7 @@ additions. That takes a few searches in the bytes and no parsing (2.5 µs). A pr
 often differ only in UNIQ_KEY, so the rest is cached with its result as a *shape* (0.6 µs).
 
 Properties are parsed into a dict if they are malformed, or hold a name that the broker acts on
-(DELAY), must not store (POP_CK, transient ones) or refuses (timers, transactions, inner batches).
+(DELAY, timers, TRAN_MSG), must not store (POP_CK, transient ones) or refuses (inner batches).
 As in RocketMQ, pairs without a name or a value are dropped, and the last of equal names wins.
 """
 
@@ -20,11 +20,13 @@ import msgspec
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.message import DELAY_LEVELS_S, PROPERTIES_SIZE_MAX
+from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.runtime.seams import Entropy
 from broker_trio.wire.records.properties import tags_code_of
 
 TRANSIENT_PREFIX: Final = "__RMQ.TRANSIENT."
 TIMER_NAMES: Final = frozenset({"TIMER_DELAY_SEC", "TIMER_DELAY_MS", "TIMER_DELIVER_MS"})
+NO_DELAYED_HALF: Final = "a transactional message takes no delay and no timer"
 NEVER_STORED: Final = frozenset({"POP_CK", "__CRC32#"})
 ADDED_NAMES: Final = ("MSG_REGION", "TRACE_ON", "CLUSTER")
 """The broker adds these properties to every message, and drops a sender's values for them."""
@@ -50,10 +52,12 @@ class Scanned(msgspec.Struct, gc=False):
     tags_code: int = 0
     uniq_key: bytes = b""
     has_keys: bool = False
+    diverted_to: str = ""  # the system topic in which a half message or a timer waits
     wait: bool = True
     delay_level: int = 0
     special: bool = False
     refusal: Refused | None = None
+    recall_handle: bytes = b""  # for the reply, once a timer is stored
 
 
 class _Shape(msgspec.Struct, gc=False):
@@ -63,6 +67,7 @@ class _Shape(msgspec.Struct, gc=False):
     after: bytes
     tags_code: int
     has_keys: bool
+    diverted_to: str
 
 
 @final
@@ -83,22 +88,27 @@ class Scanner:
         rest = raw[:at] + raw[end:]
         shape = self._shapes.get(rest)
         if shape is not None and key.isalnum():
-            return Scanned(shape.before + key + shape.after, shape.tags_code, key, shape.has_keys)
+            stored = shape.before + key + shape.after
+            return Scanned(stored, shape.tags_code, key, shape.has_keys, shape.diverted_to)
         found = self._search(raw)
         if found.uniq_key == key and found.wait and not found.special and key.isalnum():
             self._remember(rest, found)
         return found
 
+    def has_shape(self, before: bytes, after: bytes) -> bool:
+        """Whether the shape with these bytes around the value of UNIQ_KEY is cached."""
+        return before + after in self._shapes
+
     def plain(self, raw: bytes) -> tuple[bytes, int] | None:
         """Return (stored properties, tags code) if the shape of `raw` is cached, else None.
 
-        This is all that the items of a batch need, and takes 0.5 µs. No cached shape is special.
+        This is all that the items of a batch need, and takes 0.5 µs. A diverted shape gives None.
         """
         at = raw.find(_KEY_NAME) + len(_KEY_NAME)
         end = raw.find(b"\x02", at)
         key = raw[at:end]
         shape = self._shapes.get(raw[:at] + raw[end:])
-        if shape is None or len(raw) > SHAPE_BYTES_MAX or not key.isalnum():
+        if shape is None or shape.diverted_to or len(raw) > SHAPE_BYTES_MAX or not key.isalnum():
             return None
         return shape.before + key + shape.after, shape.tags_code
 
@@ -112,7 +122,7 @@ class Scanner:
         end = first.find(b"\x02", at)
         before, after = first[:at], first[end:]
         shape = self._shapes.get(before + after)
-        if shape is None or len(first) > SHAPE_BYTES_MAX:
+        if shape is None or shape.diverted_to or len(first) > SHAPE_BYTES_MAX:
             return None
         keys = [raw[at:end] for raw in raws]
         if (
@@ -132,7 +142,9 @@ class Scanner:
             return
         if len(self._shapes) >= SHAPES_MAX:
             self._shapes.clear()
-        self._shapes[rest] = _Shape(before, after, found.tags_code, found.has_keys)
+        self._shapes[rest] = _Shape(
+            before, after, found.tags_code, found.has_keys, found.diverted_to
+        )
 
     def _search(self, raw: bytes) -> Scanned:
         """Scan by searching the bytes; fall back to `_slow` for anything unusual."""
@@ -197,22 +209,19 @@ def checked(stored: bytes) -> bytes:
 
 
 def _judge(found: Scanned, pairs: dict[str, str]) -> None:
-    """Set the delay level in `found`, or the refusal of an unsupported feature."""
-    if pairs.get("TRAN_MSG", "").lower() == "true":
-        found.refusal = Refused(
-            ResponseCode.NO_PERMISSION, "this broker takes no transactional messages"
-        )
-    elif "INNER_NUM" in pairs or "INNER_MULTI_DISPATCH" in pairs:
+    """Set the delay level and the system topic in `found`, or its refusal."""
+    if "INNER_NUM" in pairs or "INNER_MULTI_DISPATCH" in pairs:
         found.refusal = Refused(
             ResponseCode.MESSAGE_ILLEGAL, "inner batches and light queues are not supported"
         )
     elif "DELAY" in pairs:
         _delay(found, pairs)
     elif TIMER_NAMES & pairs.keys():
-        name = min(TIMER_NAMES & pairs.keys())
-        found.refusal = Refused(
-            ResponseCode.SYSTEM_ERROR, f"timer messages are not enabled on this broker ({name})"
-        )
+        found.diverted_to = TIMER_TOPIC
+    if pairs.get("TRAN_MSG", "").lower() == "true":
+        if found.diverted_to:
+            found.refusal = Refused(ResponseCode.MESSAGE_ILLEGAL, NO_DELAYED_HALF)
+        found.diverted_to = TRANS_HALF_TOPIC
 
 
 def _delay(found: Scanned, pairs: dict[str, str]) -> None:

@@ -2,14 +2,14 @@
 
 The order of the checks decides which refusal a client gets. Facts about the topic are cached in a
 `SendTarget`, so a send to a known topic costs one dict look-up. A *plain* message has no property
-that the broker acts on, and is stored as sent. The others are rewritten (delay, retry) or refused
-(timers, transactions).
+that the broker acts on, and is stored as sent. The others are rewritten (delay, retry) or diverted
+to a system topic (timers, transactions).
 
 With ASYNC_FLUSH the answer leaves at once (durability `memory`). With SYNC_FLUSH it leaves when the
 message is on disk (durability `disk`), unless the message says WAIT=false.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, final
 
 import msgspec
@@ -20,14 +20,15 @@ from broker_trio.broker.pair.acks import REMARKS, AckOutcome
 from broker_trio.broker.pair.receipts import PairReceipts
 from broker_trio.broker.produce.admission import Admission, SendTarget
 from broker_trio.broker.produce.delays import to_schedule
-from broker_trio.broker.produce.properties import Scanned, Scanner, checked
+from broker_trio.broker.produce.diversion import Diversion
+from broker_trio.broker.produce.properties import NO_DELAYED_HALF, Scanned, Scanner, checked
 from broker_trio.broker.produce.send_back import Retry
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.hosts import encode_host
 from broker_trio.model.message import SysFlag
-from broker_trio.model.names import NOT_SENDABLE, check_topic, is_dlq, is_retry
+from broker_trio.model.names import NOT_SENDABLE, TRANS_HALF_TOPIC, check_topic, is_dlq, is_retry
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import PARKED, Burst, Parked, Request, Response, Route, Session
 from broker_trio.runtime.seams import Entropy
@@ -50,7 +51,7 @@ KEPT_FLAGS: Final = 0x70F & ~0xC
 
 
 class Plain(NamedTuple):
-    """The fields that all messages of one form (`burst.py`) share; they are stored as sent."""
+    """The fields that all messages of one form (`burst.py`) share."""
 
     target: SendTarget
     flag: int
@@ -58,6 +59,7 @@ class Plain(NamedTuple):
     before: bytes  # properties as stored, around the UNIQ_KEY
     after: bytes
     tags_code: int
+    diversion: Diversion | None  # without one they are stored as sent
 
 
 @final
@@ -79,6 +81,7 @@ class Send:
         self._retry, self._stats, self._entropy = retry, stats, entropy
         self._targets: dict[str, SendTarget] = {}
         self.on_forget: list[Callable[[], None]] = []
+        self.diversions: dict[str, Diversion] = {}  # by system topic
         self._hosts: dict[int, tuple[bytes, int]] = {}
         self._sync = config.store.flush_disk_type == "SYNC_FLUSH"
         self._pair: PairReceipts | None = None
@@ -144,10 +147,19 @@ class Send:
             reconsume_times=header.reconsume_times or 0,
         )
         if header.sys_flag & SysFlag.TRANSACTION_MASK:
-            raise self._admission.forbidden("this broker takes no transactional messages")
+            self._check_half(header)
         if header.batch:
             return self._send_batch(request, target, draft, appender)
         return self._send_one(request, target, draft, header, appender)
+
+    def _check_half(self, header: SendMessageRequestHeader) -> None:
+        """Refuse transaction bits on anything but a half message, since it would be delivered."""
+        scanned = self._scanner.scan((header.properties or "").encode())
+        if header.batch or scanned.diverted_to != TRANS_HALF_TOPIC:
+            raise self._admission.forbidden(
+                f"sysFlag {header.sys_flag} marks a transaction, which needs a single message "
+                "with TRAN_MSG=true"
+            )
 
     def _resolve(self, topic: str, header: SendMessageRequestHeader) -> SendTarget:
         """Check and cache a topic at the first send since it changed; create it if allowed."""
@@ -190,34 +202,47 @@ class Send:
         target = self._targets.get(header.topic)
         raw = (header.properties or "").encode()
         scanned = self._scanner.scan(raw)
-        known = self._scanner.plain_run((raw,))
+        diversion = self.diversions.get(scanned.diverted_to)
         if (
             target is None  # only a single send looks up or creates a topic
             or target.is_retry
             or target.needs_keys
-            or known is None
+            or not self._scanner.has_shape(before, after)
+            or (scanned.diverted_to and diversion is None)
             or scanned.special
             or not scanned.wait
             or header.batch
             or header.reconsume_times
-            or header.sys_flag & SysFlag.TRANSACTION_MASK
+            or (
+                header.sys_flag & SysFlag.TRANSACTION_MASK
+                and scanned.diverted_to != TRANS_HALF_TOPIC
+            )
             or raw != before + scanned.uniq_key + after
         ):
             return None
         stored_before, _, stored_after = scanned.stored.partition(scanned.uniq_key)
         sys_flag = header.sys_flag & KEPT_FLAGS | self._store_v6
-        return Plain(target, header.flag, sys_flag, stored_before, stored_after, known[2])
+        return Plain(
+            target, header.flag, sys_flag, stored_before, stored_after, scanned.tags_code, diversion
+        )
 
-    def append_plain(self, plain: Plain, run: MessageRun) -> AppendedRun:
-        """Store a burst, or raise `Refused` and change nothing.
+    def append_plain(
+        self, plain: Plain, run: MessageRun, uniq_keys: Sequence[bytes]
+    ) -> tuple[AppendedRun, Sequence[bytes]]:
+        """Store a burst, with any recall handles, or raise `Refused` and change nothing.
 
         The refusal is not counted, because each send is then handled and counted singly.
         """
         count = len(run.bodies)
         size = record_size(run.topic, len(run.bodies[0]), len(run.properties[0]), run.sys_flag)
-        appended = self._admission.admit(plain.target, count, size, 0).append_run(run)
+        appender = self._admission.admit(plain.target, count, size, 0)
+        handles: Sequence[bytes] = ()
+        if plain.diversion is None:
+            appended = appender.append_run(run)
+        else:
+            appended, handles = plain.diversion.append_run(appender, run, uniq_keys)
         self._count(plain.target, count, appended.size * count)
-        return appended
+        return appended, handles
 
     def answer_plain(self, burst: Burst, replies: RunReplies) -> None:
         """Answer a stored burst at the moment when `_answer` would answer a single send."""
@@ -261,15 +286,30 @@ class Send:
         asked = draft.queue_id  # the answer names this queue even for a delayed message
         if scanned.special or target.is_retry:
             draft = self._special(draft, scanned, header)
-        appended = appender.append(draft)
+        if scanned.diverted_to:
+            diversion = self._diversion(scanned.diverted_to)
+            appended, scanned.recall_handle = diversion.append(appender, draft, scanned.uniq_key)
+        else:
+            appended = appender.append(draft)
         self._count(target, 1, appended.size)
         if scanned.delay_level:
             target.stats.note_delayed(appended.size)
         message_id = f"{self.id_prefix}{appended.physical_offset:016X}"
         return self._answer(request, asked, appended, message_id, scanned)
 
+    def _diversion(self, topic: str) -> Diversion:
+        diversion = self.diversions.get(topic)
+        if diversion is not None:
+            return diversion
+        if topic == TRANS_HALF_TOPIC:
+            raise self._admission.forbidden("this broker takes no transactional messages")
+        raise Refused(ResponseCode.SYSTEM_ERROR, "timer messages are not enabled on this broker")
+
     def _special(self, draft: Draft, scanned: Scanned, header: SendMessageRequestHeader) -> Draft:
         """Rewrite a delayed message, or one that is sent to a retry topic."""
+        if scanned.diverted_to and not (draft.reconsume_times or is_retry(draft.topic)):
+            raise Refused(ResponseCode.MESSAGE_ILLEGAL, NO_DELAYED_HALF)
+        scanned.diverted_to = ""  # a retry still has the properties of its first send
         if is_retry(draft.topic):
             draft = self._retry.redirect(
                 draft, parse_properties(draft.properties), header.max_reconsume_times
@@ -281,8 +321,6 @@ class Send:
         """Scan the properties. Raises `Refused` if they cannot be stored."""
         scanned = self._scanner.scan(raw)
         if scanned.refusal is not None:
-            if scanned.refusal.code == ResponseCode.NO_PERMISSION:
-                self._stats.refused["no_permission"] += 1
             raise scanned.refusal
         checked(scanned.stored)
         if target.needs_keys and not scanned.has_keys:
@@ -351,8 +389,11 @@ class Send:
             known = None if target.needs_keys else plain(raw)
             if known is None:
                 scanned = self._scan(target, raw)
-                if scanned.special:
-                    raise Refused(ResponseCode.MESSAGE_ILLEGAL, "a batch takes no delayed messages")
+                if scanned.special or scanned.diverted_to:
+                    raise Refused(
+                        ResponseCode.MESSAGE_ILLEGAL,
+                        "a batch takes no delayed messages and no transactions",
+                    )
                 wait = wait and scanned.wait
                 known = scanned.stored, scanned.tags_code
             items.append((flag, one, known[0], known[1]))
@@ -381,6 +422,7 @@ class Send:
             queue_id,
             appended.queue_offset,
             scanned.uniq_key,
+            scanned.recall_handle,
         )
         response = Response(frame=reply)
         if not wait:

@@ -1,7 +1,7 @@
 """Encodes the replies to a burst of sends in one pass.
 
 Each has the fields of a `SendReply`. Replies of one serialisation whose values have the same
-lengths differ only in five values:
+lengths differ only in five values, and in the recall handle of a timer:
 
     … opaque … msgId … queueId … queueOffset … | MSG_REGION  TRACE_ON  durability | transactionId …
 
@@ -29,8 +29,8 @@ class RunReplies:
     """The replies to a stored burst, taken in order, in parts that may have different results."""
 
     __slots__ = (
-        "_at", "_begin", "_keys", "_offsets", "_opaque", "_opaques", "_prefix", "_queue_ids",
-        "_serialize", "size",
+        "_at", "_begin", "_handles", "_keys", "_offsets", "_opaque", "_opaques", "_prefix",
+        "_queue_ids", "_serialize", "size",
     )  # fmt: skip
 
     def __init__(
@@ -42,12 +42,13 @@ class RunReplies:
         physical_offset: int,
         size: int,
         prefix: bytes,
+        recall_handles: Sequence[bytes] = (),
     ) -> None:
         """Records of `size` bytes begin at `physical_offset`; message ids begin with `prefix`."""
         self._serialize, self._opaque = serialize, opaque
         self._opaques, self._queue_ids, self._keys = cut.opaques, cut.queue_ids, cut.uniq_keys
         self._offsets, self._begin, self.size = queue_offsets, physical_offset, size
-        self._prefix, self._at = prefix, 0
+        self._prefix, self._handles, self._at = prefix, recall_handles, 0
 
     @property
     def end(self) -> int:
@@ -63,13 +64,15 @@ class RunReplies:
         """Encode the next `count` replies with SUCCESS."""
         at, end = self._at, self._at + count
         self._at = end
-        columns = (
+        columns = [
             self._opaques[at:end],
             self._ids(at, end),
             [b"%d" % queue_id for queue_id in self._queue_ids[at:end]],
             [b"%d" % offset for offset in self._offsets[at:end]],
             self._keys[at:end],
-        )
+        ]
+        if self._handles:
+            columns.append(self._handles[at:end])
         for texts in columns[2:4]:
             if list(map(len, texts)).count(len(texts[0])) != count:
                 rows = zip(*columns, strict=True)
@@ -95,6 +98,7 @@ class RunReplies:
             self._queue_ids[at:end],
             self._offsets[at:end],
             self._keys[at:end],
+            self._handles[at:end] or [b""] * count,
             strict=True,
         )
         return [_whole(self._serialize, suffix, row, code, remark) for row in rows]
@@ -105,16 +109,16 @@ class RunReplies:
         return [b"%b%016X" % (prefix, position) for position in positions]
 
 
-Row = tuple[int, bytes, int, int, bytes]
-"""Opaque, message id, queue id, queue offset, UNIQ_KEY."""
+Row = tuple[int, bytes, int, int, bytes, bytes]
+"""Opaque, message id, queue id, queue offset, UNIQ_KEY, recall handle."""
 
 
 def _whole(
     serialize: Serialize, suffix: SendSuffix, row: Row, code: int = 0, remark: str | None = None
 ) -> bytes:
     """Encode one reply with the general encoder."""
-    opaque, message_id, queue_id, queue_offset, key = row
-    ext = SendReply(suffix, message_id.decode(), queue_id, queue_offset, key).ext()
+    opaque, message_id, queue_id, queue_offset, key, handle = row
+    ext = SendReply(suffix, message_id.decode(), queue_id, queue_offset, key, handle).ext()
     return encode(Command(code, opaque, RESPONSE, ext, remark=remark, serialize=serialize))
 
 
@@ -124,15 +128,23 @@ def _layout(
 ) -> tuple[Callable[..., bytes], tuple[bytes | int, ...]]:
     """Return a Struct's `pack` and its arguments, each constant bytes or the index of a column.
 
-    The two `opaques` differ in every byte. `sizes` are the lengths of the five values.
+    The two `opaques` differ in every byte. `sizes` are the lengths of the five or six values.
     """
+    handle_size = sum(sizes[5:])
     one, two = [
-        (opaque, digit * sizes[1], int(digit * sizes[2]), int(digit * sizes[3]), digit * sizes[4])
+        (
+            opaque,
+            digit * sizes[1],
+            int(digit * sizes[2]),
+            int(digit * sizes[3]),
+            digit * sizes[4],
+            digit * handle_size,
+        )
         for opaque, digit in zip(opaques, (b"1", b"2"), strict=True)
     ]
     frame = _whole(serialize, suffix, one)
     spans: list[tuple[int, int, int]] = []
-    for column in range(len(one)):
+    for column in range(len(sizes)):
         row: Any = (*one[:column], two[column], *one[column + 1 :])
         changed = _whole(serialize, suffix, row)
         places = [

@@ -22,6 +22,7 @@ _ROCKETMQ_WORD: Final = int(Serialize.ROCKETMQ) << 24
 _MESSAGE_ID: Final = b"\x00\x05msgId"
 _QUEUE_OFFSET: Final = b"\x00\x0bqueueOffset"
 _TRANSACTION_ID: Final = b"\x00\x0dtransactionId"
+_RECALL_HANDLE: Final = b"\x00\x0crecallHandle"
 _SIZES: Final = tuple(size.to_bytes(4, "big") for size in range(256))
 
 
@@ -57,7 +58,7 @@ class SendSuffix:
 class SendReply:
     """One reply. Calling it with the request encodes it with that opaque and serialisation."""
 
-    __slots__ = ("_message_id", "_queue_id", "_queue_offset", "_suffix", "_uniq_key")
+    __slots__ = ("_handle", "_message_id", "_queue_id", "_queue_offset", "_suffix", "_uniq_key")
 
     def __init__(
         self,
@@ -66,8 +67,9 @@ class SendReply:
         queue_id: int,
         queue_offset: int,
         uniq_key: bytes,
+        recall_handle: bytes = b"",
     ) -> None:
-        self._suffix, self._message_id = suffix, message_id
+        self._suffix, self._message_id, self._handle = suffix, message_id, recall_handle
         self._queue_id, self._queue_offset, self._uniq_key = queue_id, queue_offset, uniq_key
 
     def ext(self, durability: str | None = None) -> Ext:
@@ -80,6 +82,8 @@ class SendReply:
         }
         if self._uniq_key:
             ext["transactionId"] = self._uniq_key.decode("utf-8", "replace")
+        if self._handle:
+            ext["recallHandle"] = self._handle.decode()
         if durability is not None:
             ext["durability"] = durability
         return ext
@@ -105,6 +109,8 @@ class SendReply:
         uniq_key = self._uniq_key
         if uniq_key:
             parts += (_TRANSACTION_ID, _size(len(uniq_key)), uniq_key)
+        if self._handle:
+            parts += (_RECALL_HANDLE, _size(len(self._handle)), self._handle)
         entries = b"".join(parts)
         size = len(entries)
         head = _HEAD.pack(

@@ -80,15 +80,12 @@ def test_a_delay_level_is_capped_and_garbage_means_none(value, level):
 @pytest.mark.parametrize(
     ("properties", "code"),
     [
-        ({"TRAN_MSG": "true"}, ResponseCode.NO_PERMISSION),
-        ({"TIMER_DELAY_SEC": "5"}, ResponseCode.SYSTEM_ERROR),
-        ({"TIMER_DELAY_MS": "5"}, ResponseCode.SYSTEM_ERROR),
-        ({"TIMER_DELIVER_MS": "5"}, ResponseCode.SYSTEM_ERROR),
+        ({"TRAN_MSG": "true", "TIMER_DELAY_SEC": "5"}, ResponseCode.MESSAGE_ILLEGAL),
         ({"INNER_NUM": "2"}, ResponseCode.MESSAGE_ILLEGAL),
     ],
 )
 def test_what_does_not_exist_yet_is_refused_and_never_stored_as_something_else(properties, code):
-    """Transactions, timers and inner batches answer as the switched-off features of the spec."""
+    """Inner batches and transactions with a timer are illegal messages."""
     refusal = scanned(UNIQ_KEY="U1", **properties).refusal
     assert refusal is not None
     assert refusal.code == code
