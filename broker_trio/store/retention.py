@@ -11,9 +11,10 @@ never one
 
 * whose records are not yet on disk in consume queues and index: after a crash the ends of its
   queues would be unknown, and their offsets would be assigned again;
-* that has the anchor of `watermarks.py`, by which the next start recognises the log.
+* that has the anchor of `watermarks.py`, by which the next start recognises the log;
+* that one of the `holds` needs, because it has a message that no consumer can see yet.
 
-Both conditions are checked with the watermarks on disk, not with those in memory.
+The first two are checked with the watermarks on disk, not with those in memory.
 
 If there is nothing to delete, messages are refused, with the path, the used share and the limit in
 the answer. The refusal ends when the share is below the limit again.
@@ -21,7 +22,8 @@ the answer. The refusal ends when the share is below the limit again.
 After a deletion `delete_expired` removes the same messages from queues and index.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Final, NamedTuple, final
 
@@ -91,6 +93,9 @@ class Retention:
         self._queues, self._index = queues, index
         self._config, self._stats, self._needed_from = config, stats, needed_from
         self.used_ratio = 0.0
+        self._refusal: Refused | None = None
+        self.holds: list[Callable[[], int]] = []
+        """Each returns the first commit-log offset that must stay, or `NO_BOUND`."""
 
     async def run(self) -> None:
         """Sweep every `retention_interval_ms` until cancelled. Raises `StoreFailed`.
@@ -119,9 +124,21 @@ class Retention:
         )
         if refusing and self._log.refusal is None:
             log.error("retention.refusing", root=self._disk.root, used=round(self.used_ratio, 4))
-        refusal = Refused(ResponseCode.SERVICE_NOT_AVAILABLE, remark) if refusing else None
-        self._log.refuse("disk_used", refusal)
+        self._refusal = Refused(ResponseCode.SERVICE_NOT_AVAILABLE, remark) if refusing else None
+        self._log.refuse("disk_used", self._refusal)
         return self.used_ratio
+
+    @contextmanager
+    def reserve(self) -> Iterator[None]:
+        """Allow appends above `disk_used_ratio_refuse`. The block must not await.
+
+        It is for appends that release a hold: if they were refused, the disk would stay full.
+        """
+        self._log.refuse("disk_used", None)
+        try:
+            yield
+        finally:
+            self._log.refuse("disk_used", self._refusal)
 
     async def sweep(self) -> int:
         """Delete the segments that may go now; returns their number. Raises `StoreFailed`."""
@@ -140,7 +157,7 @@ class Retention:
 
     def _keep_from(self) -> int:
         """The end of the segments that may be deleted."""
-        return min(self._needed_from(), self._log.flushed_offset)
+        return min(self._needed_from(), self._log.flushed_offset, *[hold() for hold in self.holds])
 
     async def _delete_expired(self, used: float) -> int:
         now_ms, config = self._clock.wall_ms(), self._config

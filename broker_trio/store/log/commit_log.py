@@ -63,6 +63,7 @@ class CommitLog:
         self._disk, self._config, self._stats = disk, config, stats
         self.segments = Segments(disk, COMMIT_LOG_FOLDER, config.commit_log_segment_bytes)
         self.max_offset = self.written_offset = self.flushed_offset = 0
+        self.openings = 0  # grows with each cut, after which offsets name other records
         self.failure: StoreFailed | None = None
         self.newest: Entry | None = None  # the last record appended
         self.newest_flushed: Entry | None = None
@@ -87,6 +88,7 @@ class CommitLog:
 
     def open_at(self, physical_end: int, newest: Entry | None) -> None:
         """Begin to append at the end that recovery found; everything before it is durable."""
+        self.openings += 1
         self.newest = self.newest_flushed = newest
         self.max_offset = self.written_offset = self.flushed_offset = physical_end
         self._active = self.segments.find(physical_end)

@@ -181,3 +181,19 @@ async def test_what_the_marks_on_disk_need_stays(nursery: trio.Nursery) -> None:
     rig.use(0.86)  # a full disk would not take the marks either
     await trio.sleep(80)  # a checkpoint, and a round of retention after it
     assert rig.store.log.min_offset > 0
+
+
+async def test_a_hold_keeps_segments_on_a_full_disk(autojump_clock: object, rig: Rig) -> None:
+    """Deleting stops at the hold, and only an append inside `reserve` passes the refusal."""
+    retention = rig.store.retention
+    retention.holds.append(lambda: 5_000)
+    await trio.sleep(3)
+    rig.use(0.99)
+    await retention.sweep()
+    assert rig.store.log.min_offset == 4_096
+    rig.use(0.92)
+    retention.check_space()
+    with retention.reserve():
+        rig.store.appender.append(draft("moved"))
+    with pytest.raises(Refused, match="disk_used_ratio_refuse"):
+        rig.store.appender.append(draft("new"))
