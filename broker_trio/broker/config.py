@@ -8,6 +8,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from broker_trio.model.access.config import AuthSection, auth_problems
 from broker_trio.model.addresses import BROKER_PORT, door_problems, floating_problem, listen_problem
 from broker_trio.model.parse.addresses import PORT_MAX
 from broker_trio.model.route import Perm
@@ -103,6 +104,8 @@ class ClassicSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     door: PeerAddress = ""  # the master's host:port for replication; empty = ask the master
     broker_id: int = 1
     serve: bool = False
+    user: str = ""  # the account at an Apache master that asks for one
+    secret_file: str = ""  # holds the secret of that account
 
     @property
     def is_on(self) -> bool:
@@ -138,6 +141,7 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     http: HttpSection = HttpSection()
     replication: ReplicationSection = ReplicationSection()
     classic: ClassicSection = ClassicSection()
+    auth: AuthSection = AuthSection()
 
 
 class Settings(msgspec.Struct, kw_only=True, rename="camel"):
@@ -178,6 +182,7 @@ def check(config: BrokerConfig) -> list[str]:
         )
     problems += _pair_problems(config)
     problems += _classic_problems(config)
+    problems += auth_problems(config.auth)
     if not 10 <= config.register_interval_s <= 60:
         problems.append(f"register_interval_s = {config.register_interval_s}, allowed 10 to 60")
     store = config.store
@@ -258,6 +263,8 @@ def _classic_problems(config: BrokerConfig) -> list[str]:
         problems.append("classic.follow and classic.serve exclude each other: promote first")
     if classic.serve and config.listen.endswith(":0"):
         problems.append(f"listen = {config.listen}: classic slaves must know the port")
+    if bool(classic.user) != bool(classic.secret_file):
+        problems.append("classic.user and classic.secret_file need each other")
     if classic.broker_id < 1:
         problems.append(f"classic.broker_id = {classic.broker_id}, a slave's is 1, 2, …")
     return problems

@@ -13,6 +13,7 @@ the operator's file.
 
 import msgspec
 
+from broker_trio.model.access.config import AuthSection, auth_problems
 from broker_trio.model.addresses import NAMESERVER_PORT, door_problems
 from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
 from broker_trio.remoting.limits import RemotingLimits
@@ -80,6 +81,7 @@ class NameserverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     hot: HotSection = HotSection()
     remoting: RemotingLimits = RemotingLimits()
     witness: WitnessSection = WitnessSection()
+    auth: AuthSection = AuthSection()
 
 
 def check(config: NameserverConfig) -> list[str]:
@@ -87,6 +89,7 @@ def check(config: NameserverConfig) -> list[str]:
     problems = door_problems(
         config.listen, config.http.address, allow_insecure_listen=config.allow_insecure_listen
     )
+    problems += auth_problems(config.auth)
     routes = config.routes
     problems.extend(
         f"routes.{field.name} must be above 0"

@@ -6,13 +6,18 @@ known_settings:
     accept_damage: {}
     address: {}
     allow_insecure_listen: {}
+    auth:
+      inner_file: {}
+      mode: {}
     broker_id: {}
     broker_name: {}
     classic:
       broker_id: {}
       door: {}
       follow: {}
+      secret_file: {}
       serve: {}
+      user: {}
     cluster_name: {}
     data: {}
     http:
@@ -108,6 +113,9 @@ known_settings:
     vip_channel: {}
   nameserver:
     allow_insecure_listen: {}
+    auth:
+      inner_file: {}
+      mode: {}
     cluster_name: {}
     data: {}
     hot:

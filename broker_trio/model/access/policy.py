@@ -1,0 +1,137 @@
+"""Defines the entries of a policy, and finds the one that decides about a request.
+
+    resource   `*`, or Cluster | Namespace | Topic | Group, a colon, and a name, a `prefix*` or `*`
+    order      Custom before Default; a name before the longest prefix before `*`
+
+An entry counts if it names the resource, one of the wanted actions and the client's address.
+Without such an entry the request is refused. The words are those of Apache RocketMQ 5.
+"""
+
+import re
+from collections.abc import Iterable
+from ipaddress import IPv6Address, ip_address, ip_network
+from typing import Final, Literal, NamedTuple, TypeVar, get_args
+
+import msgspec
+
+from broker_trio.model.names import TRACE_TOPIC
+
+Action = Literal["All", "Any", "Pub", "Sub", "Create", "Update", "Delete", "Get", "List"]
+PolicyType = Literal["Custom", "Default"]
+Decision = Literal["Allow", "Deny"]
+W = TypeVar("W", bound=str)
+
+ACTIONS: Final[tuple[Action, ...]] = get_args(Action)
+POLICY_TYPES: Final[tuple[PolicyType, ...]] = get_args(PolicyType)
+DECISIONS: Final[tuple[Decision, ...]] = get_args(Decision)
+RESOURCE_KINDS: Final = ("Cluster", "Namespace", "Topic", "Group")
+SOURCES_MAX: Final = 64  # addresses and networks of one entry
+_PATTERN: Final = re.compile(r"\*|[^*\s]{1,255}\*?")
+
+
+class Need(NamedTuple):
+    """A right that a request needs: any one of `actions` on `resource`, as `Topic:orders`."""
+
+    actions: tuple[Action, ...]
+    resource: str
+
+
+class PolicyEntry(msgspec.Struct, frozen=True):
+    """Allows or denies actions on a resource. An account has one for each type and resource.
+
+    Without `source_ips` it counts for clients at every address. `read_entry` makes a checked one.
+    """
+
+    resource: str
+    actions: tuple[Action, ...]
+    source_ips: tuple[str, ...] = ()
+    decision: Decision = "Allow"
+    type: PolicyType = "Custom"
+
+
+TRACES: Final = PolicyEntry(f"Topic:{TRACE_TOPIC}", ("Pub",), type="Default")
+"""Every account has this entry, because clients do not report that their traces are refused."""
+
+
+def read_entry(
+    resource: str,
+    actions: Iterable[str],
+    source_ips: Iterable[str] = (),
+    decision: str = "Allow",
+    policy_type: str = "Custom",
+) -> PolicyEntry:
+    """An entry from words in any letter case; equal meanings are equal. Raises `ValueError`."""
+    resource = read_resource(resource)
+    named = {read_choice("action", action, ACTIONS) for action in actions}
+    if not named or "Any" in named:
+        raise ValueError(f"{resource} needs actions such as Pub and Sub, or All instead of Any")
+    sources = sorted({source.strip() for source in source_ips})
+    if len(sources) > SOURCES_MAX:
+        raise ValueError(f"{resource} has {len(sources)} source addresses, limit {SOURCES_MAX}")
+    for source in sources:
+        _check_source(source)
+    return PolicyEntry(
+        resource,
+        tuple(action for action in ACTIONS if action in named),
+        tuple(sources),
+        read_choice("decision", decision, DECISIONS),
+        read_choice("policy type", policy_type, POLICY_TYPES),
+    )
+
+
+def _check_source(source: str) -> None:
+    problem = f"{source[:60]!r} is no IP address or network, as 10.30.4.7 or 10.30.4.0/24"
+    try:
+        ip_network(source, strict=False)
+    except ValueError:
+        raise ValueError(problem) from None
+    if "%" in source:  # the zone of an IPv6 address may be any text
+        raise ValueError(problem)
+
+
+def read_choice(what: str, word: str, allowed: tuple[W, ...]) -> W:
+    """The allowed word that `word` is in any letter case. Raises `ValueError`."""
+    for choice in allowed:
+        if choice.lower() == word.strip().lower():
+            return choice
+    raise ValueError(f"{word[:40]!r} is no {what}; allowed: {', '.join(allowed)}")
+
+
+def read_resource(text: str) -> str:
+    """A resource or a pattern of resources in its usual spelling. Raises `ValueError`."""
+    if text.strip() == "*":
+        return "*"
+    kind, _, name = text.strip().partition(":")
+    if _PATTERN.fullmatch(name) is None or not name.isprintable():
+        raise ValueError(f"{text[:60]!r} is no resource; write Topic:orders, Group:shop-* or *")
+    return f"{read_choice('kind of resource', kind, RESOURCE_KINDS)}:{name}"
+
+
+def deciding(entries: Iterable[PolicyEntry], need: Need, host: str) -> PolicyEntry | None:
+    """The entry that decides for a client at the IP address `host`; None if none counts."""
+    counting = (entry for entry in (*entries, TRACES) if _counts(entry, need, host))
+    return max(counting, key=_rank, default=None)
+
+
+def _counts(entry: PolicyEntry, need: Need, host: str) -> bool:
+    pattern, resource = entry.resource, need.resource
+    return (
+        (resource.startswith(pattern[:-1]) if pattern.endswith("*") else resource == pattern)
+        and ("All" in entry.actions or any(action in entry.actions for action in need.actions))
+        and (not entry.source_ips or _is_among(host, entry.source_ips))
+    )
+
+
+def _rank(entry: PolicyEntry) -> tuple[bool, bool, int, bool]:
+    is_name = not entry.resource.endswith("*")
+    return entry.type == "Custom", is_name, len(entry.resource), entry.decision == "Deny"
+
+
+def _is_among(host: str, networks: Iterable[str]) -> bool:
+    try:
+        address = ip_address(host.strip("[]"))
+    except ValueError:  # a peer without an IP address is in no network
+        return False
+    if isinstance(address, IPv6Address):
+        address = address.ipv4_mapped or address
+    return any(address in ip_network(network, strict=False) for network in networks)

@@ -1,0 +1,65 @@
+"""Wraps a secret, so that no log, message or `repr` shows it."""
+
+import hmac
+from typing import Final, final
+
+SECRET_CHARS_MIN: Final = 8  # the examples of Apache have so few
+SECRET_CHARS_ADVISED: Final = 16
+SECRET_CHARS_MAX: Final = 256
+
+
+@final
+class Secret:
+    """A text whose `str` and `repr` are `***`; only `reveal` gives it."""
+
+    __slots__ = ("_text",)
+
+    def __init__(self, text: str) -> None:
+        self._text = text
+
+    def reveal(self) -> str:
+        return self._text
+
+    def __repr__(self) -> str:
+        return "***"
+
+    def __len__(self) -> int:
+        return len(self._text)
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Secret):
+            return NotImplemented
+        return hmac.compare_digest(self._text.encode(), other._text.encode())
+
+    def __hash__(self) -> int:
+        return hash(self._text)
+
+
+def check_secret(secret: Secret) -> None:
+    """Raise `ValueError`, with a text for the user, for a secret that no account may have."""
+    if not SECRET_CHARS_MIN <= len(secret) <= SECRET_CHARS_MAX:
+        raise ValueError(
+            f"the secret has {len(secret)} characters, allowed are {SECRET_CHARS_MIN} to "
+            f"{SECRET_CHARS_MAX}"
+        )
+    if not secret.reveal().isprintable():
+        raise ValueError("the secret has a line break or another character that is not printable")
+
+
+def read_secrets(content: bytes) -> tuple[Secret, ...]:
+    """The secrets of a file, one on each line that is not blank. Raises `ValueError`."""
+    try:
+        lines = content.decode("utf-8-sig").splitlines()
+    except UnicodeDecodeError:
+        raise ValueError("the file is not text in UTF-8") from None  # the cause holds the content
+    secrets = tuple(Secret(line.strip()) for line in lines if line.strip())
+    if not secrets:
+        raise ValueError("the file holds no secret")
+    for secret in secrets:
+        check_secret(secret)
+    return secrets
+
+
+def known_as(key: bytes) -> str:
+    """Eight hex digits by which a program tells that it uses a key, without showing the key."""
+    return hmac.digest(key, b"known", "sha256").hex()[:8]

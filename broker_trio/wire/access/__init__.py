@@ -1,0 +1,1 @@
+"""Signatures, the rights that requests need, and the requests about accounts."""

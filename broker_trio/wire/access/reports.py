@@ -1,0 +1,66 @@
+"""Bodies of our own questions about access; `wire/bodies/coding/codec.py` encodes them.
+
+26202 ACCESS          AccessQuestion ─▶ AccessAnswer   who the sender is; whether a right is given
+26203 ACCESS_REPORT   no body        ─▶ AccessReport   whom `enforcing` refuses, or would refuse
+"""
+
+import msgspec
+
+from broker_trio.wire.access.users import PolicyEntryInfo
+
+
+class AccessQuestion(msgspec.Struct, frozen=True, kw_only=True):
+    """`user` and `address` (an IP address) are the sender's unless an administrator names them."""
+
+    user: str = ""
+    action: str = ""
+    resource: str = ""
+    address: str = ""
+
+
+class AccessAnswer(msgspec.Struct, frozen=True, kw_only=True):
+    """`user` is empty for a sender who is not signed in, `type` for an account that is unknown."""
+
+    mode: str = "disabled"  # of [auth]
+    user: str = ""
+    type: str = ""
+    status: str = ""
+    address: str = ""
+    allowed: bool | None = None  # None if no right was asked about
+    entry: PolicyEntryInfo | None = None  # the one that decides
+    old_secret: bool = False  # the question was signed with it
+    tls: bool = False
+
+
+class AccessGap(msgspec.Struct, kw_only=True):
+    """Requests of one kind that `enforcing` refuses; `address` is that of the last one."""
+
+    user: str = ""  # as the request claims it; empty if it has no signature
+    action: str = ""
+    resource: str = ""
+    cause: str = ""  # account | signature | right | plaintext
+    count: int = 0
+    address: str = ""
+    last_ms: int = 0
+
+
+class AccessConnection(msgspec.Struct, frozen=True, kw_only=True):
+    """An open connection, with the account of its last valid signature."""
+
+    address: str = ""
+    client_id: str = ""
+    user: str = ""
+    tls: bool = False
+
+
+class AccessReport(msgspec.Struct, frozen=True, kw_only=True):
+    """`known` has eight hex digits for each key in use: under inner, pair, ca and certificate."""
+
+    mode: str = "disabled"  # of [auth]
+    tls_mode: str = "disabled"
+    plaintext_from: list[str] = []
+    since_ms: int = 0  # gaps have been noted since then
+    fingerprint: int = 0  # equal in programs with equal accounts
+    gaps: list[AccessGap] = []
+    connections: list[AccessConnection] = []
+    known: dict[str, list[str]] = {}
