@@ -35,8 +35,12 @@ from broker_trio.model.hosts import encode_host
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.server import RemotingServer
-from broker_trio.runtime.seams import Clock, Disk, Entropy, Listener, Network
+from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime import host
+from broker_trio.runtime.seams import Clock, Disk, Entropy, Listener, Network, ReadFile
 from broker_trio.runtime.supervise import Service
+from broker_trio.runtime.tls import openssl
+from broker_trio.runtime.tls.seam import Tls
 from broker_trio.store.recovery.checkpoint import ABORT_PATH
 from broker_trio.store.store import Store
 
@@ -61,6 +65,8 @@ class BrokerApp:
         *,
         process_id: int = 0,
         pair_key: bytes = b"",
+        read_file: ReadFile = host.read_file,
+        tls: Tls = openssl.load,
     ) -> None:
         """`pair_key` is the content of `replication.key_file`."""
         if problems := check(config):
@@ -70,7 +76,8 @@ class BrokerApp:
         self.address = config.address
         self.http_address = ""
         self.parts: BrokerParts | None = None
-        self._clock, self._disk, self._network = clock, disk, network
+        self.tls = TlsNetwork(network, config.tls, read_file, tls)
+        self._clock, self._disk, self._network = clock, disk, self.tls
         self._entropy, self._config = entropy, config
         self._process_id = process_id
         self._server: RemotingServer | None = None
@@ -93,6 +100,7 @@ class BrokerApp:
         self.address = self.address or bound
         client = RemotingClient(through(self._network), on_disconnect=self._disconnected)
         async with client, trio.open_nursery() as nursery:
+            nursery.start_soon(self.tls.watch, self._clock)
             watched = self._disk.exists(ABORT_PATH)
             if watched:  # recovery may be long
                 await self._open_http(nursery)
@@ -158,7 +166,7 @@ class BrokerApp:
                 registrar=parts.registrar,
                 clock=self._clock,
                 disk=self._disk,
-                network=self._network,
+                network=self.tls.plain,  # Apache's replication has no TLS
                 client=client,
                 config=self._config,
                 address=self.address,

@@ -18,6 +18,7 @@ from broker_trio.model.settings.convert import (
     NameserverAddresses,
     PeerAddress,
 )
+from broker_trio.model.tls.settings import TlsSection
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.store.config import StoreConfig
 
@@ -136,6 +137,7 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     log_json: bool = False
     store: StoreConfig = StoreConfig()
     remoting: RemotingLimits = RemotingLimits()
+    tls: TlsSection = TlsSection()
     topics: TopicsSection = TopicsSection()
     pull: PullSection = PullSection()
     http: HttpSection = HttpSection()
@@ -180,6 +182,7 @@ def check(config: BrokerConfig) -> list[str]:
             f"broker_id = {config.broker_id}: it follows the role; [replication] replica_id and "
             "peer make a pair"
         )
+    problems += config.tls.problems()
     problems += _pair_problems(config)
     problems += _classic_problems(config)
     problems += auth_problems(config.auth)

@@ -34,8 +34,12 @@ from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Dispatcher, Session
 from broker_trio.remoting.server import RemotingServer
+from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime import host
 from broker_trio.runtime.loop_lag import LoopLag
-from broker_trio.runtime.seams import Clock, Disk, Network
+from broker_trio.runtime.seams import Clock, Disk, Network, ReadFile
+from broker_trio.runtime.tls import openssl
+from broker_trio.runtime.tls.seam import Tls
 
 log = structlog.get_logger("namesrv")
 
@@ -51,7 +55,14 @@ class NameserverApp:
     """
 
     def __init__(
-        self, clock: Clock, disk: Disk, network: Network, config: NameserverConfig
+        self,
+        clock: Clock,
+        disk: Disk,
+        network: Network,
+        config: NameserverConfig,
+        *,
+        read_file: ReadFile = host.read_file,
+        tls: Tls = openssl.load,
     ) -> None:
         if problems := check(config):
             raise ConfigError("\n".join(problems))
@@ -61,7 +72,7 @@ class NameserverApp:
         self.hot = HotSwitches(config.hot)
         self.stats = NameserverStats()
         self._clock, self._disk, self._config = clock, disk, config
-        self._network = network
+        self.tls = TlsNetwork(network, config.tls, read_file, tls)
         self.turns = Turns()
         brokers = BrokerRequests(clock, self.table, self.kv, self.hot, self.stats, self.turns)
         not_ready_s = config.routes.not_ready_s
@@ -76,7 +87,7 @@ class NameserverApp:
         asked = (brokers, routes, admin, facts, self.witnessing)
         self.dispatcher = Dispatcher(route for each in asked for route in each.routes())
         self.server = RemotingServer(
-            network, self.dispatcher, config.remoting, on_close=self._connection_closed
+            self.tls, self.dispatcher, config.remoting, on_close=self._connection_closed
         )
         self.lag = LoopLag()
         self._source = NameserverSource(
@@ -105,11 +116,12 @@ class NameserverApp:
         self._disk.lock()
         self.kv.load()
         self.witnessing.load()
-        client = RemotingClient(through(self._network))
+        client = RemotingClient(through(self.tls))
         async with client, trio.open_nursery() as services:
             await services.start(self.lag.run)
             services.start_soon(self.witnessing.run, client)
             services.start_soon(self._expire)
+            services.start_soon(self.tls.watch, self._clock)
             async with trio.open_nursery() as serving:
                 self.address = await serving.start(self.server.serve, self._config.listen)
                 if self._config.http.address:

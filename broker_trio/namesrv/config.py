@@ -16,6 +16,7 @@ import msgspec
 from broker_trio.model.access.config import AuthSection, auth_problems
 from broker_trio.model.addresses import NAMESERVER_PORT, door_problems
 from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
+from broker_trio.model.tls.settings import TlsSection
 from broker_trio.remoting.limits import RemotingLimits
 
 
@@ -80,6 +81,7 @@ class NameserverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     routes: RoutesSection = RoutesSection()
     hot: HotSection = HotSection()
     remoting: RemotingLimits = RemotingLimits()
+    tls: TlsSection = TlsSection()
     witness: WitnessSection = WitnessSection()
     auth: AuthSection = AuthSection()
 
@@ -90,6 +92,7 @@ def check(config: NameserverConfig) -> list[str]:
         config.listen, config.http.address, allow_insecure_listen=config.allow_insecure_listen
     )
     problems += auth_problems(config.auth)
+    problems += config.tls.problems()
     routes = config.routes
     problems.extend(
         f"routes.{field.name} must be above 0"

@@ -22,6 +22,7 @@ import anyio.abc
 
 from broker_trio.model.errors import ClientError, RemoteProtocolError
 from broker_trio.runtime.host import system_text
+from broker_trio.runtime.tls.seam import TlsError
 from broker_trio.wire.frames.command import ONEWAY, RESPONSE, Command, Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode_parts
@@ -31,6 +32,7 @@ CONNECTIONS_MAX: Final = 1_024
 CALLS_MAX: Final = 65_536  # calls that wait for an answer on one connection
 UNSENT_MAX: Final = 1 << 20  # bytes queued for one connection before callers wait
 PROBE: Final = 26_000  # a request that does nothing: any answer to it shows that CBOR was read
+TLS_ONLY: Final = "this port speaks TLS only: useTLS=true, or rocketmqs:// in broker-trio"
 
 
 class Unreachable(ClientError):
@@ -47,6 +49,15 @@ class Unreachable(ClientError):
         self.unknown = sent
 
 
+class TlsRefused(Unreachable):
+    """A certificate was refused, or only one end speaks TLS. The request was not carried out."""
+
+    retriable = False
+
+    def __init__(self, address: str, cause: str) -> None:
+        super().__init__(address, cause, sent=False)
+
+
 class ByteStream(Protocol):
     """A connected stream of bytes. `receive` raises `anyio.EndOfStream` at its end."""
 
@@ -59,6 +70,7 @@ class ByteStream(Protocol):
 
 Connect = Callable[[str], Awaitable[ByteStream]]
 Hook = Callable[[str, Command], Command | None]
+Sign = Callable[[Command], Command]
 
 
 async def connect_tcp(address: str) -> ByteStream:
@@ -97,6 +109,7 @@ class _Link:
         self.work, self.moved = anyio.Event(), anyio.Event()
         self.reading, self.writing = anyio.CancelScope(), anyio.CancelScope()
         self.broken: str | None = None
+        self.is_refused = False  # for the reason in `broken`, before the peer read any request
         self.heard = anyio.current_time()  # when its last bytes came
 
     def queue(self, frame: bytes) -> int:
@@ -111,6 +124,13 @@ class _Link:
         """Wake the callers that wait for frames to be sent: some were, or the connection broke."""
         self.moved.set()
         self.moved = anyio.Event()
+
+    def error(self, *, sent: bool) -> Unreachable:
+        """The exception for a call whose connection has broken."""
+        cause = self.broken or "connection lost"
+        if self.is_refused:
+            return TlsRefused(self.address, cause)
+        return Unreachable(self.address, cause, sent=sent)
 
     def fail(self, cause: str) -> None:
         """End all waiting calls; the reader task then closes the stream."""
@@ -129,18 +149,19 @@ class RemotingClient:
     `on_request` answers requests that peers send on these connections; it must not block, and
     returns None for no answer. `on_connect` and `on_disconnect` are called with the address of a
     connection that was opened or lost, but not for one that only finds out the peer's
-    serialisation.
+    serialisation. `sign` returns the signed form of a request, just before it is encoded.
     """
 
     def __init__(
         self,
         connect: Connect = connect_tcp,
         *,
+        sign: Sign | None = None,
         on_request: Hook | None = None,
         on_connect: Callable[[str], None] | None = None,
         on_disconnect: Callable[[str], None] | None = None,
     ) -> None:
-        self._connect, self._on_request = connect, on_request
+        self._connect, self._sign, self._on_request = connect, sign, on_request
         self._on_connect, self._on_disconnect = on_connect, on_disconnect
         self._links: dict[str, _Link] = {}
         self._connecting: dict[str, anyio.Lock] = {}
@@ -176,8 +197,7 @@ class RemotingClient:
         finally:
             link.waiting.pop(opaque, None)
         if not box:
-            cause = link.broken or "connection lost"
-            raise Unreachable(address, cause, sent=number <= link.begun)
+            raise link.error(sent=number <= link.begun)
         return box[0]
 
     async def send_oneway(self, address: str, command: Command) -> None:
@@ -188,7 +208,7 @@ class RemotingClient:
         number = await self._send(link, command)
         while link.sent < number:
             if link.broken is not None:
-                raise Unreachable(address, link.broken, sent=number <= link.begun)
+                raise link.error(sent=number <= link.begun)
             await link.moved.wait()
 
     def spoken(self, address: str) -> Serialize | None:
@@ -262,6 +282,8 @@ class RemotingClient:
                 raise Unreachable(address, f"{CONNECTIONS_MAX} connections open", sent=False)
             try:
                 stream = await self._connect(address)
+            except TlsError as error:
+                raise TlsRefused(address, str(error)) from error
             except OSError as error:
                 raise Unreachable(address, reason(error), sent=False) from error
             link = self._links[address] = _Link(address, stream)
@@ -276,7 +298,9 @@ class RemotingClient:
         while link.unsent > UNSENT_MAX and link.broken is None:
             await link.moved.wait()
         if link.broken is not None:
-            raise Unreachable(link.address, link.broken, sent=False)
+            raise link.error(sent=False)
+        if self._sign is not None and not command.flag & RESPONSE and command.code != PROBE:
+            command = self._sign(command)
         return link.queue(b"".join(encode_parts(command, command.body)))
 
     async def _write(self, link: _Link) -> None:
@@ -320,6 +344,9 @@ class RemotingClient:
                 link.heard = anyio.current_time()
                 while (command := link.frames.next_command()) is not None:
                     await self._arrived(link, command)
+            except TlsError as error:
+                link.is_refused = True
+                return str(error)
             except anyio.EndOfStream:
                 return "closed by the peer"
             except (anyio.BrokenResourceError, anyio.ClosedResourceError, OSError):
@@ -330,6 +357,8 @@ class RemotingClient:
 
     async def _arrived(self, link: _Link, command: Command) -> None:
         if command.flag & RESPONSE:
+            if command.remark == TLS_ONLY:
+                raise TlsError(f"it speaks TLS only: rocketmqs://{link.address}")
             waiting = link.waiting.get(command.opaque)
             if waiting is not None:
                 waiting[1].append(command)

@@ -19,7 +19,7 @@ The server checks deadlines once a second, by plain attributes of each connectio
 each read would cost more than the read.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Final, final
 
 import structlog
@@ -39,6 +39,7 @@ from broker_trio.remoting.dispatch import (
 )
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.remoting.stats import RemotingStats
+from broker_trio.runtime.tls.stream import TlsStream
 from broker_trio.wire.frames.command import ONEWAY, RESPONSE, Command
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode_parts
@@ -47,6 +48,8 @@ log = structlog.get_logger("remoting")
 REMARK_CHARS_MAX: Final = 1_024  # remarks may repeat text of the peer
 JOIN_BYTES_MAX: Final = 1 << 20  # the most bytes of answers that are joined for one send
 LARGE_BODY: Final = 4_096  # bytes; such a request is answered before the next one is handled
+
+ReadFirst = Callable[["Connection", trio.abc.Stream], Awaitable[bytes]]
 
 
 @final
@@ -68,6 +71,8 @@ class Connection:
         """`relieve` closes connections when the buffers of all of them together pass a limit."""
         self.id = session_id
         self.peer_address = peer_address
+        self.is_tls = False
+        self.user = ""
         self.opened = self.last_active = trio.current_time()
         self.frame_began: float | None = None  # when the unfinished frame began
         self.send_began: float | None = None
@@ -97,26 +102,29 @@ class Connection:
     def closed(self) -> bool:
         return self._closed
 
-    async def run(self) -> None:
+    def secured(self, stream: TlsStream) -> None:
+        """Use this stream from now on: its handshake is complete."""
+        self._stream, self._send_nowait = stream, stream.send_nowait
+        self.is_tls, self.frame_began = True, None
+
+    async def run(self, read_first: ReadFirst | None = None) -> None:
         """Serve until the peer disconnects or breaks the protocol, or `scope` is cancelled."""
         try:
             with self.scope:
                 async with trio.open_nursery() as nursery:
                     self._nursery = nursery
                     nursery.start_soon(self._write_later)
-                    await self._read()
+                    await self._read(read_first)
                     nursery.cancel_scope.cancel()
         except* (trio.BrokenResourceError, trio.ClosedResourceError):
             pass  # the peer disconnected, which is no error
         finally:
             self._close()
 
-    async def _read(self) -> None:
-        stream, size = self._stream, self._limits.read_bytes
-        while True:
-            data = await stream.receive_some(size)
-            if not data:
-                return
+    async def _read(self, read_first: ReadFirst | None) -> None:
+        plain, size = self._stream, self._limits.read_bytes
+        data = await (read_first(self, plain) if read_first else plain.receive_some(size))
+        while data:
             self._stats.bytes_in += len(data)
             try:
                 while self._feed(data):
@@ -132,6 +140,7 @@ class Connection:
                 return
             if not self._answer_now():
                 await self._drain()
+            data = await self._stream.receive_some(size)
 
     def _answer_now(self) -> bool:
         try:

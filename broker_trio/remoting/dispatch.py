@@ -44,6 +44,8 @@ class Session(Protocol):
 
     id: int
     peer_address: str
+    is_tls: bool
+    user: str  # the account of its last valid signature; empty for a stranger
 
     @property
     def closed(self) -> bool: ...

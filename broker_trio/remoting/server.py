@@ -16,6 +16,8 @@ from broker_trio.remoting.connection import Connection
 from broker_trio.remoting.dispatch import Dispatcher
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.remoting.stats import RemotingStats
+from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.remoting.tls.opening import PortOpening
 from broker_trio.runtime.seams import Listener, Network
 
 log = structlog.get_logger("remoting")
@@ -32,6 +34,7 @@ class RemotingServer:
 
     `batch_done` is called after the requests of a socket read were handled and before their answers
     are sent, `batch_sent` afterwards. `on_close` is called with each connection that has ended.
+    With a `TlsNetwork`, connections speak TLS as its settings say.
     """
 
     def __init__(
@@ -50,6 +53,7 @@ class RemotingServer:
         self._network, self._limits = network, limits
         self._batch_done, self._batch_sent = batch_done, batch_sent
         self._on_close = on_close
+        self._read_first = PortOpening(network).open if isinstance(network, TlsNetwork) else None
         self._next_id = 0
         self._per_host: dict[str, int] = {}
         self._doors: list[trio.CancelScope] = []
@@ -109,7 +113,7 @@ class RemotingServer:
         self.stats.connections += 1
         self.stats.accepted += 1
         try:
-            await connection.run()
+            await connection.run(self._read_first)
         finally:
             self._forget(connection, host)
             await trio.aclose_forcefully(stream)
@@ -141,7 +145,8 @@ class RemotingServer:
         """Close the connections with the largest buffers until the limits of all are kept."""
         limits, stats = self._limits, self.stats
         while stats.buffered_bytes > limits.buffered_bytes_max:
-            largest = max(self.connections.values(), key=lambda one: one.buffered)
+            holders = (one for one in self.connections.values() if one.buffered)
+            largest = max(holders, key=lambda one: (not one.user, one.buffered))  # strangers first
             self._give_up(largest, "too_large", "buffered_bytes_max", largest.buffered)
         while stats.outbound_bytes > limits.outbound_total_bytes_max:
             largest = max(self.connections.values(), key=lambda one: one.unsent)

@@ -1,14 +1,16 @@
-"""Reads facts of the host: open files and their limit, processors, texts of error numbers.
+"""Reads facts of the host: open files and their limit, processors, error texts, key files.
 
 Segments, key indexes and connections need file descriptors. A broker without any left refuses
 connections first and then fails to begin a new segment, so operators watch their number.
 """
 
+import errno
 import os
 import resource
 from typing import NamedTuple
 
 DESCRIPTORS = "/proc/self/fd"
+FILE_BYTES_MAX = 4 << 20
 
 
 class DescriptorUse(NamedTuple):
@@ -31,6 +33,17 @@ def open_files() -> DescriptorUse:
     except OSError:
         used = -1
     return DescriptorUse(used, -1 if soft == resource.RLIM_INFINITY else soft)
+
+
+def read_file(path: str) -> bytes:
+    """The content of a small file, such as a key or a certificate. Raises `OSError`."""
+    if os.path.exists(path) and not os.path.isfile(path):  # reading a pipe might never end
+        raise OSError(errno.EINVAL, "Not a regular file", path)
+    with open(path, "rb") as file:
+        content = file.read(FILE_BYTES_MAX + 1)
+    if len(content) > FILE_BYTES_MAX:
+        raise OSError(errno.EFBIG, f"Larger than {FILE_BYTES_MAX} bytes", path)
+    return content
 
 
 def processors() -> int:

@@ -1,8 +1,9 @@
-"""Defines the four seams, the interfaces between the programs and the operating system.
+"""Defines the seams, the interfaces between the programs and the operating system.
 
 Clock, Disk (with File), Network and Entropy each have a real version in this folder and a
 simulated one in `broker_trio.sim`; `tests/contract/suites/` holds a suite that both must pass.
 Nothing above `runtime/` imports `os`, `socket`, `time`, `random` or `threading`.
+The fifth seam, Tls, is in runtime/tls/seam.py.
 
 Rules that every version keeps:
 
@@ -14,12 +15,13 @@ Rules that every version keeps:
 """
 
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 
 import trio
 
 Entropy = random.Random  # for ids, jitter and choices, which a seed can repeat
+ReadFile = Callable[[str], bytes]  # a key or certificate, by its path on the host; raises OSError
 Buffer = bytes | bytearray | memoryview
 
 

@@ -102,6 +102,13 @@ known_settings:
       retention_hours: {}
       retention_interval_ms: {}
       unflushed_bytes_max: {}
+    tls:
+      ca_file: {}
+      certificate_file: {}
+      client_certificates: {}
+      mode: {}
+      names: {}
+      plaintext_from: {}
     topics:
       auto_create_subscription_group: {}
       auto_create_topic_enable: {}
@@ -157,6 +164,13 @@ known_settings:
       scan_interval_s: {}
       topics_max: {}
       topics_per_registration_max: {}
+    tls:
+      ca_file: {}
+      certificate_file: {}
+      client_certificates: {}
+      mode: {}
+      names: {}
+      plaintext_from: {}
     witness:
       heartbeat_ms: {}
       lease_ms: {}

@@ -29,6 +29,8 @@ class DistantSession:
     id = 0  # connections count from 1
     closed = True
     parked_full = False
+    is_tls = False
+    user = ""
 
     def __init__(self, peer_address: str) -> None:
         """Raises `RemoteProtocolError` for an address that no record can hold."""

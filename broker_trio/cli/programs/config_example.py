@@ -82,6 +82,8 @@ def toml_text(value: object) -> str:
         return "true" if value else "false"
     if isinstance(value, tuple):
         return f"[{', '.join(map(toml_text, value))}]"
+    if value == {}:
+        return "{}"
     if isinstance(value, str):
         return json.dumps(value, ensure_ascii=False)
     assert isinstance(value, int | float), f"no TOML for {value!r}"

@@ -50,6 +50,8 @@ class FakeSession:
     id: int = field(default_factory=lambda: next(_ids))
     closed: bool = False
     parked_full: bool = False
+    is_tls: bool = False
+    user: str = ""
     sent: list[Command] = field(default_factory=list)
     reply: Command | Exception | None = None
 

@@ -67,6 +67,8 @@ class FakeSession:
     peer_address: str = "10.9.9.9:5000"
     closed: bool = False
     parked_full: bool = False
+    is_tls: bool = False
+    user: str = ""
 
     def send_oneway(self, _command: Command) -> bool:
         return False

@@ -1,0 +1,171 @@
+"""Gives TLS to a program's connections as `[tls]` says, and reads its files again as they change.
+
+Changed files are loaded beside the old ones, which stay in use if that fails. Open connections go
+on either way.
+"""
+
+from typing import Final, final
+
+import structlog
+import trio
+
+from broker_trio.model.addresses import host_of
+from broker_trio.model.errors import ConfigError
+from broker_trio.model.tls.certificate import Certificate
+from broker_trio.model.tls.settings import TlsSection
+from broker_trio.remoting.tls.connect import name_to_check
+from broker_trio.runtime import host
+from broker_trio.runtime.seams import Clock, Listener, Network, ReadFile
+from broker_trio.runtime.tls import openssl
+from broker_trio.runtime.tls.seam import NO_TLS, Tls, TlsError, TlsIdentity
+from broker_trio.runtime.tls.stream import TlsStream
+
+RELOAD_S: Final = 10.0
+REPEAT_S: Final = 60.0  # a line about the same thing is logged no more often
+SAID_MAX: Final = 100  # lines in that time, however many strangers come
+
+log = structlog.get_logger("tls")
+
+
+@final
+class TlsNetwork:
+    """A `Network` whose `connect` follows the mode. Raises `ConfigError` for unusable files.
+
+    Its listeners give plain streams, since each protocol has its own way to refuse plaintext; the
+    servers call `accept` for those that begin with `HELLO`.
+    """
+
+    def __init__(
+        self,
+        plain: Network,
+        settings: TlsSection,
+        read_file: ReadFile = host.read_file,
+        tls: Tls = openssl.load,
+    ) -> None:
+        self.plain, self.settings = plain, settings
+        self.handshakes = {"ok": 0, "failed": 0, "plaintext_refused": 0}  # accepted connections
+        self.is_current = True  # false while the files on disk do not load
+        self._read_file, self._tls = read_file, tls
+        self._contents: tuple[bytes, bytes] | None = None
+        self._identity: TlsIdentity | None = None
+        self._said: set[tuple[str, str]] = set()
+        self._said_until = float("-inf")
+        if settings.is_on:
+            self._load()
+
+    async def listen(self, address: str) -> Listener:
+        return await self.plain.listen(address)
+
+    async def connect(self, address: str) -> trio.abc.Stream:
+        """Try TLS, then plaintext where that is allowed.
+
+        A failure is not remembered: the peer may come back in another mode a second later.
+        """
+        if self._identity is None:
+            return await self.plain.connect(address)
+        session = self._identity.client.connect(name_to_check(address, self.settings.names))
+        stream = TlsStream(await self.plain.connect(address), session)
+        try:
+            await stream.handshake(b"", trio.Lock())
+        except BaseException as error:
+            await trio.aclose_forcefully(stream)
+            if not (
+                isinstance(error, OSError) and self.settings.allows_plaintext(stream.peer_address)
+            ):
+                raise
+            if isinstance(error, TlsError) and str(error) != NO_TLS:
+                self._warn("tls.fell_back_to_plaintext", address, str(error))
+            return await self.plain.connect(address)
+        return stream
+
+    async def accept(self, plain: trio.abc.Stream, first: bytes, turn: trio.Lock) -> TlsStream:
+        """Answer a handshake that began with `first`; see `TlsStream.handshake`.
+
+        Raises `trio.BrokenResourceError` if it fails. The caller closes `plain`.
+        """
+        assert self._identity is not None
+        stream, result = TlsStream(plain, self._identity.accept()), "failed"
+        try:
+            await stream.handshake(first, turn)
+            result = "ok"
+        except OSError as error:
+            cause = str(error) if isinstance(error, TlsError) else "it left; does it trust our CA?"
+            self._warn("tls.handshake_failed", stream.peer_address, cause)
+            raise trio.BrokenResourceError(cause) from error
+        finally:
+            self.handshakes[result] += 1
+        return stream
+
+    def refused_plaintext(self, peer: str) -> None:
+        """Count and log a peer that was turned away for lack of TLS."""
+        self.handshakes["plaintext_refused"] += 1
+        self._warn("tls.plaintext_refused", peer, "it is not in tls.plaintext_from")
+
+    def known(self) -> dict[str, list[str]]:
+        """The fingerprints of the CAs and of the certificate in use, for rotations."""
+        if self._identity is None:
+            return {"ca": [], "certificate": []}
+        return {
+            "ca": [each.fingerprint for each in self._identity.authorities],
+            "certificate": [self._identity.chain[0].fingerprint],
+        }
+
+    def first_to_expire(self) -> dict[str, Certificate]:
+        """By role, "server" and "ca". CAs that did not sign our certificate do not count."""
+        if self._identity is None:
+            return {}
+        chain, authorities = self._identity.chain, self._identity.authorities
+        issuers = {each.issuer for each in chain}
+        ours = [each for each in authorities if each.subject in issuers] or authorities
+        return {
+            role: min(certificates, key=lambda each: each.expires_s)
+            for role, certificates in (("server", chain), ("ca", ours))
+        }
+
+    async def watch(self, clock: Clock) -> None:
+        """Follow the files until cancelled. Returns at once if TLS is disabled."""
+        while self.settings.is_on:
+            for role, each in self.first_to_expire().items():
+                if each.expires_s * 1_000 < clock.wall_ms() and self._is_news("expired", role):
+                    advice = "site.yml renews it" if role == "server" else "rotate.yml -e what=ca"
+                    log.error("tls.expired", role=role, since=each.expires, advice=advice)
+            await trio.sleep(RELOAD_S)
+            self.reload()
+
+    def reload(self) -> None:
+        """Use the files if they have changed and are good."""
+        try:
+            if self._load():
+                log.info("tls.reloaded", **self.known())
+        except ConfigError as error:
+            if self._is_news("reload", str(error)) or self.is_current:
+                log.error("tls.reload_failed", problem=str(error), in_use="the last good files")  # noqa: TRY400
+            self.is_current = False
+        else:
+            self.is_current = True
+
+    def _load(self) -> bool:
+        contents = self._read("certificate_file"), self._read("ca_file")
+        if contents == self._contents:
+            return False
+        self._identity, self._contents = self._tls(self.settings, *contents), contents
+        return True
+
+    def _read(self, setting: str) -> bytes:
+        path = getattr(self.settings, setting)
+        try:
+            return self._read_file(path)
+        except OSError as error:
+            raise ConfigError(f"{setting} {path}: {error.strerror}") from error
+
+    def _warn(self, event: str, peer: str, cause: str) -> None:
+        if self._is_news(event, host_of(peer)):
+            log.warning(event, peer=peer, cause=cause)
+
+    def _is_news(self, event: str, about: str) -> bool:
+        if (now := trio.current_time()) >= self._said_until:
+            self._said, self._said_until = set(), now + REPEAT_S
+        if (event, about) in self._said or len(self._said) >= SAID_MAX:
+            return False
+        self._said.add((event, about))
+        return True

@@ -1,0 +1,4 @@
+"""The Tls seam: seam.py defines it, openssl.py implements it, stream.py puts it on a Trio stream.
+
+Only stream.py imports Trio, which a user's program on asyncio must not pay for.
+"""

@@ -1,0 +1,207 @@
+"""Implements the Tls seam with the module ssl, on buffers in memory."""
+
+import ssl
+from collections.abc import Iterator
+from contextlib import contextmanager
+from ssl import SSLContext
+from typing import Any, Final, final
+
+from broker_trio.model.errors import ConfigError
+from broker_trio.model.tls.certificate import Certificate, read_certificates
+from broker_trio.model.tls.settings import TlsSection
+from broker_trio.runtime.ambient import wall_ms
+from broker_trio.runtime.tls.seam import NO_TLS, NOT_ADMITTED, TlsError, TlsIdentity
+
+__all__ = ["OpenSslClient", "SSLContext", "client_context", "load"]
+
+CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"  # of TLS 1.2
+CURVE: Final = "prime256v1"  # every client has it, and a host's default may be much slower
+NO_CHECK_TIME: Final = 0x200000  # a flag of OpenSSL for which the module ssl has no name
+RECORD_BYTES: Final = 16 << 10
+SLICE_BYTES: Final = 2 * RECORD_BYTES  # a MemoryBIO never shrinks, so it gets no more at a time
+HANDSHAKE_BYTES_MAX: Final = 64 << 10
+VERIFY_MODES: Final = {
+    "none": ssl.CERT_NONE,
+    "optional": ssl.CERT_OPTIONAL,
+    "require": ssl.CERT_REQUIRED,
+}
+EXPIRED: Final = 10  # this and the next two are results of OpenSSL's verification
+UNTRUSTED: Final = (2, 7, 18, 19, 20, 21)
+MISNAMED: Final = (62, 64)
+CERTIFICATE_ALERTS: Final = (
+    "TLSV13_ALERT_CERTIFICATE_REQUIRED",
+    "TLSV1_ALERT_UNKNOWN_CA",
+    "SSLV3_ALERT_BAD_CERTIFICATE",
+    "SSLV3_ALERT_UNSUPPORTED_CERTIFICATE",
+)
+
+
+@final
+class OpenSslSession:
+    """Implements `TlsSession`."""
+
+    def __init__(self, context: SSLContext, *, is_server: bool, name: str | None = None) -> None:
+        self.has_ended = False
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._ssl = context.wrap_bio(self._incoming, self._outgoing, is_server, name)
+        self._handshake_bytes = 0
+
+    def handshake(self, received: bytes) -> bool:
+        self._handshake_bytes += self._incoming.write(received)
+        try:
+            self._ssl.do_handshake()
+        except ssl.SSLWantReadError:
+            if self._handshake_bytes > HANDSHAKE_BYTES_MAX:
+                raise TlsError(f"a TLS handshake of over {HANDSHAKE_BYTES_MAX} bytes") from None
+            return False
+        except ssl.SSLError as error:
+            raise TlsError(self._explain(error)) from error
+        return True
+
+    def output(self) -> bytes:
+        return self._outgoing.read()
+
+    def decrypt(self, received: bytes | memoryview) -> bytes:
+        if len(received) > SLICE_BYTES:
+            return b"".join(map(self.decrypt, _slices(received)))
+        incoming, parts = self._incoming, []
+        incoming.write(received)
+        try:
+            while incoming.pending and not self.has_ended:  # cheaper than reading until it raises
+                parts.append(part := self._ssl.read(RECORD_BYTES))
+                self.has_ended = not part
+        except ssl.SSLWantReadError:  # the rest of the record comes with the next read
+            pass
+        except ssl.SSLError as error:
+            if error.reason in CERTIFICATE_ALERTS:  # TLS 1.3 says so after the client's handshake
+                raise TlsError(NOT_ADMITTED) from error
+            raise ConnectionError(f"TLS failed: {_words(error)}") from error
+        if self._outgoing.pending > RECORD_BYTES:  # refusals that leave only with the next data
+            raise ConnectionError("TLS failed: the peer keeps asking to renegotiate")
+        return b"".join(parts)
+
+    def encrypt(self, data: bytes | memoryview) -> bytes:
+        if len(data) > SLICE_BYTES:
+            return b"".join(map(self.encrypt, _slices(data)))
+        try:
+            self._ssl.write(data)
+        except ssl.SSLError as error:
+            raise ConnectionError(f"TLS failed: {_words(error)}") from error
+        return self._outgoing.read()
+
+    def _explain(self, error: ssl.SSLError) -> str:
+        if isinstance(error, ssl.SSLCertVerificationError):
+            chain = self._peer_chain()
+            if chain and error.verify_code in UNTRUSTED:
+                return chain[-1].say_untrusted()
+            if chain and error.verify_code in MISNAMED:
+                return chain[0].say_misnamed(self._ssl.server_hostname or "")
+            if chain and error.verify_code == EXPIRED and chain[0].expires_s * 1_000 <= wall_ms():
+                return chain[0].say_expired()
+            return f"its certificate or one of its CAs is refused: {error.verify_message}"
+        if not self._ssl.server_side:
+            if error.reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
+                return NO_TLS
+            if error.reason in CERTIFICATE_ALERTS:
+                return NOT_ADMITTED
+        return f"the TLS handshake failed: {_words(error)}"
+
+    def _peer_chain(self) -> list[Certificate]:
+        """The refused certificates, if they can be had: the method is public only from 3.13 on."""
+        wrapper: Any = self._ssl
+        try:
+            chain = wrapper._sslobj.get_unverified_chain() or ()  # noqa: SLF001
+            return read_certificates("".join(each.public_bytes() for each in chain).encode())
+        except (AttributeError, ValueError):
+            return []
+
+
+@final
+class OpenSslClient:
+    """Implements `TlsClient` with any context for clients."""
+
+    def __init__(self, context: SSLContext) -> None:
+        self._context = context
+
+    def connect(self, name: str) -> OpenSslSession:
+        try:
+            return OpenSslSession(self._context, is_server=False, name=name)
+        except (ValueError, TypeError, ssl.SSLError) as error:
+            raise TlsError(f"TLS to {name!r} cannot begin: {error}") from error
+
+
+def client_context(ca_file: str = "", certificate_file: str = "") -> OpenSslClient:
+    """A user's client. Without `ca_file` it trusts the system's CAs. Raises `ConfigError`."""
+    return OpenSslClient(_context(ssl.PROTOCOL_TLS_CLIENT, ca_file, certificate_file))
+
+
+def load(settings: TlsSection, certificate_pem: bytes, ca_pem: bytes) -> TlsIdentity:
+    """Implements `Tls`. OpenSSL reads the files once more, since it takes keys only by path."""
+    with _reading("certificate_file", settings.certificate_file):
+        chain = read_certificates(certificate_pem)
+    with _reading("ca_file", settings.ca_file):
+        authorities = read_certificates(ca_pem)
+    client = _context(ssl.PROTOCOL_TLS_CLIENT, settings.ca_file, settings.certificate_file)
+    server = _context(ssl.PROTOCOL_TLS_SERVER, settings.ca_file, settings.certificate_file)
+    client.verify_flags |= NO_CHECK_TIME
+    server.verify_flags |= NO_CHECK_TIME
+    server.verify_mode = VERIFY_MODES[settings.client_certificates]
+    server.num_tickets = 0  # after a failover clients come to a host that could not resume
+    server.set_ecdh_curve(CURVE)
+    with _reading("certificate_file", settings.certificate_file):
+        _try_handshake(client, server)
+    return TlsIdentity(
+        lambda: OpenSslSession(server, is_server=True), OpenSslClient(client), chain, authorities
+    )
+
+
+def _context(protocol: int, ca_file: str, certificate_file: str) -> SSLContext:
+    context = SSLContext(protocol)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.options |= ssl.OP_NO_COMPRESSION | ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_TICKET
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # ca_file may hold an intermediate CA
+    context.set_ciphers(CIPHERS)
+    if ca_file:
+        with _reading("ca_file", ca_file):
+            context.load_verify_locations(ca_file)
+    else:
+        context.load_default_certs()
+    if certificate_file:
+        with _reading("certificate_file", certificate_file):
+            context.load_cert_chain(certificate_file, password=_refuse_password)
+    return context
+
+
+def _refuse_password() -> str:
+    """Without this OpenSSL would ask at the terminal, while the event loop stands still."""
+    raise ValueError("its key is encrypted: openssl pkey -in FILE writes it without a password")
+
+
+def _try_handshake(client: SSLContext, server: SSLContext) -> None:
+    """Connect two contexts in memory, without checking a name. Raises `TlsError`."""
+    asking = OpenSslSession(client, is_server=False)
+    serving = OpenSslSession(server, is_server=True)
+    asking.handshake(b"")
+    while not serving.handshake(asking.output()):
+        asking.handshake(serving.output())
+
+
+@contextmanager
+def _reading(setting: str, path: str) -> Iterator[None]:
+    """Turn each failure into a `ConfigError` that names the file."""
+    try:
+        yield
+    except ssl.SSLError as error:
+        cause = _words(error) if error.reason else "a key or certificate is missing or damaged"
+        raise ConfigError(f"{setting} {path}: {cause}") from error
+    except (OSError, ValueError) as error:
+        raise ConfigError(f"{setting} {path}: {getattr(error, 'strerror', '') or error}") from error
+
+
+def _words(error: ssl.SSLError) -> str:
+    return error.reason.lower().replace("_", " ") if error.reason else str(error)
+
+
+def _slices(data: bytes | memoryview) -> list[memoryview]:
+    view = memoryview(data)
+    return [view[at : at + SLICE_BYTES] for at in range(0, len(view), SLICE_BYTES)]
