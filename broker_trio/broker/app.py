@@ -23,12 +23,14 @@ from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.broker.metrics.remoting_samples import remoting_samples
 from broker_trio.broker.metrics.samples import broker_samples, process_samples, recovery_samples
-from broker_trio.broker.pair.pairing import Pairing, check_key
+from broker_trio.broker.pair.pairing import Pairing
 from broker_trio.broker.pair.samples import detour_samples, pair_samples
+from broker_trio.broker.pair.stream.keys import PairKeys, checked
 from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.metrics import http
 from broker_trio.metrics.collector import Identity, MetricsCollector, Sample
 from broker_trio.metrics.exposition import Exposition
+from broker_trio.metrics.tls_samples import tls_samples
 from broker_trio.model.addresses import VIP_OFFSET, neighbour
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.hosts import encode_host
@@ -68,11 +70,14 @@ class BrokerApp:
         read_file: ReadFile = host.read_file,
         tls: Tls = openssl.load,
     ) -> None:
-        """`pair_key` is the content of `replication.key_file`."""
+        """`pair_key` is a key that never changes, in place of the files of `[replication]`."""
         if problems := check(config):
             raise ConfigError("\n".join(problems))
-        check_key(config, pair_key)
-        self._pair_key = pair_key
+        self.pair_keys, self._read_keys = PairKeys(), None if pair_key else read_file
+        if pair_key:
+            self.pair_keys.all = (checked(pair_key, "key_file", config.replication.key_file),)
+        else:
+            self.pair_keys.read(config.replication, read_file)
         self.address = config.address
         self.http_address = ""
         self.parts: BrokerParts | None = None
@@ -101,6 +106,8 @@ class BrokerApp:
         client = RemotingClient(through(self._network), on_disconnect=self._disconnected)
         async with client, trio.open_nursery() as nursery:
             nursery.start_soon(self.tls.watch, self._clock)
+            if self._read_keys is not None:
+                nursery.start_soon(self.pair_keys.watch, self._config.replication, self._read_keys)
             watched = self._disk.exists(ABORT_PATH)
             if watched:  # recovery may be long
                 await self._open_http(nursery)
@@ -134,7 +141,12 @@ class BrokerApp:
             return
         identity = Identity(config.cluster_name, "broker", config.broker_name)
         collector = MetricsCollector(identity, [self._samples], series_max=config.http.series_max)
-        observed = http.Observed(Exposition(collector), self.readiness)
+        observed = http.Observed(
+            Exposition(collector),
+            self.readiness,
+            tls=self.tls,
+            hides_reasons=config.auth.mode == "enforcing",
+        )
         self.http_address = await nursery.start(http.serve, observed, config.http.address)
 
     async def _open_store(self, nursery: trio.Nursery, client: RemotingClient) -> BrokerParts:
@@ -166,7 +178,7 @@ class BrokerApp:
                 registrar=parts.registrar,
                 clock=self._clock,
                 disk=self._disk,
-                network=self.tls.plain,  # Apache's replication has no TLS
+                network=self._network,
                 client=client,
                 config=self._config,
                 address=self.address,
@@ -187,14 +199,14 @@ class BrokerApp:
             entropy=self._entropy,
             config=self._config,
             address=self.address,
-            key=self._pair_key,
+            keys=self.pair_keys,
             store=parts.store,
             tables=tables,
             schedule=parts.schedule,
             stats=parts.stats,
         )
         parts.join(pairing)
-        parts.pass_on(self._clock, self._network, self._entropy, self._pair_key)
+        parts.pass_on(self._clock, self._network, self._entropy, self.pair_keys)
 
     async def _listen(
         self,
@@ -250,6 +262,7 @@ class BrokerApp:
         if self._store is not None:
             yield from recovery_samples(self._store.progress)
         parts, server = self.parts, self._server
+        yield from tls_samples(self.tls, server)
         if parts is not None and server is not None:
             yield from broker_samples(parts, self._disk.usage(), self._clock.wall_ms())
             yield from remoting_samples(server.stats, server.dispatcher)

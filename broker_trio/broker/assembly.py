@@ -31,6 +31,7 @@ from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.metrics.message_ages import Ages
 from broker_trio.broker.pair.pairing import Pairing
+from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.passing.detour import Detour
 from broker_trio.broker.passing.lingering import Lingering
 from broker_trio.broker.passing.link import PassLink
@@ -238,17 +239,17 @@ class BrokerParts:
         pairing.join(self.admission, self.send, self.retry, self.registrar, self.pull, self.held)
         self.runtime.replica = pairing.service
 
-    def pass_on(self, clock: Clock, network: Network, entropy: Entropy, key: bytes) -> None:
+    def pass_on(self, clock: Clock, network: Network, entropy: Entropy, keys: PairKeys) -> None:
         """After `join`: hold or pass on the sends that a replica with automatic takeover gets."""
         pairing, name = self.pairing, self.identity.broker_name
         if pairing is None or pairing.autopilot is None:
             return
         replica, acks, autopilot = pairing.replica, pairing.replication.acks, pairing.autopilot
-        link = PassLink(RemotingClient(through(network)), replica.settings.peer, key, name)
+        link = PassLink(RemotingClient(through(network)), replica.settings.peer, keys, name)
         detour = self.detour = Detour(replica, acks, self.admission, autopilot.memory, link, clock)
         replay = SendReplay(Dispatcher(self._routes(self.send, self.retry)), self.send, self.store)
         self.lingering = Lingering(detour, autopilot, self.stats, clock)
-        self.requests += (PassReceiver(replay, detour.stores_directly, key, name, entropy),)
+        self.requests += (PassReceiver(replay, detour.stores_directly, keys, name, entropy),)
         self._passing = (replay.run, partial(detour.run, replay), self.lingering.run)
 
     def services(self) -> tuple[Service, ...]:

@@ -73,6 +73,7 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     peer: PeerAddress = ""
     others: BrokerAddresses = ()
     key_file: str = ""
+    next_key_file: str = ""  # a second key that is accepted during a rotation; may be absent
     listen: ListenAddress = ""  # for replication; empty = port + 1 of the broker's `listen`
     in_sync_replicas_min: int = 2  # of mode sync
     slave_timeout_ms: int = 3_000
@@ -209,7 +210,7 @@ def _pair_problems(config: BrokerConfig) -> list[str]:
     """The mistakes in the section [replication]."""
     pair, problems = config.replication, []
     if not pair.is_on:
-        names = ("others", "key_file", "listen", "floating_address")
+        names = ("others", "key_file", "next_key_file", "listen", "floating_address")
         unused = [name for name in names if getattr(pair, name)]
         return [f"replication.{name} without replication.peer" for name in unused]
     problems += [
@@ -268,6 +269,10 @@ def _classic_problems(config: BrokerConfig) -> list[str]:
         problems.append(f"listen = {config.listen}: classic slaves must know the port")
     if bool(classic.user) != bool(classic.secret_file):
         problems.append("classic.user and classic.secret_file need each other")
+    if config.tls.mode == "enforcing" and not config.tls.plaintext_from:
+        problems.append(
+            "Apache's replication has no TLS: [classic] needs its peer in tls.plaintext_from"
+        )
     if classic.broker_id < 1:
         problems.append(f"classic.broker_id = {classic.broker_id}, a slave's is 1, 2, …")
     return problems

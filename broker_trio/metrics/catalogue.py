@@ -24,6 +24,7 @@ from broker_trio.metrics.families import (
 from broker_trio.metrics.families_broker import BROKER_FAMILIES, NATIVE_FAMILIES
 from broker_trio.metrics.families_nameserver import NAMESERVER_FAMILIES, SHARED_FAMILIES
 from broker_trio.metrics.families_pair import PAIR_FAMILIES
+from broker_trio.metrics.families_tls import TLS_FAMILIES
 
 SERIES_MAX: Final = 50_000
 """Series of one program at most, as in RocketMQ; beyond it the newest label sets are dropped."""
@@ -65,6 +66,7 @@ HOST_FAMILIES: Final = table(
 
 FAMILIES: Final[tuple[Family, ...]] = (
     *SHARED_FAMILIES,
+    *TLS_FAMILIES,
     *NATIVE_FAMILIES,
     *BROKER_FAMILIES,
     *PAIR_FAMILIES,

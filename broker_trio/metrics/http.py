@@ -7,6 +7,9 @@
                     "progress": {"recovery": 0.42}}
     GET /metrics   Prometheus' text format
 
+HTTP and HTTPS share the port. Everybody gets /livez and the status of /readyz, since load balancers
+cannot sign in. The rest needs TLS and an account (HTTP Basic) where the settings enforce them.
+
 Importing Starlette and Hypercorn takes a quarter of a second, in which the event loop stands still.
 So `serve` imports them, and a program calls it last, unless people may want to watch a long
 recovery by it. There are no threads: every endpoint is a coroutine on the program's loop.
@@ -14,6 +17,7 @@ recovery by it. There are no threads: every endpoint is a coroutine on the progr
 Connections are accepted here and handed to Hypercorn one by one (`http_line.py`).
 """
 
+import base64
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from math import inf
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -24,6 +28,7 @@ import trio
 
 from broker_trio.metrics.exposition import CONTENT_TYPE, Exposition
 from broker_trio.metrics.http_line import HttpLimits, HttpLine
+from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.network import RealNetwork
 from broker_trio.runtime.seams import Listener, Network
 
@@ -34,6 +39,8 @@ if TYPE_CHECKING:
 
 HEADER_BYTES_MAX: Final = 16 << 10
 HTTP_LIMITS: Final = HttpLimits()
+REFUSAL_S: Final = 1.0  # the answer to a wrong account waits, which slows down guessing
+CHALLENGE: Final = {"www-authenticate": 'Basic realm="broker-trio", charset="UTF-8"'}
 
 log = structlog.get_logger()
 
@@ -55,33 +62,83 @@ class Readiness(NamedTuple):
 
 
 class Observed(NamedTuple):
-    """The metrics and the readiness of a program."""
+    """The metrics and the readiness of a program, and who may see them.
+
+    `admits` gets user (empty for none), secret, the peer's address, and whether it speaks TLS.
+    `hides_reasons`: /readyz gives its reasons only to those who sign in.
+    """
 
     exposition: Exposition
     readiness: Callable[[], Readiness]
+    admits: Callable[[str, str, str, bool], bool] = lambda *_: True
+    tls: TlsNetwork | None = None
+    hides_reasons: bool = False
+
+
+def basic_account(header: str) -> tuple[str, str]:
+    """User and secret of an Authorization header; both empty if it holds none."""
+    scheme, _, encoded = header.partition(" ")
+    try:
+        user, _, secret = base64.b64decode(encoded).decode().partition(":")
+    except ValueError:
+        return "", ""
+    return (user, secret) if scheme.lower() == "basic" else ("", "")
+
+
+async def _is_admitted(observed: Observed, request: "Request") -> bool:
+    line: HttpLine = request.state.line
+    user, secret = basic_account(request.headers.get("authorization", ""))
+    if observed.admits(user, secret, line.peer_address, line.is_tls):
+        return True
+    if user:
+        await trio.sleep(REFUSAL_S)
+    return False
+
+
+async def _sees_reasons(observed: Observed, request: "Request") -> bool:
+    """A probe without an account is not put to `admits`, which would count it as a failure."""
+    if request.state.line.needs_tls:
+        return False
+    if not observed.hides_reasons:
+        return True
+    return "authorization" in request.headers and await _is_admitted(observed, request)
 
 
 def application(observed: Observed) -> "Starlette":
-    """The ASGI app, for `serve` and for tests."""
+    """The ASGI app. It finds each request's `HttpLine` in its state."""
     from starlette.applications import Starlette  # noqa: PLC0415 -- see the module's docstring
     from starlette.responses import Response, StreamingResponse  # noqa: PLC0415
     from starlette.routing import Route  # noqa: PLC0415
 
-    async def paths(_request: "Request") -> "Response":
+    def to_https(request: "Request") -> "Response":
+        assert observed.tls is not None
+        observed.tls.refused_plaintext(request.state.line.peer_address)
+        address = f"https://{request.headers.get('host', 'HOST')}{request.scope['path']}"
+        return Response(f"this port speaks TLS only: {address}\n", 403, media_type="text/plain")
+
+    async def paths(request: "Request") -> "Response":
+        if request.state.line.needs_tls:
+            return to_https(request)
         return Response("/livez\n/readyz\n/metrics\n", media_type="text/plain")
 
     async def livez(_request: "Request") -> "Response":
         return Response("alive\n", media_type="text/plain")
 
-    async def readyz(_request: "Request") -> "Response":
+    async def readyz(request: "Request") -> "Response":
         readiness = observed.readiness()
+        if not await _sees_reasons(observed, request):
+            readiness = Readiness(readiness.ready)
         return Response(
             readiness.to_json(),
             status_code=200 if readiness.ready else 503,
             media_type="application/json",
         )
 
-    async def metrics(_request: "Request") -> "Response":
+    async def metrics(request: "Request") -> "Response":
+        if request.state.line.needs_tls:
+            return to_https(request)
+        if not await _is_admitted(observed, request):
+            return Response("not allowed\n", 401, CHALLENGE, media_type="text/plain")
         pieces = await observed.exposition.pieces()
         headers = {"content-type": CONTENT_TYPE, "content-length": str(sum(map(len, pieces)))}
         return StreamingResponse(OneByOne(pieces), headers=headers)
@@ -128,7 +185,7 @@ async def serve(
     """
     listeners = await _listen(network or RealNetwork(), address)
     speak, lines = _speaker(observed), set[HttpLine]()
-    is_full = False
+    is_full, turn = False, trio.Lock()
 
     async def handle(stream: trio.abc.Stream) -> None:
         nonlocal is_full
@@ -138,7 +195,7 @@ async def serve(
                 log.warning("http.refused", connections=len(lines), limit="connections_max")
             await trio.aclose_forcefully(stream)
             return
-        line = HttpLine(stream, limits)
+        line = HttpLine(stream, limits, observed.tls, turn)
         lines.add(line)
         try:
             with line.scope:
@@ -186,6 +243,6 @@ def _speaker(observed: Observed) -> Callable[[HttpLine], Awaitable[None]]:
     context = WorkerContext(None)
 
     async def speak(line: Any) -> None:
-        await TCPServer(app, config, context, ConnectionState({}), line)
+        await TCPServer(app, config, context, ConnectionState({"line": line}), line)
 
     return speak

@@ -13,6 +13,9 @@ from typing import NamedTuple, final
 import structlog
 import trio
 
+from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.tls.seam import HELLO
+
 log = structlog.get_logger()
 
 
@@ -26,6 +29,7 @@ class HttpLimits(NamedTuple):
     connections_max: int = 256
     request_s: float = 60.0
     idle_s: float = 330.0
+    handshake_s: float = 10.0  # from the first byte of TLS to the first byte of a request
 
 
 class _Unnamed:
@@ -44,8 +48,14 @@ class _Unnamed:
 class HttpLine:
     """A client's connection. It must be served inside `scope`, which its deadlines cancel."""
 
-    def __init__(self, stream: trio.abc.Stream, limits: HttpLimits) -> None:
-        self._stream, self._limits = stream, limits
+    def __init__(
+        self, stream: trio.abc.Stream, limits: HttpLimits, tls: TlsNetwork | None, turn: trio.Lock
+    ) -> None:
+        """`turn` is shared by the handshakes of one listener."""
+        self.peer_address: str = getattr(stream, "peer_address", "unknown")
+        self.is_tls = False
+        self._stream, self._limits, self._tls, self._turn = stream, limits, tls, turn
+        self._is_new = True
         self._is_asking = False
         self.socket = _Unnamed()
         self.scope = trio.CancelScope(deadline=trio.current_time() + limits.idle_s)
@@ -54,6 +64,9 @@ class HttpLine:
         """Receive a part of a request; the connection ends if no more can come."""
         try:
             data = bytes(await self._stream.receive_some(max_bytes))
+            was_new, self._is_new = self._is_new, False
+            if was_new and data.startswith(HELLO):
+                data = await self._secure(data)
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             data = b""
         if not data:
@@ -64,6 +77,21 @@ class HttpLine:
             self.scope.deadline = trio.current_time() + self._limits.request_s
         return data
 
+    async def _secure(self, first: bytes) -> bytes:
+        """Do the handshake and return the first bytes of a request; none if TLS is disabled."""
+        if self._tls is None or not self._tls.settings.is_on:
+            return b""
+        self.scope.deadline = trio.current_time() + self._limits.handshake_s
+        self._stream = await self._tls.accept(self._stream, first, self._turn)
+        self.is_tls = True
+        return await self._stream.receive_some()
+
+    @property
+    def needs_tls(self) -> bool:
+        """Whether this is plaintext that `[tls]` does not allow."""
+        tls = self._tls
+        return not (self.is_tls or tls is None or tls.settings.allows_plaintext(self.peer_address))
+
     async def send_all(self, data: bytes) -> None:
         """Send a part of an answer; close the connection if the client does not read it in time."""
         with trio.move_on_after(self._limits.request_s):
@@ -71,8 +99,7 @@ class HttpLine:
             self._is_asking = False
             self.scope.deadline = trio.current_time() + self._limits.idle_s
             return
-        peer = getattr(self._stream, "peer_address", "unknown")
-        log.warning("http.answer_not_taken", peer=peer, seconds=self._limits.request_s)
+        log.warning("http.answer_not_taken", peer=self.peer_address, seconds=self._limits.request_s)
         self.scope.cancel()
         await self.aclose()
         raise trio.BrokenResourceError("the client does not take its answer")

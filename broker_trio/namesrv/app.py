@@ -15,8 +15,9 @@ import structlog
 import trio
 
 from broker_trio.metrics import http
-from broker_trio.metrics.collector import Identity, MetricsCollector
+from broker_trio.metrics.collector import Identity, MetricsCollector, Source
 from broker_trio.metrics.exposition import Exposition
+from broker_trio.metrics.tls_samples import tls_samples
 from broker_trio.model.errors import ConfigError
 from broker_trio.namesrv.admin import AdminRequests
 from broker_trio.namesrv.config import NameserverConfig, check
@@ -125,7 +126,12 @@ class NameserverApp:
             async with trio.open_nursery() as serving:
                 self.address = await serving.start(self.server.serve, self._config.listen)
                 if self._config.http.address:
-                    observed = http.Observed(self._exposition(), self._readiness)
+                    observed = http.Observed(
+                        self._exposition(),
+                        self._readiness,
+                        tls=self.tls,
+                        hides_reasons=self._config.auth.mode == "enforcing",
+                    )
                     address = self._config.http.address
                     self.http_address = await services.start(http.serve, observed, address)
                 self._source.ready = True
@@ -175,7 +181,8 @@ class NameserverApp:
         config = self._config
         identity = Identity(config.cluster_name, "nameserver", config.name or self.address)
         series_max = config.http.series_max
-        return Exposition(MetricsCollector(identity, [self._source], series_max=series_max))
+        sources: list[Source] = [self._source, lambda: tls_samples(self.tls, self.server)]
+        return Exposition(MetricsCollector(identity, sources, series_max=series_max))
 
     def _readiness(self) -> http.Readiness:
         return http.Readiness(True) if self.ready else http.Readiness(False, (NOT_SERVING,))

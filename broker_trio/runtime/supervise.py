@@ -32,7 +32,7 @@ from typing import Any, Final, Protocol
 import structlog
 import trio
 
-from broker_trio.model.errors import StoreFailed
+from broker_trio.model.errors import ConfigError, StoreFailed
 from broker_trio.runtime.notify import Notifier
 
 EXIT_OK: Final = 0
@@ -178,6 +178,13 @@ async def supervise(
     try:
         return await _Supervisor(name, grace_s, notifier, on_ready).run(role)
     except Exception as error:  # noqa: BLE001 -- the process ends here, and logs the error
+        cause = error
+        while isinstance(cause, ExceptionGroup) and len(cause.exceptions) == 1:
+            cause = cause.exceptions[0]
+        if isinstance(cause, ConfigError):  # a traceback would only hide which file to mend
+            notifier.status(f"cannot start: {cause}")
+            _log.critical("process.cannot_start", role=name, problem=str(cause))
+            return EXIT_CRASHED
         code = exit_code(error)
         notifier.status(f"crashed: {error}")
         _log.critical("process.crashed", role=name, exit_code=code, exc_info=error)

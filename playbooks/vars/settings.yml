@@ -66,6 +66,7 @@ known_settings:
       lease_ms: {}
       listen: {}
       mode: {}
+      next_key_file: {}
       others: {}
       peer: {}
       replica_id: {}

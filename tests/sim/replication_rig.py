@@ -17,6 +17,7 @@ from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.acks import AckOutcome, Acks
 from broker_trio.broker.pair.role import Claim
 from broker_trio.broker.pair.stream.connection import Who
+from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pair.stream.limits import Streaming
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pair.stream.table_sync import Tables
@@ -28,6 +29,8 @@ from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import NO_EPOCH, Epoch, EpochStart, cut_lines, with_line
+from broker_trio.model.tls.settings import TlsSection
+from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.sim.checkers.stored import SentJournal
 from broker_trio.sim.cluster.pair_closing import bytes_of
 from broker_trio.sim.time import until
@@ -199,8 +202,9 @@ class Program:
             number = rig.names.index(node.name) + 1
             who = Who("C", "pair", rig.replica_ids.get(node.name, number), self.role.store_id)
             self.replication = Replication(
-                store, self.role, self.tables, self.schedule, node.clock, node.disk, node.network,
-                node.entropy, streaming=rig.streaming, who=who, key=rig.keys.get(node.name, KEY),
+                store, self.role, self.tables, self.schedule, node.clock, node.disk,
+                TlsNetwork(node.network, TlsSection()), node.entropy, streaming=rig.streaming,
+                who=who, keys=PairKeys(rig.keys.get(node.name, KEY)),
                 peers=peers, listen=f"0.0.0.0:{PORT}", flush_timeout_s=5.0,
             )  # fmt: skip
             await self.replication.open()

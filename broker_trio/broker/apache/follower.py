@@ -33,7 +33,8 @@ from broker_trio.model.pair import Following, MemberStatus, PairState
 from broker_trio.model.route import MASTER_ID
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
-from broker_trio.runtime.seams import Clock, Disk, Network
+from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.runtime.supervise import Service
 from broker_trio.store import snapshot
 from broker_trio.store.store import Store
@@ -77,7 +78,7 @@ class Classic:
         registrar: Registrar,
         clock: Clock,
         disk: Disk,
-        network: Network,
+        network: TlsNetwork,
         client: RemotingClient,
         config: BrokerConfig,
         address: str,
@@ -274,7 +275,7 @@ def _age_ms(then: float, now: float) -> int:
     return max(0, int((now - then) * 1_000)) if then > float("-inf") else -1
 
 
-def serving(store: Store, network: Network, config: BrokerConfig) -> ClassicMaster:
+def serving(store: Store, network: TlsNetwork, config: BrokerConfig) -> ClassicMaster:
     """Create the server through which Apache slaves follow a lone master."""
     master = ClassicMaster(store, network, neighbour(config.listen, HA_OFFSET))
     store.on_progress = master.progressed

@@ -17,9 +17,9 @@ import structlog
 import trio
 
 from broker_trio.broker.pair.stream.limits import first_of
-from broker_trio.broker.pair.stream.refusals import Refusals, RefusedPeerError
+from broker_trio.broker.pair.stream.refusals import Refusals, RefusedPeerError, check_plaintext
 from broker_trio.model.errors import RemoteProtocolError
-from broker_trio.runtime.seams import Network
+from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.store.store import Store
 from broker_trio.wire import classic_ha as wire
 
@@ -45,7 +45,7 @@ class ClassicSlaveLine:
 class ClassicMaster:
     """Serves classic slaves on `listen`. `address` is the bound one once `run` has started."""
 
-    def __init__(self, store: Store, network: Network, listen: str) -> None:
+    def __init__(self, store: Store, network: TlsNetwork, listen: str) -> None:
         self._store, self._network, self._listen = store, network, listen
         self.address = ""
         self.slaves: list[ClassicSlaveLine] = []
@@ -82,6 +82,7 @@ class ClassicMaster:
             await trio.aclose_forcefully(stream)
 
     async def _serve(self, stream: trio.abc.Stream, slave: ClassicSlaveLine) -> None:
+        check_plaintext(self._network.settings, slave.address)
         if len(self.slaves) >= SLAVES_MAX:
             text = f"{len(self.slaves)} connections, limit {SLAVES_MAX}"
             raise RefusedPeerError("limit", text)

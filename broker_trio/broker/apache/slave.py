@@ -30,11 +30,12 @@ from broker_trio.broker.apache.start import (
 )
 from broker_trio.broker.apache.tables import LOST, MasterTables
 from broker_trio.broker.pair.stream.limits import first_of
-from broker_trio.broker.pair.stream.refusals import RefusedPeerError
+from broker_trio.broker.pair.stream.refusals import RefusedPeerError, check_plaintext
 from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.runtime.seams import Clock, Network
+from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.seams import Clock
 from broker_trio.store.replica import Splitter
 from broker_trio.store.store import Store
 from broker_trio.wire import classic_ha as wire
@@ -81,7 +82,7 @@ class ClassicSlave:
         store: Store,
         tables: Tables,
         client: RemotingClient,
-        network: Network,
+        network: TlsNetwork,
         clock: Clock,
         address: str,
         door: str,
@@ -179,8 +180,9 @@ class ClassicSlave:
             await self._replica_log.begin_at(found.at)
         door = self._door or f"{self._address.rpartition(':')[0]}:{facts.door}"
         with trio.fail_after(CONNECT_S):
-            stream = await self._network.connect(door)
+            stream = await self._network.plain.connect(door)
         try:
+            check_plaintext(self._network.settings, getattr(stream, "peer_address", door))
             await self._follow(stream, found)
         finally:
             await trio.aclose_forcefully(stream)

@@ -19,6 +19,7 @@ from broker_trio.broker.pair.requests import PairRequests
 from broker_trio.broker.pair.slave_reads import SlaveService
 from broker_trio.broker.pair.state_file import open_state
 from broker_trio.broker.pair.stream.connection import Who
+from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pair.stream.limits import Streaming
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pair.stream.table_sync import Tables
@@ -31,23 +32,13 @@ from broker_trio.broker.takeover.autopilot import Autopilot
 from broker_trio.broker.takeover.rules import TakeoverSettings
 from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.codes import RequestCode
-from broker_trio.model.errors import ConfigError
 from broker_trio.model.route import MASTER_ID
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Route
-from broker_trio.runtime.seams import Clock, Disk, Entropy, Network
+from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.runtime.supervise import Service
 from broker_trio.store.store import Store
-from broker_trio.wire.replication import KEY_BYTES_MIN
-
-
-def check_key(config: BrokerConfig, key: bytes) -> None:
-    """Raise `ConfigError` if the key of the pair is too short."""
-    if config.replication.is_on and len(key) < KEY_BYTES_MIN:
-        raise ConfigError(
-            f"replication.key_file = {config.replication.key_file!r} holds {len(key)} bytes, at "
-            f"least {KEY_BYTES_MIN} are needed: head -c 32 /dev/urandom > FILE"
-        )
 
 
 async def open_replica(
@@ -100,11 +91,11 @@ class Pairing:
         *,
         clock: Clock,
         disk: Disk,
-        network: Network,
+        network: TlsNetwork,
         entropy: Entropy,
         config: BrokerConfig,
         address: str,
-        key: bytes,
+        keys: PairKeys,
         store: Store,
         tables: Tables,
         schedule: Schedule,
@@ -124,7 +115,8 @@ class Pairing:
         peers = [neighbour(address, HA_OFFSET) for address in (pair.peer, *pair.others)]
         replication = Replication(
             store, role, tables, schedule, clock, disk, network, entropy, streaming=streaming,
-            who=who, key=key, peers=peers, flush_timeout_s=config.store.flush_timeout_ms / 1_000,
+            who=who, keys=keys, peers=peers,
+            flush_timeout_s=config.store.flush_timeout_ms / 1_000,
             listen=pair.listen or neighbour(config.listen, HA_OFFSET),
         )  # fmt: skip
         role.make_durable = replication.make_durable

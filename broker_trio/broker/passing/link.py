@@ -5,6 +5,7 @@ from typing import Final, final
 
 import trio
 
+from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.passing.held import HOLD_S
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
@@ -35,11 +36,11 @@ class RoundFailure(Enum):
 class PassLink:
     """Sends PAIR_PASS to the other replica. `problem` says why the last round failed, if it did."""
 
-    def __init__(self, client: RemotingClient, peer: str, key: bytes, broker_name: str) -> None:
+    def __init__(self, client: RemotingClient, peer: str, keys: PairKeys, broker_name: str) -> None:
         """`client` must be its own: a lease that times out drops the connection that it uses."""
-        self.client, self._peer, self._key, self._name = client, peer, key, broker_name
+        self.client, self._peer, self._keys, self._name = client, peer, keys, broker_name
         self.problem = ""
-        self._proof = ""
+        self._challenge = ""
         self._trusted_until = float("-inf")
         self._scope = trio.CancelScope()
         self._grace_s = 0.0
@@ -58,7 +59,7 @@ class PassLink:
         self._trusted_until = float("-inf")
         command = Command(
             RequestCode.PAIR_PASS,
-            ext={PROOF: self._proof},
+            ext={PROOF: proof_of(self._keys.in_use, self._name, self._challenge)},
             body=b"".join(frames),
             serialize=Serialize.CBOR,
         )
@@ -78,7 +79,7 @@ class PassLink:
 
     def _read(self, answer: Command, count: int) -> list[Command] | RoundFailure:
         if CHALLENGE in answer.ext:
-            self._proof = proof_of(self._key, self._name, str(answer.ext[CHALLENGE]))
+            self._challenge = str(answer.ext[CHALLENGE])
         if answer.code != ResponseCode.SUCCESS:
             self.problem = f"{self._peer}: {answer.remark}"
             is_known = answer.code in NOTHING_STORED

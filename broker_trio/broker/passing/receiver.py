@@ -10,6 +10,7 @@ from typing import Any, final
 
 import trio
 
+from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.passing.replay import SendReplay
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import LocalProtocolError, Refused, RemoteProtocolError
@@ -59,11 +60,11 @@ class PassReceiver:
         self,
         replay: SendReplay,
         is_open: Callable[[], bool],
-        key: bytes,
+        keys: PairKeys,
         broker_name: str,
         entropy: Entropy,
     ) -> None:
-        self._replay, self._is_open, self._key, self._name = replay, is_open, key, broker_name
+        self._replay, self._is_open, self._keys, self._name = replay, is_open, keys, broker_name
         self._nonce = f"{entropy.getrandbits(128):032x}"
 
     def routes(self) -> tuple[Route[Any], ...]:
@@ -96,6 +97,7 @@ class PassReceiver:
     def _check_proof(self, request: Request) -> None:
         challenge = f"{self._nonce}/{request.session.id}"
         given = str(request.command.ext.get(PROOF, "")).encode(errors="replace")
-        if not is_equal(given, proof_of(self._key, self._name, challenge).encode()):
+        proofs = (proof_of(key, self._name, challenge).encode() for key in self._keys.all)
+        if not any(is_equal(given, proof) for proof in proofs):
             text = f"only a replica with the key of {self._name} passes on (replication.key_file)"
             raise Refused(ResponseCode.NO_PERMISSION, text, {CHALLENGE: challenge})

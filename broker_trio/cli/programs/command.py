@@ -35,7 +35,6 @@ if TYPE_CHECKING:
 STDIN: Final = 0
 LOGGED_CHARS_MAX: Final = 1_000  # of one value in a log line
 NAMESERVER_GRACE_S: Final = 10.0
-KEY_BYTES_MIN: Final = 16  # of a pair's key; shorter ones can be guessed
 C = TypeVar("C", "BrokerConfig", "NameserverConfig")
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -144,8 +143,6 @@ def broker(path: Path, *, check_only: bool, child: bool) -> None:
     from broker_trio.runtime.disk import RealDisk  # noqa: PLC0415
     from broker_trio.runtime.network import RealNetwork  # noqa: PLC0415
 
-    key = pair_key(config.replication.key_file)
-
     def build() -> ServerProgram:
         disk, network = RealDisk(config.data), RealNetwork(floating_addresses(config))
         return BrokerApp(
@@ -155,7 +152,6 @@ def broker(path: Path, *, check_only: bool, child: bool) -> None:
             fresh_entropy(),
             config,
             process_id=os.getpid(),
-            pair_key=key,
         )
 
     leave_s = LEAVE_S_MAX if config.replication.takeover == "auto" else 0.0
@@ -187,22 +183,6 @@ def remove_all(folders: list[Path]) -> None:
     for each in folders:
         with suppress(OSError):
             each.rmdir()
-
-
-def pair_key(path: str) -> bytes:
-    """The contents of a pair's key file; empty without a pair. Raises `Failure`."""
-    if not path:
-        return b""
-    try:
-        key = Path(path).read_bytes()
-    except OSError as error:
-        raise Failure(f"replication.key_file {path}: {error.strerror}") from error
-    if len(key) < KEY_BYTES_MIN:
-        raise Failure(
-            f"replication.key_file {path} holds {len(key)} bytes, at least {KEY_BYTES_MIN} are "
-            f"needed: head -c 32 /dev/urandom > {path}"
-        )
-    return key
 
 
 def import_structlog_alone() -> None:

@@ -13,16 +13,21 @@ from typing import Final, NamedTuple, TypeVar, final
 
 import trio
 
+from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pair.stream.refusals import RefusedPeerError
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import StoreId
+from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Entropy
+from broker_trio.runtime.tls.seam import HELLO
+from broker_trio.runtime.tls.stream import HANDSHAKE_READ_BYTES
 from broker_trio.wire import replication as wire
 from broker_trio.wire.replication import Buffer, Challenge, Hello, Message, Rejection, Welcome
 
 READ_BYTES: Final = 256 << 10
 JOIN_BYTES_MAX: Final = 64 << 10
 HANDSHAKE_S: Final = 5.0
+TLS_WAIT_S: Final = 0.3  # a slave without TLS sends nothing before the master has spoken
 
 T = TypeVar("T")
 
@@ -43,7 +48,25 @@ class ReplicationConnection:
     def __init__(self, stream: trio.abc.Stream) -> None:
         self._stream = stream
         self._frames = wire.ReplicationFrames()
+        self._is_new = True
         self.peer_address: str = getattr(stream, "peer_address", "unknown:0")
+
+    async def accept_tls(self, network: TlsNetwork) -> None:
+        """Go on inside TLS if the slave begins it. Raises `RefusedPeerError` if it has to."""
+        if not network.settings.is_on:
+            return
+        allows_plaintext, first = network.settings.allows_plaintext(self.peer_address), b""
+        with trio.move_on_after(TLS_WAIT_S if allows_plaintext else HANDSHAKE_S / 2):
+            first = bytes(await self._stream.receive_some(HANDSHAKE_READ_BYTES))
+            if not first:
+                raise trio.BrokenResourceError("the peer closed the connection")
+        if first.startswith(HELLO):
+            self._stream = await network.accept(self._stream, first, trio.Lock())
+        elif allows_plaintext:
+            self._frames.receive_data(first)
+        else:
+            network.refused_plaintext(self.peer_address)
+            raise RefusedPeerError("protocol", "this port speaks TLS only: set tls.mode")
 
     def trust(self) -> None:
         """Allow frames of full size, once the peer is authenticated."""
@@ -56,8 +79,9 @@ class ReplicationConnection:
         """
         while (message := self._frames.next_message()) is None:
             data = await self._stream.receive_some(READ_BYTES)
-            if not data:
-                return None
+            if not data or (self._is_new and data.startswith(HELLO)):
+                return None  # a slave that tries TLS in vain comes again without it
+            self._is_new = False
             self._frames.receive_data(data)
         return message
 
@@ -109,15 +133,20 @@ def nonce(entropy: Entropy, key: bytes, salt: bytes) -> bytes:
     return hashlib.sha256(b"nonce" + key + drawn + salt).digest()
 
 
-async def greet_slave(line: ReplicationConnection, key: bytes, who: Who, entropy: Entropy) -> Hello:
+async def greet_slave(
+    line: ReplicationConnection, keys: PairKeys, who: Who, entropy: Entropy
+) -> Hello:
     """Authenticate a slave. Raises `RefusedPeerError`, `RemoteProtocolError`."""
-    challenge = Challenge(wire.VERSION, nonce(entropy, key, line.peer_address.encode()))
+    challenge = Challenge(wire.VERSION, nonce(entropy, keys.in_use, line.peer_address.encode()))
     await line.send(wire.encode(challenge))
     hello = await line.expect(Hello)
     if hello.version != wire.VERSION:
         text = f"it speaks version {hello.version} of the stream, this broker {wire.VERSION}"
         raise RefusedPeerError("version", text)
-    if not wire.is_equal(hello.proof, wire.slave_proof(key, challenge, hello)):
+    for key in keys.all:
+        if wire.is_equal(hello.proof, wire.slave_proof(key, challenge, hello)):
+            break
+    else:
         raise RefusedPeerError("key", "its proof is not made with this pair's key")
     if (hello.cluster, hello.broker_name) != (who.cluster, who.broker_name):
         text = (

@@ -9,8 +9,10 @@ import trio
 
 from broker_trio.broker.pair.stream.connection import Who
 from broker_trio.broker.pair.stream.followers import GAP_BYTES_MAX, LEVEL_BYTES, SLAVE_TIMEOUT_S
+from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pair.stream.refusals import Refusals, RefusedPeerError
 from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Clock, Entropy
 
 SILENCE_HEARTBEATS: Final = 10  # a connection that is silent for so many heartbeats is closed
@@ -49,7 +51,8 @@ class Shared(NamedTuple):
     clock: Clock
     entropy: Entropy
     who: Who
-    key: bytes
+    keys: PairKeys
+    network: TlsNetwork
     streaming: Streaming
     refusals: Refusals
     stats: StreamStats

@@ -62,8 +62,8 @@ class Master:
     ) -> None:
         self._store, self._replica_log, self._role = store, replica_log, role
         self._acks, self._followers, self._tables = acks, followers, tables
-        self._clock, self._entropy = shared.clock, shared.entropy
-        self._who, self._key, self._streaming = shared.who, shared.key, shared.streaming
+        self._clock, self._network, self._entropy = shared.clock, shared.network, shared.entropy
+        self._who, self._keys, self._streaming = shared.who, shared.keys, shared.streaming
         self._refusals, self._stats = shared.refusals, shared.stats
         self._inbox = TableInbox(tables)
         self._scopes: dict[StoreId, tuple[Epoch, trio.CancelScope]] = {}
@@ -117,7 +117,8 @@ class Master:
     async def _talk(self, line: ReplicationConnection) -> None:
         try:
             with trio.fail_after(HANDSHAKE_S):
-                hello = await greet_slave(line, self._key, self._who, self._entropy)
+                await line.accept_tls(self._network)
+                hello = await greet_slave(line, self._keys, self._who, self._entropy)
         except trio.TooSlowError:
             text = f"it did not say who it is within {HANDSHAKE_S:g} s"
             raise RefusedPeerError("timeout", text) from None

@@ -6,6 +6,7 @@ import structlog
 
 from broker_trio.metrics.families_pair import REFUSED_REASONS
 from broker_trio.model.addresses import host_of
+from broker_trio.model.tls.settings import TlsSection
 
 LOGGED_MAX: Final = 1_000  # (reason, host) pairs; further ones are only counted
 
@@ -19,6 +20,13 @@ class RefusedPeerError(Exception):
         super().__init__(text)
         assert reason in REFUSED_REASONS
         self.reason, self.text = reason, text
+
+
+def check_plaintext(settings: TlsSection, peer: str) -> None:
+    """Raise `RefusedPeerError` unless this peer may speak Apache's replication."""
+    if not settings.allows_plaintext(peer):
+        text = f"Apache's replication has no TLS: add {host_of(peer)} to tls.plaintext_from"
+        raise RefusedPeerError("protocol", text)
 
 
 @final

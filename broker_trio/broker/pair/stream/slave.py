@@ -31,7 +31,6 @@ from broker_trio.broker.pair.stream.refusals import RefusedPeerError
 from broker_trio.broker.pair.stream.table_sync import TableInbox, Tables, contribution
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.pair import Epoch, EpochStart
-from broker_trio.runtime.seams import Network
 from broker_trio.store.replica import CRC_BYTES, ReplicaLog, Splitter
 from broker_trio.store.store import Store
 from broker_trio.wire import replication as wire
@@ -73,14 +72,13 @@ class Slave:
         replica_log: ReplicaLog,
         role: PairRole,
         tables: Tables,
-        network: Network,
         shared: Shared,
         peers: Sequence[str],
         confirmed: Confirmed,
     ) -> None:
         self._store, self._replica_log, self._role, self._tables = store, replica_log, role, tables
-        self._clock, self._network, self._entropy = shared.clock, network, shared.entropy
-        self._who, self._key, self._streaming = shared.who, shared.key, shared.streaming
+        self._clock, self._network, self._entropy = shared.clock, shared.network, shared.entropy
+        self._who, self._keys, self._streaming = shared.who, shared.keys, shared.streaming
         self._refusals, self._stats = shared.refusals, shared.stats
         self._peers, self._confirmed = tuple(peers), confirmed
         self.source: FollowedMaster | None = None
@@ -200,7 +198,7 @@ class Slave:
 
     async def _talk(self, line: ReplicationConnection, peer: str) -> bool:
         with trio.fail_after(HANDSHAKE_S):
-            await greet_master(line, self._key, self._who, self._entropy)
+            await greet_master(line, self._keys.in_use, self._who, self._entropy)
         with trio.fail_after(ATTACH_S):
             attached = await self._attach(line)
         tables, offsets = self._tables, self._tables.offsets

@@ -19,6 +19,7 @@ from broker_trio.broker.pair.role import PairRole
 from broker_trio.broker.pair.stream.common_point import end_of
 from broker_trio.broker.pair.stream.connection import Who
 from broker_trio.broker.pair.stream.followers import NEVER, Followers
+from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pair.stream.limits import Shared, Streaming, StreamStats
 from broker_trio.broker.pair.stream.master import Master
 from broker_trio.broker.pair.stream.refusals import Refusals
@@ -26,7 +27,8 @@ from broker_trio.broker.pair.stream.slave import UNHEARD, Slave
 from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.model.pair import ReplicationLag
 from broker_trio.model.route import MASTER_ID
-from broker_trio.runtime.seams import Clock, Disk, Entropy, Network
+from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.runtime.supervise import Service
 from broker_trio.store.store import Store
 
@@ -53,12 +55,12 @@ class Replication:
         delivery: Delivery,
         clock: Clock,
         disk: Disk,
-        network: Network,
+        network: TlsNetwork,
         entropy: Entropy,
         *,
         streaming: Streaming,
         who: Who,
-        key: bytes,
+        keys: PairKeys,
         peers: Sequence[str],
         listen: str,
         flush_timeout_s: float,
@@ -84,14 +86,12 @@ class Replication:
             slave_timeout_s=streaming.slave_timeout_s,
             flush_timeout_s=flush_timeout_s,
         )
-        shared = Shared(clock, entropy, who, key, streaming, self.refusals, self.stats)
+        shared = Shared(clock, entropy, who, keys, network, streaming, self.refusals, self.stats)
         self._who = who
         self.master = Master(
             store, self._replica_log, role, self.acks, self.followers, tables, shared
         )
-        self.slave = Slave(
-            store, self._replica_log, role, tables, network, shared, peers, self.confirmed
-        )
+        self.slave = Slave(store, self._replica_log, role, tables, shared, peers, self.confirmed)
         self._offsets, self._topics = tables.offsets, tables.topics
 
     async def open(self) -> None:
