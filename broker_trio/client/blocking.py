@@ -54,7 +54,7 @@ CTRL_C: Final = (KeyboardInterrupt, SystemExit)
 
 
 def connect(
-    nameservers: str | Sequence[str],
+    nameservers: str | Sequence[str] = (),
     *,
     options: Options | None = None,
     backend: Backend = "asyncio",

@@ -8,6 +8,7 @@ yet, and its first call reports that.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, final, overload
 
@@ -16,7 +17,7 @@ from broker_trio.client.errors import ClientClosed, InvalidArgument
 from broker_trio.client.options import OptionNames, Options
 from broker_trio.client.routes.session import ClientSession
 from broker_trio.model.addresses import NAMESERVER_PORT
-from broker_trio.model.parse.addresses import read_addresses
+from broker_trio.model.parse.addresses import read_cluster_url
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
@@ -38,7 +39,7 @@ NAMESERVERS_MAX: Final = 64
 
 
 def connect(
-    nameservers: str | Sequence[str],
+    nameservers: str | Sequence[str] = (),
     *,
     options: Options | None = None,
     **named: Unpack[OptionNames],
@@ -47,6 +48,7 @@ def connect(
 
     `nameservers` is a URL such as `rocketmq://ns1:9876,ns2:9876`, the same without the scheme and
     also with `;`, or a sequence of `host:port`. The port is 9876 where none is given.
+    `rocketmqs://` asks for TLS. Without `nameservers` those of `options` are used.
 
     The other arguments are the fields of `Options`; give either them or `options`.
 
@@ -56,20 +58,24 @@ def connect(
         raise InvalidArgument("give options=Options(…) or single options, not both")
     if options is not None and not isinstance(options, Options):
         raise wrong("options", options, "Options(…)")
-    return Client(addresses_of(nameservers), options or Options(**named))
+    options = options or Options(**named)
+    addresses, is_tls = read_nameservers(options.nameservers if nameservers == () else nameservers)
+    if is_tls and options.tls is False:
+        raise InvalidArgument("rocketmqs:// asks for TLS, and tls=False forbids it")
+    return Client(addresses, replace(options, tls=True) if is_tls and not options.tls else options)
 
 
-def addresses_of(nameservers: str | Sequence[str]) -> tuple[str, ...]:
-    """The nameserver addresses of a URL or list, in its order. Raises `InvalidArgument`."""
+def read_nameservers(nameservers: str | Sequence[str]) -> tuple[tuple[str, ...], bool]:
+    """The addresses of a URL or list, and whether it asks for TLS. Raises `InvalidArgument`."""
     try:
-        found = read_addresses(texts_of("nameservers", nameservers), NAMESERVER_PORT)
+        found, is_tls = read_cluster_url(texts_of("nameservers", nameservers), NAMESERVER_PORT)
     except InvalidArgument:
         raise
     except ValueError as error:
         raise InvalidArgument(f"nameservers: {error}") from error
     if not 0 < len(found) <= NAMESERVERS_MAX:
         raise InvalidArgument(f"{len(found)} nameservers, from 1 to {NAMESERVERS_MAX} are possible")
-    return found
+    return found, is_tls
 
 
 @final

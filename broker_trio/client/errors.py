@@ -6,8 +6,10 @@
       NoRoute                    unknown topic, or none of its brokers has a master
         NoPermission             the topic may not be written, or not be read
       Unreachable                the address cannot be reached, or no nameserver answers
+        TlsRefused               a certificate was refused, or only one end speaks TLS
       NoAnswer                   no answer in time: the request may have been carried out
       BrokerRefused              the broker or nameserver refused the request
+        AccessRefused            because of the account: NotSignedIn, NotAllowed
       RemoteProtocolError        the answer breaks the protocol
       BodyUnreadable             a body cannot be decompressed, or a codec cannot decode it
       BatchFailed                a part of a batch was stored and the rest was not
@@ -27,12 +29,13 @@ from broker_trio.model.errors import (
     ClientError,
     RemoteProtocolError,
 )
-from broker_trio.remoting.client import Unreachable
+from broker_trio.remoting.client import TlsRefused, Unreachable
 
 if TYPE_CHECKING:
     from broker_trio.client.produce.receipt import Receipt
 
 __all__ = [
+    "AccessRefused",
     "BatchFailed",
     "BodyUnreadable",
     "BrokerRefused",
@@ -45,7 +48,10 @@ __all__ = [
     "NoAnswer",
     "NoPermission",
     "NoRoute",
+    "NotAllowed",
+    "NotSignedIn",
     "RemoteProtocolError",
+    "TlsRefused",
     "Unreachable",
     "UnsupportedDelay",
 ]
@@ -90,6 +96,22 @@ class BrokerRefused(ClientError):
         name = ResponseCode(code).name if code in set(ResponseCode) else f"code {code}"
         super().__init__(f"{address} refused: {name}: {self.remark or 'no reason given'}")
         self.retriable = code in LATER
+
+
+class AccessRefused(BrokerRefused):
+    """The request was refused because of the client's account, and is not tried again."""
+
+    def __init__(self, address: str, remark: str, text: str) -> None:
+        super().__init__(address, ResponseCode.NO_PERMISSION, remark)
+        self.args, self.retriable = (text,), False
+
+
+class NotSignedIn(AccessRefused):
+    """The client has no account, or the cluster does not know its account or its secret."""
+
+
+class NotAllowed(AccessRefused):
+    """The account lacks a right, or is an administrator's and came without TLS."""
 
 
 class NoAnswer(ClientError):

@@ -4,16 +4,19 @@ Names of durations end in `_s` and are in seconds; sizes are in bytes. `OptionNa
 names for type checkers, and a test compares the two.
 """
 
-from collections.abc import Callable
-from dataclasses import dataclass, fields
-from typing import TYPE_CHECKING, TypedDict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, fields
+from pathlib import Path
+from typing import TYPE_CHECKING, Self, TypedDict, Unpack
 
-from broker_trio.client.arguments import check_fields
+from broker_trio.client.arguments import check_fields, wrong
 from broker_trio.client.errors import InvalidArgument, InvalidName
 from broker_trio.client.events import Event
+from broker_trio.model.access.secret import Secret
 from broker_trio.model.names import check_group
 from broker_trio.remoting.client import Connect, connect_tcp
 from broker_trio.runtime.ambient import wall_ms
+from broker_trio.runtime.tls.openssl import SSLContext
 
 if TYPE_CHECKING:
     from broker_trio.runtime.seams import Entropy
@@ -29,6 +32,24 @@ class Options:
     """The producer group, under which brokers and tools list this program."""
     instance_name: str = ""
     """A part of the client id that people recognise. The id is unique without it."""
+    nameservers: "str | Sequence[str]" = ()
+    """The nameservers for a `connect` that names none. A profile sets them."""
+    user: str = ""
+    """The account that signs every request. It needs either `secret` or `secret_file`."""
+    secret: "str | Secret | Callable[[], str] | None" = field(default=None, repr=False)
+    """The account's secret, or a function that returns it without blocking. The function is called
+    at the start, and again when the cluster refuses the secret."""
+    secret_file: "str | Path" = ""
+    """A file whose first line is the secret. It is read again every 5 s and after a refusal."""
+    tls: "bool | SSLContext | None" = None
+    """Whether to speak TLS, or the context for it. None: if the URL begins with `rocketmqs://`, or
+    one of the next three options is given."""
+    ca_file: "str | Path" = ""
+    """The CAs to trust, as PEM. By default those of the system."""
+    certificate_file: "str | Path" = ""
+    """The client's key and certificate in one PEM file, for clusters that require one."""
+    tls_names: "Mapping[str, str] | None" = field(default=None, hash=False)
+    """The names in certificates that lack their host's address: {"10.0.0.7": "a.example.org"}."""
     call_timeout_s: float = 5.0
     """The deadline of one request to a broker, unless a call has its own."""
     nameserver_timeout_s: float = 2.0
@@ -76,21 +97,70 @@ class Options:
 
     def __post_init__(self) -> None:
         check_fields(self)
-        for field in fields(self):
-            value = getattr(self, field.name)
-            if isinstance(value, int | float) and field.type is not bool and value <= 0:
-                raise InvalidArgument(f"{field.name} = {value!r}, must be above 0")
+        for name in ("secret_file", "ca_file", "certificate_file"):
+            if not isinstance(getattr(self, name), str | Path):
+                raise wrong(name, getattr(self, name), "a path")
+        self._check_account()
+        self._check_tls()
+        for each in fields(self):
+            value = getattr(self, each.name)
+            if isinstance(value, int | float) and not isinstance(value, bool) and value <= 0:
+                raise InvalidArgument(f"{each.name} = {value!r}, must be above 0")
         try:
             check_group(self.group)
         except ValueError as error:
             raise InvalidName(f"group = {self.group!r}: {error}") from error
 
+    def _check_account(self) -> None:
+        secret: object = self.secret
+        if isinstance(secret, str) and secret and secret.isprintable():
+            object.__setattr__(self, "secret", Secret(secret))  # the dataclass is frozen
+        elif not (secret is None or isinstance(secret, Secret) or callable(secret)):
+            raise InvalidArgument("secret must be one line of text, or a function that returns it")
+        if (secret is not None) + bool(self.secret_file) != bool(self.user):
+            raise InvalidArgument("an account needs user=… and one of secret=… and secret_file=…")
+
+    def _check_tls(self) -> None:
+        if not isinstance(self.tls, bool | SSLContext | None):
+            raise wrong("tls", self.tls, "True, False or an ssl.SSLContext")
+        names: object = self.tls_names or {}
+        if not isinstance(names, Mapping) or not all(
+            isinstance(name, str) and name for name in names.values()
+        ):
+            raise wrong("tls_names", names, "a mapping of hosts to names")
+        has_files = self.ca_file or self.certificate_file
+        if self.tls is None and (has_files or names):
+            object.__setattr__(self, "tls", True)
+        if has_files and self.tls is not True:
+            raise InvalidArgument("ca_file and certificate_file go only with tls=True")
+
+    @classmethod
+    def from_profile(cls, name: str = "default", **named: Unpack["OptionNames"]) -> Self:
+        """The options of a section of `~/.config/broker-trio/profiles.toml`, and those in `named`.
+
+        Raises `InvalidArgument`, also if other users may read that file or the secret's.
+        """
+        from broker_trio.client.access.profiles import read_profile  # noqa: PLC0415
+
+        try:
+            nameservers, saved = read_profile(name)
+        except ValueError as error:
+            raise InvalidArgument(str(error)) from error
+        return cls(nameservers=nameservers, **saved | named)
+
 
 class OptionNames(TypedDict, total=False):
-    """The fields of `Options` as keyword arguments of `connect`."""
+    """The fields of `Options`, but for `nameservers`, as keyword arguments of `connect`."""
 
     group: str
     instance_name: str
+    user: str
+    secret: "str | Secret | Callable[[], str] | None"
+    secret_file: "str | Path"
+    tls: "bool | SSLContext | None"
+    ca_file: "str | Path"
+    certificate_file: "str | Path"
+    tls_names: "Mapping[str, str] | None"
     call_timeout_s: float
     nameserver_timeout_s: float
     send_timeout_s: float

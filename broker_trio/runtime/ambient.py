@@ -1,4 +1,4 @@
-"""Wall clock, random generator and process id of the operating system, without importing Trio.
+"""Wall clock, random generator, process id and environment, without importing Trio.
 
 A user's program on asyncio imports these and must not pay for Trio. Everything else that the client
 needs of the machine goes through AnyIO.
@@ -17,6 +17,11 @@ def wall_ms() -> int:
 def process_id() -> int:
     """The id of this process: another one after `os.fork()`, where no loop or thread runs on."""
     return os.getpid()
+
+
+def variable(name: str) -> str:
+    """A variable of the environment; empty if it is not set."""
+    return os.environ.get(name, "")
 
 
 def fresh_entropy() -> random.Random:

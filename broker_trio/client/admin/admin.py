@@ -5,6 +5,7 @@
     .messages        by id, key, time and offset      .connections   clients that are online
     .statistics      counters and settings            .dead_letters  count, read, send back
     .hosts           clocks and disks of the hosts    .pairs         state, verdict, failover
+    .accounts        accounts, rights and gaps
 
 The command line uses the same object. Every request has the deadline of `Calls`, and every change
 may be repeated. A broker that does not answer does not hide the others: see asking.py.
@@ -12,6 +13,7 @@ may be repeated. A broker that does not answer does not hide the others: see ask
 
 from typing import final
 
+from broker_trio.client.admin.accounts.accounts import Accounts
 from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.admin.connections import Connections
 from broker_trio.client.admin.dead_letters import DeadLetters
@@ -49,3 +51,4 @@ class Admin:
         )
         self.hosts = Hosts(calls, nameservers)
         self.pairs = Pairs(calls, nameservers)
+        self.accounts = Accounts(calls, nameservers)

@@ -33,7 +33,16 @@ from broker_trio.client.consume.queues.process_queue import ProcessQueue
 from broker_trio.client.consume.queues.queue_puller import QueuePuller
 from broker_trio.client.consume.rebalance import change
 from broker_trio.client.consumer_events import LockLost
-from broker_trio.client.errors import ClientClosed, ClientError, InvalidArgument, NoPermission
+from broker_trio.client.errors import (
+    AccessRefused,
+    ClientClosed,
+    ClientError,
+    InvalidArgument,
+    NoPermission,
+    NotAllowed,
+    NotSignedIn,
+    TlsRefused,
+)
 from broker_trio.client.events import Rebalanced
 from broker_trio.client.routes.session import OWN, ClientSession
 from broker_trio.model.route import MessageQueue
@@ -153,7 +162,8 @@ class Subscription:
         member of the group already. Waits for a topic that does not exist yet and for a cluster
         that does not answer, which the log and `TopicMissing` report; with `wait_for_topic=False`
         it raises `NoRoute` (after 2 s, because the topic may be new) or `Unreachable`. A
-        subscription can be entered once, later it raises `ClientClosed`.
+        subscription can be entered once, later it raises `ClientClosed`. A wrong account or
+        certificate raises `NotSignedIn`, `NotAllowed` or `TlsRefused`.
         """
         if self._left:
             raise ClientClosed("this subscription was left: subscribe once more for another one")
@@ -185,7 +195,7 @@ class Subscription:
     async def _join(self) -> None:
         await self._find_topics()
         self._session.heartbeat.add_consumer(self._registration())
-        await self._session.heartbeat.beat()
+        self._check_admitted(await self._session.heartbeat.beat())
         for topic in self.options.topics:
             stop = self._session.routes.watch(topic, lambda _: self.nudge())
             self._stop_watching.append(stop)
@@ -199,12 +209,20 @@ class Subscription:
             for puller in list(self._pullers.values()):
                 await puller.begun.wait()
 
+    def _check_admitted(self, failures: list[ClientError]) -> None:
+        """Raise the refusal of a heartbeat, unless it names another subscription of this client."""
+        own = {f"Group:{self.group}", *(f"Topic:{topic}" for topic in self.options.filters)}
+        for error in failures:
+            is_named = isinstance(error, NotAllowed) and not own.isdisjoint(error.remark.split())
+            if is_named or isinstance(error, NotSignedIn):
+                raise error
+
     async def _find_topics(self) -> None:
         """Wait for the topics: nameservers learn of a new one shortly after its first message."""
         for topic in self.options.filters:
             try:
                 await self._session.routes.get_readable(topic)
-            except (ClientClosed, NoPermission):
+            except (AccessRefused, ClientClosed, NoPermission, TlsRefused):
                 raise
             except ClientError:
                 if not self.options.wait_for_topic:

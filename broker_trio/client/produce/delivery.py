@@ -89,7 +89,7 @@ class _Failed:
 def _is_away(error: ClientError) -> bool:
     """Whether the failure may mean that the pair is getting a new master."""
     if isinstance(error, BrokerRefused):
-        return error.code in MOVED | DEPOSED
+        return error.retriable and error.code in MOVED | DEPOSED
     return error.retriable or error.unknown
 
 

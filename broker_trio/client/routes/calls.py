@@ -13,7 +13,9 @@ from typing import Any, Final, TypeVar, final
 import anyio
 import msgspec
 
-from broker_trio.client.errors import FORKED, BrokerRefused, ClientClosed, NoAnswer
+from broker_trio.client.access.credentials import Credentials
+from broker_trio.client.access.refusals import is_sign_in_refused, refusal_of
+from broker_trio.client.errors import FORKED, ClientClosed, NoAnswer
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.remoting.client import RemotingClient, Unreachable
@@ -40,8 +42,14 @@ def ext_of(header: Header, serialize: Serialize) -> Ext:
 class Calls:
     """Requests over a shared `RemotingClient`. `timeout_s` is the deadline of each."""
 
-    def __init__(self, client: RemotingClient, *, timeout_s: float = TIMEOUT_S) -> None:
-        self._client = client
+    def __init__(
+        self,
+        client: RemotingClient,
+        *,
+        timeout_s: float = TIMEOUT_S,
+        credentials: Credentials | None = None,
+    ) -> None:
+        self._client, self.credentials = client, credentials
         self.timeout_s = timeout_s
         self._process = process_id()
 
@@ -75,9 +83,18 @@ class Calls:
         if serialize is None:
             serialize = await self._find_out(address, began, within_s)
         command = request(code, header, body, serialize)
-        answer = await self._call(address, command, began, within_s + longer_s)
+        if self.credentials is None:
+            answer = await self._call(address, command, began, within_s + longer_s)
+        else:
+            sign = self.credentials.sign
+            answer = await self._call(address, sign(command), began, within_s + longer_s)
+            if answer.code not in accept and is_sign_in_refused(answer):
+                self.credentials.renew()
+                if self.credentials.sign is not sign:  # a refused request was not carried out
+                    command = self.credentials.sign(command)
+                    answer = await self._call(address, command, began, within_s + longer_s)
         if answer.code not in accept:
-            raise BrokerRefused(address, answer.code, answer.remark)
+            raise refusal_of(address, answer, str(self.credentials or ""))
         return answer
 
     async def tell(
@@ -97,6 +114,8 @@ class Calls:
         if serialize is None:
             serialize = await self._find_out(address, began, within_s)
         command = request(code, header, body, serialize)
+        if self.credentials is not None:
+            command = self.credentials.sign(command)
         try:
             with anyio.fail_after(within_s):
                 await self._client.send_oneway(address, command)

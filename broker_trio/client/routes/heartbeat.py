@@ -138,24 +138,24 @@ class Heartbeat:
                 found.add(data.master)
         return found
 
-    async def beat(self) -> None:
-        """Send a heartbeat to every broker; returns when all have answered or timed out."""
+    async def beat(self) -> list[ClientError]:
+        """Send a heartbeat to every broker, and return the failures."""
         addresses = sorted(self._addresses())
         if not addresses:
-            return
+            return []
         beat = HeartbeatData(
             client_id=self._client_id,
             producer_data_set=list(self._producers.values()),
             consumer_data_set=list(self._consumers.values()),
         )
         self._registered.intersection_update(addresses)
-        failed: list[str] = []
+        failed: list[ClientError] = []
 
         async def register(address: str) -> None:
             try:
                 await self._calls.ask(address, RequestCode.HEART_BEAT, None, body_of(beat))
             except ClientError as error:
-                failed.append(address)
+                failed.append(error)
                 self._registered.discard(address)
                 self._events.emit(HeartbeatFailed(address, str(error)))
             else:
@@ -165,6 +165,7 @@ class Heartbeat:
             for address in addresses:
                 group.start_soon(register, address)
         self._failures = self._failures + 1 if failed else 0
+        return failed
 
 
 def body_of(beat: HeartbeatData) -> Callable[[Serialize], bytes]:

@@ -8,13 +8,20 @@ counts as unknown only when none of them knows it.
 from collections.abc import Iterator, Sequence
 from typing import Final, final
 
-from broker_trio.client.errors import BrokerRefused, NoAnswer, NoRoute
+from broker_trio.client.errors import (
+    AccessRefused,
+    BrokerRefused,
+    ClientError,
+    NoAnswer,
+    NoRoute,
+    NotAllowed,
+)
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.names import TBW102
 from broker_trio.model.route import BrokerData, MessageQueue, QueueData, TopicRouteData
-from broker_trio.remoting.client import Unreachable
+from broker_trio.remoting.client import TlsRefused, Unreachable
 from broker_trio.wire.bodies.route import (
     ClusterInfo,
     decode_cluster_info,
@@ -56,12 +63,12 @@ class Nameservers:
 
         For requests that only read: a change must go to every nameserver.
         """
-        problems = []
+        problems: list[ClientError] = []
         for index, address in self._in_turn():
             try:
                 answer = await self._ask_one(address, code, header)
             except (Unreachable, NoAnswer) as error:
-                problems.append(str(error))
+                problems.append(error)
                 continue
             self._first, self.answered = index, address
             return answer
@@ -70,8 +77,11 @@ class Nameservers:
     async def _ask_one(self, address: str, code: RequestCode, header: Header | None) -> Command:
         return await self._calls.ask(address, code, header, within_s=self._timeout_s)
 
-    def _silent(self, problems: list[str]) -> Unreachable:
-        return Unreachable("no nameserver answers", "; ".join(problems), sent=False)
+    def _silent(self, problems: list[ClientError]) -> Unreachable:
+        for problem in problems:
+            if isinstance(problem, TlsRefused):
+                return problem
+        return Unreachable("no nameserver answers", "; ".join(map(str, problems)), sent=False)
 
     async def route(self, topic: str) -> TopicRouteData:
         """The topic's route. Raises `NoRoute` if no nameserver knows the topic, `Unreachable` if
@@ -81,19 +91,25 @@ class Nameservers:
         are asked as well, and the route with the most masters is returned.
         """
         header = GetRouteInfoRequestHeader(topic=topic, accept_standard_json_only=True)
-        unknown, problems, headless = 0, [], list[tuple[int, int, TopicRouteData]]()
+        unknown, problems, headless = (
+            0,
+            list[ClientError](),
+            list[tuple[int, int, TopicRouteData]](),
+        )
         for index, address in self._in_turn():
             try:
                 answer = await self._ask_one(address, RequestCode.GET_ROUTEINFO_BY_TOPIC, header)
                 route = decode_route(answer.body, answer.serialize)
+            except AccessRefused:
+                raise
             except BrokerRefused as error:
                 if error.code == ResponseCode.TOPIC_NOT_EXIST:
                     unknown += 1
                 else:
-                    problems.append(str(error))
+                    problems.append(error)
                 continue
             except (Unreachable, NoAnswer, RemoteProtocolError) as error:
-                problems.append(str(error))
+                problems.append(error)
                 continue
             if len(masters(route)) < len(route.broker_datas):
                 headless.append((len(masters(route)), index, route))
@@ -106,7 +122,7 @@ class Nameservers:
             return route
         if not unknown:
             raise self._silent(problems)
-        why = [f"unknown to {unknown} of {len(self.addresses)} nameservers", *problems]
+        why = [f"unknown to {unknown} of {len(self.addresses)} nameservers", *map(str, problems)]
         raise NoRoute(topic, "; ".join(why), certain=not problems)
 
     async def route_for_send(self, topic: str) -> TopicRouteData:
@@ -117,6 +133,9 @@ class Nameservers:
             unknown = error
         try:
             return template_of(await self.route(TBW102))
+        except NotAllowed as error:
+            why = f"{unknown.why}, and this account may not create topics on first use"
+            raise NoRoute(topic, why, certain=unknown.certain) from error
         except NoRoute as error:
             why = f"{unknown.why}, and no broker creates topics on first use"
             raise NoRoute(topic, why, certain=unknown.certain and error.certain) from error

@@ -14,7 +14,7 @@ from typing import Final, final
 
 import anyio
 
-from broker_trio.client.errors import ClientError, NoPermission, NoRoute
+from broker_trio.client.errors import ClientError, NoPermission, NoRoute, NotAllowed
 from broker_trio.client.events import (
     Events,
     NameserversBack,
@@ -198,6 +198,8 @@ class KnownRoutes:
                 await self._ask(topic, for_send=kept.template, again=True)
             except NoRoute:
                 continue  # _ask has dropped and reported it
+            except NotAllowed:
+                continue  # sends and pulls of this topic report it
             except ClientError:
                 return  # no nameserver answers, so that the other topics would only wait
             if self._lost:

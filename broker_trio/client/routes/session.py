@@ -24,6 +24,8 @@ from typing import Any, Final, Self, TypeVarTuple, final
 
 import anyio
 
+from broker_trio.client.access.credentials import Credentials
+from broker_trio.client.access.transport import connector
 from broker_trio.client.events import Disconnected, Events, Reconnected
 from broker_trio.client.options import Options
 from broker_trio.client.routes.calls import Calls
@@ -52,13 +54,15 @@ class ClientSession:
         self.entropy = options.entropy or fresh_entropy()
         self.client_id = f"{options.instance_name or 'python'}@{self.entropy.getrandbits(48):012x}"
         self.events = Events(options.events_max, options.on_event)
+        self.connect = connector(options)
         self.remoting = RemotingClient(
-            options.connect,
+            self.connect,
             on_request=self._answer,
             on_connect=self._connected,
             on_disconnect=self._disconnected,
         )
-        self.calls = Calls(self.remoting, timeout_s=options.call_timeout_s)
+        credentials = Credentials(options) if options.user else None
+        self.calls = Calls(self.remoting, timeout_s=options.call_timeout_s, credentials=credentials)
         self.nameservers = Nameservers(
             self.calls, nameservers, timeout_s=options.nameserver_timeout_s
         )
@@ -118,6 +122,8 @@ class ClientSession:
             async with self.remoting, self.tasks:
                 self.start_soon(self.routes.poll)
                 self.start_soon(self.heartbeat.run)
+                if self.calls.credentials is not None:
+                    self.start_soon(self.calls.credentials.follow)
                 self._ready.set()
                 await anyio.sleep_forever()
 

@@ -11,6 +11,7 @@ from ipaddress import ip_address
 from typing import Final
 
 SCHEME: Final = "rocketmq://"
+TLS_SCHEME: Final = "rocketmqs://"
 EXAMPLE: Final = "10.0.0.7:9876"
 PORT_MAX: Final = 65_535
 SHOWN_MAX: Final = 200
@@ -29,6 +30,18 @@ def read_addresses(value: str | Iterable[str], default_port: int | None = None) 
     An empty value gives an empty tuple. Raises `ValueError` for the first text that is no address.
     """
     return tuple(dict.fromkeys(read_each_address(value, default_port)))
+
+
+def read_cluster_url(value: str | Iterable[str], default_port: int) -> tuple[tuple[str, ...], bool]:
+    """Read a client's nameservers, and whether `rocketmqs://` asks for TLS. Raises `ValueError`."""
+    texts = [value] if isinstance(value, str) else list(value)
+    if any("@" in text or "?" in text for text in texts):  # the error must not repeat the secret
+        raise ValueError(
+            "an account or a secret has no place in an address, since addresses end up in logs; "
+            "give a user and a secret file"
+        )
+    plain = [re.sub(TLS_SCHEME, SCHEME, text, flags=re.IGNORECASE) for text in texts]
+    return read_addresses(plain, default_port), plain != texts
 
 
 def read_each_address(value: str | Iterable[str], default_port: int | None = None) -> list[str]:

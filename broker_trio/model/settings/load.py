@@ -58,6 +58,17 @@ def load(
     return config
 
 
+def load_section(kind: type[T], tree: Mapping[str, object], name: str) -> T:
+    """Read one section of a program's settings, without the others. Raises `ConfigError`."""
+    section, mistakes = tree.get(name, {}), list[str]()
+    if not isinstance(section, dict):
+        raise _refusal([f"{name} is no section"])
+    _walk(kind, section, name, mistakes)
+    if mistakes:
+        raise _refusal(mistakes)
+    return msgspec.convert(section, kind, strict=False)
+
+
 def _refusal(mistakes: list[str]) -> ConfigError:
     count = "1 mistake" if len(mistakes) == 1 else f"{len(mistakes)} mistakes"
     return ConfigError("\n  ".join([f"{count} in the configuration:", *mistakes]))

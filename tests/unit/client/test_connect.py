@@ -10,7 +10,7 @@ import anyio
 import pytest
 
 import broker_trio
-from broker_trio.client.connect import addresses_of, connect
+from broker_trio.client.connect import connect
 from broker_trio.client.errors import ClientClosed, ClientError, InvalidArgument, NoRoute
 from broker_trio.client.events import (
     Disconnected,
@@ -48,7 +48,7 @@ def net() -> FakeNet:
 )
 def test_addresses(given: str, expected: tuple[str, ...]):
     """URLs, lists as RocketMQ's tools write them, and sequences; the port may be left out."""
-    assert addresses_of(given) == expected
+    assert connect(given).nameservers == expected
 
 
 @pytest.mark.parametrize(
@@ -60,8 +60,8 @@ def test_addresses(given: str, expected: tuple[str, ...]):
         ("a:0", "nobody listens on port 0"),
         ("a:65536", "no port from 1 to 65535"),
         ("a:b", "no port from 1 to 65535"),
-        ("user@a:1", "is no host"),
-        ("a:1?x=y", "no port from 1 to 65535"),
+        ("user@a:1", "no place in an address"),
+        ("a:1?x=y", "no place in an address"),
         (9876, "nameservers = 9876 is of type int"),
         ("::1:9876", "an IPv6 address is written in brackets"),
     ],
@@ -109,9 +109,11 @@ def test_a_client_that_nobody_closes_says_good_bye_when_trio_ends(net: FakeNet):
 
 def test_options_have_the_same_names_in_both_places():
     """`connect(url, name=…)` knows exactly what `Options` has, with the same types."""
-    assert set(OptionNames.__annotations__) == {field.name for field in fields(Options)}
+    assert {*OptionNames.__annotations__, "nameservers"} == {
+        field.name for field in fields(Options)
+    }
     listed = {name: str(kind) for name, kind in OptionNames.__annotations__.items()}
-    assert listed.keys() == get_type_hints(Options, {"Entropy": object}).keys()
+    assert {*listed, "nameservers"} == get_type_hints(Options, None, {"Entropy": object}).keys()
 
 
 @pytest.mark.parametrize("wrong", [{"send_timeout_s": 0}, {"topics_max": -1}, {"group": "a b"}])

@@ -13,7 +13,7 @@ from typing import Final
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.pairs.view import PairView
-from broker_trio.client.errors import BrokerRefused, ClientError
+from broker_trio.client.errors import AccessRefused, BrokerRefused, ClientError, TlsRefused
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
@@ -29,14 +29,21 @@ ROUNDS_MAX: Final = 3  # rounds of asking the peers that other replicas name
 
 
 async def registered(calls: Calls, nameservers: Iterable[str]) -> dict[str, set[str]]:
-    """Return the registered addresses of each broker name, from all nameservers that answer."""
+    """Return the registered addresses of each broker name, from all nameservers that answer.
+
+    Raises `AccessRefused` or `TlsRefused` if none answers and one refuses this client.
+    """
 
     async def ask(address: str) -> ClusterInfo:
         answer = await calls.ask(address, RequestCode.GET_BROKER_CLUSTER_INFO)
         return decode_cluster_info(answer.body, answer.serialize)
 
     found: dict[str, set[str]] = {}
-    for info in (await ask_each({one: one for one in nameservers}, ask)).answers.values():
+    asked = await ask_each({one: one for one in nameservers}, ask)
+    for problem in asked.problems.values():
+        if not asked.answers and isinstance(problem, AccessRefused | TlsRefused):
+            raise problem
+    for info in asked.answers.values():
         for name, data in info.broker_addr_table.items():
             found.setdefault(name, set()).update(data.broker_addrs.values())
     return found

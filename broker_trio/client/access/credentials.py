@@ -1,0 +1,77 @@
+"""Holds a client's account and secret, and reads the secret again when it may have changed."""
+
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, final
+
+import anyio
+
+from broker_trio.client.errors import InvalidArgument
+from broker_trio.model.access.account import INNER
+from broker_trio.model.access.secret import Secret, read_secrets
+from broker_trio.runtime.ambient import variable
+from broker_trio.wire.access.signing import Signer
+
+if TYPE_CHECKING:
+    from broker_trio.client.options import Options
+
+FOLLOW_S: Final = 5.0
+FILE_BYTES_MAX: Final = 64 << 10
+
+
+def read_secret_file(path: str | Path) -> Secret:
+    """The first line of a file. Raises `InvalidArgument`."""
+    try:
+        with Path(path).open("rb") as file:
+            return read_secrets(file.read(FILE_BYTES_MAX))[0]
+    except OSError as error:
+        raise InvalidArgument(f"secret file {path}: {error.strerror}") from error
+    except ValueError as error:
+        raise InvalidArgument(f"secret file {path}: {error}") from error
+
+
+@final
+class Credentials:
+    """The account of these options. Raises `InvalidArgument` if its secret cannot be read."""
+
+    def __init__(self, options: "Options") -> None:
+        self._options = options
+        self._has_file = Path(options.secret_file).is_file()  # a pipe can be read only once
+        self._use(self._read())
+
+    def __str__(self) -> str:
+        path = self._options.secret_file
+        return f"user={self._options.user}" + (f", secret_file={path}" if path else "")
+
+    def renew(self) -> None:
+        """Replace `sign` if the secret has changed. Raises `InvalidArgument`."""
+        if not self._has_file and not callable(self._options.secret):
+            return
+        secret = self._read()
+        if secret != self._secret:
+            self._use(secret)
+
+    async def follow(self) -> None:
+        """Take up a new secret while the old one still counts, so that no request is refused."""
+        while self._has_file:
+            await anyio.sleep(FOLLOW_S)
+            # The last secret stays in use. If that is refused, the caller gets this error.
+            with suppress(InvalidArgument):
+                self.renew()
+
+    def _use(self, secret: Secret) -> None:
+        user = self._options.user
+        self._secret = secret
+        self.sign = Signer(user, secret, by=variable("SUDO_USER") if user == INNER else "")
+
+    def _read(self) -> Secret:
+        given = self._options.secret
+        if given is None:
+            return read_secret_file(self._options.secret_file)
+        try:
+            found: object = given() if callable(given) else given
+        except Exception as error:  # it would otherwise end the client from a background task
+            raise InvalidArgument(f"the secret's function raised {type(error).__name__}") from error
+        if not isinstance(found, str | Secret) or not found:
+            raise InvalidArgument("the secret's function returned no text")
+        return Secret(found) if isinstance(found, str) else found

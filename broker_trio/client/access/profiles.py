@@ -1,0 +1,94 @@
+"""Reads profiles: a cluster's nameservers, with an account and TLS settings, under a name.
+
+They stand in `~/.config/broker-trio/profiles.toml`, one section each. Relative paths in a profile
+begin at the folder of that file.
+"""
+
+import shlex
+import stat
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from broker_trio.model.addresses import NAMESERVER_PORT
+from broker_trio.model.parse.addresses import read_cluster_url
+from broker_trio.model.parse.text_files import read_text
+from broker_trio.model.parse.toml import read_toml
+from broker_trio.runtime.ambient import variable
+
+if TYPE_CHECKING:
+    from broker_trio.client.options import OptionNames
+
+DEFAULT: Final = "default"
+
+
+class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """One section of the file. Its keys are options of the client."""
+
+    nameservers: str | tuple[str, ...] = ()
+    user: str = ""
+    secret_file: str = ""
+    tls: bool | None = None
+    ca_file: str = ""
+    certificate_file: str = ""
+    tls_names: dict[str, str] = {}
+
+
+def profiles_file() -> Path:
+    """The user's file, by the XDG rules."""
+    folder = variable("XDG_CONFIG_HOME")
+    base = Path(folder) if folder.startswith("/") else Path.home() / ".config"
+    return base / "broker-trio" / "profiles.toml"
+
+
+def read_profile(name: str, *, required: bool = True) -> "tuple[tuple[str, ...], OptionNames]":
+    """A profile's nameservers and options, or none if it is missing. Raises `ValueError`."""
+    path = profiles_file()
+    try:
+        sections = read_toml(read_text(path))
+    except (FileNotFoundError, NotADirectoryError, PermissionError) as error:
+        if not required:  # after `su` the home folder may still be another user's
+            return (), {}
+        raise ValueError(f"no profile {name}: {path}: {error.strerror}") from error
+    except (OSError, ValueError) as error:
+        raise ValueError(f"{path}: {error}") from error
+    if name not in sections:
+        if not required:
+            return (), {}
+        raise ValueError(f"no profile {name} in {path}; it has: {', '.join(sections) or 'none'}")
+    check_private(path)
+    try:
+        return _options_of(msgspec.convert(sections[name], Profile), path.parent)
+    except msgspec.ValidationError as error:
+        keys = ", ".join(Profile.__struct_fields__)
+        raise ValueError(f"{path}: [{name}]: {error}; a profile has {keys}") from error
+    except (ValueError, RuntimeError) as error:  # the latter for `~name` of an unknown user
+        raise ValueError(f"{path}: [{name}]: {error}") from error
+
+
+def _options_of(profile: Profile, folder: Path) -> "tuple[tuple[str, ...], OptionNames]":
+    def beside(name: str) -> str:
+        return name and str(folder / Path(name).expanduser())
+
+    nameservers, is_tls = read_cluster_url(profile.nameservers, NAMESERVER_PORT)
+    if profile.secret_file:
+        check_private(Path(beside(profile.secret_file)))
+    return nameservers, {
+        "user": profile.user,
+        "secret_file": beside(profile.secret_file),
+        "tls": is_tls or profile.tls,
+        "ca_file": beside(profile.ca_file),
+        "certificate_file": beside(profile.certificate_file),
+        "tls_names": profile.tls_names,
+    }
+
+
+def check_private(path: Path) -> None:
+    """Raises `ValueError` if users beside its owner and its group may read or change a file."""
+    try:
+        mode = path.stat().st_mode
+    except OSError as error:
+        raise ValueError(f"{path}: {error.strerror}") from error
+    if stat.S_ISREG(mode) and mode & (stat.S_IROTH | stat.S_IWOTH):
+        raise ValueError(f"{path} is open to other users: chmod 600 {shlex.quote(str(path))}")

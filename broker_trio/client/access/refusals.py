@@ -1,0 +1,41 @@
+"""Turns a refusing answer into its error.
+
+Code 16 also means that a topic is read-only. Our programs mark the refusals that concern an account
+with a header field; those of Apache's brokers are known by their texts.
+"""
+
+import re
+from typing import Final
+
+from broker_trio.client.errors import BrokerRefused, NotAllowed, NotSignedIn
+from broker_trio.model.codes import ResponseCode
+from broker_trio.wire.access.signing import REFUSAL
+from broker_trio.wire.frames.command import Command
+
+APACHE_SIGN_IN: Final = re.compile(
+    r"username cannot be null|check signature failed|User:\S+ is (not found|disabled)"
+)
+APACHE_RIGHT: Final = " has no permission to access "
+
+
+def is_sign_in_refused(answer: Command) -> bool:
+    """Whether the peer accepted no account, so that another secret might help."""
+    return answer.code == ResponseCode.NO_PERMISSION and (
+        answer.ext.get(REFUSAL) == "sign_in" or bool(APACHE_SIGN_IN.match(answer.remark or ""))
+    )
+
+
+def refusal_of(address: str, answer: Command, account: str) -> BrokerRefused:
+    """`account` describes the client's account; it is empty without one."""
+    kind, remark = answer.ext.get(REFUSAL), answer.remark or ""
+    if answer.code != ResponseCode.NO_PERMISSION:
+        return BrokerRefused(address, answer.code, remark)
+    if kind == "tls":
+        return NotAllowed(address, remark, f"{remark}: rocketmqs://{address}")
+    if kind == "right" or APACHE_RIGHT in remark:
+        return NotAllowed(address, remark, remark)
+    if is_sign_in_refused(answer):
+        text = f"{address} knows no such account or secret: {account}"
+        missing = f"{address} asks for an account: give a user and a secret file"
+        return NotSignedIn(address, remark, text if account else missing)
+    return BrokerRefused(address, answer.code, remark)

@@ -1,0 +1,5 @@
+"""Administers accounts and their rights.
+
+`accounts.py` sends the requests, `documents.py` reads, writes and compares accounts as an inventory
+lists them, and `plain_acl.py` translates the accounts of RocketMQ 4.
+"""
