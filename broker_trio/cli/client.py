@@ -68,9 +68,19 @@ def members_table(
 
 
 @client.command("list")
+@click.option(
+    "--encrypted/--plaintext",
+    default=None,
+    help="The connections with TLS, or without it, at all brokers and nameservers.",
+)
 @watch_command
-def list_clients(*, options: WatchOptions) -> None:
+def list_clients(*, encrypted: bool | None, options: WatchOptions) -> None:
     """List who is online, and where."""
+    if encrypted is not None:
+        from broker_trio.cli.account.reports import connections_watch  # noqa: PLC0415
+
+        show(options, connections_watch(tls=encrypted))
+        return
     watch = Watch(
         members_of,
         lambda members: {"clients": [member_tree(member) for member in members]},

@@ -47,6 +47,8 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
         "List brokers, look at one, set it, drain it.",
     ),
     "client": ("broker_trio.cli.client:client", "Who is online, and how a consumer is."),
+    "account": ("broker_trio.cli.account.command:account", "Accounts, rights, and who is refused."),
+    "whoami": ("broker_trio.cli.account.command:whoami", "Show as whom the cluster knows you."),
     "pair": ("broker_trio.cli.pair.command:pair", "Look at a master/slave pair, and what to do."),
     "promote": ("broker_trio.cli.pair.command:promote", "Make a replica master: the old is gone."),
     "switchover": ("broker_trio.cli.pair.command:switchover", "Hand ownership over without loss."),

@@ -3,14 +3,19 @@
 import http.client
 import urllib.error
 import urllib.request
-from functools import partial
-from typing import Final, NamedTuple
+from base64 import b64encode
+from contextlib import aclosing, suppress
+from io import BytesIO
+from typing import Any, Final, NamedTuple, cast
 
-import trio
+import anyio
+
+from broker_trio.client.access.credentials import read_secret_file
+from broker_trio.ops.access.identity import CommandIdentity
+from broker_trio.remoting.client import connect_tcp
 
 TIMEOUT_S: Final = 2.0
 ANSWER_BYTES_MAX: Final = 64 << 20
-DIRECT: Final = urllib.request.ProxyHandler({})  # our own programs are behind no proxy
 
 
 class Answer(NamedTuple):
@@ -20,11 +25,9 @@ class Answer(NamedTuple):
     body: bytes
 
 
-def exchange(
-    request: urllib.request.Request, timeout_s: float, *handlers: urllib.request.BaseHandler
-) -> Answer:
+def exchange(request: urllib.request.Request, timeout_s: float) -> Answer:
     """Send it and read the answer, whatever its status. Raises `OSError` where none comes."""
-    opener = urllib.request.build_opener(*handlers)
+    opener = urllib.request.build_opener()
     try:
         with opener.open(request, timeout=timeout_s) as answer:
             return Answer(answer.status, answer.read(ANSWER_BYTES_MAX))
@@ -35,13 +38,35 @@ def exchange(
         raise OSError(f"no HTTP answer: {error!r}") from error
 
 
-async def http_get(address: str, path: str) -> Answer | None:
-    """`GET path` of one of our programs; None where it does not answer in two seconds."""
-    request = urllib.request.Request(f"http://{address}{path}")
-    with trio.move_on_after(TIMEOUT_S):
-        try:
-            work = partial(exchange, request, TIMEOUT_S, DIRECT)
-            return await trio.to_thread.run_sync(work, abandon_on_cancel=True)
-        except OSError:
-            return None
-    return None
+async def http_get(
+    address: str, path: str, identity: CommandIdentity | None = None
+) -> Answer | None:
+    """`GET path` of one of our programs; None where it does not answer in two seconds.
+
+    The identity's account is sent only if the identity has TLS. Raises `InvalidArgument` if its
+    secret cannot be read.
+    """
+    lines, connect = [f"GET {path} HTTP/1.1", f"Host: {address}", "Connection: close"], None
+    if identity is not None and (connect := identity.connect) and identity.user:
+        secret = identity.secret or read_secret_file(identity.secret_file)
+        account = b64encode(f"{identity.user}:{secret.reveal()}".encode()).decode()
+        lines.append(f"Authorization: Basic {account}")
+    received = _ReceivedBytes()
+    try:
+        with anyio.fail_after(TIMEOUT_S), suppress(anyio.EndOfStream):
+            async with aclosing(await (connect or connect_tcp)(address)) as stream:
+                await stream.send("\r\n".join([*lines, "", ""]).encode())
+                while len(received) < ANSWER_BYTES_MAX:
+                    received += await stream.receive()
+        with http.client.HTTPResponse(cast("Any", received)) as answer:
+            answer.begin()
+            return Answer(answer.status, answer.read())
+    except (OSError, anyio.BrokenResourceError, http.client.HTTPException):
+        return None
+
+
+class _ReceivedBytes(bytearray):
+    """Stands in for the socket from which `http.client` reads an answer."""
+
+    def makefile(self, _mode: str) -> BytesIO:
+        return BytesIO(self)

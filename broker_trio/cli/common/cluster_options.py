@@ -1,4 +1,4 @@
-"""Adds the options -n, --timeout and --json to commands that ask a cluster.
+"""Adds the options -n, --timeout, --json and those of an identity to commands that ask a cluster.
 
 broker-trio topic list -n host:9876;host:9876 --timeout 5
                         │
@@ -9,25 +9,37 @@ broker-trio topic list -n host:9876;host:9876 --timeout 5
 import functools
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 import click
+from click.core import ParameterSource
 
 from broker_trio.cli.common.output import json_option
 from broker_trio.cli.common.param_type import ParamType
 from broker_trio.model.addresses import NAMESERVER_PORT
-from broker_trio.model.parse.addresses import read_addresses
+from broker_trio.model.parse.addresses import read_addresses, read_cluster_url
 from broker_trio.ops.access.default_nameservers import (
     DEFAULT_NAMESERVER,
     ENVIRONMENT,
-    default_nameservers,
 )
+from broker_trio.ops.access.identity import find_identity
 from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:
+    from broker_trio.client.options import OptionNames
     from broker_trio.remoting.client import Connect
 
 F = TypeVar("F", bound=Callable[..., Any])
+
+TLS_URL: Final = "broker_trio.tls_url"
+IDENTITY_OPTIONS: Final = {
+    "profile": ("--profile", str, "A section of ~/.config/broker-trio/profiles.toml."),
+    "user": ("--user", str, "The account to sign in with."),
+    "secret_file": ("--secret-file", click.Path(), "The file with its secret."),
+    "tls": ("--tls/--no-tls", bool, "Speak TLS; rocketmqs:// and --ca-file imply it."),
+    "ca_file": ("--ca-file", click.Path(), "The CAs to trust, instead of the system's."),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,27 +68,69 @@ class Addresses(ParamType[tuple[str, ...]]):
         return found
 
 
-def target_of(nameservers: tuple[str, ...], timeout_s: float) -> ClusterTarget:
-    """The cluster of this invocation, reached as its context says."""
-    access = click.get_current_context().find_object(NetworkAccess)
-    return ClusterTarget(nameservers, timeout_s, None if access is None else access.connect)
+class ClusterUrl(Addresses):
+    """Nameservers, which may begin with `rocketmqs://`; the context notes that."""
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
+    ) -> tuple[str, ...]:
+        try:
+            found, is_tls = read_cluster_url(value, NAMESERVER_PORT)
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
+        if is_tls and ctx is not None:
+            ctx.meta[TLS_URL] = True
+        return super().convert(";".join(found), param, ctx)
+
+
+def target_of(ctx: click.Context, timeout_s: float) -> ClusterTarget:
+    """The cluster and the identity that a command's options name. Raises `Failure`."""
+    names = ("nameservers", *IDENTITY_OPTIONS)
+    given: dict[str, Any] = {n: ctx.params[n] for n in names if ctx.params.get(n) is not None}
+    source = ctx.get_parameter_source
+    typed = {name: given[name] for name in given if source(name) is ParameterSource.COMMANDLINE}
+    if "profile" in typed:  # variables that were set for another cluster must not mix with it
+        given = dict(typed)
+    if ctx.meta.get(TLS_URL) and "nameservers" in given:
+        if given.get("tls") is False:
+            raise Failure("rocketmqs:// asks for TLS, and --no-tls or BROKER_TRIO_TLS forbids it")
+        given["tls"] = True
+        if typed and "ca_file" not in given:  # the advice repeats the addresses without the scheme
+            typed["tls"] = True
+    nameservers, identity = find_identity(
+        given.pop("nameservers", ()), given.pop("profile", ""), cast("OptionNames", given)
+    )
+    words = [
+        word for name in IDENTITY_OPTIONS if name in typed for word in _words(name, typed[name])
+    ]
+    access = ctx.find_object(NetworkAccess)
+    connect = None if access is None else access.connect
+    return ClusterTarget(nameservers, timeout_s, connect, identity, tuple(words))
+
+
+def _words(name: str, value: str | bool) -> list[str]:
+    if isinstance(value, bool):
+        return [f"--{name}" if value else f"--no-{name}"]
+    return [f"--{name.replace('_', '-')}", value]
 
 
 def cluster_options(command: F) -> F:
-    """Add -n and --timeout to a command, which gets them as `target`."""
+    """Add -n, --timeout and the options of an identity; the command gets them as `target`."""
 
     @functools.wraps(command)
-    def call(
-        *args: object, nameservers: tuple[str, ...], timeout_s: float, **values: object
-    ) -> object:
-        return command(*args, target=target_of(nameservers, timeout_s), **values)
+    def call(*args: object, timeout_s: float, **values: object) -> object:
+        for name in ("nameservers", *IDENTITY_OPTIONS):
+            del values[name]
+        return command(*args, target=target_of(click.get_current_context(), timeout_s), **values)
 
+    for name, (flags, kind, text) in reversed(IDENTITY_OPTIONS.items()):
+        variable = f"BROKER_TRIO_{name.upper()}"
+        click.option(flags, type=kind, default=None, envvar=variable, help=text)(call)
     nameserver = click.option(
         "-n",
         "--nameserver",
         "nameservers",
-        type=Addresses(),
-        default=default_nameservers,
+        type=ClusterUrl(),
         envvar=ENVIRONMENT,
         show_default=f"those of this host's programs, else {DEFAULT_NAMESERVER}",
         show_envvar=True,

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypedDict, Ty
 import click
 from click.core import ParameterSource
 
-from broker_trio.cli.common.cluster_options import cluster_command
+from broker_trio.cli.common.cluster_options import IDENTITY_OPTIONS, cluster_command
 from broker_trio.cli.common.output import answer, print_json
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.advice import next_command
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
-NOT_REPEATED: Final = frozenset({"nameservers", "as_json", "yes", "dry_run"})
+NOT_REPEATED: Final = frozenset({"nameservers", "as_json", "yes", "dry_run", *IDENTITY_OPTIONS})
 """Options that the advised command gets from its cluster, or does not need."""
 
 

@@ -12,10 +12,9 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 from click.shell_completion import CompletionItem
 
-from broker_trio.cli.common.cluster_options import Addresses, target_of
+from broker_trio.cli.common.cluster_options import target_of
 from broker_trio.cli.common.param_type import ParamType
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.default_nameservers import unasked_nameservers
 from broker_trio.ops.access.run import run
 from broker_trio.ops.errors import Failure
 
@@ -30,15 +29,12 @@ Names = Callable[["Admin"], Awaitable[list[str]]]
 
 def offered(ctx: click.Context, names: Names, incomplete: str) -> list[CompletionItem]:
     """Names of the cluster that begin with the typed text."""
-    named = ctx.params.get("nameservers") or ctx.lookup_default("nameservers") or ""
-    nameservers = Addresses().convert(named, None, ctx) if named else unasked_nameservers()
 
     async def work(cluster: Cluster) -> list[str]:
         return await names(cluster.admin)
 
     try:
-        with ctx.scope(cleanup=False):
-            found = run(target_of(nameservers, COMPLETE_S), work)
+        found = run(target_of(ctx, COMPLETE_S), work)
     except Failure:
         return []
     fits = [name for name in found if name.startswith(incomplete)]

@@ -15,6 +15,7 @@ import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.output import console, print_json
+from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.advice import next_command, no_nameserver
 from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
@@ -75,17 +76,32 @@ def doctor(
 
 def cluster_findings(target: ClusterTarget) -> "tuple[list[Finding], bool]":
     """The findings about the cluster, and whether any nameserver answered."""
-    from broker_trio.cli.doctor.cluster_facts import look  # noqa: PLC0415
-    from broker_trio.cli.doctor.judge import judge  # noqa: PLC0415
+    import trio  # noqa: PLC0415
 
-    seen = run(target, lambda cluster: look(cluster, target.connecting))
-    findings = [to_cluster(finding, target) for finding in judge(seen)]
+    from broker_trio.cli.doctor.cluster_facts import ClusterSeen, look  # noqa: PLC0415
+    from broker_trio.cli.doctor.judge import judge  # noqa: PLC0415
+    from broker_trio.cli.doctor.security import security_findings  # noqa: PLC0415
+
+    secured: list[Finding] = []
+
+    async def look_at_security(cluster: Cluster) -> None:
+        secured.extend(await security_findings(cluster))
+
+    async def work(cluster: Cluster) -> ClusterSeen:
+        async with trio.open_nursery() as nursery:  # a silent program costs its timeout once
+            nursery.start_soon(look_at_security, cluster)
+            return await look(cluster, target.connecting_plain)
+
+    seen = run(target, work)
+    findings = [to_cluster(finding, target) for finding in (*judge(seen), *secured)]
     return findings, any(not each.error for each in seen.nameservers)
 
 
 def to_cluster(finding: "Finding", target: ClusterTarget) -> "Finding":
     """The finding with advice for the same cluster, where its advice is one command."""
-    if not finding.advice.startswith("broker-trio pair "):
+    if not finding.advice.startswith(
+        ("broker-trio pair ", "broker-trio account ", "broker-trio client ")
+    ):
         return finding
     return finding._replace(advice=next_command(finding.advice, target))
 

@@ -11,13 +11,20 @@ A file without an HTTP address means the default; one that cannot be read is rep
 
 import json
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
+import msgspec
 import trio
 
 from broker_trio.cli.doctor.findings import Finding
+from broker_trio.client.access.credentials import read_secret_file
+from broker_trio.model.access.account import INNER
+from broker_trio.model.addresses import host_of
+from broker_trio.model.errors import ConfigError
 from broker_trio.model.parse.addresses import read_address
+from broker_trio.model.tls.certificate import read_certificates
 from broker_trio.ops.access import default_nameservers as here
+from broker_trio.ops.access.identity import CommandIdentity, as_program, sections_of
 from broker_trio.ops.http import TIMEOUT_S, Answer, http_get
 
 CHECK: Final = "serves"
@@ -28,6 +35,7 @@ class HttpEndpoint(NamedTuple):
 
     address: str
     unreadable: str = ""
+    identity: CommandIdentity | None = None  # for a program with TLS
 
 
 def of_this_host() -> list[Finding]:
@@ -40,8 +48,7 @@ def of_this_host() -> list[Finding]:
 
     async def ask_all() -> list[Answer | None]:
         return [
-            await http_get(endpoint.address, "/readyz") if endpoint.address else None
-            for _, endpoint in endpoints
+            await readiness(endpoint) if endpoint.address else None for _, endpoint in endpoints
         ]
 
     asked = trio.run(ask_all)
@@ -61,9 +68,35 @@ def endpoint_of(path: Path) -> HttpEndpoint:
         return HttpEndpoint("", f"{path}: http is no section")
     address = str(http.get("address", default_door(path)))
     try:
-        return HttpEndpoint(here.reachable(read_address(address)) if address.strip() else "")
+        address = here.reachable(read_address(address)) if address.strip() else ""
     except ValueError as error:
         return HttpEndpoint("", f"{path}: http.address: {error}")
+    try:
+        return HttpEndpoint(address, identity=identity_of(tree, address))
+    except (ConfigError, OSError, ValueError) as error:
+        return HttpEndpoint("", f"{path}: {error}")
+
+
+def identity_of(tree: dict[str, Any], address: str) -> CommandIdentity | None:
+    """The program's own identity, if it has TLS: a secured one tells its reasons to no stranger.
+
+    Its HTTP address may be the loopback, so the name to check is taken from its certificate.
+    """
+    auth, tls = sections_of(tree)
+    if not tls.is_on:
+        return None
+    own = read_certificates(Path(tls.certificate_file).read_bytes())[0]
+    names = {host_of(address).strip("[]"): name for name in own.names[:1]}
+    connect = as_program(msgspec.structs.replace(tls, names=names), tls_only=True)
+    if not auth.is_on:
+        return CommandIdentity(connect=connect)
+    return CommandIdentity(INNER, secret=read_secret_file(auth.inner_file), connect=connect)
+
+
+async def readiness(endpoint: HttpEndpoint) -> Answer | None:
+    """Ask with TLS, then without: the running program may be older than its file."""
+    secured = endpoint.identity and await http_get(endpoint.address, "/readyz", endpoint.identity)
+    return secured or await http_get(endpoint.address, "/readyz")
 
 
 def default_door(path: Path) -> str:

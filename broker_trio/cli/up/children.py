@@ -124,11 +124,15 @@ class Fleet:
                 await child.ready.wait()
             if self.failed:
                 return
+            if self.plan.secure is not None and group is self.plan.nameservers:
+                await self.plan.secure.put_admin([process.address for process in group])
 
     async def _spawn(self, nursery: trio.Nursery, process: Process) -> Child:
         process.folder.mkdir(parents=True, exist_ok=True)
         process.store.mkdir(exist_ok=True)
-        process.config.write_text(toml_of(process, self.plan.nameservers, new=self._new))
+        process.config.write_text(
+            toml_of(process, self.plan.nameservers, new=self._new, secure=self.plan.secure)
+        )
         log = self._stack.enter_context(process.log.open("ab"))
         command = [sys.executable, "-m", "broker_trio", process.kind]
         running = await trio.lowlevel.open_process(

@@ -19,6 +19,7 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Final, TextIO
 
@@ -29,6 +30,7 @@ from broker_trio.cli.common.ending import ending_signals
 from broker_trio.cli.common.text_arguments import check_text
 from broker_trio.cli.up import ports
 from broker_trio.cli.up.plan import NAMESERVERS_MAX, PAIRS_MAX, UpPlan, make_plan
+from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT
 from broker_trio.ops.errors import Failure, GuardRefused
 from broker_trio.ops.user_folders import user_folder
@@ -93,6 +95,7 @@ PORT: Final = click.IntRange(0, 65_000)
     show_default=True,
     help="Whether a slave takes over by itself, or when you promote it.",
 )
+@click.option("--secure", is_flag=True, help="With accounts and TLS; prints what clients need.")
 @click.option("--json", "as_json", is_flag=True, help="A line when ready, then one an event.")
 def up(
     *,
@@ -105,6 +108,7 @@ def up(
     broker_port: int,
     restart_after_s: float,
     takeover: str,
+    secure: bool,
     as_json: bool,
 ) -> None:
     """Start nameservers and brokers here, in one terminal; Ctrl-C stops all.
@@ -131,6 +135,10 @@ def up(
             single=single,
         )
         check_ports(plan)
+        if secure:
+            files = SecureFiles(home / "secure")
+            files.make()
+            plan = replace(plan, secure=files)
         code = run_fleet(
             plan,
             as_json=as_json,
@@ -172,9 +180,14 @@ def run_fleet(
     option = option_of(plan.nameservers)
     is_auto = takeover == "auto" and mode == "sync"
     screen = UpScreen(
-        live=sys.stdout.isatty(), option=option, flush_disk_type=flush, mode=mode, is_auto=is_auto
+        live=sys.stdout.isatty(),
+        option=option,
+        flush_disk_type=flush,
+        mode=mode,
+        is_auto=is_auto,
+        secure=plan.secure,
     )
-    view = JsonView() if as_json else screen
+    view = JsonView(plan.secure) if as_json else screen
     view.starting(folder, ephemeral=ephemeral)
     start = functools.partial(run, restart_after_s=restart_after_s)
     return trio.run(start, plan, view, {**os.environ, TAKEOVER: takeover})

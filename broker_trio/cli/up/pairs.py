@@ -82,6 +82,7 @@ class WatchedPairs:
 
     def __init__(self, plan: "UpPlan") -> None:
         self._plan = plan
+        self._connect = plan.identity.connect or connect_tcp
         self._replicas = [process for process in plan.brokers if process.peer]
         self.seen: dict[str, ReplicaSeen] = {
             process.instance: ReplicaSeen(process, None) for process in plan.brokers
@@ -91,7 +92,7 @@ class WatchedPairs:
         """Return when every pair is whole and routed; `tell` hears each second what is missing."""
         if not self._replicas:
             return
-        async with RemotingClient(connect_tcp) as client:
+        async with RemotingClient(self._connect) as client:
             cluster = self._cluster(client)
             told_at = trio.current_time()
             while why := await self._why_not(cluster):
@@ -102,7 +103,7 @@ class WatchedPairs:
 
     async def watch(self, changed: Callable[[ReplicaSeen], None]) -> None:
         """Call `changed` for each replica whose role or state changes, until cancelled."""
-        async with RemotingClient(connect_tcp) as client:
+        async with RemotingClient(self._connect) as client:
             cluster = self._cluster(client)
             while self._replicas:
                 before = dict(self.seen)
@@ -116,7 +117,7 @@ class WatchedPairs:
 
     async def hold_still(self, tell: Callable[[str], None]) -> None:
         """Pause automatic orders before all replicas stop, so that none hands over."""
-        async with RemotingClient(connect_tcp) as client:
+        async with RemotingClient(self._connect) as client:
             cluster = self._cluster(client)
             await self._look(cluster)
             statuses = [one.status for one in self.seen.values() if one.status is not None]
@@ -131,7 +132,7 @@ class WatchedPairs:
                     tell(f"{status.address} may hand over as it stops: {error}")
 
     def _cluster(self, client: RemotingClient) -> Cluster:
-        calls = Calls(client, timeout_s=ASK_S)
+        calls = Calls(client, timeout_s=ASK_S, credentials=self._plan.identity.credentials())
         addresses = [process.address for process in self._plan.nameservers]
         return Cluster(calls, Nameservers(calls, addresses))
 

@@ -17,6 +17,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from broker_trio.cli.up.secure import SecureFiles
+from broker_trio.ops.access.identity import CommandIdentity
+
 STEP: Final = 10
 HOST: Final = "127.0.0.1"
 PAIRS_MAX: Final = 16
@@ -82,6 +85,12 @@ class UpPlan:
 
     nameservers: tuple[Process, ...]
     brokers: tuple[Process, ...]
+    secure: SecureFiles | None = None
+
+    @property
+    def identity(self) -> CommandIdentity:
+        """The identity with which `up` asks its programs."""
+        return CommandIdentity() if self.secure is None else self.secure.identity
 
     @property
     def processes(self) -> tuple[Process, ...]:
@@ -153,7 +162,13 @@ def make_plan(
     return UpPlan(found_nameservers, tuple(found_brokers))
 
 
-def toml_of(process: Process, nameservers: tuple[Process, ...], *, new: bool = False) -> str:
+def toml_of(
+    process: Process,
+    nameservers: tuple[Process, ...],
+    *,
+    new: bool = False,
+    secure: SecureFiles | None = None,
+) -> str:
     """The child's configuration file. Strings are written as JSON, which TOML reads alike.
 
     `new`: the cluster had no store before, so that its nameservers have lost no records.
@@ -178,6 +193,8 @@ def toml_of(process: Process, nameservers: tuple[Process, ...], *, new: bool = F
         lines += ["[witness]", f"others = {json.dumps(others)}", f"new = {json.dumps(new)}", ""]
     if process.peer:
         lines += _replication(process)
+    if secure is not None:
+        lines += secure.toml_lines()
     return "\n".join(lines)
 
 

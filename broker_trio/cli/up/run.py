@@ -104,7 +104,7 @@ async def _tell_what_waits(fleet: Fleet, view: UpView) -> None:
         await trio.sleep(LOOK_S)
         waiting = [child for child in fleet.children if not child.ready.is_set()]
         for child in waiting:
-            answer = await http_get(child.plan.http, "/readyz")
+            answer = await http_get(child.plan.http, "/readyz", fleet.plan.identity)
             if answer is not None and not child.ready.is_set():
                 view.waiting(child, waiting_text(answer.body))
         if fleet.children and not waiting:
@@ -117,7 +117,7 @@ async def _show_rates(fleet: Fleet, view: UpView) -> None:
     before, since = Totals(), trio.current_time()
     first = True
     while True:
-        now = await totals_of(brokers)
+        now = await totals_of(brokers, fleet.plan.identity)
         at = trio.current_time()
         if now is None:
             silent = [address for address in brokers if await http_get(address, "/livez") is None]

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from broker_trio.ops.access.identity import CommandIdentity
 from broker_trio.ops.http import http_get
 
 
@@ -32,11 +33,11 @@ def sum_of(page: bytes, family: bytes) -> float:
     )
 
 
-async def totals_of(addresses: list[str]) -> Totals | None:
+async def totals_of(addresses: list[str], identity: CommandIdentity | None = None) -> Totals | None:
     """Figures of all brokers; None where one of them did not answer."""
     totals = Totals()
     for address in addresses:
-        answer = await http_get(address, "/metrics")
+        answer = await http_get(address, "/metrics", identity)
         if answer is None or answer.status != 200:
             return None
         totals.add(answer.body)

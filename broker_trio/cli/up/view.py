@@ -23,8 +23,9 @@ import click
 from broker_trio.cli.common.output import Column, print_json, print_table
 from broker_trio.cli.common.progress import cut_line
 from broker_trio.cli.up.scrape import Totals
+from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.ops.access.advice import option_for
-from broker_trio.ops.access.default_nameservers import ENVIRONMENT, default_nameservers
+from broker_trio.ops.access.default_nameservers import ENVIRONMENT, unasked_nameservers
 
 if TYPE_CHECKING:
     from rich.live import Live
@@ -108,6 +109,9 @@ class JsonView:
 
     live = False
 
+    def __init__(self, secure: SecureFiles | None = None) -> None:
+        self._access = {} if secure is None else {"access": secure.admin}
+
     def starting(self, folder: Path, *, ephemeral: bool) -> None:
         """Print nothing: the first line is the ready one."""
 
@@ -118,7 +122,7 @@ class JsonView:
         """Print nothing, as above."""
 
     def ready(self, children: Sequence["Child"], seen: Mapping[str, "ReplicaSeen"]) -> None:
-        print_json(described(children, seen))
+        print_json(described(children, seen) | self._access)
 
     def rates(self, text: str) -> None:
         """Print nothing."""
@@ -169,10 +173,11 @@ class UpScreen:
         flush_disk_type: str = "ASYNC_FLUSH",
         mode: str = "sync",
         is_auto: bool = False,
+        secure: SecureFiles | None = None,
     ) -> None:
         """`option`: from `option_of`, for the commands that it prints."""
         self.live, self._option, self._is_auto = live, option, is_auto
-        self._flush_disk_type, self._mode = flush_disk_type, mode
+        self._flush_disk_type, self._mode, self._secure = flush_disk_type, mode, secure
         self._line: Live | None = None
 
     def starting(self, folder: Path, *, ephemeral: bool) -> None:
@@ -195,7 +200,7 @@ class UpScreen:
                 child.plan.address,
                 child.pid,
                 f"{child.memory_bytes / 1e6:.0f} MB",
-                f"http://{child.plan.http}/metrics",
+                f"{'https' if self._secure else 'http'}://{child.plan.http}/metrics",
                 str(child.plan.store),
             )
             for child, _, role in [*nameservers, *brokers]
@@ -204,7 +209,9 @@ class UpScreen:
         masters = [child for child, _, role in brokers if role == "master"]
         width = min(shutil.get_terminal_size().columns, TEXT_WIDTH)
         modes = self._flush_disk_type, self._mode
-        click.echo(advice(masters, self._option, *modes, width, is_auto=self._is_auto))
+        click.echo(
+            advice(masters, self._option, *modes, width, is_auto=self._is_auto, secure=self._secure)
+        )
         if self.live:
             from rich.console import Console  # noqa: PLC0415
             from rich.live import Live  # noqa: PLC0415
@@ -268,6 +275,8 @@ def ending(exit_code: int | None) -> str:
     return f"exit code {exit_code}"
 
 
+OPEN = "No accounts and no TLS (--secure has both); only this machine can connect."
+SECURED = "Clients need TLS and an account; the variables below name the administrator."
 ALONE = {
     "ASYNC_FLUSH": "Each broker is a single master with ASYNC_FLUSH: a send is acknowledged from "
     "memory, and a power cut may take the last half second. There is no slave.",
@@ -293,7 +302,7 @@ def option_of(nameservers: Sequence["Process"]) -> str:
     They are typed in another terminal, which may lack the variable of this one.
     """
     addresses = tuple(process.address for process in nameservers)
-    by_themselves = ENVIRONMENT not in os.environ and addresses == default_nameservers()
+    by_themselves = ENVIRONMENT not in os.environ and addresses == unasked_nameservers()
     return "" if by_themselves else option_for(addresses)
 
 
@@ -305,6 +314,7 @@ def advice(
     width: int = TEXT_WIDTH,
     *,
     is_auto: bool = False,
+    secure: SecureFiles | None = None,
 ) -> str:
     """The text below the table: how durable messages are, and commands to try."""
     paired = bool(masters) and bool(masters[0].plan.peer)
@@ -312,13 +322,15 @@ def advice(
     lines = [
         "",
         textwrap.fill(promise, width - 1),
+        textwrap.fill(SECURED if secure else OPEN, width - 1),
         "",
         "Try, in another terminal:",
+        *(f"  {line}" for line in (secure.exports() if secure else ())),
         f"  seq 10 | broker-trio produce{option} hello",
         f"  broker-trio consume{option} hello --group readers --from-first",
         f"  broker-trio topic list{option}",
         f"  broker-trio cluster list{option}",
-        *(f"  curl http://{master.plan.http}/metrics" for master in masters[:1]),
+        *(f"  curl http://{master.plan.http}/metrics" for master in masters[:1] if not secure),
     ]
     if paired:
         plan = masters[0].plan

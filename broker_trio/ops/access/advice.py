@@ -4,6 +4,7 @@ BrokerRefused, NoRoute    Failure             Unreachable   NobodyReached
 NoAnswer                  NobodyReached for questions, OutcomeUnknown for orders
 """
 
+import shlex
 from typing import TYPE_CHECKING, Final, Literal
 
 from broker_trio.ops.access.default_nameservers import (
@@ -70,7 +71,7 @@ def failure_of(error: BaseException, target: "ClusterTarget", *, changes: bool) 
     from broker_trio.client.admin.problems import DoneInPart, NoSuchBroker  # noqa: PLC0415
     from broker_trio.client.errors import ClientError, NoAnswer, NoRoute  # noqa: PLC0415
     from broker_trio.model.errors import RemoteProtocolError  # noqa: PLC0415
-    from broker_trio.remoting.client import Unreachable  # noqa: PLC0415
+    from broker_trio.remoting.client import TlsRefused, Unreachable  # noqa: PLC0415
 
     if isinstance(error, NoRoute):
         advice = "broker-trio topic list" if error.topic else "broker-trio cluster list"
@@ -79,7 +80,7 @@ def failure_of(error: BaseException, target: "ClusterTarget", *, changes: bool) 
         if changes:
             return OutcomeUnknown(f"{error}; it may have been done", "look before you try again")
         return NobodyReached(str(error), next_command("broker-trio cluster list", target))
-    if isinstance(error, Unreachable):
+    if isinstance(error, Unreachable) and not isinstance(error, TlsRefused):
         if ":" not in error.address or error.address in target.nameservers:
             return no_nameserver(target, f"no nameserver answers: {error.cause}")
         return NobodyReached(f"unreachable: {error}", next_command("broker-trio doctor", target))
@@ -95,9 +96,14 @@ def failure_of(error: BaseException, target: "ClusterTarget", *, changes: bool) 
 
 def advice_of(error: "BrokerTrioError") -> str:
     """A command that lists the existing names; empty where the message says enough."""
+    from broker_trio.client.admin.accounts.accounts import NoSuchAccount  # noqa: PLC0415
     from broker_trio.client.admin.problems import NoSuchBroker, NoSuchGroup  # noqa: PLC0415
-    from broker_trio.client.errors import BrokerRefused  # noqa: PLC0415
+    from broker_trio.client.errors import BrokerRefused, NotSignedIn  # noqa: PLC0415
 
+    if isinstance(error, NotSignedIn):
+        return "--user NAME --secret-file FILE, or --profile NAME, or sudo on a host of the cluster"
+    if isinstance(error, NoSuchAccount):
+        return "broker-trio account list"
     if isinstance(error, NoSuchBroker):
         return "broker-trio cluster list"
     if isinstance(error, NoSuchGroup):
@@ -106,7 +112,9 @@ def advice_of(error: "BrokerTrioError") -> str:
 
 
 def nameserver_option(target: "ClusterTarget") -> str:
-    """The -n option for the next command; empty where it finds this cluster without."""
+    """The options that lead the next command to this cluster; empty where it needs none."""
+    if target.identity_words:
+        return f"{option_for(target.nameservers)} {shlex.join(target.identity_words)}"
     return "" if target.nameservers == unasked_nameservers() else option_for(target.nameservers)
 
 

@@ -4,6 +4,8 @@
                                              broker-a-1.toml   nameservers = […]
                                              nameserver.toml   listen, witness.others
 
+A profile's nameservers come before the host's (identity.py).
+
 So on a deployed host `broker-trio cluster list` shows the cluster that the host belongs to. A file
 that cannot be read ends nothing: the next source is used, and the message says why if that fails.
 """
@@ -13,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from broker_trio.model.addresses import NAMESERVER_PORT, is_loopback
-from broker_trio.model.parse.addresses import read_addresses
+from broker_trio.model.parse.addresses import read_addresses, read_cluster_url
 
 ENVIRONMENT: Final = "BROKER_TRIO_NAMESERVER"
 DEFAULT_NAMESERVER: Final = f"127.0.0.1:{NAMESERVER_PORT}"
@@ -35,9 +37,16 @@ def unasked_nameservers() -> tuple[str, ...]:
     """The nameservers of a command without `-n`; none where the variable names no addresses."""
     named = os.environ.get(ENVIRONMENT)
     try:
-        return read_addresses(named, NAMESERVER_PORT) if named else default_nameservers()
+        return read_cluster_url(named, NAMESERVER_PORT)[0] if named else _of_profile_or_host()
     except ValueError:
         return ()
+
+
+def _of_profile_or_host() -> tuple[str, ...]:
+    from broker_trio.client.access.profiles import DEFAULT, read_profile  # noqa: PLC0415
+
+    name = os.environ.get("BROKER_TRIO_PROFILE") or DEFAULT
+    return read_profile(name, required=False)[0] or default_nameservers()
 
 
 def default_nameservers() -> tuple[str, ...]:

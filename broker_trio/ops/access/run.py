@@ -7,11 +7,12 @@ An error of the client becomes the `Failure` that a command ends with: see advic
 """
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, TypeVar
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.advice import failure_of, no_route
+from broker_trio.ops.access.identity import CommandIdentity
 from broker_trio.ops.errors import Failure, sole_error
 
 if TYPE_CHECKING:
@@ -29,10 +30,17 @@ class ClusterTarget:
     nameservers: tuple[str, ...]
     timeout_s: float
     connect: "Connect | None" = None
+    identity: CommandIdentity = field(default_factory=CommandIdentity)
+    identity_words: tuple[str, ...] = ()  # the options that give another command this identity
 
     @property
     def connecting(self) -> "Connect":
         """Opens a connection to an address of the cluster."""
+        return self.identity.connect or self.connecting_plain
+
+    @property
+    def connecting_plain(self) -> "Connect":
+        """The same without TLS."""
         from broker_trio.remoting.client import connect_tcp  # noqa: PLC0415
 
         return self.connect or connect_tcp
@@ -51,7 +59,8 @@ def run(
 
     async def main() -> T:
         async with RemotingClient(target.connecting) as client:
-            calls = Calls(client, timeout_s=target.timeout_s)
+            credentials = target.identity.credentials()
+            calls = Calls(client, timeout_s=target.timeout_s, credentials=credentials)
             cluster = Cluster(calls, Nameservers(calls, target.nameservers))
             try:
                 return await work(cluster)
@@ -91,6 +100,9 @@ def client_of(
         send_attempts_max=attempts_max,
         resend_unknown=False,
         connect=target.connecting,
+        user=target.identity.user,
+        secret=target.identity.secret,
+        secret_file=target.identity.secret_file,
     )
 
 
@@ -108,7 +120,7 @@ def run_connected(
     from broker_trio.client.connect import connect  # noqa: PLC0415
     from broker_trio.client.errors import ClientError, NoRoute  # noqa: PLC0415
 
-    options = {**options, "connect": target.connecting}
+    options = {**options, **target.identity.account, "connect": target.connecting}
 
     async def main() -> T:
         async with connect(target.nameservers, **options) as mq:

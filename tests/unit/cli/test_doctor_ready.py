@@ -90,7 +90,7 @@ def test_a_file_that_says_nothing_of_a_door_means_the_default(told: Path) -> Non
     for name in ("broker-a-1.toml", "nameserver.toml"):
         (told / name).write_text("[http]\nseries_max = 9" if name.startswith("b") else "")
     doors = [local_programs.endpoint_of(path) for path in sorted(told.iterdir())]
-    assert doors == [("127.0.0.1:10913", ""), ("127.0.0.1:9878", "")]
+    assert doors == [("127.0.0.1:10913", "", None), ("127.0.0.1:9878", "", None)]
 
 
 @pytest.mark.parametrize(

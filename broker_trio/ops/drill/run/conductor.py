@@ -45,10 +45,16 @@ class Conductor:
     """Conducts one drill on the cluster of one `up`."""
 
     def __init__(
-        self, drill: Drill, observer: Observer, laptop: Laptop, say: Say, game: Game | None = None
+        self,
+        drill: Drill,
+        observer: Observer,
+        laptop: Laptop,
+        say: Say,
+        game: Game | None = None,
+        identity_words: tuple[str, ...] = (),
     ) -> None:
         self._drill, self._observer, self._laptop = drill, observer, laptop
-        self._say, self._game = say, game
+        self._say, self._game, self._identity_words = say, game, identity_words
         self._fault_ms: int | None = None
         self._healed = False
 
@@ -170,7 +176,7 @@ class Conductor:
         addresses = ";".join(run.replicas.values())
         command = [
             sys.executable, "-m", "broker_trio", *words, "-n", ";".join(run.nameservers),
-            "--replica", addresses, "--yes", "--json", "--timeout", "2",
+            "--replica", addresses, "--yes", "--json", "--timeout", "2", *self._identity_words,
         ]  # fmt: skip
         done = await trio.run_process(
             command, stdin=b"", capture_stdout=True, capture_stderr=True, check=False

@@ -44,7 +44,7 @@ from broker_trio.ops.drill.run.reader import Looker
 from broker_trio.ops.drill.state import why_not_whole
 from broker_trio.ops.ledger.through_client import TopicSource, open_reader, open_writer
 from broker_trio.ops.ledger.write import LedgerWriter, WritingPlan
-from broker_trio.remoting.client import RemotingClient, Unreachable, connect_tcp
+from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.runtime.clock import RealClock
 from broker_trio.wire.bodies.route import decode_cluster_info
 
@@ -144,8 +144,9 @@ class Observer:
         self._failed_at: float | None = None
         async with open_writer(self._mq, self.folder / "written.cbor", plan_of(run)) as writer:
             self._writer = writer
-            async with RemotingClient(connect_tcp) as client, trio.open_nursery() as asking:
-                calls = Calls(client, timeout_s=ASK_S)
+            session = self._mq.session
+            async with RemotingClient(session.connect) as client, trio.open_nursery() as asking:
+                calls = Calls(client, timeout_s=ASK_S, credentials=session.calls.credentials)
                 cluster = Cluster(calls, Nameservers(calls, tuple(run.nameservers)))
                 for who, address in run.replicas.items():
                     asking.start_soon(self._watch_replica, cluster, who, address)

@@ -122,7 +122,8 @@ class DrillSession:
             game = Game(what, self.say) if self._human else None
 
             async def conduct(observer: Observer) -> None:
-                await Conductor(drill_of(run), observer, stage, self.say, game).run()
+                words = self._target.identity_words
+                await Conductor(drill_of(run), observer, stage, self.say, game, words).run()
 
             document = self._drilled(run, made, keep, textfile, conduct)
         if grafana is not None:

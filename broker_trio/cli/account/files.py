@@ -1,0 +1,72 @@
+"""Reads lists of accounts, and writes files that hold secrets."""
+
+import json
+import os
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, BinaryIO, Final
+
+from broker_trio.model.parse.text_files import decode_text
+from broker_trio.ops.errors import Failure, OutcomeUnknown
+
+FILE_BYTES_MAX: Final = 32 << 20
+
+
+def read_tree(file: BinaryIO, *, all_text: bool = False) -> Any:
+    """The content of a JSON or YAML file. Raises `Failure`, which quotes nothing of the file.
+
+    `all_text` keeps YAML's numbers and booleans as they are written, such as the secret 01234567.
+    """
+    name, data = getattr(file, "name", "<stdin>"), file.read(FILE_BYTES_MAX + 1)
+    if len(data) > FILE_BYTES_MAX:
+        raise Failure(f"{name} has more than {FILE_BYTES_MAX} bytes")
+    try:
+        return _parsed(decode_text(data), all_text=all_text)
+    except (ValueError, RecursionError) as error:
+        raise Failure(f"{name}: {error}") from None
+
+
+def _parsed(text: str, *, all_text: bool) -> Any:
+    try:
+        return json.loads(text)
+    except json.JSONDecodeError as error:
+        problem = f"line {error.lineno} is no JSON"
+    try:
+        import yaml  # noqa: PLC0415
+    except ImportError:
+        raise ValueError(f"{problem}, and YAML needs the extra ops or PyYAML") from None
+    try:
+        return yaml.load(text, yaml.BaseLoader if all_text else yaml.SafeLoader)  # noqa: S506
+    except yaml.YAMLError as error:
+        mark = getattr(error, "problem_mark", None)
+        where = "it" if mark is None else f"line {mark.line + 1}"
+        raise ValueError(f"{where} is neither JSON nor YAML") from None
+
+
+@contextmanager
+def private_file(path: Path, text: str) -> Iterator[None]:
+    """Write a file with mode 0600 before the block, and rename it to `path` after the block.
+
+    So no secret is put in force that cannot be saved, and a refusal leaves the old file as it is.
+    """
+    if path.exists() and not path.is_file():
+        raise Failure(f"{path} is no regular file")
+    path = path.resolve()
+    try:
+        descriptor, draft = tempfile.mkstemp(prefix=f"{path.name}.", dir=path.parent)
+    except OSError as error:
+        raise Failure(f"{path}: {error.strerror}") from error
+    try:
+        with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+            file.write(text)
+            file.flush()
+            os.fsync(descriptor)
+        yield
+    except OutcomeUnknown as error:
+        raise OutcomeUnknown(f"{error}; the new secret is in {draft}", error.advice) from error
+    except (Failure, OSError):
+        os.unlink(draft)
+        raise
+    os.replace(draft, path)

@@ -1,0 +1,326 @@
+"""The commands that change accounts. Each waits until every program that answers has the change."""
+
+import secrets
+import shlex
+from collections.abc import Callable, Sequence
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Any, BinaryIO, Final
+
+import click
+from msgspec.structs import replace
+
+from broker_trio.cli.account.files import private_file, read_tree
+from broker_trio.cli.common.cluster_options import cluster_command
+from broker_trio.cli.common.guard import OrderGuard, guarded_command
+from broker_trio.cli.common.output import answer, one_line
+from broker_trio.client.admin.accounts.accounts import (
+    SPREAD_S,
+    AccountChange,
+    AccountsApplied,
+    NoSuchAccount,
+)
+from broker_trio.client.admin.accounts.documents import AccountLike, entry_key, entry_text
+from broker_trio.client.admin.accounts.plain_acl import read_plain_acl
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.errors import InvalidArgument
+from broker_trio.model.access.account import ANONYMOUS, Account
+from broker_trio.model.access.policy import PolicyEntry, read_entry, read_resource
+from broker_trio.model.access.secret import Secret
+from broker_trio.ops.access.advice import next_command
+from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.errors import Failure
+
+SECRET_BYTES: Final = 20
+AS_ROOT: Final = "the same command as root on a host of the cluster"
+FILE: Final = click.Path(path_type=Path, dir_okay=False)
+
+to_option = click.option("--to", type=FILE, help="Write the secret to this file; do not print it.")
+wait_option = click.option(
+    "--wait",
+    "wait_s",
+    type=click.FloatRange(0, 600),
+    default=SPREAD_S,
+    show_default=True,
+    help="Seconds to wait until every program has the change.",
+)
+
+
+def applied(
+    target: ClusterTarget,
+    accounts: Sequence[AccountLike],
+    *,
+    exact: bool = False,
+    dry_run: bool = False,
+) -> AccountsApplied:
+    """Make the accounts as they are given. Raises `Failure`."""
+    return run(
+        target,
+        lambda cluster: cluster.admin.accounts.apply(accounts, exact=exact, dry_run=dry_run),
+        changes=not dry_run,
+    )
+
+
+def outcome(
+    target: ClusterTarget, changes: list[AccountChange], wait_s: float
+) -> tuple[dict[str, Any], list[str]]:
+    """Wait until the changes have spread; returns them as JSON and as lines."""
+    lines = [
+        line
+        for one in changes
+        for line in (f"{one.change} {one.account}", *(f"  {what}" for what in one.what))
+    ]
+    behind: list[str] = []
+    # After a change of its own account the command may no longer be allowed to ask.
+    if changes and wait_s and all(one.account != target.identity.user for one in changes):
+        behind = run(target, lambda cluster: cluster.admin.accounts.wait_until_spread(wait_s))
+        lines += [f"not yet in force at {', '.join(behind)}"] if behind else []
+    tree = {"changed": bool(changes), "changes": changes, "behind": behind}
+    return tree, lines or ["nothing to change"]
+
+
+def existing(target: ClusterTarget, name: str) -> Account:
+    """The account of this name; an empty one for a missing `anonymous`. Raises `Failure`."""
+
+    async def work(cluster: Cluster) -> Account:
+        try:
+            return await cluster.admin.accounts.get(name)
+        except NoSuchAccount:
+            if name != ANONYMOUS:
+                raise
+            return Account(name)
+
+    return run(target, work)
+
+
+def give_secret(
+    target: ClusterTarget, account: Account, to: Path | None, wait_s: float, *, as_json: bool
+) -> None:
+    """Apply the account with a new secret, which is saved or else printed."""
+    text = secrets.token_hex(SECRET_BYTES)
+    with nullcontext() if to is None else private_file(to, f"{text}\n"):
+        changes = applied(target, [replace(account, secret=Secret(text))]).changes
+    if to is None and not as_json:
+        click.echo(f"the secret, shown only now: {text}")
+    tree, lines = outcome(target, changes, wait_s)
+    if to is None:
+        answer({**tree, "secret": text}, *lines, as_json=as_json)
+    else:
+        answer({**tree, "secret_file": str(to)}, *lines, f"its secret is in {to}", as_json=as_json)
+
+
+@click.command()
+@click.argument("name")
+@click.option("--admin", is_flag=True, help="An account of type Super, which has every right.")
+@to_option
+@wait_option
+@cluster_command
+def create(
+    *, name: str, admin: bool, to: Path | None, wait_s: float, target: ClusterTarget, as_json: bool
+) -> None:
+    """Create the account NAME, and print its secret once."""
+    if any(one.name == name for one in run(target, lambda cluster: cluster.admin.accounts.all())):
+        advice = next_command(f"broker-trio account secret {shlex.quote(name)}", target)
+        raise Failure(f"the account {name} exists already", advice)
+    account = Account(name, type="Super" if admin else "Normal")
+    give_secret(target, account, to, wait_s, as_json=as_json)
+
+
+@click.command()
+@click.argument("name")
+@click.option("--keep-old", is_flag=True, help="The present secret stays valid beside the new one.")
+@click.option("--drop-old", is_flag=True, help="Make no new secret; end the one that was kept.")
+@to_option
+@wait_option
+@cluster_command
+def secret(
+    *,
+    name: str,
+    keep_old: bool,
+    drop_old: bool,
+    to: Path | None,
+    wait_s: float,
+    target: ClusterTarget,
+    as_json: bool,
+) -> None:
+    """Give the account NAME a new secret, and print it once."""
+    if drop_old and (keep_old or to):
+        raise click.UsageError("--drop-old goes with neither --keep-old nor --to")
+    account = existing(target, name)
+    if (keep_old or drop_old) and account.secret is None:
+        raise Failure(f"this account may not see the present secret of {name}", AS_ROOT)
+    account = replace(account, old_secret=account.secret if keep_old else None)
+    if drop_old:
+        tree, lines = outcome(target, applied(target, [account]).changes, wait_s)
+        answer(tree, *lines, as_json=as_json)
+    else:
+        give_secret(target, account, to, wait_s, as_json=as_json)
+
+
+@click.command()
+@click.argument("name")
+@wait_option
+@guarded_command
+def delete(*, name: str, wait_s: float, guard: OrderGuard) -> None:
+    """Delete the account NAME with its rights."""
+    run(guard.target, lambda cluster: cluster.admin.accounts.get(name))
+    guard.ask(f"every client of the account {name} will be refused", {"account": name})
+    if not guard.dry_run:
+        run(guard.target, lambda cluster: cluster.admin.accounts.delete(name), changes=True)
+    change = AccountChange(name, "deleted", [])
+    tree, lines = outcome(guard.target, [change], 0 if guard.dry_run else wait_s)
+    guard.answer(tree, None, *lines)
+
+
+def change_entries(
+    target: ClusterTarget,
+    name: str,
+    change: Callable[[Account], list[PolicyEntry]],
+    wait_s: float,
+    *,
+    as_json: bool,
+) -> None:
+    """Give an account the entries that `change` makes of its present ones."""
+    account = existing(target, name)
+    try:
+        wanted = replace(account, entries=tuple(change(account)), secret=None, old_secret=None)
+    except ValueError as error:
+        raise Failure(str(error)) from error
+    tree, lines = outcome(target, applied(target, [wanted]).changes, wait_s)
+    answer(tree, *lines, as_json=as_json)
+
+
+def with_entry(account: Account, new: PolicyEntry) -> list[PolicyEntry]:
+    """The account's entries with one more, which joins the entry of the same resource.
+
+    Raises `ValueError` if one entry cannot say both: no right is lost or gained unasked.
+    """
+    entries = {entry_key(one): one for one in account.entries}
+    old = entries.get(entry_key(new), new)
+    covers = "All" in new.actions or set(old.actions) <= set(new.actions)
+    if (old.decision, old.source_ips) == (new.decision, new.source_ips):
+        new = read_entry(new.resource, old.actions + new.actions, new.source_ips, new.decision)
+    elif not covers:
+        revoke = shlex.join(["broker-trio", "account", "revoke", account.name, new.resource])
+        raise ValueError(
+            f"a resource has one entry, and {account.name} has `{entry_text(old)}`: "
+            f"remove it first with {revoke}"
+        )
+    return list((entries | {entry_key(new): new}).values())
+
+
+def entry_command(decision: str) -> click.Command:
+    """The command `allow` or `deny`."""
+
+    @click.command(
+        decision.lower(),
+        help=f"""{decision} the account NAME these ACTIONS on RESOURCE.
+
+        RESOURCE is Topic:orders, Group:billing, Cluster:NAME, a prefix as 'Topic:shop-*', or '*'.
+        ACTIONS are Pub, Sub, Get, List, Create, Update, Delete or All. The account `anonymous`
+        stands for clients without an account, and is created if it is missing.
+        """,
+    )
+    @click.argument("name")
+    @click.argument("resource")
+    @click.argument("actions", nargs=-1, required=True)
+    @click.option(
+        "--from", "sources", multiple=True, metavar="CIDR", help="Only for these clients."
+    )
+    @wait_option
+    @cluster_command
+    def command(
+        *,
+        name: str,
+        resource: str,
+        actions: tuple[str, ...],
+        sources: tuple[str, ...],
+        wait_s: float,
+        target: ClusterTarget,
+        as_json: bool,
+    ) -> None:
+        try:
+            entry = read_entry(resource, ",".join(actions).split(","), sources, decision)
+        except ValueError as error:
+            raise click.UsageError(str(error)) from error
+        change_entries(target, name, lambda one: with_entry(one, entry), wait_s, as_json=as_json)
+
+    return command
+
+
+@click.command()
+@click.argument("name")
+@click.argument("resource")
+@wait_option
+@cluster_command
+def revoke(
+    *, name: str, resource: str, wait_s: float, target: ClusterTarget, as_json: bool
+) -> None:
+    """Remove what NAME is allowed or denied on RESOURCE."""
+
+    def without(account: Account) -> list[PolicyEntry]:
+        kept = [one for one in account.entries if one.resource != read_resource(resource)]
+        if len(kept) == len(account.entries):
+            known = ", ".join(one.resource for one in kept) or "none"
+            raise ValueError(f"{name} has no entry for {resource}; it has: {known}")
+        return kept
+
+    change_entries(target, name, without, wait_s, as_json=as_json)
+
+
+@click.command()
+@click.argument("file", type=click.File("rb"))
+@click.option("--exact", is_flag=True, help="Delete the accounts that FILE does not list.")
+@click.option("--dry-run", is_flag=True, help="Only show the differences.")
+@wait_option
+@cluster_command
+def apply(
+    *,
+    file: BinaryIO,
+    exact: bool,
+    dry_run: bool,
+    wait_s: float,
+    target: ClusterTarget,
+    as_json: bool,
+) -> None:
+    """Make the accounts as FILE lists them; - is standard input.
+
+    FILE is JSON or YAML, and lists accounts as `accounts` in an inventory does.
+    """
+    listed = read_tree(file)
+    if isinstance(listed, dict) and listed.keys() == {"accounts"}:  # as `account list --json`
+        listed = listed["accounts"]
+    changes, others = applied(target, listed, exact=exact, dry_run=dry_run)
+    tree, lines = outcome(target, changes, 0 if dry_run else wait_s)
+    lines += [f"not listed, and kept: {', '.join(others)}"] if others else []
+    lines += ["dry run: nothing was changed"] if dry_run else []
+    answer({**tree, "others": others}, *lines, as_json=as_json)
+
+
+@click.command("import")
+@click.argument("file", type=click.Path(path_type=Path, dir_okay=False, exists=True))
+@wait_option
+@guarded_command
+def import_accounts(*, file: Path, wait_s: float, guard: OrderGuard) -> None:
+    """Create the accounts of a plain_acl.yml of RocketMQ 4.
+
+    It shows them first, and asks.
+    """
+    try:
+        with file.open("rb") as opened:
+            accounts, notes = read_plain_acl(read_tree(opened, all_text=True))
+    except InvalidArgument as error:
+        raise Failure(f"{file}: {error}") from error
+    noted = [one_line(f"note: {note}") for note in notes]
+    tree, lines = outcome(guard.target, applied(guard.target, accounts, dry_run=True).changes, 0)
+    heading = f"{file} sets the secrets of its accounts, and would give:"
+    guard.ask("\n".join([heading, *lines, *noted]), {**tree, "notes": notes})
+    if not guard.dry_run:
+        tree, lines = outcome(guard.target, applied(guard.target, accounts).changes, wait_s)
+    guard.answer({**tree, "notes": notes}, None, *lines, *noted)
+
+
+COMMANDS: Final = (
+    create, secret, delete, entry_command("Allow"), entry_command("Deny"), revoke, apply,
+    import_accounts,
+)  # fmt: skip

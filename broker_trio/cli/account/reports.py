@@ -1,0 +1,115 @@
+"""Shows whom a cluster refuses or would refuse, and which connections use TLS."""
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+import click
+import msgspec
+
+from broker_trio.cli.common.cluster_options import Addresses, cluster_command
+from broker_trio.cli.common.output import Column, answer, make_table, one_line, print_table
+from broker_trio.cli.common.times import age_text, now_ms
+from broker_trio.cli.common.watch import Moved, Watch
+from broker_trio.client.admin.accounts.accounts import ReportingProgram
+from broker_trio.client.admin.asking import Asked
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.model.access.account import INNER
+from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.wire.access.reports import AccessReport
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+Reports = Asked[ReportingProgram, AccessReport]
+
+
+async def reports_of(cluster: Cluster, also: tuple[str, ...] = ()) -> Reports:
+    """The reports of all programs. Raises the first problem if none gave one."""
+    asked = await cluster.admin.accounts.reports(also)
+    asked.some()
+    return asked
+
+
+@click.command()
+@click.option("--also", type=Addresses(), multiple=True, help="A broker that is not registered.")
+@cluster_command
+def gaps(*, also: tuple[tuple[str, ...], ...], target: ClusterTarget, as_json: bool) -> None:
+    """List the requests that `enforcing` refuses, or would refuse.
+
+    Each program notes them from its start on, with the address of the last one.
+    """
+    asked = run(target, lambda cluster: reports_of(cluster, sum(also, ())))
+    found, now = merged_gaps(asked.answers), now_ms()
+    programs = [
+        {
+            **program._asdict(),
+            "auth_mode": report.mode,
+            "tls_mode": report.tls_mode,
+            "plaintext_from": report.plaintext_from,
+            "since_ms": report.since_ms,
+            "known": report.known,
+        }
+        for program, report in asked.answers.items()
+    ]
+    keys = ("action", "resource", "cause", "count", "address")
+    rows = [
+        (gap["user"] or "(unsigned)", *map(gap.get, keys), age_text(gap["last_ms"], now))
+        for gap in found
+    ]
+    noting = [one.since_ms for one in asked.answers.values() if one.mode != "disabled"]
+    off = [one.address for one, report in asked.answers.items() if report.mode == "disabled"]
+    answer(
+        {"gaps": found, "programs": programs, "problems": problems_of(asked)},
+        lambda: print_table("", ("account", *keys, "last"), rows, empty="no gaps"),
+        *([f"the last program began to note them {age_text(max(noting), now)}"] if noting else []),
+        *([f'auth.mode is "disabled", so nothing is noted, at {", ".join(off)}'] if off else []),
+        *problem_lines(problems_of(asked)),
+        as_json=as_json,
+    )
+
+
+def merged_gaps(reports: Mapping[ReportingProgram, AccessReport]) -> list[dict[str, Any]]:
+    """The gaps of all programs, equal ones added up, the newest first."""
+    each = [(gap, program) for program, report in reports.items() for gap in report.gaps]
+    merged: dict[tuple[str, ...], dict[str, Any]] = {}
+    for gap, program in sorted(each, key=lambda one: -one[0].last_ms):
+        new = {**msgspec.structs.asdict(gap), "count": 0, "programs": []}
+        row = merged.setdefault((gap.user, gap.action, gap.resource, gap.cause), new)
+        row["count"] += gap.count
+        row["programs"].append(program.address)
+    return list(merged.values())
+
+
+def problems_of(asked: Reports) -> dict[str, str]:
+    return {program.address: str(problem) for program, problem in asked.problems.items()}
+
+
+def problem_lines(problems: Mapping[str, str]) -> list[str]:
+    return [one_line(f"no report: {problem}") for problem in problems.values()]
+
+
+def connections_watch(*, tls: bool) -> Watch[dict[str, Any]]:
+    """Lists the connections of clients with TLS, or those without it."""
+
+    async def look(cluster: Cluster) -> dict[str, Any]:
+        asked = await reports_of(cluster)
+        connections = [
+            {"program": program.address, **msgspec.structs.asdict(one)}
+            for program, report in asked.answers.items()
+            for one in report.connections
+            if one.tls == tls and one.user != INNER
+        ]
+        return {"connections": connections, "problems": problems_of(asked)}
+
+    def table(tree: dict[str, Any], _moved: Moved) -> "RenderableType":
+        from rich.console import Group  # noqa: PLC0415
+        from rich.text import Text  # noqa: PLC0415
+
+        keys = ("address", "user", "client_id", "program")
+        rows = [[one[key] for key in keys] for one in tree["connections"]]
+        columns = (Column("address", "whole"), "account", "client id", Column("at", "whole"))
+        empty = f"no client is connected {'with' if tls else 'without'} TLS"
+        problems = map(Text, problem_lines(tree["problems"]))
+        return Group(make_table("", columns, rows, empty=empty), *problems)
+
+    return Watch(look, lambda tree: tree, table)

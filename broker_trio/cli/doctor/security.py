@@ -1,0 +1,57 @@
+"""Judges accounts and TLS for `doctor`: modes, exceptions, refusals and short secrets."""
+
+from collections.abc import Iterator, Mapping
+
+from broker_trio.cli.doctor.findings import Finding
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.problems import listed
+from broker_trio.client.errors import AccessRefused, ClientError
+from broker_trio.model.access.secret import SECRET_CHARS_ADVISED
+from broker_trio.wire.access.reports import AccessReport
+
+
+async def security_findings(cluster: Cluster) -> list[Finding]:
+    """Empty for an open cluster. Raises the refusal if no nameserver lets this client in."""
+    accounts = cluster.admin.accounts
+    asked = await accounts.reports()
+    reports = {program.address: report for program, report in asked.answers.items()}
+    if not reports and any(isinstance(one, AccessRefused) for one in asked.problems.values()):
+        return [Finding("info", "accounts", "cluster", "not checked: that needs an administrator")]
+    findings = list(judge_reports(reports))
+    if all(report.mode == "disabled" for report in reports.values()):
+        return findings
+    try:
+        short = await accounts.with_short_secrets()
+    except ClientError as error:
+        return [*findings, Finding("info", "secrets", "cluster", f"not checked: {error}")]
+    if short:
+        text = f"a secret of fewer than {SECRET_CHARS_ADVISED} characters can be guessed"
+        advice = "a longer one in the inventory, or broker-trio account secret NAME"
+        findings.append(Finding("warn", "secrets", listed(short), text, advice))
+    return findings
+
+
+def judge_reports(reports: Mapping[str, AccessReport]) -> Iterator[Finding]:
+    """The findings about the programs at these addresses."""
+    for address, report in reports.items():
+        refused = sum(gap.count for gap in report.gaps)
+        if report.mode == "permissive":
+            text = f"permissive: everybody is served; enforcing would have refused {refused}"
+            yield Finding("warn", "accounts", address, text, "broker-trio account gaps")
+        elif refused:
+            text = f"requests refused since its start: {refused}"
+            yield Finding("info", "accounts", address, text, "broker-trio account gaps")
+        elif report.mode == "enforcing":
+            yield Finding("ok", "accounts", address, "enforcing")
+        yield from _judge_tls(address, report)
+
+
+def _judge_tls(address: str, report: AccessReport) -> Iterator[Finding]:
+    advice = "broker-trio client list --plaintext"
+    if report.tls_mode == "permissive":
+        yield Finding("warn", "TLS", address, "permissive: plaintext is served too", advice)
+    elif report.tls_mode == "enforcing" and report.plaintext_from:
+        text = f"plaintext is served for {', '.join(report.plaintext_from)}"
+        yield Finding("info", "TLS", address, text, advice)
+    elif report.tls_mode == "enforcing":
+        yield Finding("ok", "TLS", address, "enforcing")

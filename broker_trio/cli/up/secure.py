@@ -1,0 +1,97 @@
+"""Makes the CA, the certificate and the secrets of `up --secure`, and the account `admin`.
+
+The files lie in DIR/secure/ and are kept between runs, so that clients need no new settings.
+"""
+
+import json
+import secrets
+import shlex
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Final
+
+from broker_trio.ops.access.identity import CommandIdentity, as_program
+from broker_trio.ops.errors import Failure
+
+ADMIN: Final = "admin"
+NAMES: Final = ("127.0.0.1", "localhost")
+
+
+@dataclass(frozen=True)
+class SecureFiles:
+    """The folder that holds the files."""
+
+    folder: Path
+
+    def make(self) -> None:
+        """Write what is missing, and a new certificate. Raises `Failure`."""
+        try:
+            from broker_trio.ops.security.certificates import Authority  # noqa: PLC0415
+        except ImportError as error:
+            text = "--secure needs the extra `ops` to make certificates"
+            raise Failure(text, "install broker-trio[ops]") from error
+        self.folder.mkdir(mode=0o700, exist_ok=True)
+        certificate, key = self.folder / "ca.pem", self.folder / "ca.key"
+        if not certificate.exists():
+            made = Authority.make("broker-trio up CA")
+            _write(key, made.key)
+            _write(certificate, made.certificate)
+        try:
+            issued = Authority(certificate.read_text(), key.read_text()).issue(NAMES)
+        except ValueError as error:
+            raise Failure(f"{certificate}: {error}", "remove it to get a new CA") from error
+        _write(self.folder / "server.pem", issued)
+        for path in (self.folder / "inner.secret", self.folder / "admin.secret"):
+            if not path.exists():
+                _write(path, f"{secrets.token_hex(20)}\n")
+
+    def toml_lines(self) -> list[str]:
+        """The sections [auth] and [tls] of each program."""
+        inner, server, ca = (
+            json.dumps(str(self.folder / name)) for name in ("inner.secret", "server.pem", "ca.pem")
+        )
+        return [
+            "[auth]", 'mode = "enforcing"', f"inner_file = {inner}", "",
+            "[tls]", 'mode = "enforcing"', f"certificate_file = {server}", f"ca_file = {ca}", "",
+        ]  # fmt: skip
+
+    @cached_property
+    def identity(self) -> CommandIdentity:
+        """`up` asks its programs as one of them."""
+        from broker_trio.model.access.account import INNER  # noqa: PLC0415
+        from broker_trio.model.tls.settings import TlsSection  # noqa: PLC0415
+
+        server, ca = str(self.folder / "server.pem"), str(self.folder / "ca.pem")
+        tls = TlsSection(mode="enforcing", certificate_file=server, ca_file=ca)
+        return CommandIdentity(INNER, str(self.folder / "inner.secret"), connect=as_program(tls))
+
+    @property
+    def admin(self) -> dict[str, str]:
+        """The options with which a client is the administrator."""
+        secret_file, ca_file = self.folder / "admin.secret", self.folder / "ca.pem"
+        return {"user": ADMIN, "secret_file": str(secret_file), "ca_file": str(ca_file)}
+
+    def exports(self) -> list[str]:
+        """The same for commands, as lines for a shell."""
+        return [f"export BROKER_TRIO_{k.upper()}={shlex.quote(v)}" for k, v in self.admin.items()]
+
+    async def put_admin(self, nameservers: list[str]) -> None:
+        """Give the cluster its administrator, with the secret in the file. Raises `Failure`."""
+        from broker_trio.client.access.credentials import read_secret_file  # noqa: PLC0415
+        from broker_trio.client.connect import connect  # noqa: PLC0415
+        from broker_trio.client.errors import ClientError  # noqa: PLC0415
+        from broker_trio.model.access.account import Account  # noqa: PLC0415
+
+        options = self.identity.account | {"ca_file": self.folder / "ca.pem"}
+        try:
+            admin = Account(ADMIN, read_secret_file(self.admin["secret_file"]), type="Super")
+            async with connect(nameservers, **options) as mq:
+                await mq.admin.accounts.apply([admin])
+        except ClientError as error:
+            raise Failure(f"the account {ADMIN} cannot be made: {error}") from error
+
+
+def _write(path: Path, text: str) -> None:
+    path.touch(mode=0o600)
+    path.write_text(text)

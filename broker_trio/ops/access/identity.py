@@ -1,0 +1,130 @@
+"""Decides as which account, and with which TLS settings, a command asks its cluster.
+
+    options and variables  ─▶  profile  ─▶  this host's programs (for whoever may read their files)
+
+The account and TLS are each taken from the first source that names them. The default profile and
+the host's files count only for their own nameservers, so no signature goes to another cluster.
+"""
+
+import os
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from broker_trio.ops.access import default_nameservers as here
+from broker_trio.ops.errors import Failure
+
+if TYPE_CHECKING:
+    from broker_trio.client.access.credentials import Credentials
+    from broker_trio.client.options import OptionNames
+    from broker_trio.model.access.config import AuthSection
+    from broker_trio.model.access.secret import Secret
+    from broker_trio.model.tls.settings import TlsSection
+    from broker_trio.remoting.client import Connect
+
+
+@dataclass(frozen=True, slots=True)
+class CommandIdentity:
+    """An account, if any, and a function that connects with TLS, if any."""
+
+    user: str = ""
+    secret_file: str = ""
+    secret: "Secret | None" = None  # from a pipe, which can be read only once
+    connect: "Connect | None" = None
+
+    @property
+    def account(self) -> "OptionNames":
+        """The account as options of a client."""
+        return {"user": self.user, "secret_file": self.secret_file, "secret": self.secret}
+
+    def credentials(self) -> "Credentials | None":
+        """Raises `InvalidArgument` if the secret cannot be read."""
+        from broker_trio.client.access.credentials import Credentials  # noqa: PLC0415
+        from broker_trio.client.options import Options  # noqa: PLC0415
+
+        return Credentials(Options(**self.account)) if self.user else None
+
+
+def find_identity(
+    nameservers: tuple[str, ...], profile: str, given: "OptionNames"
+) -> tuple[tuple[str, ...], CommandIdentity]:
+    """The nameservers to ask, and the identity for them. Raises `Failure`.
+
+    The arguments are those that the user gave; each may be empty.
+    """
+    from broker_trio.client.access.profiles import DEFAULT, read_profile  # noqa: PLC0415
+    from broker_trio.model.errors import ConfigError  # noqa: PLC0415
+
+    try:
+        own, saved = read_profile(profile or DEFAULT, required=bool(profile))
+        nameservers = nameservers or own or here.default_nameservers()
+        if not profile and own and not set(own) & set(nameservers):
+            saved = {}
+        if given.get("user", saved.get("user")) != saved.get("user"):
+            saved.pop("secret_file", None)
+        return nameservers, _identity({**saved, **given}, nameservers)
+    except (ValueError, ConfigError) as error:
+        raise Failure(str(error)) from error
+
+
+def _identity(named: "OptionNames", nameservers: tuple[str, ...]) -> CommandIdentity:
+    from broker_trio.client.access.credentials import read_secret_file  # noqa: PLC0415
+    from broker_trio.client.access.profiles import check_private  # noqa: PLC0415
+    from broker_trio.client.access.transport import connector  # noqa: PLC0415
+    from broker_trio.client.options import Options  # noqa: PLC0415
+    from broker_trio.model.access.account import INNER  # noqa: PLC0415
+
+    user, path = named.get("user", ""), str(named.get("secret_file", ""))
+    if bool(user) != bool(path):
+        raise ValueError("an account needs both --user NAME and --secret-file FILE")
+    if named.get("tls") is False:
+        named = {**named, "ca_file": "", "certificate_file": "", "tls_names": None}
+    options = Options(**named)
+    connect = None
+    is_tls_given = options.tls is False or options.ca_file or options.certificate_file
+    if path:
+        check_private(Path(path))
+    for auth, tls in _host_sections(nameservers):
+        if not user and auth.is_on and os.access(auth.inner_file, os.R_OK):
+            user, path = INNER, auth.inner_file
+        if connect is None and tls.is_on and not is_tls_given:
+            connect = as_program(tls, tls_only=bool(options.tls))
+    if connect is None and options.tls:
+        connect = connector(options)
+    secret = read_secret_file(path) if path else None
+    if Path(path).is_file():
+        return CommandIdentity(user, path, None, connect)
+    return CommandIdentity(user, "", secret, connect)
+
+
+def _host_sections(nameservers: tuple[str, ...]) -> "list[tuple[AuthSection, TlsSection]]":
+    """The sections of this host's programs that belong to one of these nameservers."""
+    paths = map(Path, here.look(here.FOLDER).files)
+    trees = [here.tree_of(path) for path in paths if set(here.read(path)) & set(nameservers)]
+    return [sections_of(tree) for tree in trees if not isinstance(tree, str)]
+
+
+def sections_of(tree: dict[str, Any]) -> "tuple[AuthSection, TlsSection]":
+    """[auth] and [tls] of a program's settings, read as the program does. Raises `ConfigError`."""
+    from broker_trio.model.access.config import AuthSection  # noqa: PLC0415
+    from broker_trio.model.settings.load import load_section  # noqa: PLC0415
+    from broker_trio.model.tls.settings import TlsSection  # noqa: PLC0415
+
+    return load_section(AuthSection, tree, "auth"), load_section(TlsSection, tree, "tls")
+
+
+def as_program(tls: "TlsSection", *, tls_only: bool = False) -> "Connect":
+    """Connects as a program with these settings does. Raises `ConfigError`."""
+    import msgspec  # noqa: PLC0415
+    import structlog  # noqa: PLC0415
+
+    from broker_trio.remoting.bridge import through  # noqa: PLC0415
+    from broker_trio.remoting.tls.network import TlsNetwork  # noqa: PLC0415
+    from broker_trio.runtime.network import RealNetwork  # noqa: PLC0415
+
+    if not structlog.is_configured():  # its warnings would go to stdout, among the results
+        structlog.configure(logger_factory=lambda *_: structlog.PrintLogger(sys.stderr))
+    if tls_only:
+        tls = msgspec.structs.replace(tls, mode="enforcing", plaintext_from=())
+    return through(TlsNetwork(RealNetwork(), tls))
