@@ -47,6 +47,7 @@ class Driver:
     class_path: str
     folder: Path
     serialize: str = "JSON"
+    properties: tuple[str, ...] = ()  # such as -Dtls.enable=true, and those of Account.java
     _waiting: dict[int, "Future[Any]"] = field(default_factory=dict)
     _number: int = 0
 
@@ -58,6 +59,7 @@ class Driver:
             [
                 "java", f"-Xmx{HEAP}", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
                 "-Drocketmq.client.rebalance.waitInterval=1000",  # 20 s: the first look at %RETRY%
+                *self.properties,
                 f"-Duser.home={self.folder}", "-cp", self.class_path, "Scenarios", self.serialize,
             ],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._chat, text=True,

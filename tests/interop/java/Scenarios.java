@@ -141,7 +141,7 @@ public class Scenarios {
         synchronized (PRODUCERS) {
             DefaultMQProducer p = PRODUCERS.get(opt.get("namesrv"));
             if (p == null) {
-                p = new DefaultMQProducer("interop_producer");
+                p = new DefaultMQProducer("interop_producer", Account.HOOK);
                 configure(p, opt);
                 p.setSendMsgTimeout(10000);
                 p.setMaxMessageSize(16 << 20);
@@ -233,7 +233,7 @@ public class Scenarios {
      * stock= keeps the client's own retries and timeout; doubted counts the results other than SEND_OK.
      */
     static Object until(String topic, Map<String, String> opt) throws Exception {
-        DefaultMQProducer p = new DefaultMQProducer("interop_until");
+        DefaultMQProducer p = new DefaultMQProducer("interop_until", Account.HOOK);
         configure(p, opt);
         if (!opt.containsKey("stock")) {
             p.setRetryTimesWhenSendFailed(0);
@@ -307,7 +307,7 @@ public class Scenarios {
 
     /** subscribe NAME TOPIC [group=] [filter=A||B] [sql] [model=BROADCASTING] [ordered=] [fail=N] [level=] [max=]. */
     static Object subscribe(String name, String topic, Map<String, String> opt) throws Exception {
-        DefaultMQPushConsumer c = new DefaultMQPushConsumer(opt.get("group"));
+        DefaultMQPushConsumer c = new DefaultMQPushConsumer(opt.get("group"), Account.HOOK);
         configure(c, opt);
         c.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         if (opt.containsKey("model")) c.setMessageModel(MessageModel.valueOf(opt.get("model")));
@@ -370,7 +370,7 @@ public class Scenarios {
 
     /** pull GROUP TOPIC: every queue from its begin, by the plain pull consumer. */
     static Object pull(String group, String topic, Map<String, String> opt) throws Exception {
-        DefaultMQPullConsumer c = new DefaultMQPullConsumer(group);
+        DefaultMQPullConsumer c = new DefaultMQPullConsumer(group, Account.HOOK);
         configure(c, opt);
         c.start();
         try {
@@ -403,7 +403,7 @@ public class Scenarios {
 
     /** lite GROUP TOPIC [ms=]: the lite pull consumer with subscribe and auto commit. */
     static Object lite(String group, String topic, Map<String, String> opt) throws Exception {
-        DefaultLitePullConsumer c = new DefaultLitePullConsumer(group);
+        DefaultLitePullConsumer c = new DefaultLitePullConsumer(group, Account.HOOK);
         configure(c, opt);
         c.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         c.subscribe(topic, opt.getOrDefault("filter", "*"));
@@ -445,7 +445,7 @@ public class Scenarios {
         PRINTED.set(printed);
         try {
             Admin.fresh();
-            MQAdminStartup.main0(words, null);
+            MQAdminStartup.main0(words, Account.HOOK);
         } finally {
             PRINTED.remove();
         }
