@@ -14,7 +14,6 @@ from broker_trio.client.errors import (
     ClientError,
     NoAnswer,
     NoRoute,
-    NotAllowed,
 )
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -133,9 +132,6 @@ class Nameservers:
             unknown = error
         try:
             return template_of(await self.route(TBW102))
-        except NotAllowed as error:
-            why = f"{unknown.why}, and this account may not create topics on first use"
-            raise NoRoute(topic, why, certain=unknown.certain) from error
         except NoRoute as error:
             why = f"{unknown.why}, and no broker creates topics on first use"
             raise NoRoute(topic, why, certain=unknown.certain and error.certain) from error
