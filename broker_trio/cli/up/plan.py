@@ -70,6 +70,11 @@ class Process:
         return self.folder.parent / "pair.key"
 
     @property
+    def key_link(self) -> Path:
+        """The replica's link to that file, which a drill replaces for this replica alone."""
+        return self.folder / self.key.name
+
+    @property
     def offsets(self) -> tuple[int, ...]:
         return BROKER_OFFSETS if self.kind == "broker" else NAMESERVER_OFFSETS
 
@@ -204,7 +209,7 @@ def _replication(process: Process) -> list[str]:
         f"replica_id = {process.replica_id}",
         f"role = {json.dumps('master' if process.replica_id == 1 else 'slave')}",
         f"peer = {json.dumps(process.peer)}",
-        f"key_file = {json.dumps(str(process.key.absolute()))}",
+        f"key_file = {json.dumps(str(process.key_link.absolute()))}",
         "",
     ]
 

@@ -256,16 +256,16 @@ def test_what_heals_without_us_wakes_everybody_and_puts_the_key_back(
     (found,) = children_of(home)
     assert (found.who, found.kind, found.pid) == ("broker-a/2", "broker", replica.pid)
     assert laptop.find_home(home) == home
-    (home / "pair.key").write_text("wrong")
-    (home / "pair.key.drill").write_text("right")
+    (home / "broker-a-2/pair.key").write_text("wrong")
+    (home / "broker-a-2/pair.key.drill").write_text("right")
     replica.send_signal(signal.SIGSTOP)
     wait_for_state(replica.pid, "T")
     script = laptop.Laptop(home, run_of()).revert_script()
     subprocess.run(["sh", "-c", script], check=True, timeout=DEADLINE_S)
-    assert (home / "pair.key").read_text() == "right"
+    assert (home / "broker-a-2/pair.key").read_text() == "right"
     assert replica.wait(DEADLINE_S) == -signal.SIGTERM, "the slave has to read the key again"
     subprocess.run(["sh", "-c", script], check=True, timeout=DEADLINE_S)
-    assert (home / "pair.key").read_text() == "right"
+    assert (home / "broker-a-2/pair.key").read_text() == "right"
 
 
 @pytest.mark.slow

@@ -111,7 +111,9 @@ def test_the_written_files_are_valid_configurations(tmp_path: Path) -> None:
     pair = [tomllib.loads(toml_of(one, plan.nameservers))["replication"] for one in plan.brokers]
     assert [one["role"] for one in pair] == ["master", "slave"] * 2
     assert [one["replica_id"] for one in pair] == [1, 2] * 2
-    assert {one["key_file"] for one in pair} == {str(plan.brokers[0].key.absolute())}
+    assert [one["key_file"] for one in pair] == [
+        str(one.key_link.absolute()) for one in plan.brokers[:2]
+    ]
 
 
 def test_settings_by_variable_are_for_brokers(tmp_path: Path) -> None:

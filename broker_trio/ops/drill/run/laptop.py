@@ -3,7 +3,7 @@
     kill        SIGKILL; `up` starts a replica again after --restart-after
     stall       SIGSTOP, later SIGCONT
     forget      SIGKILL, and the nameserver's folder is moved aside; `up` starts it again, empty
-    key         a new key in the pair's file, and a restart of the slave
+    key         a new key in the slave's file, and a restart of the slave
     restart     SIGTERM; `up` starts it again
 
 A nameserver that is to be lost is stalled here: that is harder on clients than a closed connection.
@@ -102,6 +102,7 @@ class Laptop:
     def __init__(self, home: Path, run: DrillRun) -> None:
         self.home = home
         self._run = run
+        self._slave_folder = home / run.slave.replace("/", "-")
         self._stalled: set[str] = set()
         self._gone: dict[str, int] = {}  # killed processes, with their pids
         self._revert: subprocess.Popen[bytes] | None = None
@@ -159,7 +160,7 @@ class Laptop:
         data.rename(beside)
 
     async def _another_key(self, who: str) -> None:
-        key = self.home / KEY
+        key = self._slave_folder / KEY
         key.rename(key.with_name(KEY + BESIDE))
         with os.fdopen(os.open(key, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             file.write(secrets.token_bytes(32))
@@ -181,9 +182,9 @@ class Laptop:
         """Undo all faults, and wait until killed processes run again. Raises `Failure`."""
         for who in sorted(self._stalled):
             self._resume(who)
-        kept = self.home / (KEY + BESIDE)
+        kept = self._slave_folder / (KEY + BESIDE)
         if kept.exists():
-            kept.replace(self.home / KEY)
+            kept.replace(self._slave_folder / KEY)
             self._end(self._run.slave, signal.SIGTERM)
         await self._back(list(self._gone))
         for beside in self.home.glob(f"nameserver-*/data{BESIDE}"):
@@ -216,8 +217,8 @@ class Laptop:
         Processes are found by a folder in their command lines, which is in that of the script, too.
         """
         home = shlex.quote(f"{self.home}/")
-        slave = shlex.quote(f"{self.home}/{self._run.slave.replace('/', '-')}/")
-        key, kept = (shlex.quote(str(self.home / name)) for name in (KEY, KEY + BESIDE))
+        slave = shlex.quote(f"{self._slave_folder}/")
+        key, kept = (shlex.quote(str(self._slave_folder / name)) for name in (KEY, KEY + BESIDE))
         return (
             "tell() {\n"
             '  for each in $(grep -lF -- "$2" /proc/[0-9]*/cmdline 2>/dev/null); do\n'
