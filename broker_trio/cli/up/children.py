@@ -130,7 +130,7 @@ class Fleet:
     async def _spawn(self, nursery: trio.Nursery, process: Process) -> Child:
         process.folder.mkdir(parents=True, exist_ok=True)
         process.store.mkdir(exist_ok=True)
-        if process.peer and not os.path.lexists(process.key_link):
+        if process.peer and not process.key_link.exists():
             process.key_link.symlink_to(Path("..", process.key.name))
         process.config.write_text(
             toml_of(process, self.plan.nameservers, new=self._new, secure=self.plan.secure)

@@ -112,7 +112,7 @@ def test_the_written_files_are_valid_configurations(tmp_path: Path) -> None:
     assert [one["role"] for one in pair] == ["master", "slave"] * 2
     assert [one["replica_id"] for one in pair] == [1, 2] * 2
     assert [one["key_file"] for one in pair] == [
-        str(one.key_link.absolute()) for one in plan.brokers[:2]
+        str(one.key_link.absolute()) for one in plan.brokers
     ]
 
 
