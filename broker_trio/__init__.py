@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from broker_trio.client.connect import connect as connect
     from broker_trio.client.consume.queues.delivered import Delivered as Delivered
     from broker_trio.client.consume.queues.process_queue import Limits as Limits
+    from broker_trio.client.consume.received import Received as Received
     from broker_trio.client.consume.subscribe import Subscription as Subscription
     from broker_trio.client.errors import *  # noqa: F403 -- those of its `__all__`
     from broker_trio.client.events import Event as Event
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from broker_trio.client.produce.message import Message as Message
     from broker_trio.client.produce.receipt import Durability as Durability
     from broker_trio.client.produce.receipt import Receipt as Receipt
+    from broker_trio.client.produce.transaction import Transaction as Transaction
     from broker_trio.model.group import SubscriptionGroupConfig as SubscriptionGroupConfig
     from broker_trio.model.route import MessageQueue as MessageQueue
     from broker_trio.model.topic import TopicConfig as TopicConfig
@@ -42,9 +44,11 @@ _HOME_OF = {
     "Options": "client.options",
     "Pydantic": "client.produce.codecs",
     "Receipt": "client.produce.receipt",
+    "Received": "client.consume.received",
     "Subscription": "client.consume.subscribe",
     "SubscriptionGroupConfig": "model.group",
     "TopicConfig": "model.topic",
+    "Transaction": "client.produce.transaction",
     "connect": "client.connect",
 }
 

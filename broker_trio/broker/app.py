@@ -242,6 +242,7 @@ class BrokerApp:
         parts.announcer.stop()
         self._server.stop()
         await self._listeners_closed.wait()
+        parts.transactions.mark()
         # The commit log goes first, so that no saved delay offset is ahead of its messages.
         parts.store.write_out()
         await parts.store.wait_flushed(parts.store.log.max_offset)
@@ -265,6 +266,7 @@ class BrokerApp:
         yield from tls_samples(self.tls, server)
         if parts is not None and server is not None:
             yield from broker_samples(parts, self._disk.usage(), self._clock.wall_ms())
+            yield from parts.transactions.samples()
             yield from remoting_samples(server.stats, server.dispatcher)
             if parts.pairing is not None:
                 end, now = parts.store.log.max_offset, self._clock.monotonic()

@@ -47,9 +47,11 @@ from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.table_file import Persister
 from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.broker.transactions.service import BrokerTransactions
 from broker_trio.model.addresses import neighbour
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import encode_host
+from broker_trio.model.names import TRANS_HALF_TOPIC
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Dispatcher, Route, Session
@@ -100,6 +102,7 @@ class BrokerParts:
         self._build_services(clock, disk, entropy, config)
         self.requests: tuple[RequestService, ...] = (
             *self._for_clients(clock, entropy, config),
+            *self._for_transactions(clock, config),
             *self._for_tools(clock, disk, config),
         )
 
@@ -175,6 +178,20 @@ class BrokerParts:
         )
         return (self.send, pull, retry, offsets, self.sessions, self.locks, Query(store))
 
+    def _for_transactions(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
+        self.transactions = BrokerTransactions(
+            store=self.store,
+            admission=self.admission,
+            topics=self.topics,
+            offsets=self.offsets,
+            sessions=self.sessions,
+            clock=clock,
+            config=config,
+            host=encode_host(self.identity.address),
+        )
+        self.send.diversions[TRANS_HALF_TOPIC] = self.transactions.writer
+        return self.transactions.requests, self.transactions.listing
+
     def _for_tools(
         self, clock: Clock, disk: Disk, config: BrokerConfig
     ) -> tuple[RequestService, ...]:
@@ -228,6 +245,7 @@ class BrokerParts:
         if not classic.owns:
             self.admission.check_role = classic.check_role
         self.requests += (classic,)
+        self.transactions.is_master = lambda: classic.owns
         self.pull.join_pair(classic.service)
         classic.slave.on_source.append(self.held.wake_all)
         self.runtime.replica = classic.service
@@ -236,6 +254,9 @@ class BrokerParts:
         """Make this broker a replica of a pair, before its services start and it listens."""
         self.pairing = self.ha.pairing = pairing
         self.requests += (pairing,)
+        self.transactions.is_master = lambda: pairing.replica.owns
+        self.transactions.requests.acks = pairing.replication.acks
+        pairing.replica.on_change.append(self.transactions.role_changed)
         pairing.join(self.admission, self.send, self.retry, self.registrar, self.pull, self.held)
         self.runtime.replica = pairing.service
 
@@ -247,7 +268,11 @@ class BrokerParts:
         replica, acks, autopilot = pairing.replica, pairing.replication.acks, pairing.autopilot
         link = PassLink(RemotingClient(through(network)), replica.settings.peer, keys, name)
         detour = self.detour = Detour(replica, acks, self.admission, autopilot.memory, link, clock)
-        replay = SendReplay(Dispatcher(self._routes(self.send, self.retry)), self.send, self.store)
+        replay = SendReplay(
+            Dispatcher(self._routes(self.send, self.retry, self.transactions.requests)),
+            self.send,
+            self.store,
+        )
         self.lingering = Lingering(detour, autopilot, self.stats, clock)
         self.requests += (PassReceiver(replay, detour.stores_directly, keys, name, entropy),)
         self._passing = (replay.run, partial(detour.run, replay), self.lingering.run)
@@ -265,6 +290,7 @@ class BrokerParts:
             self.schedule.run,
             self.sessions.run,
             self.held.run,
+            self.transactions.run,
             self.stats.run,
             self.ages.run,
             self.loop_lag.run,

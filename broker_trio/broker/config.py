@@ -37,6 +37,15 @@ class TopicsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     queues_per_topic_max: int = 4_096
 
 
+class TransactionsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """When producers are asked about their undecided transactions. The times are Apache's."""
+
+    timeout_ms: int = 6_000  # a younger transaction is not checked
+    check_interval_ms: int = 30_000  # between two rounds of checks
+    checks_max: int = 15  # then the message moves to TRANS_CHECK_MAX_TIME_TOPIC
+    undecided_max: int = 100_000  # further transactional sends are refused
+
+
 class PullSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Pulling and long polling."""
 
@@ -140,6 +149,7 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     remoting: RemotingLimits = RemotingLimits()
     tls: TlsSection = TlsSection()
     topics: TopicsSection = TopicsSection()
+    transactions: TransactionsSection = TransactionsSection()
     pull: PullSection = PullSection()
     http: HttpSection = HttpSection()
     replication: ReplicationSection = ReplicationSection()
@@ -189,6 +199,11 @@ def check(config: BrokerConfig) -> list[str]:
     problems += auth_problems(config.auth)
     if not 10 <= config.register_interval_s <= 60:
         problems.append(f"register_interval_s = {config.register_interval_s}, allowed 10 to 60")
+    problems += [
+        f"transactions.{name} = {value}, allowed 1 or more"
+        for name, value in msgspec.structs.asdict(config.transactions).items()
+        if value < 1
+    ]
     store = config.store
     if not (
         0

@@ -41,6 +41,7 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
         "Consumer groups, and how far behind they are.",
     ),
     "offset": ("broker_trio.cli.offset:offset", "Show and reset where groups stand."),
+    "transaction": ("broker_trio.cli.transaction:transaction", "List and resume undecided ones."),
     "dlq": ("broker_trio.cli.dlq:dlq", "Count dead letters by cause, and send them back."),
     "cluster": (
         "broker_trio.cli.cluster.command:cluster",

@@ -8,6 +8,7 @@ yet, and its first call reports that.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, final, overload
@@ -28,9 +29,10 @@ if TYPE_CHECKING:
     from broker_trio.client.consume.subscribe import Subscription
     from broker_trio.client.events import EventStream
     from broker_trio.client.produce.codecs import Codec
-    from broker_trio.client.produce.message import Delay, Message, SendNames
+    from broker_trio.client.produce.message import Delay, Message, OnewayNames, SendNames
     from broker_trio.client.produce.producer import Producer
     from broker_trio.client.produce.receipt import Receipt
+    from broker_trio.client.produce.transaction import Check, ClientTransactions, Transaction
     from broker_trio.model.route import MessageQueue
 
 T = TypeVar("T")
@@ -78,6 +80,12 @@ def read_nameservers(nameservers: str | Sequence[str]) -> tuple[tuple[str, ...],
     return found, is_tls
 
 
+def _encoded(body: T, codec: "Codec[T]") -> bytes:
+    if not (hasattr(codec, "encode") and hasattr(codec, "decode")):
+        raise wrong("codec", codec, "an object with encode() and decode(), as Json(Order)")
+    return codec.encode(body)
+
+
 @final
 class Client:
     """A client of one cluster. One is enough for a program, with any number of tasks.
@@ -91,6 +99,7 @@ class Client:
     def __init__(self, nameservers: Sequence[str], options: Options) -> None:
         self.nameservers, self.options = tuple(nameservers), options
         self._session: ClientSession | None = None
+        self._transactions: ClientTransactions | None = None
         self._producer: Producer | None = None
         self._consumers: Consumers | None = None
         self._context: BackgroundContext | None = None
@@ -128,7 +137,7 @@ class Client:
             if consumers is not None:
                 await consumers.end_all(calm=error is None or isinstance(error, Exception))
         finally:
-            self._session = self._producer = self._consumers = None
+            self._session = self._producer = self._transactions = self._consumers = None
             swallowed = await session.__aexit__(kind, error, trace)
         return swallowed
 
@@ -225,9 +234,7 @@ class Client:
         cancellation it may have been stored, too.
         """
         if codec is not None:
-            if not (hasattr(codec, "encode") and hasattr(codec, "decode")):
-                raise wrong("codec", codec, "an object with encode() and decode(), as Json(Order)")
-            body = codec.encode(body)
+            body = _encoded(body, codec)
         return await self._sender().send(
             topic,
             body,
@@ -291,6 +298,54 @@ class Client:
             queue=queue,
             timeout_s=timeout_s,
         )
+
+    # ---- transactions
+
+    def _transactor(self) -> "ClientTransactions":
+        if self._transactions is None:
+            from broker_trio.client.produce.transaction import ClientTransactions  # noqa: PLC0415
+
+            self._transactions = ClientTransactions(self.session, self._sender())
+        return self._transactions
+
+    def answer_checks(self, topic: str, check: "Check", *, group: str) -> None:
+        """Answer the brokers' questions about the undecided transactions of a topic from now on.
+
+        `await check(message)` returns True to commit, False to roll back, and None to be asked
+        again. A broker asks any client of the producer group `group`, also about the transactions
+        of other or earlier processes. Call this at the program's start. Raises `InvalidArgument`.
+        """
+        self._transactor().answer_checks(topic, check, group)
+
+    @overload
+    def transaction(
+        self, topic: str, body: bytes | str, *, codec: None = None, **named: Unpack["OnewayNames"]
+    ) -> "AbstractAsyncContextManager[Transaction]": ...
+
+    @overload
+    def transaction(
+        self, topic: str, body: T, *, codec: "Codec[T]", **named: Unpack["OnewayNames"]
+    ) -> "AbstractAsyncContextManager[Transaction]": ...
+
+    def transaction(
+        self,
+        topic: str,
+        body: Any,
+        *,
+        codec: "Codec[Any] | None" = None,
+        **named: Unpack["OnewayNames"],
+    ) -> "AbstractAsyncContextManager[Transaction]":
+        """Send a message that is delivered only if the `async with` block succeeds.
+
+        It takes the arguments of `send` except a delay, and needs `answer_checks` for the topic.
+        An exception rolls it back. After a cancellation or a crash, a check decides.
+
+        Entering raises what `send` raises, and then the block does not run. Leaving raises
+        `BrokerRefused` if a check has rolled the message back or its broker has lost it.
+        """
+        if codec is not None:
+            body = _encoded(body, codec)
+        return self._transactor().run(topic, body, **named)
 
     # ---- consuming
 

@@ -91,6 +91,14 @@ class HeartbeatFailed(Event):
 
 
 @dataclass(frozen=True, slots=True)
+class TransactionUndecided(Event):
+    """A decision did not reach its broker, or a check found none. The broker will ask again."""
+
+    message_id: str
+    cause: str
+
+
+@dataclass(frozen=True, slots=True)
 class Rebalanced(Event):
     """The group's queues were shared anew: this client now consumes these `queues` of the topic."""
 

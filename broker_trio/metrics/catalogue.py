@@ -25,6 +25,7 @@ from broker_trio.metrics.families_broker import BROKER_FAMILIES, NATIVE_FAMILIES
 from broker_trio.metrics.families_nameserver import NAMESERVER_FAMILIES, SHARED_FAMILIES
 from broker_trio.metrics.families_pair import PAIR_FAMILIES
 from broker_trio.metrics.families_tls import TLS_FAMILIES
+from broker_trio.metrics.families_transactions import TRANSACTION_FAMILIES
 
 SERIES_MAX: Final = 50_000
 """Series of one program at most, as in RocketMQ; beyond it the newest label sets are dropped."""
@@ -69,6 +70,7 @@ FAMILIES: Final[tuple[Family, ...]] = (
     *TLS_FAMILIES,
     *NATIVE_FAMILIES,
     *BROKER_FAMILIES,
+    *TRANSACTION_FAMILIES,
     *PAIR_FAMILIES,
     *NAMESERVER_FAMILIES,
     *LIBRARY_FAMILIES,

@@ -81,12 +81,6 @@ _NATIVE_LATER: Final = table(
         "Scheduled messages by horizon.", "storage_type storage_medium timer_bound_s"),
     counter("rocketmq_timer_enqueue_total", "Messages scheduled.", "topic"),
     counter("rocketmq_timer_dequeue_total", "Scheduled messages delivered.", "topic"),
-    gauge("rocketmq_half_messages", "Open transactions.", "topic"),
-    counter("rocketmq_commit_messages_total", "Transactions committed.", "topic"),
-    counter("rocketmq_rollback_messages_total", "Transactions rolled back.", "topic"),
-    histogram("rocketmq_finish_message_latency_milliseconds",
-        "Time from a half message to its decision.",
-        "topic", buckets=(5, 60, 600, 3600, 43200, 86400)),
     gauge("rocketmq_pop_revive_lag_milliseconds", "Checkpoints not yet revived.", "queue_id"),
     gauge("rocketmq_pop_revive_latency_milliseconds", "How late revival is.", "queue_id"),
     gauge("rocketmq_pop_checkpoint_buffer_size", "Checkpoints kept in memory."),
@@ -140,7 +134,7 @@ BROKER_FAMILIES: Final = table(
         "processor reason",
         "send/flow_control pull/flow_control lite_pull/flow_control query_message/flow_control "
         "heartbeat/flow_control consumer_manager/flow_control admin/flow_control "
-        "unknown/unsupported"),
+        "transaction/flow_control unknown/unsupported"),
     gauge("brokertrio_request_wait_seconds",
         "Age of the oldest send that waits: for a second copy (send), for the disk (async_put).",
         "processor", "send async_put"),

@@ -172,6 +172,7 @@ class RequestCode(IntEnum):
     ACCOUNTS = 26_201  # ours: programs compare and merge their tables of accounts
     ACCESS = 26_202  # ours, as 26_203: see wire/access/reports.py
     ACCESS_REPORT = 26_203
+    LIST_TRANSACTIONS = 26_301  # ours: the undecided transactions of a master
     POP_MESSAGE = 200050
     ACK_MESSAGE = 200051
     PEEK_MESSAGE = 200052

@@ -118,6 +118,11 @@ known_settings:
       queues_per_topic_max: {}
       topics_max: {}
     trace_on: {}
+    transactions:
+      check_interval_ms: {}
+      checks_max: {}
+      timeout_ms: {}
+      undecided_max: {}
     vip_channel: {}
   nameserver:
     allow_insecure_listen: {}

@@ -26,6 +26,7 @@ from broker_trio.sim.disk import SimDisk
 from broker_trio.store.store import Store
 
 TO_CLIENTS: Final = {
+    RequestCode.CHECK_TRANSACTION_STATE: "asks a producer about an undecided transaction",
     RequestCode.NOTIFY_CONSUMER_IDS_CHANGED: "sent to the members of a group that changed",
     RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT: "asked of each client when 223 comes",
     RequestCode.GET_CONSUMER_RUNNING_INFO: "relayed to the client that is named",
@@ -47,7 +48,6 @@ WHY_REFUSED: Final = {
     "which is Apache's default, and need it not",
     RequestCode.QUERY_ASSIGNMENT: "clients then share the queues out themselves",
     RequestCode.SET_MESSAGE_REQUEST_MODE: "there is no POP: every group pulls",
-    RequestCode.RESUME_CHECK_HALF_MESSAGE: "there are no half messages",
 }
 """What a refusal means to whoever asks."""
 
@@ -64,7 +64,7 @@ This page is generated from the dispatch tables; a test keeps it current
 Header serialisations: JSON (0), ROCKETMQ (1) and, between our own programs, CBOR (2).
 A request is answered in the one it came in.
 What does not exist yet is refused as the feature that is switched off in Apache's broker:
-transactional sends 16, timer properties 1, SQL92 filters 1.
+timer properties 1, SQL92 filters 1.
 It is never stored or delivered as something else.
 """
 

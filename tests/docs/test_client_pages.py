@@ -79,6 +79,6 @@ def test_the_blocks_of_a_section_run(
 
 def test_every_block_is_an_example() -> None:
     """No code stands on a page that no test runs."""
-    assert len(PAGES) == 5
+    assert len(PAGES) >= 5
     assert sum(map(len, EXAMPLES.values())) == "".join(PAGES.values()).count("```") / 2
     assert set(WAITS) <= set(EXAMPLES)

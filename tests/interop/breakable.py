@@ -167,6 +167,7 @@ class Breakable(Pair):
         }
         environment = self._replicating(number, f"127.0.0.1:{other}")
         environment |= {f"BROKER_TRIO__STORE__{key}": v for key, v in STORE.items()}
+        environment["BROKER_TRIO__TRANSACTIONS__CHECK_INTERVAL_MS"] = "500"
         _, _, _, *words = ours("broker", folder, config, http)
         enter = ["nsenter", "-t", str(self.disks), "-U", "-m", "--preserve-credentials"]
         command = [*enter, sys.executable, "-c", HANGING, str(folder / HANGS), *words]

@@ -39,7 +39,7 @@ _BROKER: dict[str, dict[str, str]] = {
             "send, topic with a space", "send, topic with a slash",
             "send, topic of 128 characters", "send, empty topic", "send, queue out of range",
             "send, body over 4 MiB", "send, forbidden topic", "send, half topic",
-            "send, no template", "send, template without INHERIT", "send, half message",
+            "send, no template", "send, template without INHERIT",
             "send, timer", "send, properties too long",
         ],
         REFUSED,

@@ -16,14 +16,14 @@ INVALID_PARAMETER = 29
 
 @pytest.mark.parametrize(
     ("kind", "options", "code"),
-    [("transaction", {}, NO_PERMISSION), ("sync", {"timer": 3}, SYSTEM_ERROR)],
-    ids=["transaction", "timer"],
+    [("sync", {"timer": 3}, SYSTEM_ERROR)],
+    ids=["timer"],
 )
 def test_a_send_that_needs_what_is_off_is_refused_and_not_stored(
     cluster: Cluster, driver: Driver, topic: str, group: str, kind: str,
     options: dict[str, int], code: int,
 ) -> None:  # fmt: skip
-    """Half messages 16, timer messages 1; an ordinary message behind them is alone in the topic."""
+    """Timer messages 1; an ordinary message behind them is alone in the topic."""
     with pytest.raises(ClientError) as caught:
         driver.ask(cluster, "send", kind, topic, 1, body="refused", **options)
     assert caught.value.code == code

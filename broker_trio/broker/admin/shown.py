@@ -38,7 +38,7 @@ FIXED: Final[Shown] = {
     "notifyConsumerIdsChangedEnable": True,
     "recallMessageEnable": False,
     "rejectPullConsumerEnable": False,
-    "rejectTransactionMessage": True,
+    "rejectTransactionMessage": False,
     "storeType": "default",
     "timerWheelEnable": False,
     "traceTopicEnable": False,
@@ -72,6 +72,9 @@ def shown_settings(
         "slaveReadEnable": replica is not None and config.pull.slave_read_enable,
         "slaveTimeout": config.replication.slave_timeout_ms,
         "traceOn": config.trace_on,
+        "transactionCheckInterval": config.transactions.check_interval_ms,
+        "transactionCheckMax": config.transactions.checks_max,
+        "transactionTimeOut": config.transactions.timeout_ms,
     }
     hot: Shown = {
         field.encode_name: getattr(settings, field.name)

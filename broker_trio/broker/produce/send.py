@@ -94,7 +94,7 @@ class Send:
         topics.on_change.append(self._forget)
 
     def routes(self) -> tuple[Route[SendMessageRequestHeader], ...]:
-        note = "transactional sends 16, timer properties 1, inner batches 13"
+        note = "timer properties 1, inner batches 13"
         kinds: dict[RequestCode, type[SendMessageRequestHeader]] = {
             RequestCode.SEND_MESSAGE: SendMessageRequestHeader,
             RequestCode.SEND_MESSAGE_V2: SendMessageV2RequestHeader,
@@ -299,11 +299,11 @@ class Send:
 
     def _diversion(self, topic: str) -> Diversion:
         diversion = self.diversions.get(topic)
-        if diversion is not None:
-            return diversion
-        if topic == TRANS_HALF_TOPIC:
-            raise self._admission.forbidden("this broker takes no transactional messages")
-        raise Refused(ResponseCode.SYSTEM_ERROR, "timer messages are not enabled on this broker")
+        if diversion is None:
+            raise Refused(
+                ResponseCode.SYSTEM_ERROR, "timer messages are not enabled on this broker"
+            )
+        return diversion
 
     def _special(self, draft: Draft, scanned: Scanned, header: SendMessageRequestHeader) -> Draft:
         """Rewrite a delayed message, or one that is sent to a retry topic."""

@@ -132,7 +132,7 @@ class BrokerTopics:
         return restored
 
     def _restored(self, topic: str, nums: int) -> TopicConfig:
-        if not names.is_retry(topic) and not names.is_dlq(topic):
+        if not (names.is_retry(topic) or names.is_dlq(topic) or topic in names.NOT_SENDABLE):
             nums = max(nums, self._settings.default_topic_queue_nums)
         return TopicConfig(topic, read_queue_nums=nums, write_queue_nums=nums, perm=RW)
 

@@ -3,6 +3,7 @@
     .brokers         names and addresses              .topics        create, change, describe
     .groups          the same for consumer groups     .offsets       lag, resets, copies
     .messages        by id, key, time and offset      .connections   clients that are online
+    .transactions    undecided ones, resuming
     .statistics      counters and settings            .dead_letters  count, read, send back
     .hosts           clocks and disks of the hosts    .pairs         state, verdict, failover
     .accounts        accounts, rights and gaps
@@ -24,6 +25,7 @@ from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.pairs.pairs import Pairs
 from broker_trio.client.admin.statistics import Statistics
 from broker_trio.client.admin.topics import Topics
+from broker_trio.client.admin.transactions.undecided import Transactions
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
 
@@ -40,6 +42,7 @@ class Admin:
         self.messages = Messages(calls, self.brokers, self.offsets)
         self.connections = Connections(calls, self.brokers, self.offsets)
         self.statistics = Statistics(calls, nameservers, self.brokers)
+        self.transactions = Transactions(calls, self.brokers)
         self.dead_letters = DeadLetters(
             calls,
             nameservers,

@@ -36,6 +36,7 @@ from broker_trio.model.message import (
     PROPERTY_MIN_OFFSET,
     PROPERTY_ORIGIN_MESSAGE_ID,
     PROPERTY_RETRY_TOPIC,
+    PROPERTY_TRAN_MSG,
     PROPERTY_WAIT,
     MessageExt,
 )
@@ -47,6 +48,7 @@ from broker_trio.wire.records.properties import format_properties
 PRODUCER: Final = "CLIENT_INNER_PRODUCER"
 ATTEMPTS_DEFAULT: Final = 16
 _NOT_SENT: Final = (
+    PROPERTY_TRAN_MSG,
     PROPERTY_DELAY,
     PROPERTY_WAIT,
     PROPERTY_MIN_OFFSET,

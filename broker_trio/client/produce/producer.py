@@ -6,8 +6,9 @@ All sends of a client share one connection to each broker and do not wait for ea
 attempt carries the same message id, by which a consumer can recognise a repeated message.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from typing import TYPE_CHECKING, Final, Unpack, final
 
 import anyio
@@ -31,6 +32,7 @@ from broker_trio.client.produce.message import (
 from broker_trio.client.produce.receipt import STORED, Receipt
 from broker_trio.client.produce.tracing import tracing_of
 from broker_trio.model.codes import RequestCode
+from broker_trio.model.message import PROPERTY_PGROUP, PROPERTY_TRAN_MSG
 from broker_trio.model.names import TBW102
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
@@ -68,29 +70,33 @@ class Producer:
         message_id = self._ids.next()
         with self._span(topic, message_id) as carried:
             message = self._outgoing(topic, body, message_id, carried, delay_level=level, **named)
-
-            async def carry(
-                address: str, queue: MessageQueue, within_s: float, attempt: int
-            ) -> Receipt:
-                answer = await self._session.calls.ask(
-                    address,
-                    RequestCode.SEND_MESSAGE_V2,
-                    self._header(queue, message.properties, message.sys_flag),
-                    message.body,
-                    accept=STORED,
-                    within_s=within_s,
-                )
-                if PASSED_ON in answer.ext:
-                    self._deliveries.masters.search(topic)
-                return receipt_of(answer, message, queue, attempt)
-
             return await self._deliveries.deliver(
                 topic,
-                carry,
+                partial(self._send_one, message),
                 timeout_s=self._timeout_s(timeout_s),
                 ordering_key=named.get("ordering_key"),
                 queue=queue,
             )
+
+    async def _send_one(
+        self,
+        message: OutgoingMessage,
+        address: str,
+        queue: MessageQueue,
+        within_s: float,
+        attempt: int,
+    ) -> Receipt:
+        answer = await self._session.calls.ask(
+            address,
+            RequestCode.SEND_MESSAGE_V2,
+            self._header(queue, message.properties, message.sys_flag),
+            message.body,
+            accept=STORED,
+            within_s=within_s,
+        )
+        if PASSED_ON in answer.ext:
+            self._deliveries.masters.search(message.topic)
+        return receipt_of(answer, message, queue, attempt)
 
     async def send_oneway(
         self,
@@ -126,6 +132,43 @@ class Producer:
                 queue=queue,
             )
         return message_id
+
+    async def send_half(
+        self,
+        topic: str,
+        body: bytes | str,
+        group: str,
+        sending: Callable[[str], None],
+        *,
+        queue: MessageQueue | None = None,
+        timeout_s: float | None = None,
+        **named: Unpack[PropertyNames],
+    ) -> Receipt:
+        """Store the half message of a transaction; `sending` is told the id of each attempt.
+
+        Each attempt has a new id, so that a check can roll back one whose answer was lost.
+        """
+        check_target(topic, queue)
+        with self._span(topic, None) as carried:
+            marked = {**carried, PROPERTY_TRAN_MSG: "true", PROPERTY_PGROUP: group}
+            first = self._outgoing(topic, body, self._ids.next(), marked, **named)
+
+            async def carry(
+                address: str, queue: MessageQueue, within_s: float, attempt: int
+            ) -> Receipt:
+                message_id = self._ids.next()
+                sending(message_id)
+                properties = first.properties.replace(first.message_id, message_id)
+                message = first._replace(message_id=message_id, properties=properties)
+                return await self._send_one(message, address, queue, within_s, attempt)
+
+            return await self._deliveries.deliver(
+                topic,
+                carry,
+                timeout_s=self._timeout_s(timeout_s),
+                ordering_key=named.get("ordering_key"),
+                queue=queue,
+            )
 
     async def send_batch(
         self,

@@ -300,6 +300,7 @@ class Index:
         end_ms: int,
         *,
         below: int = OFFSET_MAX,
+        steps_max: int | None = None,
     ) -> list[int]:
         """Physical offsets of the newest `count_max` records that may carry the key, ascending.
 
@@ -315,5 +316,5 @@ class Index:
         return await find(
             self._files,
             topic_key_hash(topic, key.encode("utf-8", "replace")),
-            KeyQuery(min(count_max, self._query_max), begin_ms, end_ms, below),
+            KeyQuery(min(count_max, self._query_max), begin_ms, end_ms, below, steps_max),
         )

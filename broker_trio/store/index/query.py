@@ -30,6 +30,7 @@ class KeyQuery(NamedTuple):
     begin_ms: int
     end_ms: int
     below: int = OFFSET_MAX
+    steps_max: int | None = None  # instead of `STEPS_MAX`, for a query that must not miss a record
 
     def meets(self, file: IndexFile) -> bool:
         """Whether the file may hold such records."""
@@ -44,7 +45,7 @@ class KeyQuery(NamedTuple):
 async def find(files: Sequence[IndexFile], key_hash: int, window: KeyQuery) -> list[int]:
     """Physical offsets of the newest records in the window with this hash, ascending."""
     found: set[int] = set()
-    steps = STEPS_MAX
+    steps = window.steps_max or STEPS_MAX
     for file in reversed(list(files)):
         if window.meets(file):
             steps = await _follow(file, key_hash, window, found, steps)

@@ -8,10 +8,12 @@ from grafana.src.alerts.groups import GROUPS
 from grafana.src.alerts.monitoring import MONITORING
 from grafana.src.alerts.nameservers import NAMESERVERS
 from grafana.src.alerts.pairs import PAIRS
+from grafana.src.alerts.transactions import TRANSACTIONS
 
 BY_GROUP: Final[dict[str, tuple[AlertRule, ...]]] = {
     "brokers": BROKERS,
     "pairs": PAIRS,
+    "transactions": TRANSACTIONS,
     "groups": GROUPS,
     "nameservers": NAMESERVERS,
     "monitoring": MONITORING,

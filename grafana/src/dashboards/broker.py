@@ -12,6 +12,7 @@ from grafana.src.dashboards.builder import (
     q,
     steps,
 )
+from grafana.src.dashboards.transactions import add_transactions
 
 NOBODY = 'label_replace(vector(0), "language", "none", "", "")'
 
@@ -27,6 +28,7 @@ def dashboard() -> Dashboard:
     _store(board)
     _requests(board)
     _process(board)
+    add_transactions(board)
     return board
 
 

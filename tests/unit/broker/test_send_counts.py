@@ -60,8 +60,7 @@ async def test_each_refusal_is_counted_once_under_its_cause(autojump_clock, brok
 
     assert cause(refused(broker, bytes(65 << 10))) == "too_large"
     half, forbidden = {"f": "4"}, {"topic": "SCHEDULE_TOPIC_XXXX"}
-    prepared = {"i": "TRAN_MSG\x01true\x02"}
-    codes = [refused(broker, **one) for one in (half, forbidden, prepared)]
+    codes = [refused(broker, **one) for one in (half, forbidden)]
     assert cause(*codes) == "no_permission"
     broker.parts.topics.put(TopicConfig("ordered", order=True))
     broker.parts.settings.broker_permission = 4

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import anyio
+import anyio.lowlevel
 
 from broker_trio.client.admin.pairs.plans import PairPlan
 from broker_trio.client.admin.pairs.view import PairView
@@ -123,10 +124,25 @@ async def count(scene: Scene) -> None:
     await letters.count(await letters.of(GROUP), "cause", everything=True)
 
 
+async def transact(scene: Scene) -> None:
+    scene.mq.answer_checks(TOPIC, lambda _: anyio.lowlevel.checkpoint(), group="shop")
+    async with scene.mq.transaction(TOPIC, b"x"):
+        pass
+
+
+async def resume(scene: Scene) -> None:
+    """Resuming an open transaction changes nothing."""
+    scene.mq.answer_checks(TOPIC, lambda _: anyio.lowlevel.checkpoint(), group="shop")
+    async with scene.mq.transaction(TOPIC, b"x"):
+        for listed in (await scene.admin.transactions.undecided()).all().values():
+            await scene.admin.transactions.resume(listed.transactions[-1])
+
+
 METHODS: dict[str, Call] = {
     "Client.send": lambda s: s.mq.send(TOPIC, b"x"),
     "Client.send_batch": lambda s: s.mq.send_batch(TOPIC, [b"x", b"y"]),
     "Client.send_oneway": lambda s: s.mq.send_oneway(TOPIC, b"x"),
+    "Client.transaction": transact,
     "Client.start": start_and_close,
     "Client.close": start_and_close,
     "Client.subscribe": enter,
@@ -195,6 +211,8 @@ METHODS: dict[str, Call] = {
         "broker-a", {"autoCreateTopicEnable": "true"}
     ),
     "Statistics.let_write": lambda s: s.admin.statistics.let_write("broker-a", writable=True),
+    "Transactions.undecided": lambda s: s.admin.transactions.undecided(),
+    "Transactions.resume": resume,
     "DeadLetters.groups": lambda s: s.admin.dead_letters.groups(),
     "DeadLetters.of": lambda s: s.admin.dead_letters.of(GROUP),
     "DeadLetters.peek": lambda s: s.admin.dead_letters.peek(GROUP, 5),

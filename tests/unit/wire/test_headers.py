@@ -34,6 +34,7 @@ from broker_trio.wire.headers.send import (
     SendMessageResponseHeader,
     SendMessageV2RequestHeader,
 )
+from broker_trio.wire.headers.transaction import CheckTransactionStateRequestHeader
 from tests.docs.compatibility import dispatchers
 
 CODES_JSON = Path(__file__).parents[4] / "shared" / "spec" / "codes.json"
@@ -57,9 +58,9 @@ BESIDE_THE_TABLE = {
 }
 # Paging starts at 0 where all three fields are absent.
 OPTIONAL_HERE = {(21, "topicSeq"), (201, "groupSeq")}
-# Transactions, request-reply, POP, static topics, recall, access control, cleaning, containers,
+# Request-reply, POP, static topics, recall, access control, cleaning, containers,
 # controllers, acting masters: no header yet.
-NOT_YET = {37, 39, 308, 321, 323, 324, 325, 326, 354, 355, 370, 513, 902, 903, 905, 906, 908}
+NOT_YET = {308, 321, 324, 325, 326, 354, 355, 370, 513, 902, 903, 905, 906, 908}
 NOT_YET_RANGES = ((1000, 4000), (200050, 200152))
 
 SEND = {
@@ -87,6 +88,7 @@ PULL = {
 
 
 TO_CLIENTS: dict[RequestCode, type[Header]] = {
+    RequestCode.CHECK_TRANSACTION_STATE: CheckTransactionStateRequestHeader,
     RequestCode.NOTIFY_CONSUMER_IDS_CHANGED: NotifyConsumerIdsChangedRequestHeader,
     RequestCode.RESET_CONSUMER_CLIENT_OFFSET: ResetOffsetRequestHeader,
     RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT: GetConsumerStatusRequestHeader,

@@ -1,0 +1,8 @@
+"""Keeps half messages from consumers until their producers commit or roll back.
+
+service.py    runs the other parts while this broker is the master, and holds back retention
+requests.py   decisions and resumptions; checks.py: asks producers, and gives up
+writer.py     appends every change; history.py: reads the state back from the commit log
+table.py      the open transactions in memory; records.py: the stored forms, which are Apache's
+metrics.py    counters and samples; listing.py: the list for tools
+"""

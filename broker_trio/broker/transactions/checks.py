@@ -1,0 +1,146 @@
+"""Asks producers about their undecided transactions in rounds, and gives up after the last check.
+
+Each check stores a copy of the half message, as Apache's broker does. So the count survives a
+restart, and neither retention nor a new master has to reach far back in the log.
+"""
+
+from collections import Counter
+from typing import Final, final
+
+import msgspec
+import structlog
+import trio
+
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.consume.sessions import Sessions
+from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.transactions import records
+from broker_trio.broker.transactions.history import TransactionHistory
+from broker_trio.broker.transactions.table import OpenTransaction
+from broker_trio.broker.transactions.writer import TransactionWriter
+from broker_trio.model.codes import RequestCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.hosts import encode_host
+from broker_trio.model.message import PROPERTY_REAL_QID, MessageExt
+from broker_trio.runtime.seams import Clock
+from broker_trio.store.retention import HOUR_MS
+from broker_trio.store.store import Store
+from broker_trio.wire.frames.command import Command
+from broker_trio.wire.headers.base import to_ext
+from broker_trio.wire.headers.transaction import CheckTransactionStateRequestHeader
+from broker_trio.wire.records.record import encode_record
+
+PAUSE_S: Final = 0.001  # between two checks, since a Java producer queues only 2,000
+SKIPPED_AT_ONCE: Final = 1_024
+RENEW_ROUNDS: Final = 10  # a half message that is still immune is copied in every tenth round
+GROUPS_LOGGED_MAX: Final = 10
+
+log = structlog.get_logger()
+
+
+def check_command(half: MessageExt, one: OpenTransaction, broker_name: str) -> Command:
+    """Return CHECK_TRANSACTION_STATE (39), whose body is the message under its own topic."""
+    message = msgspec.structs.replace(
+        half,
+        topic=one.key.topic,
+        queue_id=int(half.properties[PROPERTY_REAL_QID]),
+        queue_offset=one.queue_offset,
+        physical_offset=one.physical_offset,
+    )
+    header = CheckTransactionStateRequestHeader(
+        topic=one.key.topic,
+        tran_state_table_offset=one.queue_offset,
+        commit_log_offset=one.physical_offset,
+        msg_id=one.key.uniq_key,
+        transaction_id=one.key.uniq_key,
+        offset_msg_id=message.offset_message_id,
+        bname=broker_name,
+    )
+    copy = records.copy_draft(half, half.topic, one.checks)
+    body = encode_record(message, copy.born_host, encode_host(half.store_host), copy.properties)
+    return Command(RequestCode.CHECK_TRANSACTION_STATE, ext=to_ext(header), body=body)
+
+
+@final
+class TransactionChecks:
+    """Runs the rounds of one master."""
+
+    def __init__(
+        self,
+        store: Store,
+        admission: Admission,
+        writer: TransactionWriter,
+        sessions: Sessions,
+        clock: Clock,
+        config: BrokerConfig,
+    ) -> None:
+        self._store, self._admission, self._writer = store, admission, writer
+        self._sessions, self._clock, self._config = sessions, clock, config.transactions
+        self._history, self._broker_name = TransactionHistory(store), config.broker_name
+        self._immune_ms_max = max(1, config.store.retention_hours) * HOUR_MS
+        self._rounds = 0
+
+    async def run(self) -> None:
+        """Check until cancelled. The first round waits, so that producers can connect."""
+        while True:
+            await trio.sleep(self._config.check_interval_ms / 1_000)
+            await self.round()
+
+    async def round(self) -> None:
+        """Check each transaction that is due. One that fails waits for the next round."""
+        self._rounds += 1
+        table, now_ms = self._writer.table, self._clock.wall_ms()
+        given_up, problem = Counter[str](), ""
+        for number, one in enumerate(list(table.by_key.values()), 1):
+            is_due = one.is_due(now_ms, self._config.timeout_ms)
+            is_due = is_due or abs(now_ms - one.began_ms) > self._immune_ms_max
+            renews = one.immune_s is not None and self._rounds % RENEW_ROUNDS == 0
+            if table.is_open(one) and (is_due or renews):
+                try:
+                    half = await self._history.half_at(one.physical_offset)
+                    if table.is_open(one):  # the decision may have come during the read
+                        self._check(one, half, given_up, is_due=is_due)
+                except (Refused, OSError) as error:
+                    problem = str(error)
+                self._store.write_out()
+                await trio.sleep(PAUSE_S)
+            elif number % SKIPPED_AT_ONCE == 0:
+                await trio.lowlevel.checkpoint()
+        if problem:
+            log.warning("transaction.checks_postponed", problem=problem)
+        for group, count in given_up.most_common(GROUPS_LOGGED_MAX):
+            hint = "broker-trio transaction list"
+            log.error("transaction.given_up", producer_group=group, count=count, hint=hint)
+
+    def _check(
+        self, one: OpenTransaction, half: MessageExt | None, given_up: Counter[str], *, is_due: bool
+    ) -> None:
+        writer = self._writer
+        if half is None:
+            log.error("transaction.unreadable", id=one.key.uniq_key, position=one.physical_offset)
+            writer.close(one)
+            writer.stats.given_up += 1
+        elif not is_due:
+            with self._store.retention.reserve():
+                writer.renew(half, one.checks)
+        elif one.checks >= self._config.checks_max:
+            with self._store.retention.reserve():
+                writer.give_up(one, half)
+            given_up[one.key.group] += 1
+        else:
+            with self._store.retention.reserve():  # no check counts whose answer would be refused
+                self._admission.admit(None, 1, half.size, 0)
+            if self._store.log.refusal is None:  # a nearly full disk keeps its room for the answer
+                writer.renew(half, one.checks + 1)
+            one.checks += 1
+            writer.stats.checks[self._ask(one, half)] += 1
+
+    def _ask(self, one: OpenTransaction, half: MessageExt) -> str:
+        """Ask one producer of the group, another one each time, and return the result's label."""
+        channels = self._sessions.producer_channels(one.key.group)
+        command = check_command(half, one, self._broker_name)
+        first = one.key.body_crc + one.checks
+        for turn in range(first, first + len(channels)):
+            if channels[turn % len(channels)].session.send_oneway(command):
+                return "sent"
+        return "no_producer"

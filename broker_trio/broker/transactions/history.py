@@ -1,0 +1,170 @@
+"""Reads from the commit log which transactions are open, and how a closed one ended.
+
+A commit is one record, so no crash and no takeover can tear it. The op record that closes its half
+message follows within a second, and may be missing. So a half message without an op record counts
+as open only if the key index knows no commit of it. That also repairs the stores of Apache, whose
+op records are up to three seconds late.
+"""
+
+from collections.abc import Callable, Sequence
+from enum import Enum
+from typing import Final, NamedTuple, final
+
+import trio
+
+from broker_trio.broker.transactions import records
+from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS, OpenFrom
+from broker_trio.model.message import MessageExt, SysFlag
+from broker_trio.store.index.query import OFFSET_MAX
+from broker_trio.store.store import Store
+from broker_trio.wire.records.record import decode_record
+
+VISIBLE_POLL_S: Final = 0.02
+RECORDS_MAX: Final = 64  # the newest records of one key in one topic
+OPS_AT_ONCE: Final = 4
+
+
+class TransactionFate(Enum):
+    """Says what became of a half message."""
+
+    OPEN = "open"
+    COMMITTED = "committed"
+    ROLLED_BACK = "rolled back"
+    GIVEN_UP = "given up"
+
+
+class KeyRecord(NamedTuple):
+    """A half message, a copy or a commit of one transaction key."""
+
+    physical_offset: int
+    topic: str
+    queue_offset: int
+    is_original: bool
+
+
+def fate_of(
+    physical_offset: int, found: Sequence[KeyRecord], is_closed: Callable[[int], bool]
+) -> TransactionFate:
+    """Judge the half message at this offset by the records of its key, which are in log order."""
+    fate = TransactionFate.OPEN
+    for record in found:
+        if record.is_original and record.physical_offset <= physical_offset:
+            fate = TransactionFate.OPEN  # an earlier end belongs to an earlier send of the message
+        if fate is TransactionFate.COMMITTED or record.topic not in {HALVES, GIVEN_UP}:
+            fate = TransactionFate.COMMITTED
+        elif record.topic == GIVEN_UP:
+            fate = TransactionFate.GIVEN_UP
+        elif is_closed(record.queue_offset):
+            fate = TransactionFate.ROLLED_BACK
+        elif fate is TransactionFate.GIVEN_UP:
+            fate = TransactionFate.OPEN  # it was resumed
+    return fate
+
+
+@final
+class ClosedOffsets:
+    """A set of queue offsets that takes one byte for each from `begin` to `end`."""
+
+    def __init__(self, begin: int, end: int) -> None:
+        self._begin, self._flags = begin, bytearray(max(0, end - begin))
+        self._outside: set[int] = set()
+
+    def add(self, offset: int) -> None:
+        if 0 <= offset - self._begin < len(self._flags):
+            self._flags[offset - self._begin] = 1
+        else:
+            self._outside.add(offset)
+
+    def has(self, offset: int) -> bool:
+        at = offset - self._begin
+        return bool(self._flags[at]) if 0 <= at < len(self._flags) else offset in self._outside
+
+    def missing_before(self, offset: int) -> int | None:
+        """Return the highest offset from `begin` on and below `offset` that is not in the set."""
+        at = self._flags.rfind(0, 0, offset - self._begin)
+        return None if at < 0 else self._begin + at
+
+
+@final
+class TransactionHistory:
+    """Reads the records of transactions. Its methods raise `OSError`."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    async def visible(self, physical_end: int = OFFSET_MAX) -> None:
+        """Wait until readers see the log up to there, or up to its present end."""
+        store = self._store
+        end = min(physical_end, store.log.max_offset)
+        store.write_out()
+        while store.log.max_offset - store.undispatched_bytes < end:  # noqa: ASYNC110 -- rare, and an event would cost every send
+            await trio.sleep(VISIBLE_POLL_S)
+
+    async def half_at(self, physical_offset: int) -> MessageExt | None:
+        """Return the half message or copy at this offset, or None if there is no readable one."""
+        if physical_offset >= self._store.log.max_offset:
+            return None
+        await self.visible(physical_offset + 1)
+        data = await self._store.reader.record_at(physical_offset)
+        await trio.lowlevel.checkpoint_if_cancelled()  # a former master must not act on it
+        message = None if data is None else decode_record(data)
+        return message if message is not None and records.is_half(message) else None
+
+    async def queued(self, topic: str, queue_offset: int) -> MessageExt | None:
+        """Return a record of a system topic by its queue offset, or None."""
+        found = await self._store.reader.get(topic, 0, queue_offset, count_max=1)
+        message = decode_record(found.records[0]) if found.records else None
+        return message if message is not None and message.queue_offset == queue_offset else None
+
+    async def fate(
+        self, half: MessageExt, is_closed: Callable[[int], bool] = lambda _offset: True
+    ) -> TransactionFate:
+        """Return what the visible records say about a half message, by default a closed one."""
+        store, key = self._store, records.key_of(half)
+        store.index.catch_up()  # on a full disk this raises, where a query would miss records
+        begin_ms = half.store_timestamp_ms if _key_record(half).is_original else 0
+        found = {_key_record(half)}
+        for topic in (HALVES, GIVEN_UP, key.topic):
+            offsets = await store.index.query(
+                topic, key.uniq_key, RECORDS_MAX, begin_ms, OFFSET_MAX, steps_max=OFFSET_MAX
+            )
+            for offset in offsets:
+                data = await store.reader.record_at(offset)
+                message = None if data is None else decode_record(data)
+                if message is None or message.topic != topic or records.key_of(message) != key:
+                    continue
+                if topic != key.topic or message.sys_flag & SysFlag.TRANSACTION_COMMIT:
+                    found.add(_key_record(message))
+        await trio.lowlevel.checkpoint_if_cancelled()
+        return fate_of(half.physical_offset, sorted(found), is_closed)
+
+    async def open_from(self, apache: OpenFrom) -> OpenFrom:
+        """Return where reading begins; `apache` has the offsets of the group that checks there.
+
+        Offsets in a table may be ahead of the log after a crash or a takeover. Those in the last op
+        record cannot be, and so come first.
+        """
+        queues, stated = self._store.queues, OpenFrom(0, 0)
+        if queues.max_offset(OPS, 0) > queues.min_offset(OPS, 0):
+            last = await self.queued(OPS, queues.max_offset(OPS, 0) - 1)
+            stated = (last and records.open_from_of(last)) or apache
+        return OpenFrom(
+            max(stated.halves, queues.min_offset(HALVES, 0)),
+            max(stated.ops, queues.min_offset(OPS, 0)),
+        )
+
+    async def closed(self, begin: OpenFrom, halves_end: int) -> ClosedOffsets:
+        """Return the offsets that the op records from `begin` on close."""
+        closed, at = ClosedOffsets(begin.halves, halves_end), begin.ops
+        while at < self._store.queues.max_offset(OPS, 0):
+            found = await self._store.reader.get(OPS, 0, at, count_max=OPS_AT_ONCE)
+            for data in found.records:
+                for offset in records.closed_by(decode_record(data)):
+                    closed.add(offset)
+            at = max(at + 1, found.next_begin_offset)
+        return closed
+
+
+def _key_record(message: MessageExt) -> KeyRecord:
+    is_original = message.topic == HALVES and records.checks_of(message) is None
+    return KeyRecord(message.physical_offset, message.topic, message.queue_offset, is_original)

@@ -1,0 +1,275 @@
+"""Handles END_TRANSACTION (37) and RESUME_CHECK_HALF_MESSAGE (323).
+
+The usual decision finds its message in memory and is stored at once. Any other waits in one queue
+for a task that reads the commit log. That task outlives the connection, because clients send their
+decision one-way and may close right after it.
+"""
+
+from collections import Counter, deque
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, Final, NamedTuple, final
+
+import trio
+
+from broker_trio.broker.pair.acks import REMARKS, AckOutcome, Acks
+from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.transactions import records
+from broker_trio.broker.transactions.history import TransactionFate, TransactionHistory
+from broker_trio.broker.transactions.records import TransactionKey
+from broker_trio.broker.transactions.table import OpenTransaction
+from broker_trio.broker.transactions.writer import TransactionWriter
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.hosts import decode_message_id
+from broker_trio.model.message import MessageExt, SysFlag
+from broker_trio.remoting.dispatch import (
+    PARKED,
+    Diverted,
+    Parked,
+    Request,
+    Response,
+    Route,
+    answer_to,
+    settle,
+)
+from broker_trio.runtime.seams import Clock
+from broker_trio.store.store import Draft, Store
+from broker_trio.wire.headers.transaction import (
+    EndTransactionRequestHeader,
+    ResumeCheckHalfMessageRequestHeader,
+)
+
+WAITING_BYTES_MAX: Final = 32 << 20
+FIELD_BYTES: Final = 200  # the memory of a header's field besides its text
+FATES: Final = {
+    SysFlag.TRANSACTION_COMMIT: TransactionFate.COMMITTED,
+    SysFlag.TRANSACTION_ROLLBACK: TransactionFate.ROLLED_BACK,
+}
+
+
+class WaitingRequest(NamedTuple):
+    """A request about the half message at `physical_offset`, and what to do with that message."""
+
+    request: Request
+    physical_offset: int
+    size: int
+    work: Callable[[MessageExt], Awaitable[None]]
+
+
+def check_sender(header: EndTransactionRequestHeader, key: TransactionKey) -> None:
+    """Refuse a decision for another transaction. After a lost tail, offsets are given out again."""
+    if header.producer_group != key.group:
+        text = f"The producer group wrong: {header.producer_group[:80]!r} did not send this message"
+        raise Refused(ResponseCode.SYSTEM_ERROR, text)
+    if key.uniq_key not in (header.msg_id, header.transaction_id):
+        text = f"the half message at {header.commit_log_offset} is not {header.msg_id[:80]!r}"
+        raise Refused(ResponseCode.SYSTEM_ERROR, text)
+
+
+@final
+class TransactionRequests:
+    """Answers the requests about transactions. `acks` is set in a pair."""
+
+    def __init__(
+        self,
+        store: Store,
+        admission: Admission,
+        writer: TransactionWriter,
+        clock: Clock,
+        timeout_ms: int,
+    ) -> None:
+        self._store, self._admission, self._writer = store, admission, writer
+        self._clock, self._timeout_ms = clock, timeout_ms
+        self._history = TransactionHistory(store)
+        self.acks: Acks | None = None
+        self._waiting: deque[WaitingRequest] = deque()
+        self._awaited = Counter[int]()  # a later decision must not overtake one that waits
+        self._waiting_bytes = 0
+        self._some = trio.Event()
+
+    def routes(self) -> tuple[Route[Any], ...]:
+        return (
+            Route(
+                RequestCode.END_TRANSACTION,
+                EndTransactionRequestHeader,
+                self._end,
+                note="the first decision wins: its repetition gets 0, its opposite 604",
+                processor="transaction",
+            ),
+            Route(
+                RequestCode.RESUME_CHECK_HALF_MESSAGE,
+                ResumeCheckHalfMessageRequestHeader,
+                self._resume,
+                note="refuses a transaction that is decided, and any other message",
+            ),
+        )
+
+    # -- deciding ---------------------------------------------------------------------------------
+
+    def _end(self, request: Request, header: EndTransactionRequestHeader) -> Response | Parked:
+        self._check_role()
+        if header.commit_or_rollback == SysFlag.TRANSACTION_NOT:
+            return Response()
+        if header.commit_or_rollback not in FATES:
+            text = f"commitOrRollback is {header.commit_or_rollback}, allowed are 0, 8 and 12"
+            raise Refused(ResponseCode.SYSTEM_ERROR, text)
+        one = self._writer.table.by_offset.get(header.tran_state_table_offset)
+        if (
+            one is None
+            or one.draft is None
+            or one.physical_offset != header.commit_log_offset
+            or one.physical_offset in self._awaited
+            or not self._writer.is_loaded
+            or self._store.log.refusal is not None
+        ):
+            return self._enqueue(
+                request, header.commit_log_offset, partial(self._end_stored, header)
+            )
+        check_sender(header, one.key)
+        self._decide(header, one, one.draft)
+        return self._answer(request)
+
+    def _check_role(self) -> None:
+        """Refuse as Apache's slave does, unless the request can be passed on to the master."""
+        if self._admission.check_role is None:
+            return
+        try:
+            self._admission.check_role(1, 0)
+        except Refused as refusal:
+            if isinstance(refusal, Diverted) or refusal.code != ResponseCode.NO_PERMISSION:
+                raise
+            raise Refused(ResponseCode.SLAVE_NOT_AVAILABLE, refusal.remark) from refusal
+
+    def _decide(
+        self, header: EndTransactionRequestHeader, one: OpenTransaction, draft: Draft
+    ) -> None:
+        is_late = one.is_late(self._clock.wall_ms(), self._timeout_ms)
+        if is_late and not header.from_transaction_check:
+            raise Refused(
+                ResponseCode.ILLEGAL_OPERATION,
+                f"CHECK_IMMUNITY_TIME_IN_SECONDS={one.immune_s} is over, so a check will decide",
+            )
+        if header.commit_or_rollback == SysFlag.TRANSACTION_COMMIT:
+            self._writer.commit(one, draft, header.commit_log_offset)
+        else:
+            self._writer.roll_back(one)
+
+    async def _end_stored(self, header: EndTransactionRequestHeader, half: MessageExt) -> None:
+        key = records.key_of(half)
+        check_sender(header, key)
+        if half.queue_offset != header.tran_state_table_offset:
+            raise Refused(
+                ResponseCode.SYSTEM_ERROR,
+                f"The transaction state table offset wrong: {header.tran_state_table_offset}",
+            )
+        fate = await self._reopen(half)
+        if fate is TransactionFate.OPEN:
+            with self._store.retention.reserve():
+                self._decide(header, self._writer.table.by_key[key], records.real_draft(half))
+        elif fate is not FATES[header.commit_or_rollback]:
+            text = f"transaction {key.uniq_key!r} is already {fate.value}"
+            raise Refused(ResponseCode.ILLEGAL_OPERATION, text)
+
+    async def _reopen(self, half: MessageExt) -> TransactionFate:
+        """Open a transaction again if it was given up, and return its state."""
+        if records.key_of(half) in self._writer.table.by_key:
+            return TransactionFate.OPEN
+        await self._history.visible()
+        fate = await self._history.fate(half)
+        if fate is not TransactionFate.GIVEN_UP:
+            return fate
+        self._writer.renew(half, 0)
+        return TransactionFate.OPEN
+
+    def _resume(self, request: Request, header: ResumeCheckHalfMessageRequestHeader) -> Parked:
+        async def resume(half: MessageExt) -> None:
+            fate = await self._reopen(half)
+            if fate is not TransactionFate.OPEN:
+                text = f"transaction {half.message_id!r} is already {fate.value}"
+                raise Refused(ResponseCode.SYSTEM_ERROR, text)
+
+        self._check_role()
+        return self._enqueue(request, decode_message_id(header.msg_id or "")[1], resume)
+
+    def _answer(self, request: Request) -> Response | Parked:
+        """Answer once the log is as durable as for a send."""
+        store = self._store
+        if request.command.is_oneway or (self.acks is None and not store.is_sync):
+            return Response()
+
+        def done(outcome: AckOutcome) -> None:
+            request.answer(Response(outcome, REMARKS.get(outcome)))
+
+        if self.acks is not None:
+            self.acks.wait(store.log.max_offset, done)
+        else:
+            store.when_durable(
+                store.log.max_offset,
+                lambda durable: done(AckOutcome.OK if durable else AckOutcome.NOT_FLUSHED),
+            )
+        return PARKED
+
+    # -- waiting ----------------------------------------------------------------------------------
+
+    def _enqueue(
+        self, request: Request, physical_offset: int, work: Callable[[MessageExt], Awaitable[None]]
+    ) -> Parked:
+        command = request.command
+        size = len(command.body) + len(command.remark or "")
+        size += sum(FIELD_BYTES + len(name) + len(str(one)) for name, one in command.ext.items())
+        if request.session.parked_full or self._waiting_bytes + size > WAITING_BYTES_MAX:
+            raise Refused(
+                ResponseCode.SYSTEM_BUSY,
+                f"[OVERLOAD]{len(self._waiting)} decisions wait for their half messages, limits "
+                f"{WAITING_BYTES_MAX} bytes and remoting.parked_max of one connection",
+            )
+        self._waiting.append(WaitingRequest(request, physical_offset, size, work))
+        self._awaited[physical_offset] += 1
+        self._waiting_bytes += size
+        self._some.set()
+        return PARKED
+
+    async def run(self) -> None:
+        """Serve the waiting requests in their order, until cancelled."""
+        while True:
+            await self._some.wait()
+            if self._waiting:
+                result = await settle(partial(self._serve, self._waiting[0]))
+                self._store.write_out()
+                self._finish(result)
+            else:
+                self._some = trio.Event()
+
+    async def _serve(self, waiting: WaitingRequest) -> Response | Parked:
+        half = await self._history.half_at(waiting.physical_offset)
+        if half is None:
+            raise Refused(
+                ResponseCode.SYSTEM_ERROR,
+                f"Find prepared transaction message failed: none is at {waiting.physical_offset}",
+            )
+        try:
+            await waiting.work(half)
+        except Diverted as diverted:
+            return diverted.take(waiting.request)
+        return self._answer(waiting.request)
+
+    def _finish(self, result: Response | Parked) -> None:
+        request, physical_offset, size, _ = self._waiting.popleft()
+        self._waiting_bytes -= size
+        self._awaited[physical_offset] -= 1
+        if not self._awaited[physical_offset]:
+            del self._awaited[physical_offset]
+        if isinstance(result, Response):
+            request.answer(result)
+
+    def turn_away(self) -> None:
+        """Pass on or refuse the waiting requests, unless this broker may write again."""
+        try:
+            self._check_role()
+        except Diverted as diverted:
+            while self._waiting:
+                self._finish(diverted.take(self._waiting[0].request))
+        except Refused as refusal:
+            while self._waiting:
+                self._finish(answer_to(refusal))

@@ -1,0 +1,205 @@
+"""Runs the transactions of a broker while it is the master, and keeps their records from retention.
+
+    becomes the master ─▶ loads the table ─▶ decisions, checks, op records ─▶ a slave: forgets
+
+The commit log is the only source of the table, so a restart and a takeover are the same case. New
+half messages are accepted during the load, and decisions wait for its end.
+
+Progress is also published as the offsets of group CID_RMQ_SYS_TRANS. Apache's broker goes on from
+them, and retention stops at them, on a slave too.
+"""
+
+from collections.abc import Callable, Iterator
+from typing import Final, final
+
+import structlog
+import trio
+
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.consume.sessions import Sessions
+from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.tables.offsets import ConsumerOffsets
+from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.broker.transactions import records
+from broker_trio.broker.transactions.checks import TransactionChecks
+from broker_trio.broker.transactions.history import TransactionFate, TransactionHistory
+from broker_trio.broker.transactions.listing import TransactionList
+from broker_trio.broker.transactions.records import HALVES, OPS, OpenFrom
+from broker_trio.broker.transactions.requests import TransactionRequests
+from broker_trio.broker.transactions.table import OpenTransaction
+from broker_trio.broker.transactions.writer import TransactionWriter
+from broker_trio.metrics.collector import Sample
+from broker_trio.model.errors import Refused
+from broker_trio.model.topic import TopicConfig
+from broker_trio.runtime.seams import Clock
+from broker_trio.store.queues.units import decode_unit
+from broker_trio.store.replica import NO_BOUND
+from broker_trio.store.store import Store
+
+CHECKS_GROUP: Final = "CID_RMQ_SYS_TRANS"
+TICK_S: Final = 1.0
+
+log = structlog.get_logger()
+
+
+@final
+class BrokerTransactions:
+    """Connects the parts. A replica sets `is_master`, and calls `role_changed`."""
+
+    def __init__(
+        self,
+        *,
+        store: Store,
+        admission: Admission,
+        topics: BrokerTopics,
+        offsets: ConsumerOffsets,
+        sessions: Sessions,
+        clock: Clock,
+        config: BrokerConfig,
+        host: bytes,
+    ) -> None:
+        self._store, self._topics, self._offsets, self._clock = store, topics, offsets, clock
+        self.writer = TransactionWriter(store, admission, topics, clock, config.transactions, host)
+        self.requests = TransactionRequests(
+            store, admission, self.writer, clock, config.transactions.timeout_ms
+        )
+        self.listing = TransactionList(store, self.writer, clock, config.broker_name, host)
+        self.checks = TransactionChecks(store, admission, self.writer, sessions, clock, config)
+        self.is_master: Callable[[], bool] = lambda: True
+        self._history = TransactionHistory(store)
+        self._term, self._changed = trio.CancelScope(), trio.Event()
+        self._held_from = 0
+        self._problem = ""
+        store.retention.holds.append(self._hold)
+        topics.on_change.append(self._forget_deleted)
+
+    def role_changed(self) -> None:
+        """Stop at once if this broker is no longer the master, or begin if it has become one."""
+        if not self.is_master():
+            self._term.cancel()
+            self.writer.forget()
+        self._changed.set()
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Follow the role until cancelled. Raises `StoreFailed`."""
+        task_status.started()
+        while True:
+            self._changed = trio.Event()
+            if self.is_master():
+                with trio.CancelScope() as self._term:
+                    await self._lead()
+            self.requests.turn_away()
+            await self._move_hold()
+            with trio.move_on_after(TICK_S):
+                await self._changed.wait()
+
+    async def _lead(self) -> None:
+        while not self.writer.is_loaded:
+            try:
+                await self._load()
+            except OSError as error:
+                self._report(error)
+                await self._move_hold()
+                await trio.sleep(TICK_S)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.requests.run)
+            nursery.start_soon(self.checks.run)
+            while True:
+                await trio.sleep(TICK_S)
+                if self._store.queues.next_offset(HALVES, 0):
+                    await self._publish()
+                    await self._move_hold()
+
+    async def _load(self) -> None:
+        """Fill the table from the newest half message to the oldest. Raises `OSError`."""
+        self.writer.forget()
+        history, table, unmarked = self._history, self.writer.table, self.writer.unmarked
+        end = self._store.queues.next_offset(HALVES, 0)
+        if end:
+            await history.visible()
+            begin = await history.open_from(self._published())
+            closed = await history.closed(begin, end)
+            offset = closed.missing_before(end)
+            while offset is not None:
+                half = await history.queued(HALVES, offset)
+                if half is None or not records.is_half(half):
+                    log.error("transaction.unreadable", queue_offset=offset)
+                    self.writer.stats.given_up += 1
+                    unmarked.append(offset)
+                elif await history.fate(half, closed.has) is TransactionFate.OPEN:
+                    table.add_older(OpenTransaction.of(half, begin.ops))
+                else:
+                    unmarked.append(offset)
+                offset = closed.missing_before(offset)
+            await trio.lowlevel.checkpoint_if_cancelled()
+            log.info("transaction.loaded", undecided=len(table.by_key), closed=len(unmarked))
+        self.writer.is_loaded = True
+
+    # -- progress ---------------------------------------------------------------------------------
+
+    def mark(self) -> None:
+        """Write the op records that are owed, without which Apache would ask about commits."""
+        if self.writer.is_loaded and self.writer.unmarked:
+            try:
+                with self._store.retention.reserve():
+                    self.writer.mark()
+            except Refused as refusal:
+                self._report(refusal)
+            self._store.write_out()
+
+    async def _publish(self) -> None:
+        """Publish the present progress once the records that justify it are safe."""
+        await trio.lowlevel.checkpoint_if_cancelled()
+        self.mark()
+        progress, end = self.writer.open_from(), self._store.log.max_offset
+        if progress == self._published():
+            return
+        await self._history.visible(end)
+        await self._store.wait_flushed(end)
+        await trio.lowlevel.checkpoint_if_cancelled()
+        try:
+            for topic, offset in zip((HALVES, OPS), progress, strict=True):
+                self._offsets.commit(CHECKS_GROUP, topic, 0, offset)
+                self._topics.make_readable(topic, 0)
+        except Refused as refusal:
+            self._report(refusal)
+
+    def _published(self) -> OpenFrom:
+        query = self._offsets.query
+        return OpenFrom(query(CHECKS_GROUP, HALVES, 0), query(CHECKS_GROUP, OPS, 0))
+
+    def _hold(self) -> int:
+        return self._held_from if self._store.queues.next_offset(HALVES, 0) else NO_BOUND
+
+    async def _move_hold(self) -> None:
+        """Let retention delete up to the first half message that may be open."""
+        store, queue = self._store, self._store.queues.get(HALVES, 0)
+        if queue is None:
+            return
+        first = max(self._published().halves, queue.min_offset)
+        if first >= queue.max_offset:
+            self._held_from = store.log.max_offset - store.undispatched_bytes
+            return
+        try:
+            unit = queue.unit_at(first) or decode_unit(await queue.units(first, 1))
+        except OSError as error:
+            self._report(error)
+            return
+        if unit is not None:
+            self._held_from = unit.physical_offset
+
+    def _report(self, error: Refused | OSError) -> None:
+        """Log why a step has to be tried again, unless that was the last reason too."""
+        if str(error) != self._problem:
+            self._problem = str(error)
+            log.warning("transaction.postponed", problem=self._problem)
+
+    # -- metrics ----------------------------------------------------------------------------------
+
+    def _forget_deleted(self, changed: list[TopicConfig]) -> None:
+        for config in changed:
+            if self._topics.get(config.topic_name) is None:
+                self.writer.stats.topics.pop(config.topic_name, None)
+
+    def samples(self) -> Iterator[Sample]:
+        return self.writer.stats.samples(self.writer.table, self._clock.wall_ms())

@@ -1,0 +1,117 @@
+"""Keeps the open transactions of a master in memory. Does no I/O."""
+
+from collections import OrderedDict
+from typing import Final, final
+
+import msgspec
+
+from broker_trio.broker.transactions.records import (
+    OpenFrom,
+    TransactionKey,
+    checks_of,
+    key_of,
+    number,
+)
+from broker_trio.model.message import PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS, MessageExt
+from broker_trio.store.store import Draft
+
+DRAFT_BYTES_MAX: Final = 32 << 20  # the commits of further messages read the commit log
+
+
+class OpenTransaction(msgspec.Struct, gc=False, eq=False):
+    """An undecided transaction. Its offsets are those of its newest half message or copy."""
+
+    key: TransactionKey
+    queue_offset: int
+    physical_offset: int
+    ops_from: int  # no earlier op record can close that half message
+    began_ms: int
+    immune_s: int | None  # the producer's CHECK_IMMUNITY_TIME_IN_SECONDS
+    draft: Draft | None = None  # the message for its own queue, kept until the first check
+    checks: int = 0
+    earlier: list[int] | None = None  # the queue offsets of its other half messages
+
+    @classmethod
+    def of(cls, half: MessageExt, ops_from: int) -> "OpenTransaction":
+        """Describe a stored half message. A copy knows its begin only by the producer's clock."""
+        checks = checks_of(half)
+        return cls(
+            key_of(half),
+            half.queue_offset,
+            half.physical_offset,
+            ops_from,
+            half.store_timestamp_ms if checks is None else half.born_timestamp_ms,
+            number(half.properties.get(PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS)),
+            checks=checks or 0,
+        )
+
+    def queue_offsets(self) -> list[int]:
+        return [*(self.earlier or ()), self.queue_offset]
+
+    def is_due(self, now_ms: int, timeout_ms: int) -> bool:
+        """Return whether it may be checked, which it also may after the clock was set back."""
+        wait_ms = timeout_ms if self.immune_s is None else self.immune_s * 1_000
+        return not -wait_ms <= now_ms - self.began_ms <= wait_ms
+
+    def is_late(self, now_ms: int, timeout_ms: int) -> bool:
+        """Return whether its immunity is over, after which only a check's answer counts."""
+        if self.immune_s is None:
+            return False
+        return now_ms - self.began_ms > max(self.immune_s * 1_000, timeout_ms)
+
+
+@final
+class OpenTransactions:
+    """Finds open transactions by key and by the queue offset of their newest half message."""
+
+    def __init__(self) -> None:
+        self.by_key: dict[TransactionKey, OpenTransaction] = {}
+        self.by_offset: OrderedDict[int, OpenTransaction] = OrderedDict()  # ascending
+        self._draft_bytes = 0
+
+    def is_open(self, one: OpenTransaction) -> bool:
+        return self.by_key.get(one.key) is one
+
+    def add(self, new: OpenTransaction) -> None:
+        """Add the queue's newest half message, which may belong to an open transaction."""
+        known = self.by_key.setdefault(new.key, new)
+        if known is not new:
+            del self.by_offset[known.queue_offset]
+            self._drop_draft(known)
+            _note_earlier(known, known.queue_offset)
+            known.queue_offset, known.physical_offset = new.queue_offset, new.physical_offset
+            known.ops_from = new.ops_from
+        elif new.draft is not None:
+            self._draft_bytes += len(new.draft.body) + len(new.draft.properties)
+            if self._draft_bytes > DRAFT_BYTES_MAX:
+                self._drop_draft(new)
+        self.by_offset[new.queue_offset] = known
+
+    def add_older(self, old: OpenTransaction) -> None:
+        """Add a half message from the commit log that is older than all in the table."""
+        known = self.by_key.setdefault(old.key, old)
+        if known is old:
+            self.by_offset[old.queue_offset] = old
+            self.by_offset.move_to_end(old.queue_offset, last=False)
+        else:
+            _note_earlier(known, old.queue_offset)
+
+    def remove(self, one: OpenTransaction) -> None:
+        del self.by_key[one.key], self.by_offset[one.queue_offset]
+        self._drop_draft(one)
+
+    def open_from(self) -> OpenFrom | None:
+        """Return where the oldest half message that still matters is, or None without one."""
+        first = next(iter(self.by_offset.values()), None)
+        return None if first is None else OpenFrom(first.queue_offset, first.ops_from)
+
+    def _drop_draft(self, one: OpenTransaction) -> None:
+        if one.draft is not None:
+            self._draft_bytes -= len(one.draft.body) + len(one.draft.properties)
+            one.draft = None
+
+
+def _note_earlier(one: OpenTransaction, queue_offset: int) -> None:
+    if one.earlier is None:
+        one.earlier = []
+    one.earlier.append(queue_offset)

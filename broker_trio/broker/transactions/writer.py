@@ -1,0 +1,202 @@
+"""Changes transactions: each method appends to the commit log and updates the table in one step.
+
+If a method raises `Refused`, its transaction is as before.
+"""
+
+from collections.abc import Sequence
+from typing import Final, final
+from zlib import crc32
+
+import structlog
+
+from broker_trio.broker.config import TransactionsSection
+from broker_trio.broker.consume.sessions import PRODUCER_GROUP_MAX
+from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.produce.properties import checked
+from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.broker.transactions import records
+from broker_trio.broker.transactions.metrics import TransactionStats
+from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS, OpenFrom, TransactionKey
+from broker_trio.broker.transactions.table import OpenTransaction, OpenTransactions
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.message import PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS, MessageExt, SysFlag
+from broker_trio.runtime.seams import Clock
+from broker_trio.store.entry import Appended
+from broker_trio.store.log.appender import AppendedRun, Appender, Draft, MessageRun
+from broker_trio.store.store import Store
+from broker_trio.wire.records.properties import find_property
+
+OP_OFFSETS_MAX: Final = 512  # an op record is written once so many offsets wait for one
+UNIQ_KEY_MAX: Final = 255
+REPEATS_MAX: Final = 32  # half messages of one key, besides the copies for its checks
+_IMMUNITY: Final = PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS.encode()
+
+log = structlog.get_logger()
+
+
+@final
+class TransactionWriter:
+    """Implements `Diversion` for half messages, and stores what becomes of them."""
+
+    def __init__(
+        self,
+        store: Store,
+        admission: Admission,
+        topics: BrokerTopics,
+        clock: Clock,
+        config: TransactionsSection,
+        host: bytes,
+    ) -> None:
+        self._store, self._admission, self._topics = store, admission, topics
+        self._clock, self._config, self._host = clock, config, host
+        self.stats = TransactionStats()
+        self.table = OpenTransactions()
+        self.unmarked: list[int] = []  # closed half messages that no op record names yet
+        self.is_loaded = False  # until then the table has only the newest half messages
+
+    def forget(self) -> None:
+        """Drop what is in memory, because another master may change the log."""
+        self.table, self.unmarked, self.is_loaded = OpenTransactions(), [], False
+
+    # -- half messages ----------------------------------------------------------------------------
+
+    def append(self, appender: Appender, draft: Draft, uniq_key: bytes) -> tuple[Appended, bytes]:
+        """Store a half message."""
+        topic, queue_id = draft.topic, draft.queue_id
+        group, immune_s = self._accept(draft.properties, uniq_key, 1)
+        key = self._key(uniq_key, topic, group, draft.body)
+        draft.properties = checked(
+            records.half_properties(draft.properties, uniq_key, topic, queue_id)
+        )
+        draft.topic, draft.queue_id = HALVES, 0
+        appended = appender.append(draft)
+        draft.topic, draft.queue_id = topic, queue_id
+        self._open(key, appended.queue_offset, appended.physical_offset, immune_s, draft)
+        return appended, b""
+
+    def append_run(
+        self, appender: Appender, run: MessageRun, uniq_keys: Sequence[bytes]
+    ) -> tuple[AppendedRun, Sequence[bytes]]:
+        """Store a burst of half messages."""
+        topic, queue_ids, count = run.topic, run.queue_ids, len(uniq_keys)
+        group, immune_s = self._accept(run.properties[0], uniq_keys[0], count)
+        keys = [self._key(uniq_keys[n], topic, group, run.bodies[n]) for n in range(count)]
+        run.properties = list(
+            map(records.half_properties, run.properties, uniq_keys, [topic] * count, queue_ids)
+        )
+        run.topic, run.queue_ids = HALVES, [0] * count
+        begin, size, offsets = appended = appender.append_run(run)
+        for n, key in enumerate(keys):
+            draft = Draft(
+                topic, queue_ids[n], run.bodies[n], run.properties[n], run.flag, run.sys_flag,
+                run.born_timestamps_ms[n], run.born_host, run.tags_code,
+            )  # fmt: skip
+            self._open(key, offsets[n], begin + n * size, immune_s, draft)
+        return appended, ()
+
+    def _accept(self, properties: bytes, uniq_key: bytes, count: int) -> tuple[str, int | None]:
+        """Return the producer group and the immunity of new half messages, or refuse them."""
+        group = find_property(properties, b"PGROUP") or b""
+        if not 0 < len(group) <= PRODUCER_GROUP_MAX or len(uniq_key) > UNIQ_KEY_MAX:
+            raise Refused(
+                ResponseCode.MESSAGE_ILLEGAL,
+                f"a transactional message needs a PGROUP of 1 to {PRODUCER_GROUP_MAX} bytes and a "
+                f"UNIQ_KEY of at most {UNIQ_KEY_MAX}; these have {len(group)} and {len(uniq_key)}",
+            )
+        undecided, limit = len(self.table.by_key), self._config.undecided_max
+        if undecided + count > limit:
+            raise Refused(
+                ResponseCode.SYSTEM_BUSY,
+                f"[OVERLOAD]{undecided} transactions are undecided, limit {limit} "
+                "(transactions.undecided_max): broker-trio transaction list",
+            )
+        immune_s = None
+        if _IMMUNITY in properties:
+            immune_s = records.number(find_property(properties, _IMMUNITY))
+        return group.decode(), immune_s
+
+    def _key(self, uniq_key: bytes, topic: str, group: str, body: bytes) -> TransactionKey:
+        key = TransactionKey(uniq_key.decode(), topic, group, crc32(body))
+        known = self.table.by_key.get(key)
+        if known is not None and len(known.queue_offsets()) - known.checks >= REPEATS_MAX:
+            raise Refused(
+                ResponseCode.MESSAGE_ILLEGAL,
+                f"transaction {key.uniq_key!r} is undecided, and was sent {REPEATS_MAX} times",
+            )
+        return key
+
+    def _open(
+        self,
+        key: TransactionKey,
+        queue_offset: int,
+        physical_offset: int,
+        immune_s: int | None,
+        draft: Draft | None,
+    ) -> None:
+        ops_from, now_ms = self._store.queues.next_offset(OPS, 0), self._clock.wall_ms()
+        self.table.add(
+            OpenTransaction(key, queue_offset, physical_offset, ops_from, now_ms, immune_s, draft)
+        )
+
+    def renew(self, half: MessageExt, checks: int) -> None:
+        """Store a copy of a half message, which opens its transaction again if it was given up."""
+        appended = self._append(records.copy_draft(half, HALVES, checks))
+        key = records.key_of(half)
+        self._open(key, appended.queue_offset, appended.physical_offset, None, None)
+
+    # -- ends -------------------------------------------------------------------------------------
+
+    def commit(self, one: OpenTransaction, draft: Draft, half_offset: int) -> None:
+        """Store the message in its own queue."""
+        if len(self.unmarked) >= OP_OFFSETS_MAX:
+            self.mark()
+        draft.sys_flag |= SysFlag.TRANSACTION_COMMIT
+        draft.prepared_transaction_offset = half_offset
+        self._deliver(draft)
+        self.close(one)
+        self.stats.decided(one, self._clock.wall_ms()).commits += 1
+
+    def roll_back(self, one: OpenTransaction) -> None:
+        """Store the op record at once, because nothing else records this decision."""
+        self.mark(one.queue_offsets())
+        self.table.remove(one)
+        self.stats.decided(one, self._clock.wall_ms()).rollbacks += 1
+
+    def give_up(self, one: OpenTransaction, half: MessageExt) -> None:
+        """Move a half message to the topic of those that are no longer checked."""
+        self._deliver(records.copy_draft(half, GIVEN_UP, one.checks))
+        self.close(one)
+        self.stats.given_up += 1
+
+    def close(self, one: OpenTransaction) -> None:
+        """Remove a transaction from the table, and leave its offsets to the next op record."""
+        self.unmarked += one.queue_offsets()
+        self.table.remove(one)
+
+    def mark(self, more: Sequence[int] = ()) -> None:
+        """Store op records for the closed half messages, and for `more` in the last of them."""
+        now_ms = self._clock.wall_ms()
+        while self.unmarked or more:
+            part = self.unmarked[:OP_OFFSETS_MAX]
+            if len(part) == len(self.unmarked):
+                part, more = [*part, *more], ()
+            self._append(records.op_draft(part, self.open_from(), now_ms, self._host))
+            del self.unmarked[:OP_OFFSETS_MAX]
+
+    def open_from(self) -> OpenFrom:
+        """Return where a broker that has the log up to its present end must begin to read."""
+        assert self.is_loaded, "older transactions would be forgotten"
+        end = self._store.queues.next_offset
+        return self.table.open_from() or OpenFrom(end(HALVES, 0), end(OPS, 0))
+
+    def _deliver(self, draft: Draft) -> None:
+        self._append(draft)
+        try:
+            self._topics.make_readable(draft.topic, draft.queue_id)
+        except Refused as refusal:
+            log.warning("transaction.no_topic", topic=draft.topic, reason=refusal.remark)
+
+    def _append(self, draft: Draft) -> Appended:
+        checked(draft.properties)
+        return self._admission.admit(None, 1, len(draft.body), 0).append(draft)

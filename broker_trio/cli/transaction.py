@@ -1,0 +1,84 @@
+"""`broker-trio transaction`: lists undecided transactions, and resumes those that were given up."""
+
+from typing import Final
+
+import click
+import msgspec
+
+from broker_trio.cli.common.cluster_options import cluster_command
+from broker_trio.cli.common.output import Styled, answer, one_line, print_table
+from broker_trio.cli.common.times import span_text
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.ops.access.advice import next_command
+from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.errors import Failure
+
+COLUMNS: Final = ("message id", "broker", "topic", "producer group", "age", "checks", "state")
+
+
+@click.group()
+def transaction() -> None:
+    """List undecided transactions, and resume the checks of those that brokers gave up."""
+
+
+@transaction.command("list")
+@click.option("--group", help="Only those of this producer group.")
+@cluster_command
+def list_undecided(*, group: str | None, target: ClusterTarget, as_json: bool) -> None:
+    """List the transactions that are neither committed nor rolled back, the oldest first."""
+
+    async def work(cluster: Cluster) -> None:
+        asked = await cluster.admin.transactions.undecided(group)
+        found = [one for each in asked.some().values() for one in each.transactions]
+        found.sort(key=lambda one: -one.age_ms)
+        problems = {name: str(problem) for name, problem in asked.problems.items()}
+        for name, each in asked.answers.items():
+            if each.is_cut:
+                problems[name] = "has more open transactions; --group narrows the list"
+        rows = [
+            (
+                one.message_id,
+                one.broker_name,
+                one.topic,
+                one.producer_group,
+                span_text(one.age_ms / 1_000),
+                one.checks,
+                Styled("given up", "warn") if one.given_up else "open",
+            )
+            for one in found
+        ]
+        answer(
+            {"transactions": list(map(msgspec.structs.asdict, found)), "problems": problems},
+            (lambda: print_table("", COLUMNS, rows)) if rows else "no undecided transactions",
+            *(one_line(f"{name}: {text}") for name, text in problems.items()),
+            as_json=as_json,
+        )
+
+    run(target, work)
+
+
+@transaction.command()
+@click.argument("group")
+@click.option("--id", "message_id", help="Only the one with this message id.")
+@cluster_command
+def resume(*, group: str, message_id: str | None, target: ClusterTarget, as_json: bool) -> None:
+    """Let the brokers check the given-up transactions of a producer GROUP again."""
+
+    async def work(cluster: Cluster) -> None:
+        transactions, resumed = cluster.admin.transactions, list[str]()
+        asked = await transactions.undecided(group)
+        for each in asked.some().values():
+            for one in each.transactions:
+                if one.given_up and message_id in {None, one.message_id}:
+                    await transactions.resume(one)
+                    resumed.append(one.message_id)
+        if message_id is not None and not resumed:
+            asked.all()
+            raise Failure(
+                f"{message_id!r} is not among the given-up transactions of {group!r}",
+                next_command("broker-trio transaction list", target),
+            )
+        answer({"resumed": resumed}, f"resumed {len(resumed)}", as_json=as_json)
+        asked.done()
+
+    run(target, work)

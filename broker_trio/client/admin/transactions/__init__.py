@@ -1,0 +1,1 @@
+"""Administers the transactions that their producers have not decided."""

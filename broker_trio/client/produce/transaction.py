@@ -1,0 +1,253 @@
+"""Sends a message that consumers see only if a block of the program succeeds.
+
+    enter ─▶ half message ─▶ block ─┬─ ends ──────▶ commit
+                                    ├─ raises ────▶ rollback
+                                    └─ cancelled, or the process dies ─▶ a broker's check decides
+
+A decision is sent once, because Apache's broker would deliver a repeated commit twice. If it does
+not arrive, a check settles the transaction.
+"""
+
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, NamedTuple, Unpack, final
+
+import anyio
+import msgspec
+
+from broker_trio.client.arguments import check_text, wrong
+from broker_trio.client.consume.error_log import LOGGER, one_line
+from broker_trio.client.consume.received import Received
+from broker_trio.client.errors import BrokerRefused, ClientError, InvalidArgument, InvalidName
+from broker_trio.client.events import RouteLost, TransactionUndecided
+from broker_trio.client.produce.message import OnewayNames, check_sendable
+from broker_trio.client.produce.receipt import Receipt
+from broker_trio.client.routes.calls import answered
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.hosts import decode_message_id
+from broker_trio.model.message import PROPERTY_PGROUP, SysFlag
+from broker_trio.model.names import check_group
+from broker_trio.wire.frames.command import Command
+from broker_trio.wire.headers.transaction import (
+    CheckTransactionStateRequestHeader,
+    EndTransactionRequestHeader,
+)
+from broker_trio.wire.records.record import decode_record
+
+if TYPE_CHECKING:
+    from broker_trio.client.produce.producer import Producer
+    from broker_trio.client.routes.session import ClientSession
+
+Check = Callable[[Received], Awaitable[bool | None]]
+"""Returns True to commit a message, False to roll it back, and None to be asked again."""
+
+CHECKS_AT_ONCE: Final = 8
+CHECK_S: Final = 25.0  # brokers ask again after 30 s
+WAITING_BYTES_MAX: Final = 64 << 20
+TASK_BYTES: Final = 8 << 10  # counted for each waiting check besides its message
+ROUTE_S: Final = 5.0
+FINAL_REFUSALS: Final = frozenset({ResponseCode.ILLEGAL_OPERATION, ResponseCode.SYSTEM_ERROR})
+"""The broker has decided otherwise, or does not have the half message."""
+
+
+@dataclass(slots=True)
+class Transaction:
+    """A stored half message. `confirmed` is set once its broker has the decision."""
+
+    receipt: Receipt
+    confirmed: bool = False
+
+    @property
+    def message_id(self) -> str:
+        """The id that checks and consumers will see."""
+        return self.receipt.message_id
+
+
+class _Answerer(NamedTuple):
+    group: str
+    check: Check
+
+
+@final
+class ClientTransactions:
+    """Runs the transactions of one client, and answers the brokers' checks."""
+
+    def __init__(self, session: "ClientSession", producer: "Producer") -> None:
+        self._session, self._producer = session, producer
+        self._answerers: dict[str, _Answerer] = {}
+        self._deciding: dict[str, EndTransactionRequestHeader | None] = {}
+        """The ids that a block or a check function works on, each with its latest check."""
+        self._limit = anyio.CapacityLimiter(CHECKS_AT_ONCE)
+        self._waiting_bytes = 0
+        session.on_request(RequestCode.CHECK_TRANSACTION_STATE, self._asked)
+
+    def answer_checks(self, topic: str, check: Check, group: str) -> None:
+        """See `Client.answer_checks`."""
+        check_text("topic", topic)
+        check_text("group", group)
+        check_sendable(topic)
+        try:
+            check_group(group)
+        except ValueError as error:
+            raise InvalidName(str(error)) from error
+        if not callable(check):
+            raise wrong("check", check, "an async function that takes the message")
+        self._session.heartbeat.add_producer(group)
+        if topic not in self._answerers:
+            self._session.start_soon(self._keep_route, topic)
+        self._answerers[topic] = _Answerer(group, check)
+
+    async def _keep_route(self, topic: str) -> None:
+        """Know the topic's brokers without a send, so that heartbeats reach them."""
+        is_known = True
+        while True:
+            try:
+                await self._session.routes.for_send(topic)
+                is_known = True
+            except ClientError as error:
+                if is_known:
+                    self._session.events.emit(RouteLost(topic, str(error)))
+                is_known = False
+            await anyio.sleep(ROUTE_S)
+
+    # ---- blocks
+
+    @asynccontextmanager
+    async def run(
+        self, topic: str, body: bytes | str, **named: Unpack[OnewayNames]
+    ) -> AsyncIterator[Transaction]:
+        """See `Client.transaction`."""
+        check_text("topic", topic)
+        if unknown := sorted(named.keys() - OnewayNames.__optional_keys__):
+            raise InvalidArgument(f"a transaction takes no {unknown[0]}=")
+        if topic not in self._answerers:
+            raise InvalidArgument(
+                f"nobody would settle a transaction of topic {topic!r} after a crash: first call "
+                f"mq.answer_checks({topic!r}, check, group=…)"
+            )
+        group, ids = self._answerers[topic].group, list[str]()
+
+        def sending(message_id: str) -> None:
+            ids.append(message_id)
+            self._deciding[message_id] = None
+
+        try:
+            receipt = await self._producer.send_half(topic, body, group, sending, **named)
+            transaction, header = Transaction(receipt), _header_of(receipt, group)
+            try:
+                _check_complete(receipt)
+                yield transaction
+            except Exception:
+                await self._end(transaction, header, commit=False)
+                raise
+            await self._end(transaction, header, commit=True)
+        finally:
+            for message_id in ids:
+                del self._deciding[message_id]
+
+    async def _end(
+        self, transaction: Transaction, header: EndTransactionRequestHeader, *, commit: bool
+    ) -> None:
+        try:
+            address = await self._session.broker_address(transaction.receipt.broker_name)
+            await self._decide(address, header, commit=commit)
+            transaction.confirmed = True
+        except ClientError as error:
+            if commit and isinstance(error, BrokerRefused) and error.code in FINAL_REFUSALS:
+                error.retriable = False  # the block has succeeded, and must not run again
+                raise
+            self._report(header.msg_id, str(error))
+
+    async def _decide(
+        self, address: str, header: EndTransactionRequestHeader, *, commit: bool
+    ) -> None:
+        """Send a decision. Apache's broker asks again unless it names the latest check's copy."""
+        flag = SysFlag.TRANSACTION_COMMIT if commit else SysFlag.TRANSACTION_ROLLBACK
+        header = msgspec.structs.replace(
+            self._deciding[header.msg_id] or header, commit_or_rollback=flag
+        )
+        await self._session.calls.ask(address, RequestCode.END_TRANSACTION, header)
+
+    def _report(self, message_id: str, cause: str) -> None:
+        self._session.events.emit(TransactionUndecided(message_id, cause))
+        logging.getLogger(LOGGER).warning(
+            one_line(f"transaction {message_id} was not settled: {cause}")
+        )
+
+    # ---- checks
+
+    def _asked(self, address: str, command: Command) -> None:
+        try:
+            asked = answered(command, CheckTransactionStateRequestHeader)
+            message = Received(decode_record(command.body), asked.bname or "")
+            message_id = message.message_id
+        except RemoteProtocolError as error:
+            self._report("", f"{address} sent an unreadable check: {error}")
+            return
+        header = EndTransactionRequestHeader(
+            topic=message.topic,
+            producer_group=message.properties.get(PROPERTY_PGROUP, ""),
+            tran_state_table_offset=asked.tran_state_table_offset,
+            commit_log_offset=asked.commit_log_offset,
+            commit_or_rollback=SysFlag.TRANSACTION_NOT,
+            from_transaction_check=True,
+            msg_id=message_id,
+            transaction_id=asked.transaction_id,
+            bname=asked.bname,
+        )
+        answerer = self._answerers.get(message.topic)
+        if message_id in self._deciding:
+            self._deciding[message_id] = header
+        elif answerer is None or answerer.group != header.producer_group:
+            self._report(message_id, f"no answer_checks() of its group names topic {message.topic}")
+        elif self._waiting_bytes > WAITING_BYTES_MAX:
+            self._report(message_id, f"checks of more than {WAITING_BYTES_MAX} bytes wait")
+        elif not self._session.is_closed:
+            self._deciding[message_id] = header
+            self._waiting_bytes += TASK_BYTES + message.record.size
+            self._session.start_soon(self._answer, address, header, message, answerer.check)
+
+    async def _answer(
+        self, address: str, header: EndTransactionRequestHeader, message: Received, check: Check
+    ) -> None:
+        try:
+            async with self._limit:
+                with anyio.fail_after(CHECK_S):
+                    verdict: object = await check(message)
+                if isinstance(verdict, bool):
+                    await self._decide(address, header, commit=verdict)
+                elif verdict is not None:
+                    self._report(
+                        header.msg_id,
+                        str(wrong("the check's result", verdict, "True, False or None")),
+                    )
+        except Exception as error:  # noqa: BLE001 -- a program's check must not end its client
+            self._report(header.msg_id, f"its check failed: {error!r}")
+        finally:
+            del self._deciding[header.msg_id]
+            self._waiting_bytes -= TASK_BYTES + message.record.size
+
+
+def _check_complete(receipt: Receipt) -> None:
+    """Keep the block from running on a half message that a crash could take away."""
+    if not receipt.complete:
+        text = "the half message is not safely stored, so the block did not run"
+        refusal = BrokerRefused(receipt.broker_name, ResponseCode[receipt.status], text)
+        refusal.retriable = True
+        raise refusal
+
+
+def _header_of(receipt: Receipt, group: str) -> EndTransactionRequestHeader:
+    return EndTransactionRequestHeader(
+        topic=receipt.topic,
+        producer_group=group,
+        tran_state_table_offset=receipt.queue_offset,
+        commit_log_offset=decode_message_id(receipt.offset_message_id)[1],
+        commit_or_rollback=SysFlag.TRANSACTION_NOT,
+        msg_id=receipt.message_id,
+        transaction_id=receipt.message_id,
+        bname=receipt.broker_name,
+    )

@@ -1,0 +1,66 @@
+"""Headers of the requests that decide, check, resume and list transactions, and the list's body."""
+
+import msgspec
+
+from broker_trio.wire.headers.base import I32, I64, Header
+
+
+class EndTransactionRequestHeader(Header, frozen=True, kw_only=True):
+    """END_TRANSACTION: 8 commits the half message at these offsets, 12 rolls it back, 0 waits."""
+
+    topic: str | None = None
+    producer_group: str
+    tran_state_table_offset: I64
+    commit_log_offset: I64
+    commit_or_rollback: I32
+    from_transaction_check: bool = False
+    msg_id: str
+    transaction_id: str | None = None
+    bname: str | None = None
+
+
+class CheckTransactionStateRequestHeader(Header, frozen=True, kw_only=True):
+    """CHECK_TRANSACTION_STATE: a broker asks a producer about the half message in the body."""
+
+    topic: str | None = None
+    tran_state_table_offset: I64
+    commit_log_offset: I64
+    msg_id: str | None = None
+    transaction_id: str | None = None
+    offset_msg_id: str | None = None
+    bname: str | None = None
+
+
+class ResumeCheckHalfMessageRequestHeader(Header, frozen=True, kw_only=True):
+    """RESUME_CHECK_HALF_MESSAGE: check the given-up message with this offset id again."""
+
+    topic: str | None = None
+    msg_id: str | None = None
+
+
+class ListTransactionsRequestHeader(Header, frozen=True, kw_only=True):
+    """LIST_TRANSACTIONS (ours): the undecided transactions of one producer group, or of all."""
+
+    producer_group: str | None = None
+    before: I64 | None = None  # as the previous page named it
+
+
+class UndecidedTransaction(msgspec.Struct, frozen=True, rename="camel"):
+    """A transaction without a decision. A broker no longer checks one that it has `given_up`."""
+
+    broker_name: str
+    message_id: str
+    offset_message_id: str
+    topic: str
+    producer_group: str
+    age_ms: int
+    checks: int
+    given_up: bool
+
+
+class UndecidedTransactions(msgspec.Struct, frozen=True, rename="camel"):
+    """Answer to LIST_TRANSACTIONS. `is_cut` says that there are more open transactions."""
+
+    transactions: list[UndecidedTransaction] = []
+    is_cut: bool = False
+    before: int | None = None  # asks for the next page, which has older given-up ones

@@ -1,0 +1,25 @@
+# Written by `python -m grafana.src`: change grafana/src instead.
+groups:
+  - name: transactions
+    interval: 15s
+    rules:
+      - alert: TransactionsUnanswered
+        expr: "sum by (cluster, node_id, producer_group) (brokertrio_transactions_unanswered) > 0"
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Producer group {{ $labels.producer_group }} does not decide its transactions"
+          description: "{{ $value | humanize }} transactions at {{ $labels.node_id }} stay undecided although they were checked."
+          next: "broker-trio transaction list"
+          dashboard: bt-broker
+          runbook_url: https://runbooks.example/TransactionsUnanswered
+      - alert: TransactionsGivenUp
+        expr: "sum by (cluster, node_id) (increase(brokertrio_transactions_given_up_total[1h])) > 0"
+        for: 0s
+        labels: {severity: ticket}
+        annotations:
+          summary: "Broker {{ $labels.node_id }} gave up transactions"
+          description: "{{ $value | humanize }} in the last hour."
+          next: "broker-trio transaction list"
+          dashboard: bt-broker
+          runbook_url: https://runbooks.example/TransactionsGivenUp

@@ -1,0 +1,164 @@
+"""`mq.transaction` delivers its message if the block succeeds, and checks settle the rest."""
+
+import anyio
+import pytest
+import trio
+
+from broker_trio import BrokerRefused, InvalidArgument, Json, NoAnswer
+from broker_trio.client.events import TransactionUndecided
+from broker_trio.client.routes.calls import Calls
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.testing.options import Options
+from broker_trio.testing.threaded import open_threaded
+
+pytestmark = pytest.mark.rocketmq(seed=1)
+ROUND_S = 37  # until the first check has come
+
+
+@pytest.fixture
+def rocketmq(rocketmq_simulated):
+    return rocketmq_simulated
+
+
+class Orders:
+    """A database that stores the message ids of its transactions."""
+
+    def __init__(self):
+        self.ids, self.asked = set(), []
+
+    async def has(self, message):
+        self.asked.append(message.body)
+        return message.message_id in self.ids
+
+
+def bodies(rocketmq):
+    return [message.body for message in rocketmq.messages("orders")]
+
+
+@pytest.mark.parametrize("backend", ["trio", "asyncio"])
+def test_success_commits_and_an_exception_rolls_back(backend):
+    """Both event loops give the same result, and nothing stays undecided."""
+
+    async def main():
+        async with cluster.connect() as mq:
+            mq.answer_checks("orders", Orders().has, group="shop")
+            async with mq.transaction("orders", [1], codec=Json(list[int]), tag="new") as sent:
+                assert bodies(cluster) == []
+            with pytest.raises(KeyError):
+                async with mq.transaction("orders", "no"):
+                    raise KeyError
+            assert (await mq.admin.transactions.undecided()).all()["broker-a"].transactions == []
+            return sent
+
+    with open_threaded(Options()) as cluster:
+        sent = anyio.run(main, backend=backend)
+        (message,) = cluster.messages("orders")
+    assert (message.body, message.message_id, sent.confirmed) == (b"[1]", sent.message_id, True)
+    assert (message.tag, message.user_properties) == ("new", {})
+
+
+async def test_a_later_process_answers_the_checks(rocketmq):
+    """It sends nothing itself, and the broker has restarted too. Large bodies are compressed."""
+    orders, kept = Orders(), b"kept" * 5_000
+    async with rocketmq.connect() as mq:
+        mq.answer_checks("orders", orders.has, group="shop")
+        for body in (kept, b"lost"):
+            with trio.move_on_after(1):
+                async with mq.transaction("orders", body) as sent:
+                    orders.ids |= {sent.message_id} if body == kept else set()
+                    await trio.sleep_forever()
+    await rocketmq.restart_broker()
+    async with rocketmq.connect() as mq:
+        mq.answer_checks("orders", orders.has, group="shop")
+        await trio.sleep(2 * ROUND_S)
+    assert (bodies(rocketmq), sorted(orders.asked)) == ([kept], [kept, b"lost"])
+
+
+async def test_a_long_block_and_checks(rocketmq):
+    """Its own client does not answer. If another one rolls it back, the block's end says so."""
+    orders = Orders()
+    async with rocketmq.connect() as mq, rocketmq.connect() as other:
+        mq.answer_checks("orders", orders.has, group="shop")
+        async with mq.transaction("orders", "slow"):
+            await trio.sleep(ROUND_S)
+        assert orders.asked == []
+        other.answer_checks("orders", orders.has, group="shop")
+        with pytest.raises(BrokerRefused, match="already rolled back"):
+            async with mq.transaction("orders", "too slow"):
+                await trio.sleep(2 * ROUND_S)
+    assert bodies(rocketmq) == [b"slow"]
+
+
+async def test_a_lost_commit_and_failing_checks_are_reported(rocketmq):
+    """Nothing is raised, and the first check that works delivers the message."""
+    results, events = [True, None, "yes", OSError("no database")], []
+
+    async def check(_message):
+        result = results.pop()
+        if isinstance(result, OSError):
+            raise result
+        return result
+
+    async with rocketmq.connect(on_event=events.append) as mq:
+        mq.answer_checks("orders", check, group="shop")
+        async with mq.transaction("orders", "x") as sent:
+            await rocketmq.kill_broker()
+        await rocketmq.restart_broker()
+        await trio.sleep(5 * ROUND_S)
+    _, raised, odd = [one.cause for one in events if isinstance(one, TransactionUndecided)]
+    assert ("no database" in raised, "True, False or None" in odd) == (True, True)
+    assert (sent.confirmed, bodies(rocketmq)) == (False, [b"x"])
+
+
+async def test_doubtful_half_messages_are_never_delivered(rocketmq, monkeypatch):
+    """One is not on disk in time, so its block does not run. The next loses its answer."""
+    ask, orders, troubles = Calls.ask, Orders(), ["lost", "late"]
+
+    async def troubled(self, address, code, *args, **named):
+        answer = await ask(self, address, code, *args, **named)
+        if code == RequestCode.SEND_MESSAGE_V2 and troubles:
+            if troubles.pop() == "lost":
+                raise NoAnswer(address, "lost")
+            answer.code = ResponseCode.FLUSH_DISK_TIMEOUT
+        return answer
+
+    monkeypatch.setattr(Calls, "ask", troubled)
+    async with rocketmq.connect() as mq:
+        mq.answer_checks("orders", orders.has, group="shop")
+        with pytest.raises(BrokerRefused, match="did not run"):
+            async with mq.transaction("orders", "late"):
+                pytest.fail("the block ran")
+        async with mq.transaction("orders", "once") as sent:
+            orders.ids.add(sent.message_id)
+        await trio.sleep(ROUND_S)
+    assert bodies(rocketmq) == orders.asked == [b"once"]
+
+
+async def test_a_dead_letter_goes_back_as_a_plain_message(rocketmq):
+    """A committed message keeps TRAN_MSG, which must not make a half message of it again."""
+    async with rocketmq.connect() as mq:
+        mq.answer_checks("orders", Orders().has, group="shop")
+        async with mq.transaction("orders", "x"):
+            pass
+        async with (
+            mq.subscribe("orders", group="g", start="first") as messages,
+            await anext(messages) as message,
+        ):
+            message.reject("bad")
+        await trio.sleep(1)
+        letters = mq.admin.dead_letters
+        async for _ in letters.send_back(await letters.of("g"), per_s=1e6, to="origin"):
+            pass
+    assert bodies(rocketmq) == [b"x", b"x"]
+
+
+async def test_wrong_arguments_are_named(rocketmq):
+    """A transaction needs a check function, and takes no delay."""
+    async with rocketmq.connect() as mq:
+        for named, text in (({}, "answer_checks"), ({"delay": 5}, "no delay=")):
+            with pytest.raises(InvalidArgument, match=text):
+                async with mq.transaction("orders", "x", **named):
+                    pass
+        for topic, check, group in (("a b", print, "g"), ("t", None, "g"), ("t", print, "")):
+            with pytest.raises(InvalidArgument):
+                mq.answer_checks(topic, check, group=group)
