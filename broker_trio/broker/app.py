@@ -16,7 +16,6 @@ import structlog
 import trio
 
 from broker_trio.broker.address.listening import floating_addresses, register_floating
-from broker_trio.broker.apache import undelivered
 from broker_trio.broker.apache.follower import Classic, serving
 from broker_trio.broker.apache.samples import classic_samples
 from broker_trio.broker.assembly import BrokerParts
@@ -27,6 +26,7 @@ from broker_trio.broker.pair.pairing import Pairing
 from broker_trio.broker.pair.samples import detour_samples, pair_samples
 from broker_trio.broker.pair.stream.keys import PairKeys, checked
 from broker_trio.broker.pair.stream.table_sync import Tables
+from broker_trio.broker.timers.samples import timer_samples
 from broker_trio.metrics import http
 from broker_trio.metrics.collector import Identity, MetricsCollector, Sample
 from broker_trio.metrics.exposition import Exposition
@@ -122,8 +122,7 @@ class BrokerApp:
             self._not_ready = ""
             self._say_hello()
             if parts.classic is None or parts.classic.owns:
-                tables = parts.offsets, parts.schedule
-                nursery.start_soon(undelivered.tell, self._disk, parts.store, *tables)
+                parts.schedule.tell_foreign()
             task_status.started()
             await stopping.wait()
             if parts.pairing is not None and parts.pairing.autopilot is not None:
@@ -167,7 +166,9 @@ class BrokerApp:
             self._clock, self._disk, self._entropy, self._config, self.address, store, client
         )
         parts.load(self._config)
-        tables = Tables(parts.topics, parts.groups, parts.offsets, parts.schedule, store)
+        tables = Tables(
+            parts.topics, parts.groups, parts.offsets, parts.schedule, store, parts.timers.adopt
+        )
         if self._config.replication.is_on:
             await self._open_pair(parts, tables)
         if self._config.classic.follow:
@@ -247,6 +248,7 @@ class BrokerApp:
         parts.store.write_out()
         await parts.store.wait_flushed(parts.store.log.max_offset)
         await parts.persister.persist_all()
+        await parts.timers.stop(self._config.stop_grace_s / 2)
         if parts.pairing is not None:
             await parts.pairing.replication.close()
         await parts.store.stop()
@@ -267,6 +269,7 @@ class BrokerApp:
         if parts is not None and server is not None:
             yield from broker_samples(parts, self._disk.usage(), self._clock.wall_ms())
             yield from parts.transactions.samples()
+            yield from timer_samples(parts.timers, self._config.timers.pending_max)
             yield from remoting_samples(server.stats, server.dispatcher)
             if parts.pairing is not None:
                 end, now = parts.store.log.max_offset, self._clock.monotonic()

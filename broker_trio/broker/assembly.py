@@ -47,11 +47,15 @@ from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.table_file import Persister
 from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.broker.timers.intake import TimerIntake
+from broker_trio.broker.timers.requests import TimerRequests
+from broker_trio.broker.timers.samples import timer_runtime
+from broker_trio.broker.timers.service import TimerService
 from broker_trio.broker.transactions.service import BrokerTransactions
 from broker_trio.model.addresses import neighbour
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import encode_host
-from broker_trio.model.names import TRANS_HALF_TOPIC
+from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Dispatcher, Route, Session
@@ -104,6 +108,7 @@ class BrokerParts:
             *self._for_clients(clock, entropy, config),
             *self._for_transactions(clock, config),
             *self._for_tools(clock, disk, config),
+            self._for_timers(clock, config),
         )
 
     def _build_tables(self, clock: Clock, disk: Disk, config: BrokerConfig) -> None:
@@ -131,6 +136,9 @@ class BrokerParts:
             self.store, self.settings, self.stats, config.store.message_size_max
         )
         self.schedule = Schedule(disk, self.store, self.admission, clock, self.topics)
+        self.timers = TimerService(
+            disk, self.store, self.admission, clock, self.topics, config.store
+        )
         self.sessions = Sessions(self.topics, self.groups, clock)
         self.locks = Locks(clock)
         self.held = HeldPulls(clock, config.pull.held_pulls_max)
@@ -225,6 +233,13 @@ class BrokerParts:
             self.runtime,
         )
 
+    def _for_timers(self, clock: Clock, config: BrokerConfig) -> RequestService:
+        timers = self.timers
+        self.send.diversions[TIMER_TOPIC] = TimerIntake(timers, clock, self.stats, config)
+        self.runtime.timers = partial(timer_runtime, timers)
+        self.recalls = TimerRequests(timers, self.store, self.admission, self.topics, clock, config)
+        return self.recalls
+
     def load(self, config: BrokerConfig) -> None:
         """Read every table, and reconcile it with the recovered commit log."""
         empty = self.store.log.max_offset == 0
@@ -249,6 +264,7 @@ class BrokerParts:
         self.pull.join_pair(classic.service)
         classic.slave.on_source.append(self.held.wake_all)
         self.runtime.replica = classic.service
+        self.timers.owns = lambda: classic.owns
 
     def join(self, pairing: Pairing) -> None:
         """Make this broker a replica of a pair, before its services start and it listens."""
@@ -259,6 +275,8 @@ class BrokerParts:
         pairing.replica.on_change.append(self.transactions.role_changed)
         pairing.join(self.admission, self.send, self.retry, self.registrar, self.pull, self.held)
         self.runtime.replica = pairing.service
+        self.timers.owns = lambda: pairing.replica.owns
+        self.recalls.acks = pairing.replication.acks
 
     def pass_on(self, clock: Clock, network: Network, entropy: Entropy, keys: PairKeys) -> None:
         """After `join`: hold or pass on the sends that a replica with automatic takeover gets."""
@@ -288,6 +306,7 @@ class BrokerParts:
             self.persister.run,
             self.announcer.run,
             self.schedule.run,
+            self.timers.run,
             self.sessions.run,
             self.held.run,
             self.transactions.run,

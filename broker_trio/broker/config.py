@@ -46,6 +46,13 @@ class TransactionsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkn
     undecided_max: int = 100_000  # further transactional sends are refused
 
 
+class TimersSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Messages that are delivered at a time of the producer's choice."""
+
+    delay_s_max: int = 40 * 86_400  # how far ahead a timer may be
+    pending_max: int = 10_000_000  # more are refused; a million take up to 30 MB of memory
+
+
 class PullSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Pulling and long polling."""
 
@@ -150,6 +157,7 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     tls: TlsSection = TlsSection()
     topics: TopicsSection = TopicsSection()
     transactions: TransactionsSection = TransactionsSection()
+    timers: TimersSection = TimersSection()
     pull: PullSection = PullSection()
     http: HttpSection = HttpSection()
     replication: ReplicationSection = ReplicationSection()
@@ -204,6 +212,9 @@ def check(config: BrokerConfig) -> list[str]:
         for name, value in msgspec.structs.asdict(config.transactions).items()
         if value < 1
     ]
+    for name, most in (("delay_s_max", 3_650 * 86_400), ("pending_max", 500_000_000)):
+        if not 1 <= (value := getattr(config.timers, name)) <= most:
+            problems.append(f"timers.{name} = {value}, allowed 1 to {most}")
     store = config.store
     if not (
         0

@@ -32,6 +32,7 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
     "produce": ("broker_trio.cli.produce.command:produce", "Send each line of stdin as a message."),
     "consume": ("broker_trio.cli.consume:consume", "Print the messages of a topic."),
     "message": ("broker_trio.cli.message:message", "Get, find, send and follow messages."),
+    "timer": ("broker_trio.cli.timer:timer", "Count, list and cancel timer messages."),
     "topic": (
         "broker_trio.cli.topic.command:topic",
         "Create, list, describe, route and delete topics.",

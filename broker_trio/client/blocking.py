@@ -170,6 +170,10 @@ class BlockingClient:
 
         return self.wait(main)
 
+    def recall(self, handle: str, *, timeout_s: float | None = None) -> None:
+        """Cancel a timer; the arguments and errors are those of `Client.recall`."""
+        self.wait(self._client.recall, handle, timeout_s=timeout_s)
+
     def subscribe(
         self,
         topics: str | Iterable[str],

@@ -10,6 +10,7 @@ yet, and its first call reports that.
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
+from datetime import datetime
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, final, overload
 
@@ -174,7 +175,7 @@ class Client:
         if self._producer is None:
             from broker_trio.client.produce.producer import Producer  # noqa: PLC0415
 
-            self._producer = Producer(self.session)
+            self._producer = Producer(self.session, self.recall)
         return self._producer
 
     @overload
@@ -207,6 +208,7 @@ class Client:
         properties: Mapping[str, str] | None = None,
         ordering_key: str | None = None,
         delay: "Delay | None" = None,
+        at: datetime | None = None,
         queue: "MessageQueue | None" = None,
         timeout_s: float | None = None,
         codec: "Codec[Any] | None" = None,
@@ -219,8 +221,9 @@ class Client:
         - `properties`: text by name, for consumers.
         - `ordering_key`: messages with the same key go to the same queue. They keep their order if
           each send is awaited before the next one begins.
-        - `delay`: deliver later, after one of the 18 delays that brokers know: a `timedelta`,
-          seconds, text such as "5m", or a `DelayLevel`.
+        - `delay`: deliver so much later: a `timedelta`, seconds, text such as "90m", or a
+          `DelayLevel`. Except with a level, `receipt.recall()` cancels the message until then.
+        - `at`: the same for a `datetime` with a time zone, by the broker's clock.
         - `queue`: send to this queue instead of one that the client chooses.
         - `timeout_s`: the deadline of all attempts together; by default the option
           `send_timeout_s`.
@@ -243,9 +246,18 @@ class Client:
             properties=properties,
             ordering_key=ordering_key,
             delay=delay,
+            at=at,
             queue=queue,
             timeout_s=timeout_s,
         )
+
+    async def recall(self, handle: str, *, timeout_s: float | None = None) -> None:
+        """Cancel a message that was sent with `delay` or `at`, by its `receipt.recall_handle`.
+
+        Once this returns, the message is not delivered. It may be repeated until the message's
+        time. Raises `BrokerRefused` with code 604 if it is too late, and else as `send` does.
+        """
+        await self._sender().recall(handle, timeout_s)
 
     async def send_batch(
         self,

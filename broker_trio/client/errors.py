@@ -167,7 +167,7 @@ class MessageIllegal(InvalidArgument):
 
 
 class UnsupportedDelay(InvalidArgument):
-    """The delay is not one of the 18 that brokers know."""
+    """The delay is no duration, is negative, or for a retry is not one of the 18 levels."""
 
 
 class BatchFailed(ClientError):

@@ -169,6 +169,7 @@ class RequestCode(IntEnum):
     PAIR_PASS = 26_006  # ours: sends that a replica passes on, see wire/sends/passed.py
     HOST_FACTS = 26_100  # ours: clock, disk and limits of a program's host
     FORGET_CONSUMER_OFFSET = 26_101  # ours: deletes a group's offsets in one topic
+    LIST_TIMERS = 26_311  # ours: pending timers, see wire/timers.py
     ACCOUNTS = 26_201  # ours: programs compare and merge their tables of accounts
     ACCESS = 26_202  # ours, as 26_203: see wire/access/reports.py
     ACCESS_REPORT = 26_203

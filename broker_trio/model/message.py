@@ -61,6 +61,8 @@ PROPERTY_TIMER_DEQUEUE_MS: Final = "TIMER_DEQUEUE_MS"
 PROPERTY_TIMER_ROLL_TIMES: Final = "TIMER_ROLL_TIMES"
 PROPERTY_TIMER_DEL_UNIQKEY: Final = "TIMER_DEL_UNIQKEY"
 PROPERTY_TIMER_DELAY_LEVEL: Final = "TIMER_DELAY_LEVEL"
+OUR_PREFER_TIMER: Final = "__RMQ.TRANSIENT.PREFER_TIMER"
+"""Ours: the message's DELAY is only for brokers that do not know this name; its timer counts."""
 # Inner batches and light queues
 PROPERTY_INNER_NUM: Final = "INNER_NUM"
 PROPERTY_INNER_BASE: Final = "INNER_BASE"

@@ -146,7 +146,7 @@ class Following(msgspec.Struct, frozen=True, kw_only=True):
     """Holds what a slave knows of its Apache master. Times are ages, and -1 means never.
 
     `still_ms` is how long the master's log had not grown when it last answered. `unserved` counts
-    the messages in the topics of services that this broker lacks.
+    the messages in the topics of services that it lacks, which only earlier releases report.
     """
 
     master: str

@@ -57,13 +57,27 @@ async def open_embedded(options: Options | None = None) -> AsyncIterator[RocketM
 
 
 @final
+class SteppedClock:
+    """The real clock, whose wall time a test may set forward."""
+
+    def __init__(self) -> None:
+        self._real, self.ahead_ms = RealClock(), 0
+
+    def wall_ms(self) -> int:
+        return self._real.wall_ms() + self.ahead_ms
+
+    def monotonic(self) -> float:
+        return self._real.monotonic()
+
+
+@final
 class LoopbackMachines:
     """Runs all programs on one Trio loop, each with its own disk and loopback network."""
 
     def __init__(self, nursery: trio.Nursery, options: Options) -> None:
         self.options = options
         self.serving: Serving = ignore
-        self._nursery = nursery
+        self._nursery, self._clock = nursery, SteppedClock()
         self._programs: dict[str, Program] = {}
         for name in options.nameserver_names:
             self._add(name, self._nameserver)
@@ -79,20 +93,20 @@ class LoopbackMachines:
     def _new_disk(self, name: str) -> SimDisk | FolderDisk:
         if self.options.folder is not None:
             return FolderDisk(str(self.options.folder / name))
-        disk = SimDisk(random.Random(f"{SEED}/disk/{name}"), clock=RealClock(), name=name)
+        disk = SimDisk(random.Random(f"{SEED}/disk/{name}"), clock=self._clock, name=name)
         disk.slow = 0.0  # an fsync takes no time, and still decides what survives
         return disk
 
     def _nameserver(self, program: Program) -> App:
         config = self.options.nameserver_config(program.address)
-        return NameserverApp(RealClock(), program.disk, program.network, config)
+        return NameserverApp(self._clock, program.disk, program.network, config)
 
     def _broker(self, program: Program) -> App:
         nameservers = tuple(map(self.address, self.options.nameserver_names))
         where = program.address
         config = self.options.broker_config(program.name, where, where, nameservers)
         entropy = random.Random(f"{SEED}/{program.name}")
-        return BrokerApp(RealClock(), program.disk, program.network, entropy, config)
+        return BrokerApp(self._clock, program.disk, program.network, entropy, config)
 
     async def close(self) -> None:
         """Kill all programs and free their ports."""
@@ -137,8 +151,14 @@ class LoopbackMachines:
         else:
             disk.capacity_bytes = disk.used_bytes if full else CAPACITY_BYTES
 
+    def wall_ms(self) -> int:
+        return self._clock.wall_ms()
+
+    def step_clocks(self, milliseconds: int) -> None:
+        self._clock.ahead_ms += milliseconds
+
     async def connect(self, address: str) -> ByteStream:
         return await connect_tcp(address)
 
     def client_options(self) -> OptionNames:
-        return {}  # clients use real sockets and the real clock by default
+        return {"wall_ms": self._clock.wall_ms}  # clients use real sockets by default

@@ -184,6 +184,12 @@ class Machines(Protocol):
 
     def fill_disk(self, name: str, *, full: bool) -> None: ...
 
+    def wall_ms(self) -> int: ...
+
+    def step_clocks(self, milliseconds: int) -> None:
+        """Set the wall clocks of all programs, and of the clients made here, forward."""
+        ...
+
     async def connect(self, address: str) -> ByteStream:
         """A connection of the test's own to one of the programs, for `RemotingClient`."""
         ...
@@ -254,7 +260,7 @@ class Duplicates:
         append, append_batch = appender.append, appender.append_batch
 
         def append_twice(draft: Draft) -> Appended:
-            if self.left > 0:
+            if self.left > 0 and draft.properties:  # the progress of timers has none
                 self.left -= 1
                 append(draft)
             return append(draft)

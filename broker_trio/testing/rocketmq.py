@@ -4,6 +4,7 @@
     rocketmq.url, .nameserver, .address          for any other client
     rocketmq.messages("orders")                  what is stored, for assertions
     await rocketmq.create_topic("orders", queues=1)
+    await rocketmq.jump()                        to the time of the next timer
 
     await rocketmq.kill_broker(); await rocketmq.restart_broker()
     with rocketmq.partition(): …                 faults last until the block ends, or `end()`
@@ -15,9 +16,11 @@ The same class serves clusters on real loopback sockets (embedded.py) and in a s
 (simulated.py); the differences are behind `Machines`.
 """
 
+import math
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from typing import Unpack, final
+from contextlib import asynccontextmanager, suppress
+from datetime import UTC, datetime, timedelta
+from typing import Final, Unpack, final
 
 import trio
 
@@ -27,6 +30,7 @@ from broker_trio.client.connect import Client, connect
 from broker_trio.client.consume.received import Received
 from broker_trio.client.options import OptionNames
 from broker_trio.model.names import dlq_topic
+from broker_trio.model.parse.times import read_duration
 from broker_trio.model.route import Perm
 from broker_trio.model.topic import TopicConfig
 from broker_trio.testing.options import (
@@ -38,6 +42,8 @@ from broker_trio.testing.options import (
     Options,
     stored_messages,
 )
+
+JUMP_S_MAX: Final = 3_650 * 86_400
 
 
 @final
@@ -136,6 +142,42 @@ class RocketMQ:
             raise ValueError(f"no broker is called {name!r}, there are {', '.join(names)}")
         return name
 
+    # ---- time
+
+    def now(self) -> datetime:
+        """The cluster's wall time, from which a test computes `at=`."""
+        return datetime.fromtimestamp(self.machines.wall_ms() / 1_000, UTC)
+
+    async def jump(self, by: timedelta | float | str | None = None) -> None:
+        """Set the cluster's clocks forward: `by` so much, or to the time of the next timer.
+
+        The jump ends at a full second, as timers do. Returns when the running brokers have
+        delivered the timers that are due. Raises `ValueError` if there is nothing to jump to.
+        """
+        brokers: list[BrokerParts] = []
+        for name in self.options.broker_names:
+            with suppress(NotRunning):
+                brokers.append(self.parts(name))
+                await brokers[-1].timers.caught_up()
+        now_ms = self.machines.wall_ms()
+        if by is None:
+            seconds = [
+                _next_second(parts) for parts in brokers if parts.timers.tracker.pending.messages
+            ]
+            if not seconds:
+                raise ValueError('no timer is pending: say how far to jump, as jump("2h")')
+            to_ms = (min(seconds) + 1) * 1_000
+        elif 0 <= (by_s := read_duration(by)) <= JUMP_S_MAX:
+            to_ms = math.ceil(now_ms / 1_000 + by_s) * 1_000
+        else:
+            raise ValueError(f"jump({by!r}), allowed 0 to 10 years")
+        self.machines.step_clocks(max(0, to_ms + 1 - now_ms))
+        for parts in brokers:
+            await parts.timers.next_round()
+            while parts.timers.late_ms and not parts.timers.is_stalled:
+                await parts.timers.next_round()
+            await parts.store.wait_flushed(parts.store.log.max_offset)
+
     # ---- start and stop
 
     async def start(self) -> None:
@@ -215,6 +257,13 @@ class RocketMQ:
         messages that come due, count as sends.
         """
         self._duplicates[self._broker(broker)].left += times
+
+
+def _next_second(parts: BrokerParts) -> int:
+    """The second of a broker's next timer, which must exist."""
+    pending = parts.timers.tracker.pending
+    filed = (one for page in pending.in_order(64) for one in page)
+    return next(second for second, offset in filed if pending.may_be_of(offset, None))
 
 
 @asynccontextmanager

@@ -182,6 +182,13 @@ class SimulatedMachines:
         disk = self.world.nodes[name].disk
         disk.capacity_bytes = disk.used_bytes if full else CAPACITY_BYTES
 
+    def wall_ms(self) -> int:
+        return self._clock.wall_ms()
+
+    def step_clocks(self, milliseconds: int) -> None:
+        for clock in (self._clock, *(node.clock for node in self.world.nodes.values())):
+            clock.step(milliseconds)
+
     async def connect(self, address: str) -> ByteStream:
         return await self._client(address)
 

@@ -15,6 +15,7 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import CancelledError, Future
 from contextlib import contextmanager, suppress
+from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, Final, TypeVar, Unpack, final
 
@@ -178,6 +179,12 @@ class ThreadedRocketMQ:
 
     def create_topic(self, topic: str, *, queues: int = 1) -> None:
         self._loop.wait(lambda: self._rocketmq.create_topic(topic, queues=queues))
+
+    def now(self) -> datetime:
+        return self._rocketmq.now()
+
+    def jump(self, by: timedelta | float | str | None = None) -> None:
+        self._loop.wait(lambda: self._rocketmq.jump(by))
 
     def kill_broker(self, broker: str | None = None, *, power: bool = False) -> None:
         self._loop.wait(lambda: self._rocketmq.kill_broker(broker, power=power))

@@ -7,6 +7,7 @@ three requests for cleaning succeed and do nothing: retention does their work ev
 """
 
 import re
+from collections.abc import Callable
 from typing import Any, Final, final
 
 import msgspec
@@ -69,6 +70,7 @@ class RuntimeAdmin:
         identity: BrokerIdentity,
     ) -> None:
         self._disk, self._store, self._clock, self._topics = disk, store, clock, topics
+        self.timers: Callable[[], dict[str, str]] = dict  # returns the values about timers
         self._schedule, self._stats, self._settings = schedule, stats, settings
         self._config, self._identity = config, identity
         self.replica: SlaveService | None = None
@@ -144,6 +146,7 @@ class RuntimeAdmin:
                 **runtime_table.traffic(self._stats, self._store.stats.put_ms_max),
                 **runtime_table.storage(self._store, self._stats, self._disk.usage(), earliest),
                 **runtime_table.schedule(self._schedule.progress()),
+                **self.timers(),
             }
             return Response(body=encode_kv_table(table, serialize))
 

@@ -3,5 +3,4 @@
 follower.py      runs a broker as Apache's slave until it is promoted; samples.py: its metrics
 slave.py         copies the commit log; start.py: decides from where; tables.py: copies the tables
 master.py        serves Apache slaves, for the way back
-undelivered.py   reports the messages that only Apache's broker would deliver
 """

@@ -24,7 +24,6 @@ from broker_trio.broker.pair.slave_reads import SlaveService
 from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.broker.produce.delays import Schedule
 from broker_trio.broker.registrar import Registrar
-from broker_trio.model import names
 from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.apache_promotion import guards, loss
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -41,8 +40,6 @@ from broker_trio.store.store import Store
 from broker_trio.wire.bodies import pair as bodies
 
 STATE_PATH: Final = "broker_trio/classic.cbor"
-NO_TIMERS: Final = "rmq_sys_wheel_timer"
-UNSERVED: Final = (names.TRANS_HALF_TOPIC, NO_TIMERS)
 
 log = structlog.get_logger("classic")
 
@@ -208,7 +205,6 @@ class Classic:
             answered_ms=_age_ms(watch.asked_at, now),
             still_ms=max(0, _age_ms(watch.moved_at, watch.asked_at)),
             tables_ms=_age_ms(watch.tables_at, now),
-            unserved={topic: count for topic in UNSERVED if (count := self._count(topic))},
             problem=watch.problem,
         )
         return MemberStatus(
@@ -221,10 +217,6 @@ class Classic:
             confirm_offset=store.confirm_offset,
             classic=following,
         )
-
-    def _count(self, topic: str) -> int:
-        queues = self._store.queues.queues_of(topic)
-        return sum(queue.max_offset - queue.min_offset for queue in queues)
 
     # -- promotion --------------------------------------------------------------------------------
 

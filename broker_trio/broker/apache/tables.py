@@ -1,4 +1,4 @@
-"""Polls an Apache master for its topics, groups, consumer offsets and delay offsets.
+"""Polls an Apache master for its topics, groups, offsets and progress of timers.
 
 The master's topics and groups replace ours in one step. Its consumer offsets do too, even lower
 ones after a reset. The exception is an offset that a consumer committed here while the master was
@@ -92,7 +92,10 @@ class MasterTables:
         if body:
             self._offsets(body)
         delays = await self._maybe(RequestCode.GET_ALL_DELAY_OFFSET)
+        timers = await self._call(RequestCode.GET_TIMER_CHECK_POINT)  # refused without timers
         _, end = ends_of(await self._runtime())
+        if timers.code == ResponseCode.SUCCESS and self._tables.adopt_timers is not None:
+            self._tables.adopt_timers(timers.body, end)
         if delays and delays != self._bodies.get(RequestCode.GET_ALL_DELAY_OFFSET):
             positions = decode_delay_offsets_file(delays).offset_table
             if any(at < 0 for at in positions.values()):

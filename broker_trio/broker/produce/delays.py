@@ -122,18 +122,23 @@ def from_schedule(data: bytes) -> Draft:
     """
     message = decode_record(data)
     properties = dict(message.properties)
+    for name in TIMER_PROPERTIES:
+        properties.pop(name, None)
+    return copy_of(message, *real_queue(properties), properties)
+
+
+def real_queue(properties: dict[str, str]) -> tuple[str, int]:
+    """Return the topic and queue for which a message waits. Raises `RemoteProtocolError`."""
     topic, queue_id = properties.get(PROPERTY_REAL_TOPIC), properties.get(PROPERTY_REAL_QID)
     if topic is None or queue_id is None or not queue_id.isdecimal() or len(queue_id) > 9:
         raise RemoteProtocolError("a delayed message without REAL_TOPIC and REAL_QID")
-    if topic in HALF_TOPICS or topic == names.SCHEDULE_TOPIC:
+    if topic in HALF_TOPICS or topic in {names.SCHEDULE_TOPIC, names.TIMER_TOPIC}:
         raise RemoteProtocolError(f"a delayed message for {topic}")
     try:
         names.check_topic(topic)
     except ValueError as error:
         raise RemoteProtocolError(str(error)) from error
-    for name in TIMER_PROPERTIES:
-        properties.pop(name, None)
-    return copy_of(message, topic, int(queue_id), properties)
+    return topic, int(queue_id)
 
 
 def copy_of(message: MessageExt, topic: str, queue_id: int, properties: dict[str, str]) -> Draft:
@@ -202,17 +207,19 @@ class Schedule:
         """Each level's next offset to deliver, for GET_ALL_DELAY_OFFSET (45) and for slaves."""
         return {level: self._positions.get(level, 0) for level in LEVELS}
 
-    @property
-    def foreign_count(self) -> int:
-        """The number of messages that an Apache broker left waiting in levels above 18.
+    def tell_foreign(self) -> None:
+        """Log the number of messages that an Apache broker left waiting in levels above 18.
 
         The offsets of those levels stay in the file, in case the store returns to Apache.
         """
-        return sum(
+        count = sum(
             queue.max_offset - max(queue.min_offset, self._durable.get(queue.queue_id + 1, 0))
             for queue in self._store.queues.queues_of(names.SCHEDULE_TOPIC)
             if queue.queue_id + 1 not in LEVELS
         )
+        if count:
+            hint = "they wait for Apache's broker: this one does not deliver them"
+            log.warning("broker.undelivered", messages_of_other_delay_levels=count, hint=hint)
 
     def progress(self) -> list[LevelProgress]:
         """All levels, for runtime information and metrics."""

@@ -19,7 +19,7 @@ import msgspec
 
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.message import DELAY_LEVELS_S, PROPERTIES_SIZE_MAX
+from broker_trio.model.message import DELAY_LEVELS_S, OUR_PREFER_TIMER, PROPERTIES_SIZE_MAX
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.runtime.seams import Entropy
 from broker_trio.wire.records.properties import tags_code_of
@@ -179,6 +179,8 @@ class Scanner:
             if name and value:
                 pairs[name] = value
         found.wait = pairs.get("WAIT", "true").lower() != "false"
+        if OUR_PREFER_TIMER in pairs:
+            pairs.pop("DELAY", None)
         for name in list(pairs):
             if name in NEVER_STORED or name in ADDED_NAMES or name.startswith(TRANSIENT_PREFIX):
                 del pairs[name]
@@ -216,7 +218,7 @@ def _judge(found: Scanned, pairs: dict[str, str]) -> None:
         )
     elif "DELAY" in pairs:
         _delay(found, pairs)
-    elif TIMER_NAMES & pairs.keys():
+    if TIMER_NAMES & pairs.keys():
         found.diverted_to = TIMER_TOPIC
     if pairs.get("TRAN_MSG", "").lower() == "true":
         if found.diverted_to:
@@ -226,11 +228,11 @@ def _judge(found: Scanned, pairs: dict[str, str]) -> None:
 
 def _delay(found: Scanned, pairs: dict[str, str]) -> None:
     """Read DELAY, which overrides timer properties as in RocketMQ; 0 or garbage means no delay."""
-    for name in TIMER_NAMES & pairs.keys():
-        del pairs[name]
     try:
         level = int(pairs["DELAY"])
     except ValueError:
         level = 0
     found.delay_level = min(max(level, 0), len(DELAY_LEVELS_S))
     found.special = found.delay_level > 0
+    for name in TIMER_NAMES & pairs.keys() if found.special else ():
+        del pairs[name]

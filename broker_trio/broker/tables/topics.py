@@ -50,6 +50,7 @@ def system_topics(cluster: str, broker_name: str, settings: Settings) -> list[To
         (names.OFFSET_MOVED_EVENT, 1, RW),
         (names.SCHEDULE_TOPIC, 18, RW),
         (names.reply_topic(cluster), 1, RW),
+        (names.TIMER_TOPIC, 1, RW),
         (names.SYNC_MEMBER_PREFIX + broker_name, 1, Perm.INHERIT),
     ]
     if settings.auto_create_topic_enable:

@@ -59,18 +59,17 @@ class Rate(ParamType[float]):
             self.fail(str(error), param, ctx)
 
 
-class Delay(ParamType[int]):
-    """One of the 18 delays that brokers know, as 10s, 5m or 2h; its value is the level."""
+class Delay(ParamType[float]):
+    """A duration with its unit, as 10s, 90m or 3d; its value is seconds."""
 
     name = "delay"
 
-    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        from broker_trio.client.produce.message import level_of  # noqa: PLC0415
-        from broker_trio.model.errors import BrokerTrioError  # noqa: PLC0415
-
+    def convert(
+        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
+    ) -> float:
         try:
-            return level_of(read_duration(str(value)))
-        except (BrokerTrioError, ValueError) as error:
+            return read_duration(str(value))
+        except ValueError as error:
             self.fail(str(error), param, ctx)
 
 

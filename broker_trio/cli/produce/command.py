@@ -14,6 +14,7 @@ import shlex
 import sys
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
@@ -23,7 +24,7 @@ import click
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import answer
-from broker_trio.cli.common.times import Delay
+from broker_trio.cli.common.times import Delay, When, now_ms, time_text
 from broker_trio.cli.produce.stdin_lines import (
     LINE_BYTES_MAX,
     InputLine,
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
     import trio
 
     from broker_trio.client.connect import Client
+    from broker_trio.client.produce.message import SendNames
     from broker_trio.client.produce.receipt import Receipt
     from broker_trio.model.errors import BrokerTrioError
 
@@ -165,7 +167,8 @@ def refuse_more(ctx: click.Context, _param: click.Parameter, words: tuple[str, .
 @click.option("--tag", "tags", default="", help="Tag of every message.")
 @click.option("--key", "keys", default="", help="Keys of each, separated by spaces.")
 @click.option("--group", type=GroupName(), default="broker-trio-produce", show_default=True)
-@click.option("--delay", type=Delay(), help="1s 5s 10s 30s 1m … 10m 20m 30m 1h 2h")
+@click.option("--delay", type=Delay(), help="Deliver so much later: 45s, 90m, 3d.")
+@click.option("--at", "at_ms", type=When(), help="Deliver at this time: 2027-01-31T09:00.")
 @click.option("--delay-level", type=click.IntRange(0, 18), default=0, hidden=True)
 @click.option("--senders", type=click.IntRange(1, 256), default=1, show_default=True)
 @click.option(
@@ -189,7 +192,8 @@ def produce(
     tags: str,
     keys: str,
     group: str,
-    delay: int | None,
+    delay: float | None,
+    at_ms: int | None,
     delay_level: int,
     senders: int,
     deadline_s: float,
@@ -208,9 +212,9 @@ def produce(
     """
     if rejected is not None and rejected.exists():
         raise click.BadParameter(f"{rejected} exists already", param_hint="--rejected")
+    later = later_of(delay, delay_level, at_ms)
     tally = SendTally(rejected)
-    level = delay or delay_level
-    sending = Sending(topic, tags, keys.split(), level, target, tally, quiet, as_json)
+    sending = Sending(topic, tags, keys.split(), later, target, tally, quiet, as_json)
 
     async def work(cluster: Cluster) -> None:
         if not await cluster.admin.brokers.replicas():
@@ -237,6 +241,20 @@ def produce(
         raise verdict
 
 
+def later_of(delay: float | None, level: int, at_ms: int | None) -> "SendNames":
+    """The arguments of `send` for --delay, --delay-level and --at."""
+    from broker_trio.client.produce.message import DelayLevel  # noqa: PLC0415
+
+    if at_ms is None:
+        return {"delay": delay or (DelayLevel(level) if level else None)}
+    if delay or level:
+        raise click.UsageError("give either --delay or --at, not both")
+    if at_ms < now_ms():
+        text = f"{time_text(at_ms) or 'that time'} has passed; --delay takes a time from now"
+        raise click.BadParameter(text, param_hint="--at")
+    return {"at": datetime.fromtimestamp(at_ms / 1_000, UTC)}
+
+
 @dataclass(frozen=True, slots=True)
 class Sending:
     """Sends lines as messages, and prints and counts the results."""
@@ -244,7 +262,7 @@ class Sending:
     topic: str
     tag: str
     keys: list[str]
-    level: int
+    later: "SendNames"
     target: ClusterTarget
     tally: SendTally
     quiet: bool
@@ -252,15 +270,12 @@ class Sending:
 
     async def one(self, mq: "Client", line: InputLine) -> None:
         """Send one line until it is stored or its deadline is over. Cancelled: unknown."""
-        from broker_trio.client.produce.message import DelayLevel  # noqa: PLC0415
         from broker_trio.model.errors import BrokerTrioError  # noqa: PLC0415
 
-        delay = DelayLevel(self.level) if self.level else None
+        named: SendNames = {"tag": self.tag, "keys": self.keys, **self.later}
         self.tally.begun += 1
         try:
-            receipt = await mq.send(
-                self.topic, line.body, tag=self.tag, keys=self.keys, delay=delay
-            )
+            receipt = await mq.send(self.topic, line.body, **named)
         except BrokerTrioError as error:
             self.tally.note(line, error, failure_of(error, self.target, changes=True))
             return
@@ -306,7 +321,8 @@ def print_receipt(receipt: "Receipt", *, as_json: bool) -> None:
         f"{receipt.broker_name} queue {receipt.queue_id} offset {receipt.queue_offset}  "
         f"{durability_of(receipt)}"
     )
-    answer(receipt._asdict(), text, as_json=as_json)
+    handle = {"recall_handle": receipt.recall_handle} if receipt.recall_handle else {}
+    answer(receipt._asdict() | handle, text, as_json=as_json)
 
 
 def durability_of(receipt: "Receipt") -> str:

@@ -5,6 +5,7 @@
     .messages        by id, key, time and offset      .connections   clients that are online
     .transactions    undecided ones, resuming
     .statistics      counters and settings            .dead_letters  count, read, send back
+    .timers          count, list, cancel
     .hosts           clocks and disks of the hosts    .pairs         state, verdict, failover
     .accounts        accounts, rights and gaps
 
@@ -24,6 +25,7 @@ from broker_trio.client.admin.messages import Messages
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.pairs.pairs import Pairs
 from broker_trio.client.admin.statistics import Statistics
+from broker_trio.client.admin.timers.timers import Timers
 from broker_trio.client.admin.topics import Topics
 from broker_trio.client.admin.transactions.undecided import Transactions
 from broker_trio.client.routes.calls import Calls
@@ -52,6 +54,7 @@ class Admin:
             self.offsets,
             self.messages,
         )
+        self.timers = Timers(calls, self.brokers)
         self.hosts = Hosts(calls, nameservers)
         self.pairs = Pairs(calls, nameservers)
         self.accounts = Accounts(calls, nameservers)

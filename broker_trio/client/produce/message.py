@@ -25,7 +25,6 @@ from broker_trio.model.errors import LocalProtocolError
 from broker_trio.model.message import (
     DELAY_LEVELS_S,
     PROPERTIES_SIZE_MAX,
-    PROPERTY_DELAY,
     PROPERTY_KEYS,
     PROPERTY_SHARDING_KEY,
     PROPERTY_TAGS,
@@ -60,7 +59,7 @@ class DelayLevel(IntEnum):
 
 
 Delay = timedelta | float | str | DelayLevel
-"""A `timedelta`, seconds, text as "5m", or a level; it must be exactly one of the 18."""
+"""A `timedelta`, seconds, text as "5m", or a level."""
 
 
 class PropertyNames(TypedDict, total=False):
@@ -93,6 +92,15 @@ class SendNames(OnewayNames, total=False):
     """The arguments of `send` beside topic, body and codec."""
 
     delay: Delay | None
+    at: datetime | None
+
+
+def seconds_of(delay: Delay) -> float:
+    """Raises `UnsupportedDelay` for anything but a duration."""
+    try:
+        return read_duration(delay)
+    except (ValueError, OverflowError) as error:
+        raise UnsupportedDelay(f"delay = {error}") from error
 
 
 def level_of(delay: Delay | None) -> int:
@@ -101,10 +109,7 @@ def level_of(delay: Delay | None) -> int:
         return 0
     if isinstance(delay, DelayLevel):
         return int(delay)
-    try:
-        seconds = read_duration(delay)
-    except ValueError as error:
-        raise UnsupportedDelay(f"delay = {error}") from error
+    seconds = seconds_of(delay)
     if seconds not in DELAY_LEVELS_S:
         known = " ".join(_short(level) for level in DELAY_LEVELS_S)
         raise UnsupportedDelay(f"delay of {seconds:g} s; brokers know these: {known}")
@@ -156,10 +161,9 @@ def checked_properties(
     keys: Iterable[str] = (),
     properties: Mapping[str, str] | None = None,
     ordering_key: str | None = None,
-    delay_level: int = 0,
     carried: Mapping[str, str] | None = None,
 ) -> str:
-    """All properties as one string. `carried` has those that the client adds, for tracing."""
+    """All properties as one string. `carried` has those that the client adds itself."""
     found = dict(carried) if carried else {}
     if properties:
         check_properties(properties)
@@ -177,8 +181,6 @@ def checked_properties(
         check_text("ordering_key", ordering_key)
     if ordering_key:
         found[PROPERTY_SHARDING_KEY] = ordering_key
-    if delay_level:
-        found[PROPERTY_DELAY] = str(delay_level)
     try:
         raw = format_properties(found)
     except LocalProtocolError as error:

@@ -6,8 +6,9 @@ All sends of a client share one connection to each broker and do not wait for ea
 attempt carries the same message id, by which a consumer can recognise a repeated message.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final, Unpack, final
 
@@ -26,10 +27,10 @@ from broker_trio.client.produce.message import (
     check_sendable,
     checked_body,
     checked_properties,
-    level_of,
     packed,
 )
-from broker_trio.client.produce.receipt import STORED, Receipt
+from broker_trio.client.produce.receipt import STORED, Receipt, TimerReceipt
+from broker_trio.client.produce.timers import recall, timing
 from broker_trio.client.produce.tracing import tracing_of
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.message import PROPERTY_PGROUP, PROPERTY_TRAN_MSG
@@ -48,7 +49,9 @@ NEW_TOPIC_QUEUES: Final = 4  # of a topic that the send creates
 class Producer:
     """Sends to the topics of one cluster. Any number of tasks may use it at once."""
 
-    def __init__(self, session: "ClientSession") -> None:
+    def __init__(self, session: "ClientSession", recall: Callable[[str], Awaitable[None]]) -> None:
+        """Receipts call `recall`, which is the client's and so refuses once that is closed."""
+        self._recall = recall
         self._session, self._options = session, session.options
         self._deliveries = Deliveries(session)
         self._ids = MessageIds(session.entropy, session.wall_ms)
@@ -60,16 +63,17 @@ class Producer:
         body: bytes | str,
         *,
         delay: Delay | None = None,
+        at: datetime | None = None,
         queue: MessageQueue | None = None,
         timeout_s: float | None = None,
         **named: Unpack[PropertyNames],
     ) -> Receipt:
         """Store one message: see `Client.send`."""
         check_target(topic, queue)
-        level = level_of(delay)
+        later = timing(delay, at)
         message_id = self._ids.next()
         with self._span(topic, message_id) as carried:
-            message = self._outgoing(topic, body, message_id, carried, delay_level=level, **named)
+            message = self._outgoing(topic, body, message_id, {**carried, **later}, **named)
             return await self._deliveries.deliver(
                 topic,
                 partial(self._send_one, message),
@@ -96,7 +100,15 @@ class Producer:
         )
         if PASSED_ON in answer.ext:
             self._deliveries.masters.search(message.topic)
-        return receipt_of(answer, message, queue, attempt)
+        receipt = receipt_of(answer, message, queue, attempt)
+        if handle := answer.ext.get("recallHandle"):
+            return TimerReceipt(*receipt).bound(str(handle), self._recall)
+        return receipt
+
+    async def recall(self, handle: str, timeout_s: float | None) -> None:
+        """Cancel a timer: see `Client.recall`."""
+        calls, group = self._session.calls, self._options.group
+        await recall(self._deliveries, calls, group, handle, self._timeout_s(timeout_s))
 
     async def send_oneway(
         self,
@@ -252,12 +264,11 @@ class Producer:
         message_id: str,
         carried: Mapping[str, str],
         *,
-        delay_level: int = 0,
         batched: bool = False,
         **named: Unpack[PropertyNames],
     ) -> OutgoingMessage:
         check_sendable(topic)
-        text = checked_properties(message_id, delay_level=delay_level, carried=carried, **named)
+        text = checked_properties(message_id, carried=carried, **named)
         raw = checked_body(body, self._options.body_bytes_max)
         # All messages of a batch share its flags, so that none of them is compressed.
         above = None if batched else self._options.compress_above_bytes

@@ -8,9 +8,11 @@ Our brokers report the durability that they reached. Apache's do not, so that th
 `NOT_TOLD`, whatever their configuration.
 """
 
+from collections.abc import Awaitable, Callable
 from enum import StrEnum
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Self
 
+from broker_trio.client.errors import ClientClosed, InvalidArgument
 from broker_trio.model.codes import ResponseCode
 
 STORED: Final = frozenset(
@@ -72,3 +74,40 @@ class Receipt(NamedTuple):
     def complete(self) -> bool:
         """Whether the broker reached the durability that it is configured for."""
         return self.status == ResponseCode.SUCCESS.name
+
+    @property
+    def recall_handle(self) -> str | None:
+        """The text for `Client.recall`, in any process; None unless the message is a timer."""
+        return None
+
+    async def recall(self) -> None:
+        """Cancel the message before it is due, as `Client.recall` does with its handle."""
+        raise InvalidArgument(
+            f"message {self.message_id} cannot be recalled: the broker did not store it as a "
+            "timer. It had no delay, its time had passed, or it waits in a delay level"
+        )
+
+
+class TimerReceipt(Receipt):
+    """The receipt of a timer. It has no further fields, so that all receipts unpack alike."""
+
+    _handle: str | None = None
+    _recall: Callable[[str], Awaitable[None]] | None = None
+
+    def bound(self, handle: str, recall: Callable[[str], Awaitable[None]]) -> Self:
+        self._handle, self._recall = handle, recall
+        return self
+
+    @property
+    def recall_handle(self) -> str | None:
+        return self._handle
+
+    async def recall(self) -> None:
+        if self._recall is None or self._handle is None:
+            raise ClientClosed(
+                "a copy of a receipt has no client: mq.recall(receipt.recall_handle)"
+            )
+        await self._recall(self._handle)
+
+    def __getstate__(self) -> dict[str, str | None]:
+        return {"_handle": self._handle}  # a client cannot be pickled

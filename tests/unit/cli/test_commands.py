@@ -323,13 +323,13 @@ def test_no_broker_at_all_is_said_by_every_command(
 
 
 def test_a_delay_is_told_in_seconds_minutes_or_hours(run: Run, cluster: FakeCluster) -> None:
-    """One of the levels that brokers know; others are a usage error with what there is."""
+    """Brokers without timers get its level; a number without a unit is a usage error."""
     cluster.topics["orders"] = 1
     assert run("produce", "orders", "--delay", "10s", stdin="a\n").exit_code == 0
     (message,) = cluster.messages[MessageQueue("orders", "broker-a", 0)]
     assert message.properties["DELAY"] == "3"
-    result = run("produce", "orders", "--delay", "11s", stdin="a\n")
-    assert (result.exit_code, "1s 5s 10s" in result.stderr) == (2, True)
+    result = run("produce", "orders", "--delay", "11", stdin="a\n")
+    assert (result.exit_code, "is no duration" in result.stderr) == (2, True)
 
 
 def store_compressed(cluster: FakeCluster, body: bytes, kind: int = 0) -> None:

@@ -64,6 +64,11 @@ async def enter(scene: Scene) -> None:
         pass
 
 
+async def send_and_recall(scene: Scene) -> None:
+    receipt = await scene.mq.send(TOPIC, b"x", delay="1d")
+    await scene.mq.recall(receipt.recall_handle or "")
+
+
 async def start_and_close(scene: Scene) -> None:
     mq = await scene.rocketmq.connect().start()
     await mq.close()
@@ -140,6 +145,7 @@ async def resume(scene: Scene) -> None:
 
 METHODS: dict[str, Call] = {
     "Client.send": lambda s: s.mq.send(TOPIC, b"x"),
+    "Client.recall": send_and_recall,
     "Client.send_batch": lambda s: s.mq.send_batch(TOPIC, [b"x", b"y"]),
     "Client.send_oneway": lambda s: s.mq.send_oneway(TOPIC, b"x"),
     "Client.transaction": transact,
@@ -223,6 +229,8 @@ METHODS: dict[str, Call] = {
     "Pairs.verdict": lambda s: s.admin.pairs.verdict("broker-a"),
     "Pairs.pause": lambda s: s.admin.pairs.pause(PairView.of("broker-a", ()), 1),
     "Pairs.carry_out": lambda s: s.admin.pairs.carry_out(NO_STEPS),
+    "Timers.pending": lambda s: s.admin.timers.pending(),
+    "Timers.cancel": lambda s: s.admin.timers.cancel(TOPIC, "id"),
     "Hosts.facts": lambda s: s.admin.hosts.facts(s.address, lambda: 0),
     "Hosts.runtime": lambda s: s.admin.hosts.runtime(s.address, lambda: 0),
     "Hosts.table": lambda s: s.admin.hosts.table(s.rocketmq.nameserver),

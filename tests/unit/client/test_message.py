@@ -80,7 +80,6 @@ def test_properties_carry_everything_beside_the_body():
         keys=["a", "b"],
         properties={"colour": "grün"},
         ordering_key="c-4",
-        delay_level=3,
         carried={"traceparent": "00-1-2-01"},
     )
     assert parse_properties(text) == {
@@ -90,7 +89,6 @@ def test_properties_carry_everything_beside_the_body():
         "TAGS": "new",
         "KEYS": "a b",
         "__SHARDINGKEY": "c-4",
-        "DELAY": "3",
     }
     assert parse_properties(checked_properties("i", keys="one"))["KEYS"] == "one"
 

@@ -334,7 +334,7 @@ async def test_bad_arguments_are_told_before_anything_is_asked(net: FakeNet):
             mq.send("a b", b"x"),
             mq.send("t", b"x" * 11),
             mq.send("t", b""),
-            mq.send("t", b"x", delay=7),
+            mq.send("t", b"x", delay=-7),
             mq.send("t", b"x", tag="a|b"),
             mq.send("t", b"x", keys=["a b"]),
             mq.send("t", b"x", properties={"KEYS": "a"}),

@@ -142,7 +142,10 @@ BROKEN: list[tuple[Callable[[dict[str, Any]], Any], str]] = [
     (asks("sum("), "does not parse"),
     (asks('up{cluster="$cluster",x="1"}'), "no label x"),
     (asks('nobody_has{cluster="$cluster"}'), "nobody_has is exposed by nobody"),
-    (asks('rocketmq_pop_offset_buffer_size{cluster="a"}'), "pop_offset_buffer_size is exposed by nobody"),
+    (
+        asks('rocketmq_pop_offset_buffer_size{cluster="a"}'),
+        "pop_offset_buffer_size is exposed by nobody",
+    ),
     (asks('rate(brokertrio_epoch{cluster="a"}[5m])'), "is a gauge"),
     (asks('sum by (shelf) (up{cluster="a"})'), "label shelf"),
     (asks("sum(up)"), "up without cluster"),

@@ -76,6 +76,7 @@ class Tables(NamedTuple):
     offsets: ConsumerOffsets
     delays: Delays
     store: SyncedLog
+    adopt_timers: Callable[[bytes, int], None] | None = None  # takes an Apache master's checkpoint
 
 
 Place = tuple[dict[int, int], int]

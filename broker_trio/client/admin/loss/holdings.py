@@ -95,8 +95,9 @@ def parted(
 
 
 def delayed(info: Mapping[str, str]) -> int:
-    """How many delayed messages wait, from the broker's runtime information."""
-    waiting = 0
+    """How many delayed messages and timers wait, from the broker's runtime information."""
+    timers = (info.get(name, "") for name in ("timerCongestNum", "timerOffsetBehind"))
+    waiting = sum(int(count) for count in timers if count.isdecimal())
     for name, value in info.items():
         at, _, end = value.partition(",")
         if name.startswith(DELAYS) and at.isdecimal() and end.isdecimal():

@@ -1,0 +1,142 @@
+"""Takes over the timers of Apache's broker, and hands them back.
+
+    config/timercheck   7 longs: read time, flushed end of timerlog, own and master's queue offset,
+                        and a data version
+    timerlog/           52 bytes for each timer, linked to the previous timer of its second
+    timerwheel          the last timer of each second; Apache's start builds it from timerlog
+
+Apache's progress is in timercheck. Once the commit log has it, all three are removed, because they
+would go stale. Without them Apache's broker reads the whole queue again, and loses nothing.
+
+A clean stop writes timerlog with exactly the pending timers, then timercheck with the data version
+0. Apache's broker raises the version, by which the next start tells whether it has run.
+"""
+
+from struct import Struct
+from typing import Final
+
+import trio
+
+from broker_trio.broker.timers.progress import Reached
+from broker_trio.broker.timers.tracker import TimerTracker
+from broker_trio.runtime.seams import Disk
+
+CHECKPOINT_PATH: Final = "config/timercheck"
+LOG_FOLDER: Final = "timerlog"
+DERIVED_PATHS: Final = ("timerwheel", "config/timermetrics", "config/timermetrics.bak")
+CHECKPOINT: Final = Struct(">7q")
+CHECKPOINT_BYTES: Final = 4_096
+UNIT: Final = Struct(">iqiqiqiiq")
+FILLER: Final = Struct(">iqI")
+FILLER_MAGIC: Final = 0xCBD43194
+SEGMENT_BYTES: Final = 100 << 20
+DELIVER, ROLL = 1, 3
+AHEAD_S_MAX: Final = 86_400  # Apache's broker copies later timers then, before its retention acts
+BEHIND_S_MAX: Final = 5 * 86_400  # its wheel reaches 7 days back
+UNITS_AT_ONCE: Final = 256
+
+
+def reached_of(checkpoint: bytes) -> Reached | None:
+    """Return the progress in a checkpoint that Apache's broker has written."""
+    if len(checkpoint) < CHECKPOINT.size:
+        return None
+    read_ms, _, _, end, _, _, version = CHECKPOINT.unpack_from(checkpoint)
+    return Reached(read_ms // 1_000, 0, end) if version and end > 0 and read_ms > 0 else None
+
+
+def checkpoint_of(reached: Reached) -> bytes:
+    """Return the checkpoint for a slave, which reads the queue from its beginning."""
+    read_ms = reached.second * 1_000
+    return CHECKPOINT.pack(read_ms, 0, 0, reached.end, 0, read_ms, reached.second)
+
+
+def load(disk: Disk) -> Reached | None:
+    """Return the progress that Apache's broker has left. Raises `OSError`."""
+    return reached_of(disk.read(CHECKPOINT_PATH)) if disk.exists(CHECKPOINT_PATH) else None
+
+
+async def save(disk: Disk, reached: Reached) -> None:
+    """Keep the progress of an Apache master. Raises `OSError`."""
+    await disk.replace(CHECKPOINT_PATH, checkpoint_of(reached).ljust(CHECKPOINT_BYTES, b"\0"))
+
+
+async def remove(disk: Disk) -> None:
+    """Remove the checkpoint first: alone, it would make Apache skip timers. Raises `OSError`."""
+    if disk.exists(CHECKPOINT_PATH):
+        disk.unlink(CHECKPOINT_PATH)
+        await disk.sync_folder("config")
+    segments = [f"{LOG_FOLDER}/{name}" for name in disk.list(LOG_FOLDER)]
+    for path in filter(disk.exists, (*DERIVED_PATHS, *segments)):
+        disk.unlink(path)
+
+
+async def write(disk: Disk, tracker: TimerTracker, now_ms: int) -> None:
+    """Write the files for the pending timers, or none. Raises `OSError`."""
+    pending, now_s = tracker.pending, now_ms // 1_000
+    first_s = max(min(pending.first_second or now_s, now_s), now_s - BEHIND_S_MAX)
+    await remove(disk)
+    try:
+        if pending.messages:
+            await _write_log(disk, tracker, first_s, now_s + AHEAD_S_MAX)
+        checkpoint = CHECKPOINT.pack(first_s * 1_000, 0, pending.end, pending.end, 0, 0, 0)
+        await disk.replace(CHECKPOINT_PATH, checkpoint.ljust(CHECKPOINT_BYTES, b"\0"))
+    except (OSError, trio.Cancelled):
+        with trio.CancelScope(shield=True):
+            await remove(disk)
+        raise
+
+
+async def _write_log(disk: Disk, tracker: TimerTracker, first_s: int, last_s: int) -> None:
+    pending, timer_log = tracker.pending, _TimerLog(disk)
+    for page in pending.in_order(UNITS_AT_ONCE):
+        for second, offset in page:
+            if pending.may_be_of(offset, None) and (unit := await tracker.unit(offset)):
+                kind = ROLL if second > last_s else DELIVER
+                timer_log.add(min(max(second, first_s), last_s), kind, *unit[:2])
+        timer_log.write_out()
+        await trio.lowlevel.checkpoint()
+    # Apache reads the queue on behind the record of the last unit, which is in no pending second.
+    if unit := await tracker.unit(pending.end - 1):
+        timer_log.add(first_s - 1, DELIVER, *unit[:2])
+    timer_log.write_out()
+    for name in disk.list(LOG_FOLDER):
+        file = disk.open(f"{LOG_FOLDER}/{name}")
+        try:
+            file.truncate(SEGMENT_BYTES)
+            await file.flush()
+        finally:
+            file.close()
+    await disk.sync_folder(LOG_FOLDER)
+    await disk.sync_folder("")
+
+
+class _TimerLog:
+    """Writes units, among which those of one second are neighbours."""
+
+    def __init__(self, disk: Disk) -> None:
+        self._disk, self._buffer = disk, bytearray()
+        self._written = 0
+        self._second = self._previous = -1
+
+    def add(self, second: int, kind: int, position: int, size: int) -> None:
+        at = self._written + len(self._buffer)
+        left = SEGMENT_BYTES - at % SEGMENT_BYTES
+        if left < UNIT.size + FILLER.size:
+            self._buffer += FILLER.pack(left, 0, FILLER_MAGIC).ljust(left, b"\0")
+            self.write_out()
+            at += left
+        previous = self._previous if second == self._second else -1
+        self._buffer += UNIT.pack(
+            UNIT.size, previous, kind, second * 1_000, 0, position, size, 0, 0
+        )
+        self._second, self._previous = second, at
+
+    def write_out(self) -> None:
+        at = self._written % SEGMENT_BYTES
+        file = self._disk.open(f"{LOG_FOLDER}/{self._written - at:020d}", create=True)
+        try:
+            file.write_at(at, bytes(self._buffer))
+        finally:
+            file.close()
+        self._written += len(self._buffer)
+        self._buffer.clear()

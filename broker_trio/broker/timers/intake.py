@@ -1,0 +1,120 @@
+"""Stores a send with TIMER_DELAY_SEC, TIMER_DELAY_MS or TIMER_DELIVER_MS as a timer.
+
+As in RocketMQ, the first of the three counts, and a message goes straight to its topic if its time
+has passed or it has TIMER_OUT_MS, which shows that it has waited already.
+"""
+
+import re
+from collections.abc import Sequence
+from typing import Final, final
+
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.metrics.counters import BrokerStats
+from broker_trio.broker.timers.records import LATER_BYTES, TIMERS, second_of, waiting
+from broker_trio.broker.timers.service import TimerService, count_for
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.message import PROPERTIES_SIZE_MAX
+from broker_trio.model.names import TIMER_TOPIC
+from broker_trio.runtime.seams import Clock
+from broker_trio.store.entry import Appended
+from broker_trio.store.log.appender import AppendedRun, Appender, Draft, MessageRun
+from broker_trio.wire.records.properties import find_property
+from broker_trio.wire.timers import encode_handles
+
+_NUMBER: Final = re.compile(rb"[+-]?[0-9]{1,19}")
+
+
+def due_ms_of(properties: bytes, now_ms: int) -> int:
+    """Return the time that the properties ask for. Raises `Refused` if it is no number."""
+    for name, unit_ms, since_ms in (
+        (b"TIMER_DELAY_SEC", 1_000, now_ms),
+        (b"TIMER_DELAY_MS", 1, now_ms),
+        (b"TIMER_DELIVER_MS", 1, 0),
+    ):
+        text = find_property(properties, name)
+        if text is None:
+            continue
+        if not _NUMBER.fullmatch(text):
+            shown = text[:40].decode("utf-8", "replace")
+            raise _illegal(f"{name.decode()} = {shown!r} is no whole number of up to 19 digits")
+        return since_ms + int(text) * unit_ms
+    return now_ms
+
+
+def _illegal(remark: str) -> Refused:
+    return Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
+
+
+@final
+class TimerIntake:
+    """The `Diversion` to rmq_sys_wheel_timer."""
+
+    def __init__(
+        self, timers: TimerService, clock: Clock, stats: BrokerStats, config: BrokerConfig
+    ) -> None:
+        self._timers, self._clock, self._stats = timers, clock, stats
+        self._limits, self._broker_name = config.timers, config.broker_name
+
+    def append(self, appender: Appender, draft: Draft, uniq_key: bytes) -> tuple[Appended, bytes]:
+        second, topic = self._second(draft.properties), draft.topic
+        if second is None:
+            return appender.append(draft), b""
+        draft.properties += waiting(second, topic, draft.queue_id)
+        _check_room(draft.properties)
+        draft.topic, draft.queue_id = TIMER_TOPIC, TIMERS
+        appended = appender.append(draft)
+        return appended, self._stored(topic, second, (uniq_key,), appended.size)[0]
+
+    def append_run(
+        self, appender: Appender, run: MessageRun, uniq_keys: Sequence[bytes]
+    ) -> tuple[AppendedRun, Sequence[bytes]]:
+        second, topic = self._second(run.properties[0]), run.topic
+        if second is None:
+            return appender.append_run(run), ()
+        added = {queue_id: waiting(second, topic, queue_id) for queue_id in set(run.queue_ids)}
+        pairs = zip(run.properties, run.queue_ids, strict=True)
+        run.properties = [properties + added[queue_id] for properties, queue_id in pairs]
+        _check_room(run.properties[0])
+        run.topic, run.queue_ids = TIMER_TOPIC, (TIMERS,) * len(uniq_keys)
+        appended = appender.append_run(run)
+        return appended, self._stored(topic, second, uniq_keys, appended.size)
+
+    def _second(self, properties: bytes) -> int | None:
+        """Return the second to wait for, or None for no wait. Raises `Refused`."""
+        if find_property(properties, b"TIMER_OUT_MS") is not None:
+            return None
+        for name in (b"TIMER_DEL_UNIQKEY", b"TIMER_ROLL_TIMES"):
+            if find_property(properties, name) is not None:
+                raise _illegal(f"only brokers set {name.decode()}; recall a timer by its handle")
+        now_ms, limits = self._clock.wall_ms(), self._limits
+        due_ms = due_ms_of(properties, now_ms)
+        if due_ms <= now_ms:
+            return None
+        if due_ms - now_ms > limits.delay_s_max * 1_000:
+            raise _illegal(
+                f"the timer is {second_of(due_ms - now_ms) + 1} s ahead of the broker's clock, "
+                f"limit {limits.delay_s_max} (timers.delay_s_max)"
+            )
+        count = self._timers.tracker.pending.count
+        if count >= limits.pending_max:
+            raise Refused(
+                ResponseCode.SYSTEM_ERROR,
+                f"{count} timers are pending, limit {limits.pending_max} (timers.pending_max): "
+                "broker-trio timer status shows their topics",
+            )
+        return second_of(due_ms)
+
+    def _stored(self, topic: str, second: int, keys: Sequence[bytes], size: int) -> list[bytes]:
+        """Count stored timers, and return their recall handles."""
+        count_for(self._timers.stored, topic, len(keys))
+        stats = self._stats.topic(topic)
+        for _ in keys:
+            stats.note_delayed(size)
+        return encode_handles(topic, self._broker_name, second, keys)
+
+
+def _check_room(properties: bytes) -> None:
+    limit = PROPERTIES_SIZE_MAX - LATER_BYTES
+    if len(properties) > limit:
+        raise _illegal(f"the properties of the timer have {len(properties)} bytes, limit {limit}")

@@ -1,0 +1,175 @@
+"""Reads and makes the records of rmq_sys_wheel_timer. Those in queue 0 have Apache's form.
+
+    queue 0   timer      the message, with TIMER_OUT_MS, REAL_TOPIC and REAL_QID
+              recall     the same with TIMER_DEL_UNIQKEY; cancels the timers of that id and second
+              copy       of either, with a higher TIMER_ROLL_TIMES; replaces its original
+    queue 1   progress   `TimerProgress` as JSON; Apache's broker does not read this queue
+
+TIMER_OUT_MS is the beginning of a second, and the timer is due at the end of that second.
+"""
+
+from typing import Final
+
+import msgspec
+
+from broker_trio.broker.produce.delays import copy_of, real_queue
+from broker_trio.broker.produce.diversion import real_place
+from broker_trio.broker.produce.properties import checked
+from broker_trio.broker.timers.progress import TimerProgress
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.message import (
+    PROPERTIES_SIZE_MAX,
+    PROPERTY_CRC32,
+    PROPERTY_TIMER_DEQUEUE_MS,
+    PROPERTY_TIMER_ENQUEUE_MS,
+    PROPERTY_TIMER_ROLL_TIMES,
+    MessageExt,
+    SysFlag,
+)
+from broker_trio.model.names import TIMER_TOPIC
+from broker_trio.store.store import Draft
+from broker_trio.wire.records.properties import find_property, tags_code_of
+from broker_trio.wire.records.record import RecordInfo, check_record, decode_record
+
+TIMERS: Final = 0
+PROGRESS: Final = 1
+SECOND_MAX: Final = 2**32 - 2  # in the year 2106
+RECALL_TAG: Final = b"_RECALL_TAG_"
+LATER_BYTES: Final = 96  # of properties that copying and delivering add
+
+TimerName = tuple[int, str, bytes]
+"""The second, the topic and the UNIQ_KEY, by which a recall names a timer."""
+
+
+class Timer(msgspec.Struct, gc=False):
+    """A record of queue 0."""
+
+    offset: int
+    position: int
+    stored_ms: int
+    second: int
+    topic: str
+    key: bytes
+    is_recall: bool
+    copies: int
+    data: bytes
+
+    @property
+    def name(self) -> TimerName:
+        return self.second, self.topic, self.key
+
+    @property
+    def filed_second(self) -> int:
+        """A recall is kept a second longer than its timer, so that it is never done before it."""
+        return self.second + self.is_recall
+
+
+def second_of(due_ms: int) -> int:
+    """Return the second at whose end this time has come."""
+    return (due_ms - 1) // 1_000
+
+
+def waiting(second: int, topic: str, queue_id: int) -> bytes:
+    """Return the properties that make a message a timer. They go last, so that they count."""
+    return b"TIMER_OUT_MS\x01%d\x02%b" % (second * 1_000, real_place(topic, queue_id))
+
+
+def timer_of(data: bytes) -> Timer | None:
+    """Read a record whose checksum was verified; None if it lacks a time or a topic."""
+    position = int.from_bytes(data[28:36], "big")
+    info = check_record(data, 0, position, verify_crc=False)
+    if not isinstance(info, RecordInfo):
+        return None
+    raw = info.properties
+    second = _number(find_property(raw, b"TIMER_OUT_MS")) // 1_000
+    topic = find_property(raw, b"REAL_TOPIC")
+    if topic is None or not 0 < second <= SECOND_MAX:
+        return None
+    recalled = find_property(raw, b"TIMER_DEL_UNIQKEY")
+    key = recalled.removeprefix(topic + b"+") if recalled else find_property(raw, b"UNIQ_KEY")
+    return Timer(
+        info.queue_offset,
+        position,
+        info.store_timestamp_ms,
+        second,
+        topic.decode("utf-8", "replace"),
+        key or b"",
+        recalled is not None,
+        _number(find_property(raw, b"TIMER_ROLL_TIMES")),
+        data,
+    )
+
+
+def _number(text: bytes | None) -> int:
+    return int(text) if text is not None and len(text) < 19 and text.isdigit() else 0
+
+
+def is_copy(copy: Timer, original: Timer) -> bool:
+    """Whether one of two timers of a name replaces the other. Producers may reuse a UNIQ_KEY."""
+    one, other = decode_record(copy.data), decode_record(original.data)
+    return (
+        copy.copies != original.copies
+        and one.born_timestamp_ms == other.born_timestamp_ms
+        and one.stored_body == other.stored_body
+    )
+
+
+def _decoded(timer: Timer) -> tuple[MessageExt, dict[str, str]]:
+    message = decode_record(timer.data)
+    properties = dict(message.properties)
+    properties.pop(PROPERTY_CRC32, None)  # it would be wrong in another record
+    return message, properties
+
+
+def delivered(timer: Timer, now_ms: int) -> Draft:
+    """Return the message for consumers. Raises `RemoteProtocolError` if it cannot be stored."""
+    message, properties = _decoded(timer)
+    topic, queue_id = real_queue(properties)
+    stamps = {
+        PROPERTY_TIMER_ENQUEUE_MS: str(timer.stored_ms // 1_000 * 1_000),
+        PROPERTY_TIMER_DEQUEUE_MS: str(now_ms),
+    }
+    for wanted in (properties | stamps, properties):  # Apache's broker leaves no room for stamps
+        draft = copy_of(message, topic, queue_id, wanted)
+        if len(draft.properties) <= PROPERTIES_SIZE_MAX:
+            return draft
+    raise RemoteProtocolError(f"more than {PROPERTIES_SIZE_MAX} bytes of properties")
+
+
+def copied(timer: Timer) -> Draft:
+    """Return the copy for the end of the commit log. Raises `Refused` for too many properties."""
+    message, properties = _decoded(timer)
+    properties[PROPERTY_TIMER_ROLL_TIMES] = str(timer.copies + 1)
+    draft = copy_of(message, TIMER_TOPIC, TIMERS, properties)
+    checked(draft.properties)
+    return draft
+
+
+def recall_of(name: TimerName, born_host: bytes, now_ms: int) -> Draft:
+    """Return the record that cancels a timer. Raises `Refused` for too long a key."""
+    second, topic, key = name
+    properties = (
+        b"TAGS\x01%b\x02UNIQ_KEY\x01%b\x02TIMER_DEL_UNIQKEY\x01%b+%b\x02TIMER_DELIVER_MS\x01%d\x02%b"
+        % (RECALL_TAG, key, topic.encode(), key, second * 1_000 + 1, waiting(second, topic, 0))
+    )
+    checked(properties + bytes(LATER_BYTES))
+    sys_flag = SysFlag.BORNHOST_V6 if len(born_host) == 20 else 0
+    code = tags_code_of(RECALL_TAG)
+    return Draft(TIMER_TOPIC, TIMERS, b"0", properties, 0, sys_flag, now_ms, born_host, code)
+
+
+def progress_record(progress: TimerProgress, now_ms: int) -> Draft:
+    return Draft(
+        TIMER_TOPIC, PROGRESS, msgspec.json.encode(progress), b"", 0, 0, now_ms, bytes(8), 0
+    )
+
+
+def progress_of(data: bytes) -> TimerProgress | None:
+    """Read a record of queue 1; None if it is a message that a client once sent there."""
+    message = decode_record(data)
+    if message.properties:
+        return None
+    try:
+        return msgspec.json.decode(message.stored_body, type=TimerProgress)
+    except msgspec.DecodeError:
+        return None

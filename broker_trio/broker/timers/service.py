@@ -1,0 +1,337 @@
+"""Delivers timers when the wall clock has passed their time, and moves old ones.
+
+    each round:  follow the log ─▶ on the master: deliver a batch, or else move a batch
+
+* A second is delivered only once every record that was appended before its end has been read. So a
+  recall or a copy counts even while it still waits for its flush or for the slave.
+* A timer is done only after its message was appended. A refused append is tried again.
+* A batch and its progress go to the log in one write. Only a log that ends between the two, after a
+  power loss or a takeover, repeats messages, and at most `BATCH_MAX`.
+* While timers are pending the task wakes every second, because the wall clock may step.
+"""
+
+from collections import Counter, deque
+from collections.abc import Callable
+from typing import Final, NamedTuple, final
+
+import structlog
+import trio
+
+from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.broker.timers import apache_files, records
+from broker_trio.broker.timers.moving import MovingRule
+from broker_trio.broker.timers.pending import OTHER_TOPICS, TOPICS_MAX
+from broker_trio.broker.timers.progress import Reached, TimerProgress
+from broker_trio.broker.timers.records import PROGRESS, TIMERS, Timer
+from broker_trio.broker.timers.tracker import TimerTracker
+from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.model.names import TIMER_TOPIC
+from broker_trio.runtime.seams import Clock, Disk
+from broker_trio.store.config import StoreConfig
+from broker_trio.store.entry import Entry
+from broker_trio.store.store import Draft, Store
+
+BATCH_MAX: Final = 48
+FLOOR_LAG_MAX: Final = 1_024  # finished timers that a start may read although none was delivered
+ADOPTED_MAX: Final = 16
+IDLE_S: Final = 3_600.0
+
+log = structlog.get_logger()
+
+
+class _Closing(NamedTuple):
+    """The seconds before `second` may be delivered once queue 0 is read up to `end`."""
+
+    second: int
+    end: int
+
+
+def count_for(counts: Counter[str], topic: str, count: int = 1) -> None:
+    """Count for a topic, in a table of limited size."""
+    counts[topic if topic in counts or len(counts) < TOPICS_MAX else OTHER_TOPICS] += count
+
+
+@final
+class TimerService:
+    """The timers of one broker, and their task."""
+
+    def __init__(
+        self,
+        disk: Disk,
+        store: Store,
+        admission: Admission,
+        clock: Clock,
+        topics: BrokerTopics,
+        config: StoreConfig,
+    ) -> None:
+        self._disk, self._store, self._admission = disk, store, admission
+        self._clock, self._topics, self._config = clock, topics, config
+        self.owns: Callable[[], bool] = lambda: True  # replaced on a replica
+        self.stored, self.delivered = Counter[str](), Counter[str]()  # by topic
+        self.events = Counter(recalled=0, moved=0, skipped=0)
+        self._apaches: Reached | None = None  # Apache's progress, while only its file has it
+        self._adopted: deque[tuple[Reached, int]] = deque(maxlen=ADOPTED_MAX)
+        self._has_old_files = False
+        self.is_stalled = False
+        self._working = trio.Lock()
+        self._wake, self._round = trio.Event(), trio.Event()
+        self._seen = self._read = (0, 0)  # the ends of both queues: visible, and in the index
+        self._begin()
+        store.arrivals.append(self._arrived)
+        store.retention.holds.append(lambda: self.tracker.needed_from())  # noqa: PLW0108
+
+    def _begin(self) -> None:
+        self.tracker = TimerTracker(self._store, self.events)
+        self._closing: _Closing | None = None
+        self._closed_s = 0  # the seconds before it may be delivered
+        self._copies_end = 0
+        self._oldest = (-1, 0, 0)  # the arguments of `MovingRule.moves` for the floor
+
+    def _arrived(self, _entries: list[Entry]) -> None:
+        end = self._store.queues.max_offset
+        timers = end(TIMER_TOPIC, TIMERS)
+        if timers and (seen := (timers, end(TIMER_TOPIC, PROGRESS))) != self._seen:
+            self._seen = seen
+            self._wake.set()
+
+    # -- for other tasks --------------------------------------------------------------------------
+
+    def is_due(self, second: int) -> bool:
+        """Whether the delivery of this second may have begun, so that a recall is too late."""
+        closing_s = 0 if self._closing is None else self._closing.second
+        return second < max(self._clock.wall_ms() // 1_000, self._closed_s, closing_s)
+
+    @property
+    def late_ms(self) -> int:
+        """How long ago the first pending timer was due, or 0."""
+        second = self.tracker.pending.first_second
+        return 0 if second is None else max(0, self._clock.wall_ms() - (second + 1) * 1_000)
+
+    async def next_round(self) -> None:
+        """Wake the task, and wait until it has ended a round."""
+        self._wake.set()
+        await self._round.wait()
+
+    async def caught_up(self) -> None:
+        """Wait until the records that were appended before this call are in the index."""
+        ends = self.tracker.end_of(TIMERS), self.tracker.end_of(PROGRESS)
+        await self.next_round()
+        while self._read[0] < ends[0] or self._read[1] < ends[1]:
+            await self._round.wait()
+
+    def adopt(self, checkpoint: bytes, physical_end: int) -> None:
+        """Take the progress that an Apache master had when its log ended at `physical_end`."""
+        reached = apache_files.reached_of(checkpoint)
+        if reached is not None:
+            if len(self._adopted) == ADOPTED_MAX:
+                self._adopted.pop()
+            self._adopted.append((reached, physical_end))
+            self._wake.set()
+
+    async def stop(self, within_s: float) -> None:
+        """End all delivery, and leave the files that Apache's broker needs to go on."""
+        with trio.move_on_after(within_s) as waiting:
+            await self._working.acquire()  # it is never released
+            if self._apaches is None and self.tracker.pending.end and not self.tracker.is_stale:
+                await self._store.wait_flushed(self._store.log.max_offset)
+                try:
+                    await apache_files.write(self._disk, self.tracker, self._clock.wall_ms())
+                except OSError as error:
+                    log.warning("timers.no_files_for_apache", problem=str(error))
+        if waiting.cancelled_caught:
+            problem = f"not written within {within_s:g} s, half of stop_grace_s"
+            log.warning("timers.no_files_for_apache", problem=problem)
+
+    # -- the task ---------------------------------------------------------------------------------
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Work until cancelled. Raises `StoreFailed`."""
+        self._apaches = self._within_queue(apache_files.load(self._disk))
+        self._has_old_files = self._apaches is None
+        task_status.started()
+        while True:
+            self._wake = trio.Event()
+            async with self._working:
+                more = await self._try_round()
+            self._read = self.tracker.pending.end, self.tracker.progress_end
+            self._round.set()
+            self._round = trio.Event()
+            if not more:
+                with trio.move_on_after(self._pause_s()):
+                    await self._wake.wait()
+
+    def _pause_s(self) -> float:
+        tracker = self.tracker
+        if tracker.pending.end or self.is_stalled or self._apaches or self._adopted:
+            return (1_001 - self._clock.wall_ms() % 1_000) / 1_000
+        return IDLE_S
+
+    async def _try_round(self) -> bool:
+        try:
+            more = await self._one_round()
+        except (Refused, OSError) as error:
+            if not self.is_stalled:
+                log.warning("timers.stalled", reason=str(error))
+            self.is_stalled = True
+            return self.tracker.behind > 0 and isinstance(error, Refused)
+        if self.is_stalled:
+            self.is_stalled = False
+            log.info("timers.resumed")
+        return more
+
+    async def _one_round(self) -> bool:
+        """Return whether more work waits. Raises `Refused` and `OSError`."""
+        if self.tracker.is_stale:
+            self._begin()
+        self._close_seconds()
+        await self._learn_from_apache()
+        await self.tracker.follow()
+        self._close_seconds()
+        worked = False
+        if self._may_append():
+            await trio.lowlevel.checkpoint()
+            worked = await self._deliver() or await self._move()
+            await self._settle()
+        return worked or self.tracker.behind > 0
+
+    def _close_seconds(self) -> None:
+        now_s, tracker = self._clock.wall_ms() // 1_000, self.tracker
+        if not self.owns():
+            self._closing, self._closed_s = None, 0
+            return
+        self._closed_s = min(self._closed_s, now_s)
+        if self._closing is None:
+            self._closing = _Closing(now_s, tracker.end_of(TIMERS))
+        if tracker.pending.end >= self._closing.end:
+            self._closed_s = min(self._closing.second, now_s)
+            self._closing = None
+
+    def _may_append(self) -> bool:
+        """Whether this is the master, and knows all that it and earlier masters have done."""
+        tracker = self.tracker
+        return (
+            self._closed_s > 0
+            and self.owns()
+            and not tracker.is_stale
+            and tracker.progress_end == tracker.end_of(PROGRESS)
+            and tracker.pending.end >= self._copies_end
+        )
+
+    def _append(self, draft: Draft) -> None:
+        self._admission.admit(None, 1, len(draft.body), 0).append(draft)
+
+    async def _deliver(self) -> bool:
+        tracker, pending = self.tracker, self.tracker.pending
+        due = next(pending.in_order(BATCH_MAX, before_second=self._closed_s), [])
+        timers = await tracker.read([offset for _, offset in due])
+        now_ms = self._clock.wall_ms()
+        if not due or not self._may_append() or due[-1][0] >= now_ms // 1_000:
+            return False
+        reached: tuple[Reached, ...] = ()
+        with self._store.retention.reserve():
+            try:
+                for (second, offset), timer in zip(due, timers, strict=False):
+                    self._deliver_one(offset, timer, now_ms)
+                    pending.remove(offset)
+                    reached = (Reached(second, offset + 1, pending.end),)
+            finally:
+                tracker.progress = tracker.progress.joined(TimerProgress(pending.floor, reached))
+                self._log_progress()
+        await tracker.sweep()
+        return True
+
+    def _deliver_one(self, offset: int, timer: Timer | None, now_ms: int) -> None:
+        if timer is None:
+            self.tracker.skipped(offset, "no readable record")
+        elif not timer.is_recall:
+            try:
+                draft = records.delivered(timer, now_ms)
+            except RemoteProtocolError as error:
+                self.tracker.skipped(offset, str(error))
+                return
+            self._append(draft)
+            count_for(self.delivered, draft.topic)
+            try:
+                self._topics.make_readable(draft.topic, draft.queue_id)
+            except Refused as refusal:
+                log.warning("timers.unreadable", topic=draft.topic, reason=refusal.remark)
+
+    def _log_progress(self) -> None:
+        tracker = self.tracker
+        try:
+            if tracker.progress != tracker.logged:
+                self._append(records.progress_record(tracker.progress, self._clock.wall_ms()))
+                tracker.logged, tracker.progress_end = tracker.progress, tracker.end_of(PROGRESS)
+        finally:
+            self._store.write_out()
+
+    async def _move(self) -> bool:
+        """Copy the oldest timers. Each original stays pending until the tracker reads its copy."""
+        tracker, pending, store = self.tracker, self.tracker.pending, self._store
+        rule = MovingRule(
+            self._clock.wall_ms(),
+            store.log.max_offset,
+            self._config.commit_log_segment_bytes,
+            store.retention.used_ratio > self._config.disk_used_ratio_delete,
+            pending.end,
+            pending.count,
+            pending.bytes,
+        )
+        known = self._oldest[0] == pending.floor
+        if not pending.count or (known and not rule.moves(*self._oldest)):
+            return False
+        offsets = pending.oldest(BATCH_MAX if rule.moves(*self._oldest) else 1)
+        timers = await tracker.read(offsets)
+        if not self._may_append():
+            return False
+        with store.retention.reserve():
+            try:
+                for offset, timer in zip(offsets, timers, strict=False):
+                    if timer is None:
+                        tracker.skipped(offset, "no readable record")
+                        pending.remove(offset)
+                        continue
+                    self._oldest = offset, timer.position, timer.stored_ms
+                    if not rule.moves(*self._oldest):
+                        break
+                    self._append(records.copied(timer))
+                    self._copies_end = tracker.end_of(TIMERS)
+                    self.events["moved"] += 1
+            finally:
+                store.write_out()
+        return True
+
+    async def _settle(self) -> None:
+        """Log the progress that no delivery has logged, then drop Apache's copy of it."""
+        tracker, store = self.tracker, self._store
+        if not self._may_append():
+            return
+        if tracker.pending.floor > tracker.progress.floor + FLOOR_LAG_MAX:
+            tracker.progress = tracker.progress.joined(TimerProgress(tracker.pending.floor))
+        if tracker.progress != tracker.logged:
+            with store.retention.reserve():
+                self._log_progress()
+        if self._apaches is not None:
+            await store.wait_flushed(store.log.max_offset)
+            self._apaches, self._has_old_files = None, True
+            self._wake.set()
+
+    def _within_queue(self, reached: Reached | None) -> Reached | None:
+        """Apache's progress may be ahead of this log, and must not cover timers of the future."""
+        return reached and reached._replace(end=min(reached.end, self.tracker.end_of(TIMERS)))
+
+    async def _learn_from_apache(self) -> None:
+        if self._has_old_files:
+            await apache_files.remove(self._disk)
+            self._has_old_files = False
+        newest = None
+        while self._adopted and self._adopted[0][1] <= self._store.log.flushed_offset:
+            newest = self._within_queue(self._adopted.popleft()[0])
+        if self.owns():
+            self._adopted.clear()  # the deliveries that they count never arrived
+        if newest is not None:
+            self._apaches = newest
+            await apache_files.save(self._disk, newest)
+        if self._apaches is not None:
+            await self.tracker.learn(TimerProgress(0, (self._apaches,)))

@@ -1,0 +1,1 @@
+"""Shows and cancels pending timers: `mq.admin.timers`, in timers.py."""

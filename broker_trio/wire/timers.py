@@ -1,0 +1,90 @@
+"""Defines the recall handle, and the requests that recall and list timers.
+
+A handle is Apache's: `v1 <topic> <broker name> <TIMER_OUT_MS + 1> <UNIQ_KEY>` in URL-safe Base64.
+"""
+
+import re
+from base64 import b64decode, urlsafe_b64encode
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+import msgspec
+
+from broker_trio.wire.headers.base import I64, Header
+
+_HANDLE: Final = re.compile(rb"v1 ([!-~]{1,255}) (.{1,255}?) ([0-9]{10,19}) (.+)", re.DOTALL)
+HANDLE_CHARS_MAX: Final = 65_536
+
+
+class RecallHandle(NamedTuple):
+    """Names a timer, which is due at the end of `second`."""
+
+    topic: str
+    broker_name: str
+    second: int
+    key: bytes
+
+
+def encode_handles(topic: str, broker_name: str, second: int, keys: Sequence[bytes]) -> list[bytes]:
+    head = f"v1 {topic} {broker_name} {second * 1_000 + 1} ".encode()
+    return [urlsafe_b64encode(head + key) for key in keys]
+
+
+def decode_handle(text: str) -> RecallHandle:
+    """Read a handle, with or without its padding. Raises `ValueError`."""
+    problem = f"{text[:60]!r} is no recall handle"
+    bare = text[:HANDLE_CHARS_MAX].rstrip("=")
+    try:
+        found = _HANDLE.fullmatch(b64decode(bare + "=" * (-len(bare) % 4), b"-_", validate=True))
+    except ValueError as error:
+        raise ValueError(problem) from error
+    if found is None:
+        raise ValueError(problem)
+    topic, broker_name, due_ms, key = found.groups()
+    second = (int(due_ms) - 1) // 1_000
+    return RecallHandle(topic.decode(), broker_name.decode("utf-8", "replace"), second, key)
+
+
+class RecallMessageRequestHeader(Header, frozen=True, kw_only=True):
+    """RECALL_MESSAGE: cancel a timer."""
+
+    producer_group: str | None = None
+    topic: str
+    recall_handle: str
+    bname: str | None = None
+
+
+class ListTimersRequestHeader(Header, frozen=True, kw_only=True):
+    """LIST_TIMERS: the next pending timers in the order of delivery, behind the one named.
+
+    With `key`, the pending ones among the newest timers with that message id or key.
+    """
+
+    topic: str | None = None
+    key: str | None = None
+    count: I64 = 0
+    after_due_ms: I64 = 0
+    after_offset: I64 = 0
+
+
+class PendingTimer(msgspec.Struct, frozen=True, rename="camel"):
+    """A message that waits for `due_ms`. `offset` is its place in rmq_sys_wheel_timer."""
+
+    broker_name: str
+    topic: str
+    message_id: str
+    due_ms: int
+    born_ms: int
+    tag: str
+    keys: str
+    body_bytes: int
+    offset: int
+    recall_handle: str
+
+
+class TimerList(msgspec.Struct, frozen=True, rename="camel"):
+    """Answer to LIST_TIMERS. `pending` counts by topic; `late_ms` is how far delivery is behind."""
+
+    timers: list[PendingTimer] = []
+    pending: dict[str, int] = {}
+    late_ms: int = 0

@@ -1,0 +1,1 @@
+"""Tests of timer messages in one broker."""

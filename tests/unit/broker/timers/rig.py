@@ -1,0 +1,46 @@
+"""Sends, recalls and reads timers at a broker without a network."""
+
+import itertools
+
+import trio
+
+from broker_trio.model.codes import RequestCode
+from broker_trio.wire.records.properties import format_properties
+
+DAY_MS = 86_400_000
+_keys = itertools.count()
+
+
+def send(broker, body=b"x", topic="T", **properties):
+    """Return the answer, with its fields in `ext`."""
+    properties = {"UNIQ_KEY": f"K{next(_keys)}", **{k: str(v) for k, v in properties.items()}}
+    header = {"a": "g", "b": topic, "c": "TBW102", "d": 4, "e": 0, "f": 0, "g": 7, "h": 0}
+    header["i"] = format_properties(properties).decode()
+    answer = broker.ask(RequestCode.SEND_MESSAGE_V2, header, body)
+    broker.store.write_out()
+    if answer.frame is not None:
+        answer.ext = answer.frame.ext()
+    return answer
+
+
+def timer(broker, seconds, body=b"x", **properties):
+    """Return the recall handle."""
+    return send(broker, body, TIMER_DELAY_SEC=seconds, **properties).ext["recallHandle"]
+
+
+async def recall(broker, handle, topic="T"):
+    header = {"topic": topic, "recallHandle": handle}
+    return await broker.ask_later(RequestCode.RECALL_MESSAGE, header)
+
+
+def bodies(broker):
+    return [message.body for message in broker.messages()]
+
+
+def pending(broker):
+    return broker.parts.timers.tracker.pending.messages
+
+
+async def step(broker, milliseconds):
+    broker.clock.step(milliseconds)
+    await trio.sleep(2.1)

@@ -1,0 +1,113 @@
+"""`delay=`, `at=`, recalls and the test kit's jumps, against a real broker."""
+
+import pickle
+from datetime import UTC, datetime, timedelta
+
+import anyio
+import pytest
+
+import broker_trio
+from broker_trio.client.errors import BrokerRefused, ClientClosed, InvalidArgument
+from broker_trio.client.produce.message import DelayLevel
+from broker_trio.client.produce.receipt import Receipt
+from broker_trio.client.produce.timers import timing
+
+NOON = datetime(2030, 1, 1, 12, tzinfo=UTC)
+
+
+def texts(rocketmq):
+    return [message.body.decode() for message in rocketmq.messages("t")]
+
+
+def test_times_are_rounded_up():
+    """So that no message is early; no delay gives no timer."""
+    assert timing(0.0001, None) == {"TIMER_DELAY_MS": "1"}
+    assert timing(None, NOON.replace(microsecond=1)) == {"TIMER_DELIVER_MS": "1893499200001"}
+    assert timing(0, None) == {}
+
+
+@pytest.mark.parametrize(
+    ("delay", "at"),
+    [
+        *[(delay, None) for delay in (-1, float("nan"), float("inf"), 10**400, "soon", NOON)],
+        *[(None, at) for at in (NOON.replace(tzinfo=None), NOON.date(), 5, "noon")],
+        (5, NOON),
+    ],
+    ids=lambda value: str(value)[:20],
+)
+def test_bad_times_are_not_sent(delay, at):
+    """The error names the argument."""
+    with pytest.raises(InvalidArgument, match="at" if at else "delay"):
+        timing(delay, at)
+
+
+@pytest.mark.rocketmq(brokers=2, sync_flush=True)
+async def test_jumps_go_from_timer_to_timer(rocketmq_simulated):
+    """They pass over a recalled one, and a late recall is refused."""
+    rocketmq = rocketmq_simulated
+    begun = rocketmq.now()
+    async with rocketmq.connect() as mq:
+        await mq.send("t", "month", at=begun + timedelta(days=30))
+        first = await mq.send("t", "hour", delay="61m")
+        await (await mq.send("t", "never", delay="30m")).recall()
+        await rocketmq.jump()
+        assert texts(rocketmq) == ["hour"]
+        assert 3_660 <= (rocketmq.now() - begun).total_seconds() < 3_663
+        with pytest.raises(BrokerRefused, match="was due"):
+            await first.recall()
+        await rocketmq.jump("29d")
+        assert texts(rocketmq) == ["hour"]
+        await rocketmq.restart_broker()
+        await rocketmq.jump()
+        assert sorted(texts(rocketmq)) == ["hour", "month"]
+        with pytest.raises(ValueError, match="no timer is pending"):
+            await rocketmq.jump()
+
+
+async def test_a_handle_outlives_its_client(rocketmq_simulated):
+    """A receipt stays a tuple that can be pickled; one of a level has no handle."""
+    async with rocketmq_simulated.connect() as mq:
+        receipt = await mq.send("t", "x", delay=77)
+        with pytest.raises(InvalidArgument, match="cannot be recalled"):
+            await (await mq.send("t", "x", delay=DelayLevel.H2)).recall()
+    copy = pickle.loads(pickle.dumps(receipt))
+    assert copy == Receipt(*receipt)
+    for one in (receipt, copy):
+        with pytest.raises(ClientClosed):
+            await one.recall()
+    async with rocketmq_simulated.connect() as mq:
+        await mq.recall(copy.recall_handle)
+        with pytest.raises(InvalidArgument, match="no recall handle"):
+            await mq.recall(copy.message_id)
+    await rocketmq_simulated.jump(80)
+    assert texts(rocketmq_simulated) == []
+
+
+async def test_timers_are_listed_in_pages(rocketmq_simulated, monkeypatch):
+    """In the order of delivery, by topic or key."""
+    monkeypatch.setattr("broker_trio.broker.timers.requests.LISTED_MAX", 2)
+    async with rocketmq_simulated.connect() as mq:
+        for number, delay in enumerate((500, 400, 400, 400, 100)):
+            await mq.send("t", "x", delay=delay, keys=[f"k{number}"])
+        await mq.send("u", "x", delay=50, keys=["k0"])
+        (found,) = (await mq.admin.timers.pending("t")).all().values()
+        assert [one.keys for one in found.timers] == ["k4", "k1", "k2", "k3", "k0"]
+        (found,) = (await mq.admin.timers.pending(key="k0")).all().values()
+        assert ([one.topic for one in found.timers], found.pending) == (
+            ["t", "u"],
+            {"t": 5, "u": 1},
+        )
+
+
+@pytest.mark.parametrize("backend", ["trio", "asyncio"])
+def test_timers_are_the_same_on_both_loops(rocketmq_threaded, backend):
+    """The broker runs in real time, and jumps all the same."""
+
+    async def main():
+        async with broker_trio.connect(rocketmq_threaded.url) as mq:
+            await mq.send("t", "kept", delay="3d")
+            await (await mq.send("t", "never", delay="2d")).recall()
+
+    anyio.run(main, backend=backend)
+    rocketmq_threaded.jump("3d")
+    assert texts(rocketmq_threaded) == ["kept"]
