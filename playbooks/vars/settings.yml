@@ -103,6 +103,9 @@ known_settings:
       retention_hours: {}
       retention_interval_ms: {}
       unflushed_bytes_max: {}
+    timers:
+      delay_s_max: {}
+      pending_max: {}
     tls:
       ca_file: {}
       certificate_file: {}

@@ -75,6 +75,21 @@ CHOICES_HEAD: Final = """
 |---|---|---|"""
 CHOICES: Final = (
     (
+        "a recall names no pending timer",
+        "it succeeds",
+        "604, so that success always means that the message does not come",
+    ),
+    (
+        "a recall comes in the last second before the delivery",
+        "604",
+        "it succeeds. Recalls are always on, and timers reach 40 days instead of 3",
+    ),
+    (
+        "a client sends to `rmq_sys_wheel_timer`, or a timer with `TIMER_DEL_UNIQKEY`",
+        "it is stored",
+        "16 and 13: such a message could make or cancel timers of other topics",
+    ),
+    (
         "a topic is deleted and made again",
         "its queues begin at offset 0",
         "they go on where they ended: a place that a client or a group still has names no other "

@@ -203,7 +203,6 @@ SENDS: Final = [
     Case("send, no template", lambda s: send(s, s.made + "-none", c="nothing-such")),
     Case("send, template without INHERIT", lambda s: send(s, s.made + "-none", c=s.filled)),
     Case("send, retry topic of nobody", lambda s: send(s, f"%RETRY%{s.lonely}")),
-    Case("send, timer", lambda s: send(s, s.empty, properties={"TIMER_DELAY_SEC": "3"})),
     Case("send, properties too long", lambda s: send(s, s.empty, properties={"p": "x" * 33_000})),
     Case("send, delay level 99", lambda s: send(s, s.empty, properties={"DELAY": "99"})),
     Case("send, no queue id", lambda s: send(s, s.filled, e=None)),

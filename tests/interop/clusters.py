@@ -4,7 +4,7 @@
     start_broker("ours" | "apache", folder, nameserver, …) ──▶ Program       .restart(kill=…)
     start_up(folder) ──▶ Cluster: ours, by `broker-trio up`
 
-Both makes are set up to offer the same: timers and SQL92 switched off. Every process
+Both makes are set up to offer the same: SQL92 switched off. Every process
 is ended by its own id; ours end by themselves too when the tests' process is gone.
 """
 
@@ -29,7 +29,7 @@ START_SECONDS: Final = 120.0
 STOP_SECONDS: Final = 30.0
 APACHE: Final = {"HEAP": "768m", "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}  # starts sooner
 LIKE_OURS: Final = (
-    "timerWheelEnable=false",
+    "recallMessageEnable=true",
     "waitTimeMillsInSendQueue=10000",  # a slow machine is no reason to refuse
 )
 _PORTS: Final = random.SystemRandom()

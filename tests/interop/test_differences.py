@@ -40,7 +40,7 @@ _BROKER: dict[str, dict[str, str]] = {
             "send, topic of 128 characters", "send, empty topic", "send, queue out of range",
             "send, body over 4 MiB", "send, forbidden topic", "send, half topic",
             "send, no template", "send, template without INHERIT",
-            "send, timer", "send, properties too long",
+            "send, properties too long",
         ],
         REFUSED,
     ),
@@ -63,7 +63,6 @@ _BROKER: dict[str, dict[str, str]] = {
         "ext.indexLastUpdateTimestamp": "ours tells it also where nothing was found"
     },
     "system topics": {"body.topicList": "POP's and RocksDB's topics are not there yet"},
-    "delete a topic, unknown": {"code": "Apache fails here while its timers are switched off"},
     "group config, none": {
         "body": "Apache makes a group of any name that is looked at; ours of those that are used",
         "code": "26, as the protocol has it",

@@ -131,6 +131,8 @@ def test_a_live_cluster_moves_from_apache_to_ours_under_load(
     cluster = migration.cluster(apache)
     driver.ask(cluster, "send", "sync", topic, 300, body="before", size=8_000)
     driver.ask(cluster, "send", "sync", topic, 1, body="delayed", delay=4)  # 30 s: our turn
+    driver.ask(cluster, "send", "sync", topic, 1, body="soon", timer=1)
+    driver.ask(cluster, "send", "sync", topic, 1, body="timer", timer=35)
     driver.ask(cluster, "subscribe", group, topic, group=group)
     load = driver.start(cluster, "send", "until", topic, 0)
 
@@ -168,6 +170,7 @@ def test_a_live_cluster_moves_from_apache_to_ours_under_load(
     say(f"no writes for at most {(sent['last'] - begun) / 1_000:.1f} s, failed {sent['failed']}")
 
     expected = {*sent["acked"], *(f"before{number}" for number in range(300)), "delayed0"}
+    expected |= {"soon0", "timer0"}
     seen: list[str] = []
 
     def all_came() -> bool:

@@ -9,12 +9,14 @@ from grafana.src.alerts.monitoring import MONITORING
 from grafana.src.alerts.nameservers import NAMESERVERS
 from grafana.src.alerts.pairs import PAIRS
 from grafana.src.alerts.transactions import TRANSACTIONS
+from grafana.src.alerts.timers import TIMERS
 
 BY_GROUP: Final[dict[str, tuple[AlertRule, ...]]] = {
     "brokers": BROKERS,
     "pairs": PAIRS,
     "transactions": TRANSACTIONS,
     "groups": GROUPS,
+    "timers": TIMERS,
     "nameservers": NAMESERVERS,
     "monitoring": MONITORING,
 }

@@ -26,6 +26,7 @@ def dashboard() -> Dashboard:
     )
     _puts(board)
     _store(board)
+    _timers(board)
     _requests(board)
     _process(board)
     add_transactions(board)
@@ -111,6 +112,36 @@ def _store(board: Dashboard) -> None:
         "By age, or because the disk was short of space.",
         q("sum by (cause) (increase(brokertrio_store_expired_files_total{[n]}[1h]))", "{{cause}}"),
         width=6,
+    )  # fmt: skip
+
+
+def _timers(board: Dashboard) -> None:
+    board.row("Timers")
+    board.graph(
+        "Pending timers",
+        "Messages that wait for their time, by topic.",
+        q('sum by (topic) (rocketmq_timing_messages{[n]}) or on () label_replace(vector(0), "topic", "none", "", "")', "{{topic}}"),
+        width=6,
+    )  # fmt: skip
+    board.graph(
+        "Timers a second",
+        "Stored, delivered, recalled, moved to the end of the commit log, and skipped as damaged.",
+        q(f"sum(rate(rocketmq_timer_enqueue_total{{[n]}}{RATE})) or vector(0)", "stored"),
+        q(f"sum(rate(rocketmq_timer_dequeue_total{{[n]}}{RATE})) or vector(0)", "delivered"),
+        q(f"sum by (event) (rate(brokertrio_timer_events_total{{[n]}}{RATE}))", "{{event}}"),
+        width=6,
+    )  # fmt: skip
+    board.graph(
+        "Timers late",
+        "How long ago the first pending timer was due.",
+        q("max by (node_id) (rocketmq_timer_dequeue_latency_milliseconds{[n]}) / 1000", "{{node_id}}"),
+        unit="s", width=6, thresholds=steps(GREEN, (limits.TIMERS_LATE_S, RED)),
+    )  # fmt: skip
+    board.graph(
+        "Timer limit",
+        "The used share of timers.pending_max. At 1 sends with a timer are refused.",
+        q("max by (node_id) (brokertrio_timers_used_ratio{[n]})", "{{node_id}}"),
+        unit="percentunit", width=6, thresholds=steps(GREEN, (limits.TIMERS_USED_RATIO, RED)),
     )  # fmt: skip
 
 

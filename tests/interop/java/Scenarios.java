@@ -115,6 +115,7 @@ public class Scenarios {
         switch (w[0]) {
             case "send": return send(w[1], w[2], Integer.parseInt(w[3]), opt);
             case "subscribe": return subscribe(w[1], w[2], opt);
+            case "recall": return producer(opt).recallMessage(w[1], opt.get("handle"));
             case "got": return got(w[1], opt);
             case "queues": return queues(w[1], opt);
             case "enough": { UNTIL.remove(w[1]).set(true); return true; }
@@ -174,6 +175,7 @@ public class Scenarios {
         m.put("status", r.getSendStatus().name());
         m.put("broker", r.getMessageQueue().getBrokerName());
         m.put("msgId", r.getMsgId());
+        m.put("recallHandle", r.getRecallHandle());
         m.put("offsetMsgId", r.getOffsetMsgId());
         m.put("queueId", r.getMessageQueue().getQueueId());
         m.put("queueOffset", r.getQueueOffset());

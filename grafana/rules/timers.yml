@@ -1,0 +1,25 @@
+# Written by `python -m grafana.src`: change grafana/src instead.
+groups:
+  - name: timers
+    interval: 15s
+    rules:
+      - alert: TimersLate
+        expr: "rocketmq_timer_dequeue_latency_milliseconds / 1000 > 60"
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.node_id }} delivers timer messages late"
+          description: "The first pending timer was due {{ $value | humanizeDuration }} ago."
+          next: "broker-trio timer status"
+          dashboard: bt-broker
+          runbook_url: https://runbooks.example/TimersLate
+      - alert: TimersNearLimit
+        expr: "brokertrio_timers_used_ratio > 0.8"
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.node_id }} will soon refuse timer messages"
+          description: "{{ $value | humanizePercentage }} of timers.pending_max are in use."
+          next: "broker-trio timer status"
+          dashboard: bt-broker
+          runbook_url: https://runbooks.example/TimersNearLimit
