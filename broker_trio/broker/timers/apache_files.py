@@ -17,7 +17,7 @@ from typing import Final
 
 import trio
 
-from broker_trio.broker.timers.progress import Reached
+from broker_trio.broker.timers.progress import DoneBefore
 from broker_trio.broker.timers.tracker import TimerTracker
 from broker_trio.runtime.seams import Disk
 
@@ -36,26 +36,26 @@ BEHIND_S_MAX: Final = 5 * 86_400  # its wheel reaches 7 days back
 UNITS_AT_ONCE: Final = 256
 
 
-def reached_of(checkpoint: bytes) -> Reached | None:
+def reached_of(checkpoint: bytes) -> DoneBefore | None:
     """Return the progress in a checkpoint that Apache's broker has written."""
     if len(checkpoint) < CHECKPOINT.size:
         return None
     read_ms, _, _, end, _, _, version = CHECKPOINT.unpack_from(checkpoint)
-    return Reached(read_ms // 1_000, 0, end) if version and end > 0 and read_ms > 0 else None
+    return DoneBefore(read_ms // 1_000, 0, end) if version and end > 0 and read_ms > 0 else None
 
 
-def checkpoint_of(reached: Reached) -> bytes:
+def checkpoint_of(reached: DoneBefore) -> bytes:
     """Return the checkpoint for a slave, which reads the queue from its beginning."""
     read_ms = reached.second * 1_000
     return CHECKPOINT.pack(read_ms, 0, 0, reached.end, 0, read_ms, reached.second)
 
 
-def load(disk: Disk) -> Reached | None:
+def load(disk: Disk) -> DoneBefore | None:
     """Return the progress that Apache's broker has left. Raises `OSError`."""
     return reached_of(disk.read(CHECKPOINT_PATH)) if disk.exists(CHECKPOINT_PATH) else None
 
 
-async def save(disk: Disk, reached: Reached) -> None:
+async def save(disk: Disk, reached: DoneBefore) -> None:
     """Keep the progress of an Apache master. Raises `OSError`."""
     await disk.replace(CHECKPOINT_PATH, checkpoint_of(reached).ljust(CHECKPOINT_BYTES, b"\0"))
 

@@ -1,8 +1,8 @@
 """Describes which timers are done: delivered, recalled, or replaced by a copy.
 
-Timers are delivered in the order of (second, queue offset), so one `Reached` normally describes all
+Timers are delivered in the order of (second, queue offset), so one `DoneBefore` normally describes all
 deliveries. It covers only the timers that were stored by then. A timer for an earlier second that
-is stored later, as after a step back of the clock, stays pending and gets a `Reached` of its own.
+is stored later, as after a step back of the clock, stays pending and gets a `DoneBefore` of its own.
 
 The master appends the whole `TimerProgress` to the commit log behind each batch of deliveries. So
 it is flushed, replicated and cut together with them, and is never ahead of them.
@@ -15,7 +15,7 @@ import msgspec
 REACHED_MAX: Final = 32  # beyond it the oldest is forgotten, and a restart may repeat its timers
 
 
-class Reached(NamedTuple):
+class DoneBefore(NamedTuple):
     """All timers before (`second`, `offset`) are done, of those at queue offsets below `end`."""
 
     second: int
@@ -25,7 +25,7 @@ class Reached(NamedTuple):
     def covers(self, second: int, offset: int) -> bool:
         return offset < self.end and (second, offset) < self[:2]
 
-    def includes(self, other: "Reached") -> bool:
+    def includes(self, other: "DoneBefore") -> bool:
         return other.end <= self.end and other[:2] <= self[:2]
 
 
@@ -33,7 +33,7 @@ class TimerProgress(msgspec.Struct, frozen=True):
     """The timers at queue offsets below `floor` are done, and so are those that were reached."""
 
     floor: int = 0
-    reached: tuple[Reached, ...] = ()
+    reached: tuple[DoneBefore, ...] = ()
 
     @property
     def end(self) -> int:
@@ -45,7 +45,7 @@ class TimerProgress(msgspec.Struct, frozen=True):
 
     def joined(self, other: "TimerProgress") -> "TimerProgress":
         """Return the progress that covers both."""
-        floor, kept = max(self.floor, other.floor), list[Reached]()
+        floor, kept = max(self.floor, other.floor), list[DoneBefore]()
         for new in (*self.reached, *other.reached):
             if new.end > floor and not any(old.includes(new) for old in kept):
                 kept = [*(old for old in kept if not new.includes(old)), new]

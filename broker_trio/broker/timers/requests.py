@@ -15,7 +15,7 @@ from broker_trio.broker.pair.acks import REMARKS, AckOutcome, Acks
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.broker.timers import apache_files
-from broker_trio.broker.timers.progress import Reached
+from broker_trio.broker.timers.progress import DoneBefore
 from broker_trio.broker.timers.records import Timer, TimerName, recall_of, second_of, timer_of
 from broker_trio.broker.timers.service import TimerService
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -212,7 +212,7 @@ class TimerRequests:
         """GET_TIMER_CHECK_POINT (60): the second before which all timers are done."""
         tracker, now_s = self._timers.tracker, self._clock.wall_ms() // 1_000
         second = min(tracker.pending.first_second or now_s, now_s)
-        return Response(body=apache_files.checkpoint_of(Reached(second, 0, tracker.pending.end)))
+        return Response(body=apache_files.checkpoint_of(DoneBefore(second, 0, tracker.pending.end)))
 
     def metrics(self, _request: Request, _header: None) -> Response:
         """GET_TIMER_METRICS (61): the pending timers by topic."""

@@ -22,7 +22,7 @@ from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.broker.timers import apache_files, records
 from broker_trio.broker.timers.moving import MovingRule
 from broker_trio.broker.timers.pending import OTHER_TOPICS, TOPICS_MAX
-from broker_trio.broker.timers.progress import Reached, TimerProgress
+from broker_trio.broker.timers.progress import DoneBefore, TimerProgress
 from broker_trio.broker.timers.records import PROGRESS, TIMERS, Timer
 from broker_trio.broker.timers.tracker import TimerTracker
 from broker_trio.model.errors import Refused, RemoteProtocolError
@@ -70,8 +70,8 @@ class TimerService:
         self.owns: Callable[[], bool] = lambda: True  # replaced on a replica
         self.stored, self.delivered = Counter[str](), Counter[str]()  # by topic
         self.events = Counter(recalled=0, moved=0, skipped=0)
-        self._apaches: Reached | None = None  # Apache's progress, while only its file has it
-        self._adopted: deque[tuple[Reached, int]] = deque(maxlen=ADOPTED_MAX)
+        self._apaches: DoneBefore | None = None  # Apache's progress, while only its file has it
+        self._adopted: deque[tuple[DoneBefore, int]] = deque(maxlen=ADOPTED_MAX)
         self._has_old_files = False
         self.is_stalled = False
         self._working = trio.Lock()
@@ -228,13 +228,13 @@ class TimerService:
         now_ms = self._clock.wall_ms()
         if not due or not self._may_append() or due[-1][0] >= now_ms // 1_000:
             return False
-        reached: tuple[Reached, ...] = ()
+        reached: tuple[DoneBefore, ...] = ()
         with self._store.retention.reserve():
             try:
                 for (second, offset), timer in zip(due, timers, strict=False):
                     self._deliver_one(offset, timer, now_ms)
                     pending.remove(offset)
-                    reached = (Reached(second, offset + 1, pending.end),)
+                    reached = (DoneBefore(second, offset + 1, pending.end),)
             finally:
                 tracker.progress = tracker.progress.joined(TimerProgress(pending.floor, reached))
                 self._log_progress()
@@ -317,7 +317,7 @@ class TimerService:
             self._apaches, self._has_old_files = None, True
             self._wake.set()
 
-    def _within_queue(self, reached: Reached | None) -> Reached | None:
+    def _within_queue(self, reached: DoneBefore | None) -> DoneBefore | None:
         """Apache's progress may be ahead of this log, and must not cover timers of the future."""
         return reached and reached._replace(end=min(reached.end, self.tracker.end_of(TIMERS)))
 

@@ -7,7 +7,7 @@ import pytest
 
 from broker_trio.broker.timers import pending, sorted_numbers
 from broker_trio.broker.timers.pending import PendingTimers
-from broker_trio.broker.timers.progress import Reached, TimerProgress
+from broker_trio.broker.timers.progress import DoneBefore, TimerProgress
 from broker_trio.broker.timers.records import Timer
 from broker_trio.runtime.slices import at_once
 
@@ -57,7 +57,7 @@ def test_joined_progress_covers_the_union():
     for _ in range(100):
         joined, covered = TimerProgress(), set()
         for _ in range(4):
-            one = TimerProgress(rng.randrange(3), (Reached(*rng.choices(range(8), k=3)),))
+            one = TimerProgress(rng.randrange(3), (DoneBefore(*rng.choices(range(8), k=3)),))
             joined = joined.joined(one)
             covered |= {point for point in points if one.covers(*point)}
         assert {point for point in points if joined.covers(*point)} == covered

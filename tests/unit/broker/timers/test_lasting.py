@@ -5,7 +5,7 @@ import trio
 from msgspec.structs import replace
 
 from broker_trio.broker.timers import apache_files, moving
-from broker_trio.broker.timers.progress import Reached, TimerProgress
+from broker_trio.broker.timers.progress import DoneBefore, TimerProgress
 from broker_trio.broker.timers.records import progress_record
 from broker_trio.model.names import TIMER_TOPIC
 from broker_trio.sim.clock import START_MS
@@ -144,7 +144,7 @@ async def test_apaches_timers_go_on_from_its_checkpoint(autojump_clock, disk):
         for body in (b"rolled", b"recalled"):
             stored(broker, body, 50, TIMER_ROLL_TIMES="1")
         stored(broker, b"unread", -9)
-        await apache_files.save(disk, Reached(START_S - 5, 0, 7))
+        await apache_files.save(disk, DoneBefore(START_S - 5, 0, 7))
     async with running(*SERVICES, disk=disk) as broker:
         await trio.sleep(2)
         assert not disk.exists(apache_files.CHECKPOINT_PATH)
@@ -160,8 +160,8 @@ async def test_a_follower_takes_progress_only_with_the_log(autojump_clock):
         timers.owns = lambda: False
         stored(broker, b"a", -9), stored(broker, b"b", -5)
         end = broker.store.log.max_offset
-        timers.adopt(apache_files.checkpoint_of(Reached(START_S - 5, 0, 2)), end)
-        timers.adopt(apache_files.checkpoint_of(Reached(START_S, 0, 2)), end + 100)
+        timers.adopt(apache_files.checkpoint_of(DoneBefore(START_S - 5, 0, 2)), end)
+        timers.adopt(apache_files.checkpoint_of(DoneBefore(START_S, 0, 2)), end + 100)
         await trio.sleep(3)
         assert (bodies(broker), pending(broker)) == ([], 1)
         timers.owns = lambda: True
