@@ -80,6 +80,11 @@ CHOICES: Final = (
         "604, so that success always means that the message does not come",
     ),
     (
+        "a recall is stored",
+        "`TIMER_DEL_UNIQKEY` is the bare message id; earlier source code put `topic+` before it",
+        "the same, and both forms are read. It cancels only timers of its own topic",
+    ),
+    (
         "a recall comes in the last second before the delivery",
         "604",
         "it succeeds. Recalls are always on, and timers reach 40 days instead of 3",

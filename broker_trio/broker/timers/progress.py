@@ -1,8 +1,8 @@
 """Describes which timers are done: delivered, recalled, or replaced by a copy.
 
-Timers are delivered in the order of (second, queue offset), so one `DoneBefore` normally describes all
-deliveries. It covers only the timers that were stored by then. A timer for an earlier second that
-is stored later, as after a step back of the clock, stays pending and gets a `DoneBefore` of its own.
+Timers are delivered in the order of (second, queue offset), so one `DoneBefore` normally describes
+all deliveries. It covers only the timers that were stored by then. A timer for an earlier second
+that is stored later, as after a step back of the clock, stays pending and needs another.
 
 The master appends the whole `TimerProgress` to the commit log behind each batch of deliveries. So
 it is flushed, replicated and cut together with them, and is never ahead of them.

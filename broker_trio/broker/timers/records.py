@@ -86,7 +86,9 @@ def timer_of(data: bytes) -> Timer | None:
     if topic is None or not 0 < second <= SECOND_MAX:
         return None
     recalled = find_property(raw, b"TIMER_DEL_UNIQKEY")
-    key = recalled.removeprefix(topic + b"+") if recalled else find_property(raw, b"UNIQ_KEY")
+    key = find_property(raw, b"UNIQ_KEY")
+    if recalled is not None and recalled != key:
+        key = recalled.removeprefix(topic + b"+")  # some of Apache's releases put the topic first
     return Timer(
         info.queue_offset,
         position,
@@ -149,8 +151,8 @@ def recall_of(name: TimerName, born_host: bytes, now_ms: int) -> Draft:
     """Return the record that cancels a timer. Raises `Refused` for too long a key."""
     second, topic, key = name
     properties = (
-        b"TAGS\x01%b\x02UNIQ_KEY\x01%b\x02TIMER_DEL_UNIQKEY\x01%b+%b\x02TIMER_DELIVER_MS\x01%d\x02%b"
-        % (RECALL_TAG, key, topic.encode(), key, second * 1_000 + 1, waiting(second, topic, 0))
+        b"TAGS\x01%b\x02UNIQ_KEY\x01%b\x02TIMER_DEL_UNIQKEY\x01%b\x02TIMER_DELIVER_MS\x01%d\x02%b"
+        % (RECALL_TAG, key, key, second * 1_000 + 1, waiting(second, topic, 0))
     )
     checked(properties + bytes(LATER_BYTES))
     sys_flag = SysFlag.BORNHOST_V6 if len(born_host) == 20 else 0

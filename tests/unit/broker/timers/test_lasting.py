@@ -140,7 +140,7 @@ async def test_apaches_timers_go_on_from_its_checkpoint(autojump_clock, disk):
     """Its rolled copies count once, also behind their recall, and the log takes the checkpoint."""
     async with running("persister", disk=disk) as broker:
         stored(broker, b"rolled", 50), stored(broker, b"recalled", 50), stored(broker, b"done", -9)
-        stored(broker, b"overdue", -5), stored(broker, b"0", 50, TIMER_DEL_UNIQKEY="recalled")
+        stored(broker, b"overdue", -5), stored(broker, b"0", 50, TIMER_DEL_UNIQKEY="T+recalled")
         for body in (b"rolled", b"recalled"):
             stored(broker, body, 50, TIMER_ROLL_TIMES="1")
         stored(broker, b"unread", -9)
