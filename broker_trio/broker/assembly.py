@@ -48,7 +48,8 @@ from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.table_file import Persister
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.broker.timers.intake import TimerIntake
-from broker_trio.broker.timers.requests import TimerRequests
+from broker_trio.broker.timers.listing import TimerListing
+from broker_trio.broker.timers.recalls import Recalls
 from broker_trio.broker.timers.samples import timer_runtime
 from broker_trio.broker.timers.service import TimerService
 from broker_trio.broker.transactions.service import BrokerTransactions
@@ -108,7 +109,7 @@ class BrokerParts:
             *self._for_clients(clock, entropy, config),
             *self._for_transactions(clock, config),
             *self._for_tools(clock, disk, config),
-            self._for_timers(clock, config),
+            *self._for_timers(clock, config),
         )
 
     def _build_tables(self, clock: Clock, disk: Disk, config: BrokerConfig) -> None:
@@ -233,12 +234,12 @@ class BrokerParts:
             self.runtime,
         )
 
-    def _for_timers(self, clock: Clock, config: BrokerConfig) -> RequestService:
+    def _for_timers(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
         timers = self.timers
         self.send.diversions[TIMER_TOPIC] = TimerIntake(timers, clock, self.stats, config)
         self.runtime.timers = partial(timer_runtime, timers)
-        self.recalls = TimerRequests(timers, self.store, self.admission, self.topics, clock, config)
-        return self.recalls
+        self.recalls = Recalls(timers, self.store, self.admission, self.topics, clock, config)
+        return self.recalls, TimerListing(timers, self.store, clock, config)
 
     def load(self, config: BrokerConfig) -> None:
         """Read every table, and reconcile it with the recovered commit log."""
@@ -287,7 +288,9 @@ class BrokerParts:
         link = PassLink(RemotingClient(through(network)), replica.settings.peer, keys, name)
         detour = self.detour = Detour(replica, acks, self.admission, autopilot.memory, link, clock)
         replay = SendReplay(
-            Dispatcher(self._routes(self.send, self.retry, self.transactions.requests)),
+            Dispatcher(
+                self._routes(self.send, self.retry, self.recalls, self.transactions.requests)
+            ),
             self.send,
             self.store,
         )

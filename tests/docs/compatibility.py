@@ -64,7 +64,7 @@ This page is generated from the dispatch tables; a test keeps it current
 Header serialisations: JSON (0), ROCKETMQ (1) and, between our own programs, CBOR (2).
 A request is answered in the one it came in.
 What does not exist yet is refused as the feature that is switched off in Apache's broker:
-timer properties 1, SQL92 filters 1.
+SQL92 filters 1.
 It is never stored or delivered as something else.
 """
 

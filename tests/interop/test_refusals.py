@@ -14,24 +14,6 @@ MESSAGE_ILLEGAL = 13
 INVALID_PARAMETER = 29
 
 
-@pytest.mark.parametrize(
-    ("kind", "options", "code"),
-    [("sync", {"timer": 3}, SYSTEM_ERROR)],
-    ids=["timer"],
-)
-def test_a_send_that_needs_what_is_off_is_refused_and_not_stored(
-    cluster: Cluster, driver: Driver, topic: str, group: str, kind: str,
-    options: dict[str, int], code: int,
-) -> None:  # fmt: skip
-    """Timer messages 1; an ordinary message behind them is alone in the topic."""
-    with pytest.raises(ClientError) as caught:
-        driver.ask(cluster, "send", kind, topic, 1, body="refused", **options)
-    assert caught.value.code == code
-    driver.ask(cluster, "send", "sync", topic, 1)
-    messages = driver.ask(cluster, "pull", group, topic)
-    assert [message["body"] for message in messages] == ["m0"]
-
-
 def test_a_subscription_by_sql_is_refused_when_the_consumer_starts(
     cluster: Cluster, driver: Driver, topic: str, group: str
 ) -> None:

@@ -145,8 +145,8 @@ class Detour:
         return response
 
     def guarded(self, route: Route[Any]) -> Route[Any]:
-        """Wrap CONSUMER_SEND_MSG_BACK, whose task asks for admission only after a read."""
-        if route.code != RequestCode.CONSUMER_SEND_MSG_BACK:
+        """Wrap the requests whose task asks for admission only after a read."""
+        if route.code not in {RequestCode.CONSUMER_SEND_MSG_BACK, RequestCode.RECALL_MESSAGE}:
             return route
 
         def handle(request: Request, header: object) -> Response | Parked | Later:

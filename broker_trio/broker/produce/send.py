@@ -94,7 +94,7 @@ class Send:
         topics.on_change.append(self._forget)
 
     def routes(self) -> tuple[Route[SendMessageRequestHeader], ...]:
-        note = "timer properties 1, inner batches 13"
+        note = "inner batches 13"
         kinds: dict[RequestCode, type[SendMessageRequestHeader]] = {
             RequestCode.SEND_MESSAGE: SendMessageRequestHeader,
             RequestCode.SEND_MESSAGE_V2: SendMessageV2RequestHeader,
@@ -208,7 +208,6 @@ class Send:
             or target.is_retry
             or target.needs_keys
             or not self._scanner.has_shape(before, after)
-            or (scanned.diverted_to and diversion is None)
             or scanned.special
             or not scanned.wait
             or header.batch
@@ -287,7 +286,7 @@ class Send:
         if scanned.special or target.is_retry:
             draft = self._special(draft, scanned, header)
         if scanned.diverted_to:
-            diversion = self._diversion(scanned.diverted_to)
+            diversion = self.diversions[scanned.diverted_to]
             appended, scanned.recall_handle = diversion.append(appender, draft, scanned.uniq_key)
         else:
             appended = appender.append(draft)
@@ -296,14 +295,6 @@ class Send:
             target.stats.note_delayed(appended.size)
         message_id = f"{self.id_prefix}{appended.physical_offset:016X}"
         return self._answer(request, asked, appended, message_id, scanned)
-
-    def _diversion(self, topic: str) -> Diversion:
-        diversion = self.diversions.get(topic)
-        if diversion is None:
-            raise Refused(
-                ResponseCode.SYSTEM_ERROR, "timer messages are not enabled on this broker"
-            )
-        return diversion
 
     def _special(self, draft: Draft, scanned: Scanned, header: SendMessageRequestHeader) -> Draft:
         """Rewrite a delayed message, or one that is sent to a retry topic."""

@@ -8,8 +8,8 @@ from grafana.src.alerts.groups import GROUPS
 from grafana.src.alerts.monitoring import MONITORING
 from grafana.src.alerts.nameservers import NAMESERVERS
 from grafana.src.alerts.pairs import PAIRS
-from grafana.src.alerts.transactions import TRANSACTIONS
 from grafana.src.alerts.timers import TIMERS
+from grafana.src.alerts.transactions import TRANSACTIONS
 
 BY_GROUP: Final[dict[str, tuple[AlertRule, ...]]] = {
     "brokers": BROKERS,

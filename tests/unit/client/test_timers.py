@@ -85,7 +85,7 @@ async def test_a_handle_outlives_its_client(rocketmq_simulated):
 
 async def test_timers_are_listed_in_pages(rocketmq_simulated, monkeypatch):
     """In the order of delivery, by topic or key."""
-    monkeypatch.setattr("broker_trio.broker.timers.requests.LISTED_MAX", 2)
+    monkeypatch.setattr("broker_trio.broker.timers.listing.LISTED_MAX", 2)
     async with rocketmq_simulated.connect() as mq:
         for number, delay in enumerate((500, 400, 400, 400, 100)):
             await mq.send("t", "x", delay=delay, keys=[f"k{number}"])

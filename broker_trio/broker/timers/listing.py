@@ -1,0 +1,127 @@
+"""Lists and counts the pending timers, for commands and for Apache's slaves."""
+
+from functools import partial
+from typing import Any, Final, final
+
+import msgspec
+import trio
+
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.timers import apache_files
+from broker_trio.broker.timers.progress import DoneBefore
+from broker_trio.broker.timers.recalls import catch_up
+from broker_trio.broker.timers.records import Timer, second_of, timer_of
+from broker_trio.broker.timers.service import TimerService
+from broker_trio.model.codes import RequestCode
+from broker_trio.model.message import PROPERTY_KEYS, PROPERTY_TAGS
+from broker_trio.model.names import TIMER_TOPIC
+from broker_trio.remoting.dispatch import Request, Response, Route
+from broker_trio.runtime.seams import Clock
+from broker_trio.store.store import Store
+from broker_trio.wire.bodies.coding.codec import encode_body
+from broker_trio.wire.records.record import decode_record
+from broker_trio.wire.timers import (
+    ListTimersRequestHeader,
+    PendingTimer,
+    TimerList,
+    encode_handles,
+)
+
+LISTED_MAX: Final = 100  # in one answer
+SCANNED_AT_ONCE: Final = 1_024
+
+
+@final
+class TimerListing:
+    """Handles LIST_TIMERS, GET_TIMER_CHECK_POINT and GET_TIMER_METRICS."""
+
+    def __init__(
+        self, timers: TimerService, store: Store, clock: Clock, config: BrokerConfig
+    ) -> None:
+        self._timers, self._store, self._clock, self._config = timers, store, clock, config
+
+    def routes(self) -> tuple[Route[Any], ...]:
+        return (
+            Route(
+                RequestCode.LIST_TIMERS,
+                ListTimersRequestHeader,
+                lambda request, header: partial(self._list, request, header),
+                note="ours: pending timers",
+            ),
+            Route(RequestCode.GET_TIMER_CHECK_POINT, None, self.checkpoint),
+            Route(RequestCode.GET_TIMER_METRICS, None, self.metrics),
+        )
+
+    async def _list(self, request: Request, header: ListTimersRequestHeader) -> Response:
+        """LIST_TIMERS (26311)."""
+        await catch_up(self._timers)
+        most = min(header.count, LISTED_MAX)
+        if most <= 0:
+            found = []
+        elif header.key is None:
+            found = await self._next(header, most)
+        else:
+            found = (await self._with_key(header.topic, header.key))[:most]
+        counts = {one: n for one, n in self._counts().items() if header.topic in {None, one}}
+        answer = TimerList(found, counts, self._timers.late_ms)
+        return Response(body=encode_body(answer, request.command.serialize))
+
+    async def _next(self, header: ListTimersRequestHeader, most: int) -> list[PendingTimer]:
+        tracker, found = self._timers.tracker, list[PendingTimer]()
+        pending, after = tracker.pending, (second_of(header.after_due_ms), header.after_offset)
+        for page in pending.in_order(SCANNED_AT_ONCE, after=after):
+            for offset in [at for _, at in page if pending.may_be_of(at, header.topic)]:
+                (timer,) = await tracker.read((offset,))
+                if timer is not None and header.topic in {None, timer.topic}:
+                    found.append(self._shown(timer))
+                if len(found) == most:
+                    return found
+                await trio.lowlevel.checkpoint()
+            await trio.lowlevel.checkpoint()
+        return found
+
+    async def _with_key(self, topic: str | None, key: str) -> list[PendingTimer]:
+        most = self._config.store.query_count_max
+        stored = await self._store.reader.query_by_key(TIMER_TOPIC, key, most, 0, 2**62)
+        return [
+            self._shown(timer)
+            for timer in filter(None, map(timer_of, stored))
+            if timer.offset in self._timers.tracker.pending
+            and not timer.is_recall
+            and topic in {None, timer.topic}
+        ]
+
+    def _shown(self, timer: Timer) -> PendingTimer:
+        message, broker_name = decode_record(timer.data), self._config.broker_name
+        (handle,) = encode_handles(timer.topic, broker_name, timer.second, (timer.key,))
+        return PendingTimer(
+            broker_name=broker_name,
+            topic=timer.topic,
+            message_id=timer.key.decode("utf-8", "replace"),
+            due_ms=(timer.second + 1) * 1_000,
+            born_ms=message.born_timestamp_ms,
+            tag=message.properties.get(PROPERTY_TAGS, ""),
+            keys=message.properties.get(PROPERTY_KEYS, ""),
+            body_bytes=len(message.stored_body),
+            offset=timer.offset,
+            recall_handle=handle.decode(),
+        )
+
+    def _counts(self) -> dict[str, int]:
+        counts = self._timers.tracker.pending.by_topic
+        return {topic: count for topic, count in counts.items() if topic and count}
+
+    # -- for Apache's slaves ----------------------------------------------------------------------
+
+    def checkpoint(self, _request: Request, _header: None) -> Response:
+        """GET_TIMER_CHECK_POINT (60): the second before which all timers are done."""
+        tracker, now_s = self._timers.tracker, self._clock.wall_ms() // 1_000
+        second = min(tracker.pending.first_second or now_s, now_s)
+        return Response(body=apache_files.checkpoint_of(DoneBefore(second, 0, tracker.pending.end)))
+
+    def metrics(self, _request: Request, _header: None) -> Response:
+        """GET_TIMER_METRICS (61): the pending timers by topic."""
+        now_ms = self._clock.wall_ms()
+        counts = {topic: {"count": n, "timeStamp": now_ms} for topic, n in self._counts().items()}
+        version = {"counter": now_ms, "stateVersion": 0, "timestamp": now_ms}
+        return Response(body=msgspec.json.encode({"dataVersion": version, "timingCount": counts}))

@@ -1,0 +1,125 @@
+"""Cancels timers by their recall handles.
+
+A recall succeeds only if the message will not be delivered, and is as durable as a send. Repeating
+it succeeds until the message's time. A handle that names no pending timer stores nothing.
+"""
+
+from functools import partial
+from typing import Any, Final, final
+
+import trio
+
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.pair.acks import REMARKS, AckOutcome, Acks
+from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.broker.timers.records import TimerName, recall_of
+from broker_trio.broker.timers.service import TimerService
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.hosts import encode_host
+from broker_trio.remoting.dispatch import Later, Request, Response, Route
+from broker_trio.runtime.seams import Clock
+from broker_trio.store.store import Store
+from broker_trio.wire.timers import (
+    RecallMessageRequestHeader,
+    decode_handle,
+)
+
+CATCH_UP_S: Final = 2.0
+
+
+async def catch_up(timers: TimerService) -> None:
+    """Wait until the index has all stored timers. Raises `Refused` if that takes too long."""
+    with trio.move_on_after(CATCH_UP_S):
+        await timers.caught_up()
+        return
+    raise Refused(
+        ResponseCode.SYSTEM_BUSY,
+        f"the newest timers were not confirmed and read within {CATCH_UP_S:g} s, "
+        f"{timers.tracker.behind} are unread: try again",
+    )
+
+
+def _illegal(cause: str) -> Refused:
+    return Refused(ResponseCode.ILLEGAL_OPERATION, f"recall failed, {cause}")
+
+
+@final
+class Recalls:
+    """Handles RECALL_MESSAGE."""
+
+    def __init__(
+        self,
+        timers: TimerService,
+        store: Store,
+        admission: Admission,
+        topics: BrokerTopics,
+        clock: Clock,
+        config: BrokerConfig,
+    ) -> None:
+        self._timers, self._store, self._admission = timers, store, admission
+        self._topics, self._clock, self._config = topics, clock, config
+        self.acks: Acks | None = None  # of a broker in a pair
+
+    def routes(self) -> tuple[Route[Any], ...]:
+        return (
+            Route(
+                RequestCode.RECALL_MESSAGE,
+                RecallMessageRequestHeader,
+                self.recall,
+                note="604 for a handle that names no pending timer",
+                processor="send",
+            ),
+        )
+
+    def recall(self, request: Request, header: RecallMessageRequestHeader) -> Later:
+        """RECALL_MESSAGE (370): check the handle; a task looks the timer up."""
+        if not self._timers.owns():
+            raise Refused(ResponseCode.SLAVE_NOT_AVAILABLE, "recall failed, this broker is a slave")
+        if self._topics.get(header.topic) is None:
+            text = f"recall failed, there is no topic {header.topic[:255]!r}"
+            raise Refused(ResponseCode.TOPIC_NOT_EXIST, text)
+        try:
+            handle = decode_handle(header.recall_handle)
+        except ValueError as error:
+            raise _illegal(str(error)) from error
+        if handle.topic != header.topic:
+            raise _illegal(f"the handle is of topic {handle.topic}, not of {header.topic}")
+        if handle.broker_name != self._config.broker_name:
+            own = self._config.broker_name
+            raise _illegal(f"the handle is of broker {handle.broker_name!r}, this is {own}")
+        return partial(self._recall, request, (handle.second, handle.topic, handle.key))
+
+    async def _recall(self, request: Request, name: TimerName) -> Response:
+        await catch_up(self._timers)
+        timers, tracker, now_ms = self._timers, self._timers.tracker, self._clock.wall_ms()
+        waits = await tracker.has(name, recall=False)
+        known = waits or await tracker.has(name, recall=True)
+        message_id = name[2].decode("utf-8", "replace")
+        if timers.is_due(name[0]):
+            ago_s = max(0, now_ms // 1_000 - name[0] - 1)
+            raise _illegal(f"message {message_id[:64]!r} was due {ago_s} s ago")
+        if not known:
+            raise _illegal(f"no message {message_id[:64]!r} is pending for that time")
+        if waits:
+            draft = recall_of(name, encode_host(request.session.peer_address), now_ms)
+            with self._store.retention.reserve():
+                self._admission.admit(None, 1, 1).append(draft)
+            timers.events["recalled"] += 1
+        self._store.write_out()
+        await self._durable(self._store.log.max_offset)
+        return Response(ext={"msgId": message_id, "MSG_REGION": self._config.region_id})
+
+    async def _durable(self, physical_end: int) -> None:
+        outcome = AckOutcome.OK
+        if self.acks is not None:
+            outcome = await self.acks.confirmed(physical_end)
+        elif self._store.is_sync:
+            with trio.move_on_after(self._config.store.flush_timeout_ms / 1_000) as waiting:
+                await self._store.wait_flushed(physical_end)
+            if waiting.cancelled_caught:
+                outcome = AckOutcome.NOT_FLUSHED
+        if outcome is not AckOutcome.OK:
+            text = f"the recall may not last, repeat it: {REMARKS[outcome]}"
+            raise Refused(ResponseCode.SYSTEM_ERROR, text)
