@@ -9,12 +9,14 @@
 A broker that is cancelled ends as if it were killed, and the next start recovers its store.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import final
 
 import structlog
 import trio
 
+from broker_trio.access.control import AccessControl
+from broker_trio.access.secret_file import SigningFile
 from broker_trio.broker.address.listening import floating_addresses, register_floating
 from broker_trio.broker.apache.follower import Classic, serving
 from broker_trio.broker.apache.samples import classic_samples
@@ -31,6 +33,7 @@ from broker_trio.metrics import http
 from broker_trio.metrics.collector import Identity, MetricsCollector, Sample
 from broker_trio.metrics.exposition import Exposition
 from broker_trio.metrics.tls_samples import tls_samples
+from broker_trio.model.access.account import Account
 from broker_trio.model.addresses import VIP_OFFSET, neighbour
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.hosts import encode_host
@@ -54,7 +57,7 @@ class BrokerApp:
     """One broker process. `address` and `http_address` are the bound ones once it has started.
 
     Raises `ConfigError` for settings that `check` refuses. `process_id` is written into the file
-    `abort`, for operators to read.
+    `abort`, for operators to read. `accounts` are in its table from the start.
     """
 
     def __init__(
@@ -69,6 +72,7 @@ class BrokerApp:
         pair_key: bytes = b"",
         read_file: ReadFile = host.read_file,
         tls: Tls = openssl.load,
+        accounts: Sequence[Account] = (),
     ) -> None:
         """`pair_key` is a key that never changes, in place of the files of `[replication]`."""
         if problems := check(config):
@@ -82,6 +86,13 @@ class BrokerApp:
         self.http_address = ""
         self.parts: BrokerParts | None = None
         self.tls = TlsNetwork(network, config.tls, read_file, tls)
+        self.access = AccessControl(
+            clock, disk, self.tls, read_file, config, config.nameservers, is_nameserver=False
+        )
+        self.access.pair_keys, self._accounts = lambda: self.pair_keys.all, accounts
+        self._at_apache = SigningFile(
+            config.classic.user, "classic.secret_file", config.classic.secret_file, read_file
+        )
         self._clock, self._disk, self._network = clock, disk, self.tls
         self._entropy, self._config = entropy, config
         self._process_id = process_id
@@ -103,11 +114,12 @@ class BrokerApp:
             where = await self._network.listen(where)
         bound = where if isinstance(where, str) else where.address
         self.address = self.address or bound
-        client = RemotingClient(through(self._network), on_disconnect=self._disconnected)
+        client = self.access.client(self._disconnected)
         async with client, trio.open_nursery() as nursery:
             nursery.start_soon(self.tls.watch, self._clock)
             if self._read_keys is not None:
                 nursery.start_soon(self.pair_keys.watch, self._config.replication, self._read_keys)
+            self.access.load(self._accounts)
             watched = self._disk.exists(ABORT_PATH)
             if watched:  # recovery may be long
                 await self._open_http(nursery)
@@ -143,6 +155,7 @@ class BrokerApp:
         observed = http.Observed(
             Exposition(collector),
             self.readiness,
+            self.access.admits,
             tls=self.tls,
             hides_reasons=config.auth.mode == "enforcing",
         )
@@ -161,10 +174,12 @@ class BrokerApp:
             accept_damage=self._config.accept_damage,
         )
         await nursery.start(store.run)
+        await self.access.start(nursery)
         self._not_ready = "reading topics, groups and offsets"
         parts = self.parts = BrokerParts(
             self._clock, self._disk, self._entropy, self._config, self.address, store, client
         )
+        parts.access = self.access
         parts.load(self._config)
         tables = Tables(
             parts.topics, parts.groups, parts.offsets, parts.schedule, store, parts.timers.adopt
@@ -180,7 +195,7 @@ class BrokerApp:
                 clock=self._clock,
                 disk=self._disk,
                 network=self._network,
-                client=client,
+                client=await nursery.start(self._apache_client),
                 config=self._config,
                 address=self.address,
             )
@@ -190,6 +205,12 @@ class BrokerApp:
             await nursery.start(parts.ha.serving.run)
         self._not_ready = "opening the doors"
         return parts
+
+    async def _apache_client(self, *, task_status: trio.TaskStatus[RemotingClient]) -> None:
+        """Keep a client for the Apache master, which knows `classic.user` and not our programs."""
+        async with RemotingClient(through(self._network), sign=self._at_apache.sign) as client:
+            task_status.started(client)
+            await self._at_apache.watch()
 
     async def _open_pair(self, parts: BrokerParts, tables: Tables) -> None:
         self._not_ready = "joining the pair"
@@ -201,13 +222,14 @@ class BrokerApp:
             config=self._config,
             address=self.address,
             keys=self.pair_keys,
+            sign=self.access.inner.sign,
             store=parts.store,
             tables=tables,
             schedule=parts.schedule,
             stats=parts.stats,
         )
         parts.join(pairing)
-        parts.pass_on(self._clock, self._network, self._entropy, self.pair_keys)
+        parts.pass_on(self._clock, self.access.client(), self._entropy, self.pair_keys)
 
     async def _listen(
         self,
@@ -225,6 +247,8 @@ class BrokerApp:
             batch_sent=parts.store.dispatch_written,
             on_close=parts.closed,
         )
+        self.access.connections = server.connections
+        self.access.client_id_of = parts.sessions.client_id_of
         async with trio.open_nursery() as listeners:
             await listeners.start(server.serve, where)
             if self._config.vip_channel and isinstance(where, str):
@@ -260,7 +284,8 @@ class BrokerApp:
 
     def _samples(self) -> Iterator[Sample]:
         """The samples of one scrape; most of them exist only once the broker serves."""
-        ready = not self._not_ready
+        ready = self.readiness().ready
+        yield from self.access.samples()
         yield from process_samples(self._config, self.address, ready=ready, role=self._role())
         if self._store is not None:
             yield from recovery_samples(self._store.progress)
@@ -292,13 +317,14 @@ class BrokerApp:
 
     def readiness(self) -> http.Readiness:
         """The answer of /readyz."""
-        if not self._not_ready:
+        reason = self._not_ready or self.access.not_ready
+        if not reason:
             return http.Readiness(ready=True)
         shares = {}
         if self._store is not None:
             progress = self._store.progress
             shares[progress.phase] = progress.bytes_done / max(1, progress.bytes_total)
-        return http.Readiness(ready=False, reasons=(self._not_ready,), progress=shares)
+        return http.Readiness(ready=False, reasons=(reason,), progress=shares)
 
     def _say_hello(self) -> None:
         config = self._config

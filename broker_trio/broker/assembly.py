@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Any, Protocol, final
 
+from broker_trio.access.control import AccessControl
 from broker_trio.broker.admin.connections import ConnectionAdmin
 from broker_trio.broker.admin.facts import FactsAdmin
 from broker_trio.broker.admin.groups import GroupAdmin
@@ -57,11 +58,10 @@ from broker_trio.model.addresses import neighbour
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import encode_host
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
-from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Dispatcher, Route, Session
 from broker_trio.runtime.loop_lag import LoopLag
-from broker_trio.runtime.seams import Clock, Disk, Entropy, Network
+from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.runtime.supervise import Service
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.store import Store
@@ -88,6 +88,7 @@ class BrokerParts:
         client: RemotingClient,
     ) -> None:
         self.store, self._client = store, client
+        self.access: AccessControl | None = None
         self.pairing: Pairing | None = None
         self.classic: Classic | None = None
         self.detour: Detour | None = None
@@ -279,21 +280,20 @@ class BrokerParts:
         self.timers.owns = lambda: pairing.replica.owns
         self.recalls.acks = pairing.replication.acks
 
-    def pass_on(self, clock: Clock, network: Network, entropy: Entropy, keys: PairKeys) -> None:
+    def pass_on(
+        self, clock: Clock, client: RemotingClient, entropy: Entropy, keys: PairKeys
+    ) -> None:
         """After `join`: hold or pass on the sends that a replica with automatic takeover gets."""
         pairing, name = self.pairing, self.identity.broker_name
         if pairing is None or pairing.autopilot is None:
             return
         replica, acks, autopilot = pairing.replica, pairing.replication.acks, pairing.autopilot
-        link = PassLink(RemotingClient(through(network)), replica.settings.peer, keys, name)
+        link = PassLink(client, replica.settings.peer, keys, name)
         detour = self.detour = Detour(replica, acks, self.admission, autopilot.memory, link, clock)
-        replay = SendReplay(
-            Dispatcher(
-                self._routes(self.send, self.retry, self.recalls, self.transactions.requests)
-            ),
-            self.send,
-            self.store,
-        )
+        routes = self._routes(self.send, self.retry, self.recalls, self.transactions.requests)
+        if self.access is not None and self.access.gate is not None:
+            routes = map(self.access.gate.passed_on, routes)
+        replay = SendReplay(Dispatcher(routes), self.send, self.store)
         self.lingering = Lingering(detour, autopilot, self.stats, clock)
         self.requests += (PassReceiver(replay, detour.stores_directly, keys, name, entropy),)
         self._passing = (replay.run, partial(detour.run, replay), self.lingering.run)
@@ -323,11 +323,15 @@ class BrokerParts:
         self.held.session_closed(session)
         self.send.session_closed(session)
         self.sessions.closed(session)
+        if self.access is not None:
+            self.access.closed(session)
 
     def dispatcher(self) -> Dispatcher:
         """All routes of the broker."""
-        routes = self._routes(*self.requests)
-        return Dispatcher(routes, Bursts(self.send).take, RequestCode.SEND_MESSAGE_V2)
+        routes, gate = self._routes(*self.requests), None
+        if self.access is not None:
+            routes, gate = self.access.guarded(routes), self.access.gate
+        return Dispatcher(routes, Bursts(self.send, gate).take, RequestCode.SEND_MESSAGE_V2)
 
     def _routes(self, *services: RequestService) -> Iterable[Route[Any]]:
         routes: Iterable[Route[Any]] = (route for one in services for route in one.routes())

@@ -164,6 +164,11 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     classic: ClassicSection = ClassicSection()
     auth: AuthSection = AuthSection()
 
+    @property
+    def may_be_reached(self) -> bool:
+        """Whether it may listen on addresses that other machines can reach."""
+        return self.allow_insecure_listen or self.auth.mode == self.tls.mode == "enforcing"
+
 
 class Settings(msgspec.Struct, kw_only=True, rename="camel"):
     """The settings that UPDATE_BROKER_CONFIG (25) may change until a restart; Apache's defaults.
@@ -189,7 +194,7 @@ class Settings(msgspec.Struct, kw_only=True, rename="camel"):
 def check(config: BrokerConfig) -> list[str]:
     """The violations of rules that span several fields; empty if the configuration is usable."""
     problems = door_problems(
-        config.listen, config.http.address, allow_insecure_listen=config.allow_insecure_listen
+        config.listen, config.http.address, may_be_reached=config.may_be_reached
     )
     problems += [
         f"{name} is empty"
@@ -259,7 +264,7 @@ def _pair_problems(config: BrokerConfig) -> list[str]:
             "(head -c 32 /dev/urandom > FILE; chmod 600 FILE)"
         )
     problem = pair.listen and listen_problem(
-        "replication.listen", pair.listen, allow_insecure_listen=config.allow_insecure_listen
+        "replication.listen", pair.listen, may_be_reached=config.may_be_reached
     )
     if problem:
         problems.append(problem)
@@ -278,7 +283,7 @@ def _floating_problems(config: BrokerConfig) -> list[str]:
     ):
         return [f"{name}: {problem}"]
     door = f"{wanted}:{config.listen.rpartition(':')[2]}"
-    exposed = listen_problem(name, door, allow_insecure_listen=config.allow_insecure_listen)
+    exposed = listen_problem(name, door, may_be_reached=config.may_be_reached)
     return [exposed] if exposed else []
 
 

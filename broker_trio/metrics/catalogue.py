@@ -21,6 +21,7 @@ from broker_trio.metrics.families import (
     gauge,
     table,
 )
+from broker_trio.metrics.families_access import ACCESS_FAMILIES
 from broker_trio.metrics.families_broker import BROKER_FAMILIES, NATIVE_FAMILIES
 from broker_trio.metrics.families_nameserver import NAMESERVER_FAMILIES, SHARED_FAMILIES
 from broker_trio.metrics.families_pair import PAIR_FAMILIES
@@ -68,6 +69,7 @@ HOST_FAMILIES: Final = table(
 FAMILIES: Final[tuple[Family, ...]] = (
     *SHARED_FAMILIES,
     *TLS_FAMILIES,
+    *ACCESS_FAMILIES,
     *NATIVE_FAMILIES,
     *BROKER_FAMILIES,
     *TRANSACTION_FAMILIES,

@@ -1,5 +1,6 @@
 """Names the standard ports, takes addresses apart, and checks where a program may listen."""
 
+from functools import lru_cache
 from ipaddress import IPv4Address, ip_address
 from typing import Final
 
@@ -27,6 +28,7 @@ def neighbour(address: str, by: int) -> str:
     return f"{host}:{int(port) + by}" if int(port) else address
 
 
+@lru_cache(1_024)
 def is_loopback(address: str) -> bool:
     """Whether only this machine can reach `host:port`."""
     try:
@@ -36,31 +38,30 @@ def is_loopback(address: str) -> bool:
         return False
 
 
-def door_problems(listen: str, http_address: str, *, allow_insecure_listen: bool) -> list[str]:
+def door_problems(listen: str, http_address: str, *, may_be_reached: bool) -> list[str]:
     """Problems of a program's two listening addresses; an empty `http_address` means no HTTP."""
     doors = [("listen", listen)] + ([("http.address", http_address)] if http_address else [])
     found = [
-        listen_problem(name, address, allow_insecure_listen=allow_insecure_listen)
-        for name, address in doors
+        listen_problem(name, address, may_be_reached=may_be_reached) for name, address in doors
     ]
     return [problem for problem in found if problem is not None]
 
 
-def listen_problem(name: str, address: str, *, allow_insecure_listen: bool) -> str | None:
+def listen_problem(name: str, address: str, *, may_be_reached: bool) -> str | None:
     """Why a program must not listen on this address, in one sentence; None if it may.
 
-    `name` is the setting's. There are no accounts and no TLS yet, so an address that other machines
-    can reach needs `allow_insecure_listen`.
+    `name` is the setting's. `may_be_reached`: accounts and TLS are both enforced, or
+    `allow_insecure_listen` is set.
     """
     try:
         split_address(address)
     except ValueError as error:
         return f"{name}: {error}"
-    if is_loopback(address) or allow_insecure_listen:
+    if is_loopback(address) or may_be_reached:
         return None
     return (
-        f"{name} = {address!r} can be reached from other machines, and accounts and TLS do not "
-        "exist yet: set allow_insecure_listen = true to serve it without them, or use 127.0.0.1"
+        f"{name} = {address!r} can be reached from other machines: set auth.mode and tls.mode "
+        'to "enforcing", or allow_insecure_listen = true to serve it without, or use 127.0.0.1'
     )
 
 

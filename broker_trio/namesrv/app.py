@@ -9,15 +9,18 @@ records of pairs are on disk. After a restart the route table is empty, and comp
 one registration interval.
 """
 
+from collections.abc import Sequence
 from typing import Final, final
 
 import structlog
 import trio
 
+from broker_trio.access.control import AccessControl
 from broker_trio.metrics import http
 from broker_trio.metrics.collector import Identity, MetricsCollector, Source
 from broker_trio.metrics.exposition import Exposition
 from broker_trio.metrics.tls_samples import tls_samples
+from broker_trio.model.access.account import Account
 from broker_trio.model.errors import ConfigError
 from broker_trio.namesrv.admin import AdminRequests
 from broker_trio.namesrv.config import NameserverConfig, check
@@ -31,8 +34,6 @@ from broker_trio.namesrv.routes.requests import BrokerRequests, RouteRequests
 from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.namesrv.routes.turns import Turns
 from broker_trio.namesrv.stats import NameserverStats
-from broker_trio.remoting.bridge import through
-from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Dispatcher, Session
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.remoting.tls.network import TlsNetwork
@@ -52,7 +53,7 @@ class NameserverApp:
     """One nameserver. Once started, `address` and `http_address` are those that it listens on.
 
     Raises `ConfigError` for settings that `check` refuses, so that no caller can make it listen on
-    a reachable address without `allow_insecure_listen`.
+    a reachable address unprotected by mistake. `accounts` are in its table from the start.
     """
 
     def __init__(
@@ -64,6 +65,7 @@ class NameserverApp:
         *,
         read_file: ReadFile = host.read_file,
         tls: Tls = openssl.load,
+        accounts: Sequence[Account] = (),
     ) -> None:
         if problems := check(config):
             raise ConfigError("\n".join(problems))
@@ -74,6 +76,10 @@ class NameserverApp:
         self.stats = NameserverStats()
         self._clock, self._disk, self._config = clock, disk, config
         self.tls = TlsNetwork(network, config.tls, read_file, tls)
+        self.access = AccessControl(
+            clock, disk, self.tls, read_file, config, config.witness.others, is_nameserver=True
+        )
+        self._accounts = accounts
         self.turns = Turns()
         brokers = BrokerRequests(clock, self.table, self.kv, self.hot, self.stats, self.turns)
         not_ready_s = config.routes.not_ready_s
@@ -86,10 +92,13 @@ class NameserverApp:
         self.witnessing.on_owner.append(self.table.fence)
         self.table.owner_of = self._owner_of
         asked = (brokers, routes, admin, facts, self.witnessing)
-        self.dispatcher = Dispatcher(route for each in asked for route in each.routes())
+        self.dispatcher = Dispatcher(
+            self.access.guarded(route for each in asked for route in each.routes())
+        )
         self.server = RemotingServer(
             self.tls, self.dispatcher, config.remoting, on_close=self._connection_closed
         )
+        self.access.connections = self.server.connections
         self.lag = LoopLag()
         self._source = NameserverSource(
             clock,
@@ -116,9 +125,11 @@ class NameserverApp:
         """
         self._disk.lock()
         self.kv.load()
+        self.access.load(self._accounts, is_new=self._config.witness.new)
         self.witnessing.load()
-        client = RemotingClient(through(self.tls))
+        client = self.access.client()
         async with client, trio.open_nursery() as services:
+            await self.access.start(services)
             await services.start(self.lag.run)
             services.start_soon(self.witnessing.run, client)
             services.start_soon(self._expire)
@@ -129,6 +140,7 @@ class NameserverApp:
                     observed = http.Observed(
                         self._exposition(),
                         self._readiness,
+                        self.access.admits,
                         tls=self.tls,
                         hides_reasons=self._config.auth.mode == "enforcing",
                     )
@@ -159,6 +171,7 @@ class NameserverApp:
                     connection.scope.cancel()
 
     def _connection_closed(self, session: Session) -> None:
+        self.access.closed(session)
         self.turns.closed(session.id)
         self.witnessing.heard.closed(session.id, self._clock.monotonic())
         lost = self.table.connection_closed(session.id)
@@ -181,8 +194,13 @@ class NameserverApp:
         config = self._config
         identity = Identity(config.cluster_name, "nameserver", config.name or self.address)
         series_max = config.http.series_max
-        sources: list[Source] = [self._source, lambda: tls_samples(self.tls, self.server)]
+        sources: list[Source] = [
+            self._source,
+            self.access.samples,
+            lambda: tls_samples(self.tls, self.server),
+        ]
         return Exposition(MetricsCollector(identity, sources, series_max=series_max))
 
     def _readiness(self) -> http.Readiness:
-        return http.Readiness(True) if self.ready else http.Readiness(False, (NOT_SERVING,))
+        reason = self.access.not_ready if self.ready else NOT_SERVING
+        return http.Readiness(False, (reason,)) if reason else http.Readiness(True)

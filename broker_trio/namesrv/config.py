@@ -85,11 +85,16 @@ class NameserverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     witness: WitnessSection = WitnessSection()
     auth: AuthSection = AuthSection()
 
+    @property
+    def may_be_reached(self) -> bool:
+        """Whether it may listen on addresses that other machines can reach."""
+        return self.allow_insecure_listen or self.auth.mode == self.tls.mode == "enforcing"
+
 
 def check(config: NameserverConfig) -> list[str]:
     """Problems of the settings beyond those of a single field; empty if there are none."""
     problems = door_problems(
-        config.listen, config.http.address, allow_insecure_listen=config.allow_insecure_listen
+        config.listen, config.http.address, may_be_reached=config.may_be_reached
     )
     problems += auth_problems(config.auth)
     problems += config.tls.problems()

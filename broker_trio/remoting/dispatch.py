@@ -19,6 +19,7 @@ from typing import Any, Final, Generic, Protocol, TypeVar, final
 import msgspec
 import structlog
 
+from broker_trio.model.access.policy import Need
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.wire.frames.command import Command, Ext
@@ -71,10 +72,22 @@ class Session(Protocol):
         ...
 
 
+class Caller(Protocol):
+    """The sender of a request, with the rights that its account has now."""
+
+    def require(self, *needs: Need) -> None:
+        """See `Request.require`."""
+        ...
+
+    def may(self, need: Need) -> bool:
+        """Whether `require` would pass; counts and logs nothing."""
+        ...
+
+
 class Request:
     """A request that a handler answers, at most once and from any plain function."""
 
-    __slots__ = ("_answer", "command", "parked", "received", "session")
+    __slots__ = ("_answer", "caller", "command", "parked", "received", "session")
 
     def __init__(
         self,
@@ -84,6 +97,7 @@ class Request:
         answer: Callable[["Request", Response], None],
     ) -> None:
         self.session, self.command, self.received = session, command, received
+        self.caller: Caller | None = None  # None while accounts are disabled
         self.parked = False  # counted against the connection's limit of waiting requests
         self._answer: Callable[[Request, Response], None] | None = answer
 
@@ -96,6 +110,22 @@ class Request:
         answer, self._answer = self._answer, None
         assert answer is not None, f"request {self.command.code} answered twice"
         answer(self, response)
+
+    def require(self, *needs: Need) -> None:
+        """Raise `Refused` if the sender lacks a right; without any, those that let it in."""
+        if self.caller is not None:
+            self.caller.require(*needs)
+
+    def watch(self, seen: Callable[[Response], None]) -> None:
+        """Call `seen` with the answer, before it is sent."""
+        deliver = self._answer
+        assert deliver is not None, f"request {self.command.code} is answered already"
+
+        def answer(request: Request, response: Response) -> None:
+            seen(response)
+            deliver(request, response)
+
+        self._answer = answer
 
     def hold(self) -> "Hold":
         """Keep the answer back until `release` of the returned object is called."""

@@ -35,6 +35,7 @@ from broker_trio.runtime.real_file import RealFile, Threads, write_parts
 from broker_trio.runtime.seams import Buffer, File, Stat, Usage
 
 FILE_MODE: Final = 0o640
+PRIVATE_MODE: Final = 0o600
 FOLDER_MODE: Final = 0o750
 LOCK_NAME: Final = "lock"
 BOOT_ID_PATH: Final = "/proc/sys/kernel/random/boot_id"
@@ -58,9 +59,9 @@ def _write_if_room(descriptor: int, data: bytes) -> None:
             raise
 
 
-def _write_whole(path: str, data: Sequence[Buffer]) -> None:
+def _write_whole(path: str, data: Sequence[Buffer], mode: int = FILE_MODE) -> None:
     """Write a new file and fsync it."""
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, FILE_MODE)
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
     try:
         write_parts(descriptor, data, 0)
         os.fsync(descriptor)
@@ -173,7 +174,9 @@ class RealDisk:
         with open(self._full(path), "rb", buffering=0) as file:
             return file.readall()
 
-    async def replace(self, path: str, *data: Buffer, keep: str = "") -> None:
+    async def replace(
+        self, path: str, *data: Buffer, keep: str = "", private: bool = False
+    ) -> None:
         """Replace a file; calls are served in their order, so the data of the last one stays.
 
         A call cancelled while it waits for its turn changes nothing. Once begun it runs to its end.
@@ -188,7 +191,7 @@ class RealDisk:
 
             def work() -> None:
                 beside, spare = full + ".tmp", kept + ".tmp"
-                _write_whole(beside, held)
+                _write_whole(beside, held, PRIVATE_MODE if private else FILE_MODE)
                 if kept:
                     _second_name(full, spare)
                 os.rename(beside, full)

@@ -135,12 +135,14 @@ class Disk(Protocol):
         """Read a small file, blocking the event loop. Raises `FileNotFoundError`."""
         ...
 
-    async def replace(self, path: str, *data: Buffer, keep: str = "") -> None:
+    async def replace(
+        self, path: str, *data: Buffer, keep: str = "", private: bool = False
+    ) -> None:
         """Replace a file atomically: write a new one, fsync it, rename it, fsync the folder.
 
         After a crash the file has its old content or the new one, never a mixture. The new content
         is all of `data`, one behind the other. `keep` is a name in the same folder under which the
-        old file stays; the old file must exist then.
+        old file stays; the old file must exist then. A `private` file is for its owner alone.
         """
         ...
 

@@ -91,7 +91,9 @@ class SimDisk(SimDevice):
         inode = self._find(path)
         return inode.cache.read(0, inode.cache.size)
 
-    async def replace(self, path: str, *data: Buffer, keep: str = "") -> None:
+    async def replace(
+        self, path: str, *data: Buffer, keep: str = "", private: bool = False
+    ) -> None:
         self.alive()
         check_path(path)
         held = b"".join(data)

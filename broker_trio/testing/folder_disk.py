@@ -133,10 +133,12 @@ class FolderDisk:
     def read(self, path: str) -> bytes:
         return self._alive().read(path)
 
-    async def replace(self, path: str, *data: Buffer, keep: str = "") -> None:
+    async def replace(
+        self, path: str, *data: Buffer, keep: str = "", private: bool = False
+    ) -> None:
         self._alive()
         self.check_space(path)
-        await self._disk.replace(path, *data, keep=keep)
+        await self._disk.replace(path, *data, keep=keep, private=private)
 
     def rename(self, old: str, new: str) -> None:
         self._alive().rename(old, new)

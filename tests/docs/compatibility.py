@@ -11,8 +11,10 @@ from typing import Final
 
 import trio
 
+from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig
+from broker_trio.model.access.config import AuthSection
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import encode_host
 from broker_trio.namesrv.app import NameserverApp
@@ -128,12 +130,17 @@ CHOICES: Final = (
 
 async def dispatchers() -> dict[str, Dispatcher]:
     """The tables of both programs, built as the programs build them."""
-    disk, clock, config = SimDisk(random.Random(0)), RealClock(), BrokerConfig()
+    auth = AuthSection(mode="enforcing", inner_file="inner")
+    read = {"inner": b"any secret"}.__getitem__
+    disk, clock, config = SimDisk(random.Random(0)), RealClock(), BrokerConfig(auth=auth)
     entropy, network = random.Random(0), RealNetwork()
     store = Store(disk, clock, entropy, config.store, encode_host("127.0.0.1:10911"))
     async with RemotingClient(through(network)) as client:
         parts = BrokerParts(clock, disk, entropy, config, "127.0.0.1:10911", store, client)
-        nameserver = NameserverApp(clock, disk, network, NameserverConfig())
+        parts.access = BrokerApp(clock, disk, network, entropy, config, read_file=read).access
+        nameserver = NameserverApp(
+            clock, disk, network, NameserverConfig(auth=auth), read_file=read
+        )
         return {"broker": parts.dispatcher(), "nameserver": nameserver.dispatcher}
 
 

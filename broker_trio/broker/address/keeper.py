@@ -11,6 +11,7 @@ import msgspec
 import structlog
 import trio
 
+from broker_trio.access.secret_file import inner_identity
 from broker_trio.broker.address.holding import ASK_EVERY_S, GRANT_S, AddressGrant
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.takeover import survey
@@ -151,7 +152,10 @@ async def keep_address(
     name = name_to_check(config.address or config.listen, config.tls.names)
     settings = msgspec.structs.replace(config.tls, names={host_of(config.listen): name})
     secured = TlsNetwork(network, settings, read_file, tls)
-    async with RemotingClient(through(secured)) as client, trio.open_nursery() as nursery:
+    inner = inner_identity(config.auth, read_file)
+    client = RemotingClient(through(secured), sign=inner.sign)
+    async with client, trio.open_nursery() as nursery:
+        nursery.start_soon(inner.watch)
         nursery.start_soon(secured.watch, clock)
 
         async def ask() -> MemberStatus:

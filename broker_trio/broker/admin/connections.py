@@ -14,6 +14,7 @@ import msgspec
 import structlog
 import trio
 
+from broker_trio.broker.consume.named_record import named_record
 from broker_trio.broker.consume.sessions import Channel, Sessions
 from broker_trio.broker.registrar import BrokerIdentity
 from broker_trio.broker.tables.groups import BrokerGroups
@@ -234,7 +235,7 @@ class ConnectionAdmin:
         fields["groupSysFlag"] = str(group.group_sys_flag if group else 0)
 
         async def later() -> Response:
-            record = await self._store.reader.record_at(physical_offset)
+            record = await named_record(request, self._store, physical_offset)
             if record is None:
                 raise Refused(
                     ResponseCode.SYSTEM_ERROR, f"there is no message at {physical_offset}"

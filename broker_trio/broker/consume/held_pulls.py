@@ -16,7 +16,16 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Session, settle
+from broker_trio.model.errors import Refused
+from broker_trio.remoting.dispatch import (
+    Later,
+    Parked,
+    Request,
+    Response,
+    Session,
+    answer_to,
+    settle,
+)
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.entry import Entry
 
@@ -111,7 +120,11 @@ class HeldPulls:
 
     def _release(self, held: HeldPull) -> None:
         self._remove(held)
-        result = held.rerun()
+        try:
+            held.request.require()  # its account may have lost the right meanwhile
+            result = held.rerun()
+        except Refused as refusal:
+            result = answer_to(refusal)
         if isinstance(result, Response):
             held.request.answer(result)
         else:

@@ -8,6 +8,7 @@ filter by the exact key themselves, so a hash collision only costs bytes.
 from functools import partial
 from typing import Any, Final, final
 
+from broker_trio.broker.consume.named_record import named_record
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
@@ -93,11 +94,11 @@ class Query:
 
         return later
 
-    def by_id(self, _request: Request, header: ViewMessageRequestHeader) -> Later:
+    def by_id(self, request: Request, header: ViewMessageRequestHeader) -> Later:
         """VIEW_MESSAGE_BY_ID (33): the message at a commit-log offset, or SYSTEM_ERROR."""
 
         async def later() -> Response:
-            record = await self._store.reader.record_at(header.offset)
+            record = await named_record(request, self._store, header.offset)
             if record is None:
                 raise Refused(
                     ResponseCode.SYSTEM_ERROR,

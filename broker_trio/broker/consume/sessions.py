@@ -28,8 +28,9 @@ from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.subscription import SubscriptionData
-from broker_trio.remoting.dispatch import Request, Response, Route, Session
+from broker_trio.remoting.dispatch import Caller, Request, Response, Route, Session
 from broker_trio.runtime.seams import Clock
+from broker_trio.wire.access.rights import SUB, on_group, on_topic
 from broker_trio.wire.bodies.client import encode_consumer_list
 from broker_trio.wire.bodies.heartbeat import ConsumerData, decode_heartbeat
 from broker_trio.wire.frames.command import Command
@@ -65,6 +66,7 @@ class Channel(msgspec.Struct, gc=False):
     version: int
     last_seen: float  # monotonic seconds
     last_seen_ms: int  # by the wall clock, for tools
+    caller: Caller | None = None  # the sender of its last heartbeat
 
 
 Channels = dict[str, Channel]
@@ -138,7 +140,8 @@ class Sessions:
             )
         self._check_client(request.session, data.client_id)
         changed = not data.heartbeat_fingerprint
-        for consumer in data.consumer_data_set:
+        consumers, refusal = _permitted(request, data.consumer_data_set)
+        for consumer in consumers:
             channel = self._channel(request, data.client_id)
             if not data.without_sub:
                 self._register_consumer(consumer, channel, data.heartbeat_fingerprint)
@@ -147,6 +150,8 @@ class Sessions:
         for producer in data.producer_data_set:
             if 0 < len(producer.group_name) <= PRODUCER_GROUP_MAX:
                 self._register_producer(producer.group_name, self._channel(request, data.client_id))
+        if refusal is not None:
+            raise refusal
         header = HeartbeatResponseHeader(is_support_heart_beat_v2=True, is_sub_change=changed)
         return Response(ext=to_ext(header))
 
@@ -189,6 +194,10 @@ class Sessions:
         """Open channels of a producer group."""
         return list(self.producers.get(group, {}).values())
 
+    def client_id_of(self, session: Session) -> str:
+        """The id of the client at a connection; empty before its first heartbeat."""
+        return min(self._clients.get(session.id, ()), default="")
+
     def groups_subscribed(self, topic: str) -> list[str]:
         return sorted(
             name for name, group in self.consumers.items() if topic in group.subscriptions
@@ -205,6 +214,7 @@ class Sessions:
             version=command.version,
             last_seen=self._clock.monotonic(),
             last_seen_ms=self._clock.wall_ms(),
+            caller=request.caller,
         )
 
     def _check_client(self, session: Session, client_id: str) -> None:
@@ -406,6 +416,28 @@ class Sessions:
             if now - scanned >= SCAN_S:
                 scanned = now
                 self.expire(now)
+
+
+def _permitted(
+    request: Request, consumers: list[ConsumerData]
+) -> tuple[list[ConsumerData], Refused | None]:
+    """The groups that the sender may join, and the refusal of the first other one.
+
+    A process names all its groups in one heartbeat, and a forbidden one must not stop the rest.
+    """
+    if request.caller is None:
+        return consumers, None
+    permitted, first = [], None
+    for one in consumers:
+        topics = [
+            on_topic(SUB, each.topic) for each in one.subscription_data_set[:SUBSCRIPTIONS_MAX]
+        ]
+        try:
+            request.require(on_group(SUB, one.group_name), *topics)
+            permitted.append(one)
+        except Refused as refusal:
+            first = first or refusal
+    return permitted, first
 
 
 def _tell(group: OnlineGroup) -> None:

@@ -33,7 +33,7 @@ from broker_trio.broker.takeover.rules import TakeoverSettings
 from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.route import MASTER_ID
-from broker_trio.remoting.client import RemotingClient
+from broker_trio.remoting.client import RemotingClient, Sign
 from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Route
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Clock, Disk, Entropy
@@ -96,6 +96,7 @@ class Pairing:
         config: BrokerConfig,
         address: str,
         keys: PairKeys,
+        sign: Sign,
         store: Store,
         tables: Tables,
         schedule: Schedule,
@@ -136,7 +137,14 @@ class Pairing:
         if pair.takeover == "auto":
             settings = takeover_settings(pair)
             autopilot = role.automation = Autopilot(
-                role, replication, store.log, settings, clock=clock, disk=disk, network=network
+                role,
+                replication,
+                store.log,
+                settings,
+                clock=clock,
+                disk=disk,
+                network=network,
+                sign=sign,
             )
         requests = PairRequests(role, clock, store.log)
         return cls(role, replication, receipts, service, requests, clock, autopilot)

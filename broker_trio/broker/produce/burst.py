@@ -17,6 +17,7 @@ After `MISSES_MAX` mismatches in a row, the form and its frame size are given up
 
 from typing import Final, final
 
+from broker_trio.access.gate import AccessGate
 from broker_trio.broker.produce.send import Plain, Send
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import ONE_BY_ONE, Burst, Session
@@ -44,8 +45,8 @@ class Form:
 class Bursts:
     """Learns the forms of the producers' frames, and stores the bursts that match them."""
 
-    def __init__(self, send: Send) -> None:
-        self._send = send
+    def __init__(self, send: Send, gate: AccessGate | None) -> None:
+        self._send, self._gate = send, gate
         self._forms: dict[bytes, Form | None] = {}  # by length and header length; None: given up
         self._seen: dict[bytes, int] = {}
         send.on_forget.append(self._forms.clear)
@@ -56,6 +57,8 @@ class Bursts:
         neighbour = at + 4 + int.from_bytes(head[:4], "big")
         if data[neighbour : neighbour + HEAD_BYTES] != head or len(data) < 2 * neighbour - at:
             return None  # no complete frame of the same size follows
+        if self._gate is not None and self._gate.is_stranger(session):
+            return None
         known = self._forms.get(head)
         if known is None:
             known = self._learn(head, data, at)
@@ -79,6 +82,8 @@ class Bursts:
             return None
         if plain.diversion is not None and len(str(min(queue_ids))) != len(str(max(queue_ids))):
             return ONE_BY_ONE  # REAL_QID would give the records different sizes
+        if self._gate is not None and not self._gate.admits_burst(session, known.form, cut):
+            return ONE_BY_ONE
         host, host_flag = self._send.host_of(session)
         before, after = plain.before, plain.after
         run = MessageRun(

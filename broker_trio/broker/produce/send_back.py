@@ -18,6 +18,7 @@ from typing import Any, Final, final
 import msgspec
 import trio
 
+from broker_trio.broker.consume.named_record import named_record
 from broker_trio.broker.consume.queue_locks import Locks
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome, Acks
@@ -145,15 +146,16 @@ class Retry:
             and header.max_reconsume_times is not None
         ):
             reconsume_max = header.max_reconsume_times
-        return partial(self._send_back, header, config, reconsume_max)
+        return partial(self._send_back, request, header, config, reconsume_max)
 
     async def _send_back(
         self,
+        request: Request,
         header: ConsumerSendMsgBackRequestHeader,
         config: SubscriptionGroupConfig,
         reconsume_max: int,
     ) -> Response:
-        data = await self._store.reader.record_at(header.offset)
+        data = await named_record(request, self._store, header.offset)
         if data is None:
             raise Refused(
                 ResponseCode.SYSTEM_ERROR,
@@ -194,7 +196,7 @@ class Retry:
 
     def _copy(self, message: MessageExt, target: TopicConfig, cause: str | None) -> Draft:
         properties = dict(message.properties)
-        properties.setdefault(PROPERTY_RETRY_TOPIC, message.topic)
+        properties[PROPERTY_RETRY_TOPIC] = _topic_of(message)
         properties.setdefault(PROPERTY_ORIGIN_MESSAGE_ID, message.offset_message_id)
         properties[PROPERTY_DELAY] = DELAY_OF_RETURNED  # `to_schedule` sets the level of a retry
         properties[PROPERTY_WAIT] = "false"
@@ -220,5 +222,7 @@ def one_line(cause: str) -> str:
 
 
 def _topic_of(message: MessageExt) -> str:
-    """The topic that the consumer subscribed to."""
+    """The topic that the consumer subscribed to. A producer cannot name another one."""
+    if not (names.is_retry(message.topic) or names.is_dlq(message.topic)):
+        return message.topic
     return message.properties.get(PROPERTY_RETRY_TOPIC, message.topic)

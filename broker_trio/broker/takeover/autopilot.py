@@ -35,7 +35,7 @@ from broker_trio.model.pair import (
     Vitals,
 )
 from broker_trio.remoting.bridge import through
-from broker_trio.remoting.client import RemotingClient
+from broker_trio.remoting.client import RemotingClient, Sign
 from broker_trio.runtime.seams import Clock, Disk, Network
 
 ORDERS_KEPT: Final = 8
@@ -64,11 +64,12 @@ class Autopilot:
         clock: Clock,
         disk: Disk,
         network: Network,
+        sign: Sign,
     ) -> None:
         self._replica, self._machine, self._replication = replica, replica.machine, replication
         self._log, self._settings, self._clock = commit_log, settings, clock
         now, idle_s = clock.monotonic(), SILENT_BEATS * replica.machine.timing.heartbeat_s
-        self._client = RemotingClient(through(network))
+        self._client = RemotingClient(through(network), sign=sign)
         self._survey = Survey(replica.settings, clock, self._surveyed)
         self._disk = DiskProbe(disk, commit_log, clock)
         self._slave = SlaveWatch(replication.followers, replication.acks, idle_s, now)

@@ -299,7 +299,12 @@ def log_to_stderr(*, as_json: bool) -> None:
         bounded,
     ]
     if as_json:
-        processors += [structlog.processors.dict_tracebacks, structlog.processors.JSONRenderer()]
+        # The local variables of a traceback may hold secrets and the bodies of messages.
+        frames = structlog.tracebacks.ExceptionDictTransformer(show_locals=False)
+        processors += [
+            structlog.processors.ExceptionRenderer(frames),
+            structlog.processors.JSONRenderer(),
+        ]
     else:
         processors += [
             structlog.processors.format_exc_info,

@@ -12,7 +12,8 @@ whole read (0.6 µs a frame instead of 5; 2-core x86, CPython 3.11).
 
 One rule finds the holes in all three header serialisations: other bytes in a hole must change its
 field and nothing else, which is tried when the form is made. A hole accepts only the bytes that the
-serialisation writes for a key or a number of that width (`NumberWidth`).
+serialisation writes for a key or a number of that width (`NumberWidth`). The signature of a signed
+frame is one more hole.
 """
 
 from collections.abc import Callable, Sequence
@@ -24,6 +25,8 @@ import msgspec
 
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.wire.access.signing import SIGNATURE, signed_names
+from broker_trio.wire.frames.binary_header import text_of
 from broker_trio.wire.frames.command import Command, ExtValue, Serialize
 from broker_trio.wire.frames.serialize import decode_header
 
@@ -37,6 +40,7 @@ _HEAD: Final = Struct(">iBBH")  # a header of 64 KiB has no form
 _OTHER_BIT: Final = bytes(byte ^ 1 for byte in range(256))
 _OTHER_DIGIT: Final = bytes.maketrans(b"0123456789", b"1211111111")
 _OTHER_LETTER: Final = bytes(66 if byte == 65 else 65 for byte in range(256))
+_BASE64_SIGNS: Final = b"+/="
 
 
 class NumberWidth(NamedTuple):
@@ -111,6 +115,7 @@ class Cut(NamedTuple):
     born_timestamps_ms: Sequence[int]
     uniq_keys: Sequence[bytes]
     bodies: Sequence[bytes]
+    signatures: Sequence[bytes]  # empty if the frames have none
 
 
 class Hole(NamedTuple):
@@ -127,12 +132,12 @@ class SendForm:
     """A template made from `command`; `before` and `after` are the properties around UNIQ_KEY."""
 
     __slots__ = (
-        "_born", "_columns", "_consts", "_cut", "_numbers", "_queue_id", "_size", "after", "before",
-        "command", "opaque",
+        "_born", "_columns", "_consts", "_cut", "_numbers", "_queue_id", "_signature", "_signed",
+        "_size", "after", "before", "command", "opaque",
     )  # fmt: skip
 
     def __init__(self, frame: bytes, command: Command, holes: dict[str, Hole]) -> None:
-        """`holes`: opaque, e (queue id), g (born timestamp), key and body."""
+        """`holes`: opaque, e (queue id), g (born timestamp), key, body, and maybe the signature."""
         at, pattern = 0, [">"]
         consts: list[tuple[int, bytes]] = []
         named: dict[str, int] = {}
@@ -152,6 +157,18 @@ class SendForm:
         before, key, after = _around_key(command)
         assert key
         self.before, self.after = before.encode(), after.encode()
+        self._signature = named.get(SIGNATURE)
+        texts = {name: text_of(value).replace("%", "%%") for name, value in command.ext.items()}
+        properties = before.replace("%", "%%") + "%b" + after.replace("%", "%%")
+        texts |= {"e": "%d", "g": "%d", "i": properties}
+        self._signed = "".join(texts[name] for name in signed_names(command)).encode(
+            errors="surrogatepass"
+        )
+
+    def signed_fields(self, cut: Cut) -> list[bytes]:
+        """For each frame, the part of its header that its signature covers."""
+        holes = zip(cut.queue_ids, cut.born_timestamps_ms, cut.uniq_keys, strict=True)
+        return list(map(self._signed.__mod__, holes))
 
     def cut(self, data: bytes | bytearray, at: int) -> Cut | None:
         """Unpack up to `BURST_MAX` frames of this form from `at`; None if none matches."""
@@ -166,15 +183,19 @@ class SendForm:
         if same < count:
             columns = [column[:same] for column in columns]
         opaques, queue_ids, born, keys, bodies = [columns[column] for column in self._columns]
+        signatures = () if self._signature is None else columns[self._signature]
         if (
             not self.opaque.fits(opaques)
             or not self._queue_id.fits(queue_ids)
             or not self._born.fits(born)
             or not b"".join(keys).isalnum()
+            or (signatures and not b"".join(signatures).translate(None, _BASE64_SIGNS).isalnum())
         ):
             return None
         numbers = list(map(self._born.number, born))
-        return Cut(same * size, opaques, self._queue_ids(queue_ids), numbers, keys, bodies)
+        return Cut(
+            same * size, opaques, self._queue_ids(queue_ids), numbers, keys, bodies, signatures
+        )
 
     def _queue_ids(self, column: Sequence[bytes]) -> list[int]:
         """Decode queue ids through a cache, since a producer uses few of them."""
@@ -277,6 +298,13 @@ def _holes(header: bytes, command: Command) -> dict[str, Hole] | None:
     if at is None:
         return None
     holes["key"] = Hole("key", HEAD_BYTES + at, HEAD_BYTES + at + len(key), None)
+    if signature := str(ext.get(SIGNATURE, "")).encode(errors="replace"):
+        other = signature.translate(_OTHER_LETTER)
+        changed = replace(command, ext={**ext, SIGNATURE: other.decode()})
+        at = _place(header, command, changed, signature, other)
+        if at is None:
+            return None
+        holes[SIGNATURE] = Hole(SIGNATURE, HEAD_BYTES + at, HEAD_BYTES + at + len(signature), None)
     return holes
 
 

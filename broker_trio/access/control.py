@@ -1,0 +1,178 @@
+"""Puts together what a broker or a nameserver needs for accounts, in any mode of [auth]."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, Protocol, final
+
+import trio
+
+from broker_trio.access.audit import AccessAudit
+from broker_trio.access.gate import AccessGate
+from broker_trio.access.judge import RightsJudge
+from broker_trio.access.questions import answer_question
+from broker_trio.access.secret_file import inner_identity
+from broker_trio.access.spreading import Spreading
+from broker_trio.access.table_file import AccountFile
+from broker_trio.access.user_requests import UserRequests
+from broker_trio.metrics.collector import Sample
+from broker_trio.model.access.account import Account
+from broker_trio.model.access.config import AuthSection
+from broker_trio.model.access.secret import known_as
+from broker_trio.model.codes import RequestCode
+from broker_trio.remoting.bridge import through
+from broker_trio.remoting.client import RemotingClient
+from broker_trio.remoting.dispatch import Request, Response, Route, Session
+from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.seams import Clock, Disk, ReadFile
+from broker_trio.wire.access.reports import AccessConnection, AccessReport
+from broker_trio.wire.bodies.coding.codec import encode_body
+
+TIDY_S: Final = 5.0
+
+
+class AccessSettings(Protocol):
+    """What the settings of both programs have in common."""
+
+    @property
+    def auth(self) -> AuthSection: ...
+
+    @property
+    def cluster_name(self) -> str: ...
+
+    @property
+    def allow_insecure_listen(self) -> bool: ...
+
+
+@final
+class AccessControl:
+    """`gate` is None while accounts are disabled. Raises `ConfigError` for a bad `inner_file`.
+
+    For ACCESS_REPORT the program sets `connections`, and a broker also `client_id_of` and
+    `pair_keys`.
+    """
+
+    def __init__(
+        self,
+        clock: Clock,
+        disk: Disk,
+        network: TlsNetwork,
+        read_file: ReadFile,
+        config: AccessSettings,
+        nameservers: Sequence[str],
+        *,
+        is_nameserver: bool,
+    ) -> None:
+        self._clock, self._network, self._mode = clock, network, config.auth.mode
+        self.inner = inner_identity(config.auth, read_file)
+        self.file, self.audit = AccountFile(disk, clock), AccessAudit(clock)
+        self.table = self.file.table
+        self._spreading = Spreading(self.file, nameservers, is_nameserver=is_nameserver)
+        self.connections: Mapping[int, Session] = {}
+        self.client_id_of: Callable[[Session], str] = lambda _session: ""
+        self.pair_keys: Callable[[], Iterable[bytes]] = tuple
+        self.gate: AccessGate | None = None
+        if config.auth.is_on:
+            self.gate = AccessGate(
+                self.file,
+                RightsJudge(self.table, self.inner),
+                self.audit,
+                config.cluster_name,
+                is_enforcing=self._mode == "enforcing",
+                trusts_plaintext=config.allow_insecure_listen,
+            )
+
+    @property
+    def not_ready(self) -> str:
+        """Why clients are not served yet; empty if they are."""
+        return "no accounts yet" if self._mode == "enforcing" and not self.file.is_complete else ""
+
+    def client(self, on_disconnect: Callable[[str], None] | None = None) -> RemotingClient:
+        """A new client for this program's own requests."""
+        connect = through(self._network)
+        return RemotingClient(connect, sign=self.inner.sign, on_disconnect=on_disconnect)
+
+    def load(self, accounts: Sequence[Account], *, is_new: bool = False) -> None:
+        """Read the table, and add `accounts`. `is_new`: the cluster has none."""
+        if self.gate is None:
+            return
+        self.file.load()
+        for account in accounts:
+            self.table.seed(account)
+        if accounts or is_new:
+            self.file.met()
+        self._spreading.note_if_alone()
+
+    async def start(self, nursery: trio.Nursery) -> None:
+        """Catch up with the nameservers, and go on doing so. The data folder must be locked."""
+        if self.gate is None:
+            return
+        nursery.start_soon(self.inner.watch)
+        nursery.start_soon(self._spreading.run, self.client())
+        nursery.start_soon(self._tidy)
+        await self._spreading.exchange_now()
+
+    async def _tidy(self) -> None:
+        while True:
+            self.table.forget_deletions(self._clock.wall_ms())
+            self._spreading.note_if_alone()
+            self.audit.repeat()
+            await self.file.save()
+            await trio.sleep(TIDY_S)
+
+    def guarded(self, routes: Iterable[Route[Any]]) -> Iterable[Route[Any]]:
+        """The program's routes and those about access, all behind the gate."""
+        asked = partial(answer_question, self.table, self._mode)
+        routes = (
+            *routes,
+            Route(RequestCode.ACCESS, None, asked, note="ours: `whoami`, `account test`"),
+            Route(RequestCode.ACCESS_REPORT, None, self._report, note="ours: `account gaps`"),
+        )
+        if self.gate is None:
+            return routes
+        users = UserRequests(self.file, self._spreading, self._clock)
+        return map(self.gate.guarded, (*routes, *users.routes(), *self._spreading.routes()))
+
+    def admits(self, user: str, secret: str, peer_address: str, is_tls: bool) -> bool:
+        """Whether HTTP may show metrics to this reader; `user` is empty if it named none."""
+        return self.gate is None or self.gate.admits_reader(user, secret, peer_address, is_tls)
+
+    def closed(self, session: Session) -> None:
+        if self.gate is not None:
+            self.gate.closed(session)
+
+    def samples(self) -> Iterator[Sample]:
+        if self.gate is None:
+            return
+        for name, counts in (
+            ("brokertrio_auth_requests_total", self.audit.results),
+            ("brokertrio_auth_failures_total", self.audit.failures),
+            ("brokertrio_auth_old_secret_total", self.audit.old_secrets),
+        ):
+            yield from [Sample(name, count, (label,)) for label, count in counts.items()]
+        yield Sample("brokertrio_accounts", self.table.count)
+        yield Sample("brokertrio_accounts_fingerprint", self.table.fingerprint)
+
+    def _report(self, request: Request, _header: None) -> Response:
+        tls = self._network
+        connections = [
+            AccessConnection(
+                address=one.peer_address,
+                client_id=self.client_id_of(one),
+                user=one.user,
+                tls=one.is_tls,
+            )
+            for one in self.connections.values()
+            if one is not request.session
+        ]
+        pair = [known_as(key) for key in self.pair_keys()]
+        report = AccessReport(
+            mode=self._mode,
+            tls_mode=tls.settings.mode,
+            plaintext_from=list(tls.settings.plaintext_from),
+            since_ms=self.audit.since_ms,
+            fingerprint=self.table.fingerprint,
+            gaps=self.audit.gaps(),
+            connections=connections,
+            known={"inner": self.inner.known(), "pair": pair, **tls.known()},
+        )
+        return Response(body=encode_body(report, request.command.serialize))

@@ -1,0 +1,321 @@
+"""Checks the signature and the rights of each request before its handler sees it.
+
+    request ─▶ signed in? ─▶ rights by header and body? ─▶ handler ─▶ rights by the stored record?
+                   └─ no ───────────┴─ no ─▶ a gap: served under `permissive`, else refused ◀─ no ─┘
+
+Whoever is not signed in is told "not allowed" and nothing else, after a second. The gate wraps the
+routes, so a program without accounts runs none of this.
+"""
+
+import shlex
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from hmac import compare_digest
+from typing import Any, Final, final
+
+import trio
+
+from broker_trio.access.audit import AccessAudit, FailureCause, log_change
+from broker_trio.access.judge import RESOURCE_CHARS_MAX, ActiveAccount, RightsJudge, signed_with
+from broker_trio.access.table_file import AccountFile
+from broker_trio.model.access.account import ANONYMOUS, INNER, NAME_CHARS_MAX, Account
+from broker_trio.model.access.policy import Need
+from broker_trio.model.access.secret import Secret
+from broker_trio.model.addresses import host_of, is_loopback
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.remoting.dispatch import (
+    PARKED,
+    Later,
+    Parked,
+    Request,
+    Response,
+    Route,
+    Session,
+    answer_to,
+)
+from broker_trio.wire.access import rights
+from broker_trio.wire.access.signing import (
+    ACCESS_KEY,
+    REFUSAL,
+    SIGNATURE,
+    RefusalKind,
+    signed_fields,
+)
+from broker_trio.wire.frames.command import Command
+from broker_trio.wire.headers.base import from_ext
+from broker_trio.wire.sends.burst import Cut, SendForm
+
+NOT_ALLOWED: Final = "not allowed"
+FAILURE_WAIT_S: Final = 1.0
+FAILURES_MAX: Final = 10  # in a row; then the connection is closed behind the last answer
+IGNORED_MAX: Final = 1_000  # requests that follow meanwhile; then it is closed at once
+LAST_ANSWER_S: Final = 0.1
+
+
+@final
+class Requester:
+    """The sender of one request: a `Caller`. Without an `account`, `cause` says why it has none."""
+
+    __slots__ = ("_gate", "account", "cause", "claimed", "is_enforced", "needs", "peer", "secret")
+
+    def __init__(self, gate: "AccessGate", claimed: str, peer: str) -> None:
+        self._gate, self.claimed, self.peer = gate, claimed[: NAME_CHARS_MAX + 1], peer
+        self.is_enforced = gate.is_enforcing
+        self.account: Account | None = None
+        self.secret: Secret | None = None
+        self.cause: FailureCause = "account"
+        self.needs: Sequence[Need] = ()
+
+    @property
+    def has_old_secret(self) -> bool:
+        old = self.account and self.account.old_secret
+        return old is not None and self.secret is old
+
+    def require(self, *needs: Need) -> None:
+        if needs or self.is_enforced:  # else a gap would be counted twice
+            self._refresh()
+            self._gate.decide(self, needs or self.needs)
+
+    def may(self, need: Need) -> bool:
+        self._refresh()
+        return not self.is_enforced or self._gate.allows(self, [need])
+
+    def _refresh(self) -> None:
+        """Follow a change of the account since the request came."""
+        if self.account is None:
+            return
+        active = self._gate.judge.active(self.account.name)
+        if active is None:
+            self.account = None
+        elif active.account is self.account or self.secret in {None, *dict(active.keys)}:
+            self.account = active.account
+        else:
+            self.account, self.cause = None, "signature"
+
+
+@final
+class AccessGate:
+    """The checks of one program, whose mode is `permissive` or `enforcing`."""
+
+    def __init__(
+        self,
+        file: AccountFile,
+        judge: RightsJudge,
+        audit: AccessAudit,
+        cluster: str,
+        *,
+        is_enforcing: bool,
+        trusts_plaintext: bool,
+    ) -> None:
+        self.judge, self.is_enforcing = judge, is_enforcing
+        self._file, self._audit, self._cluster = file, audit, cluster
+        self._trusts_plaintext = trusts_plaintext
+        self._failures: dict[int, int] = {}  # by connection
+        self._changing: dict[int, dict[Request, partial[None]]] = {}  # not yet in the audit log
+
+    def guarded(self, route: Route[Any]) -> Route[Any]:
+        """Wrap a route. Its header is read after the check, so a stranger hears of no mistake."""
+        rule, handle, kind = rights.rule_of(route.code), route.handle, route.header
+        is_enforced = self.is_enforcing or route.code in rights.ALWAYS_ENFORCED
+        is_audited = route.code in rights.AUDITED
+
+        def checked(request: Request, _header: None) -> Response | Parked | Later:
+            command, session = request.command, request.session
+            if self._failures and self._failures.get(session.id, 0) >= FAILURES_MAX:
+                return self._ignore(session)
+            sender = request.caller = self._sign_in(command, session)
+            sender.is_enforced = is_enforced
+            if sender.account is not None:
+                session.user = sender.account.name
+                self._failures.pop(session.id, None)
+            if self._file.met_day is None and is_enforced and sender.claimed != INNER:
+                raise Refused(ResponseCode.SYSTEM_BUSY, "no accounts yet")
+            if sender.account is None and is_enforced:
+                return self._turn_away(request, sender, rule)
+            sender.needs = rule(command, self._cluster)
+            self._admit(sender, 1)
+            if is_audited:
+                self._log_outcome(request, sender)
+            return handle(request, None if kind is None else from_ext(command.ext, kind))
+
+        return replace(route, header=None, handle=checked)
+
+    def passed_on(self, route: Route[Any]) -> Route[Any]:
+        """Wrap a route for requests that the other replica has let in.
+
+        Only the stored record is left to judge, by the client's own account and address.
+        """
+
+        def vouched(request: Request, header: object) -> Response | Parked | Later:
+            if request.caller is None:
+                claimed = str(request.command.ext.get(ACCESS_KEY, ""))
+                sender = request.caller = Requester(self, claimed, request.session.peer_address)
+                active = self.judge.active(claimed or ANONYMOUS)
+                sender.account = active.account if active else None
+            return route.handle(request, header)
+
+        return replace(route, handle=vouched)
+
+    def is_stranger(self, session: Session) -> bool:
+        """Whether the connection's frames must be handled singly, and teach no form of a burst."""
+        return session.id in self._failures or (
+            self.is_enforcing and not (session.user and self._file.is_complete)
+        )
+
+    def admits_burst(self, session: Session, form: SendForm, cut: Cut) -> bool:
+        """Check every frame. False counts nothing, because each is then handled singly."""
+        sender = Requester(self, str(form.command.ext.get(ACCESS_KEY, "")), session.peer_address)
+        active = self.judge.active(sender.claimed or ANONYMOUS)
+        if sender.claimed:
+            fields, given = form.signed_fields(cut), b"".join(cut.signatures)
+            for secret, key in active.keys if active else ():
+                if compare_digest(b"".join(map(key.signature, fields, cut.bodies)), given):
+                    sender.secret = secret
+                    break
+            else:
+                return False
+        self._believe(sender, active, session.is_tls)
+        sender.needs = rights.rule_of(RequestCode.SEND_MESSAGE_V2)(form.command, self._cluster)
+        if self.is_enforcing and not self.allows(sender, sender.needs):
+            return False
+        self._admit(sender, len(cut.bodies))
+        return True
+
+    def admits_reader(self, user: str, secret: str, peer: str, is_tls: bool) -> bool:
+        """Whether HTTP may show metrics to the sender of this Basic authentication."""
+        sender, given = Requester(self, user, peer), Secret(secret)
+        active = self.judge.active(user or ANONYMOUS)
+        sender.secret = (
+            next((one for one, _ in active.keys if one == given), None) if active else None
+        )
+        self._believe(sender, active, is_tls)
+        sender.needs = [rights.on_cluster(rights.GET, self._cluster)]
+        try:
+            self._admit(sender, 1)
+        except Refused:
+            return False
+        return True
+
+    def closed(self, session: Session) -> None:
+        self._failures.pop(session.id, None)
+        for write in self._changing.pop(session.id, {}).values():
+            write(None)
+
+    def allows(self, sender: Requester, needs: Sequence[Need]) -> bool:
+        account = sender.account
+        return account is not None and not self.judge.lacking(account, needs, host_of(sender.peer))
+
+    def decide(self, sender: Requester, needs: Sequence[Need], count: int = 1) -> bool:
+        """Whether the sender has the rights. If not, note a gap; raise `Refused` if enforced."""
+        cause, need = sender.cause, needs[0] if needs else None
+        if sender.account is not None:
+            cause, need = "right", self.judge.lacking(sender.account, needs, host_of(sender.peer))
+            if need is None:
+                return True
+        gap = self._audit.failed(sender.claimed, sender.peer, cause, need, count)
+        if sender.is_enforced:
+            self._audit.refused(gap)
+            raise _refusal(sender, need)
+        self._audit.results["gap"] += count
+        return False
+
+    def _admit(self, sender: Requester, count: int) -> None:
+        if self.decide(sender, sender.needs, count):
+            self._audit.results["ok" if sender.claimed else "anonymous"] += count
+        if sender.has_old_secret:
+            self._audit.old_secrets[sender.claimed] += count
+
+    def _sign_in(self, command: Command, session: Session) -> Requester:
+        """Check the signature, and take it out of the request, which may be relayed to a client.
+
+        The account's name stays only if it is proven, because `passed_on` believes it.
+        """
+        ext = command.ext
+        sender = Requester(self, str(ext.get(ACCESS_KEY, "")), session.peer_address)
+        active = self.judge.active(sender.claimed or ANONYMOUS)
+        if sender.claimed:
+            given = str(ext.pop(SIGNATURE, "")).encode(errors="replace")
+            keys = active.keys if active else ()
+            sender.secret = signed_with(keys, signed_fields(command), command.body, given)
+        self._believe(sender, active, session.is_tls)
+        if sender.account is None:
+            ext.pop(ACCESS_KEY, None)
+        return sender
+
+    def _believe(self, sender: Requester, active: ActiveAccount | None, is_tls: bool) -> None:
+        """Give the sender its account, or the cause why it has none."""
+        if active is None:
+            return
+        if sender.claimed and sender.secret is None:
+            sender.cause = "signature"
+        elif active.account.type == "Super" and not (
+            is_tls or self._trusts_plaintext or is_loopback(sender.peer)
+        ):
+            sender.cause = "plaintext"
+        else:
+            sender.account = active.account
+
+    def _turn_away(self, request: Request, sender: Requester, rule: rights.Rule) -> Later:
+        command, session = request.command, request.session
+        command.body, command.remark = b"", None  # a stranger's body is neither decoded nor kept
+        try:
+            need = next(iter(rule(command, self._cluster)), None)
+        except RemoteProtocolError:  # only the body names the resource
+            need = None
+        command.ext = {}
+        self._audit.refused(self._audit.failed(sender.claimed, sender.peer, sender.cause, need))
+        failures = self._failures[session.id] = self._failures.get(session.id, 0) + 1
+
+        async def later() -> Parked:
+            await trio.sleep(FAILURE_WAIT_S)
+            request.answer(answer_to(_refusal(sender, None)))
+            if failures == FAILURES_MAX:
+                await trio.sleep(LAST_ANSWER_S)
+                session.give_up()
+            return PARKED
+
+        return later
+
+    def _ignore(self, session: Session) -> Response | Parked:
+        self._failures[session.id] += 1
+        if self._failures[session.id] == IGNORED_MAX:
+            session.give_up()
+        return Response(ResponseCode.NO_PERMISSION) if session.closed else PARKED
+
+    def _log_outcome(self, request: Request, sender: Requester) -> None:
+        """Write the audit line with the answer, or when the connection ends before it."""
+        user = sender.account.name if sender.account else ""
+        session_id = request.session.id
+        write = partial(log_change, request, user, sender.needs)
+        self._changing.setdefault(session_id, {})[request] = write
+
+        def answered(response: Response) -> None:
+            if self._changing.get(session_id, {}).pop(request, None):
+                write(response)
+
+        request.watch(answered)
+
+
+def _refusal(sender: Requester, need: Need | None) -> Refused:
+    kind: RefusalKind
+    user = sender.claimed
+    if sender.cause == "plaintext":
+        kind, text = "tls", f"{user} may do that over TLS only"
+    elif sender.account is None or not user or need is None:
+        kind, text = "sign_in", NOT_ALLOWED
+    elif not need.actions:
+        kind, text = "right", f"{user} may not do that: it is for {need.resource} only"
+    else:
+        resource, host = need.resource[:RESOURCE_CHARS_MAX], host_of(sender.peer)
+        advice = shlex.join(["broker-trio", "account", "allow", user, resource, need.actions[0]])
+        actions = " or ".join(need.actions)
+        kind, text = "right", f"{user} may not {actions} on {resource} from {host}: {advice}"
+    return Refused(ResponseCode.NO_PERMISSION, text, {REFUSAL: kind})
+
+
+def requester_of(request: Request) -> Requester:
+    """The sender of a request that has passed the gate."""
+    assert isinstance(request.caller, Requester), f"request {request.command.code} met no gate"
+    return request.caller

@@ -1,0 +1,83 @@
+"""Decides who has signed a request and whether an account has a right. Does no I/O."""
+
+from collections.abc import Sequence
+from hmac import compare_digest
+from typing import Final, NamedTuple, final
+
+from broker_trio.access.secret_file import SigningFile
+from broker_trio.access.table import AccountTable
+from broker_trio.model.access.account import INNER, Account
+from broker_trio.model.access.policy import Need, deciding
+from broker_trio.model.access.secret import Secret
+from broker_trio.wire.access.rights import INNER_WORK
+from broker_trio.wire.access.signing import SigningKey
+
+DECISIONS_MAX: Final = 10_000
+RESOURCE_CHARS_MAX: Final = 300  # longer ones name nothing that exists, and are not remembered
+
+Keys = Sequence[tuple[Secret, SigningKey]]
+_PROGRAMS: Final = Account(INNER, type="Super", sees_secrets=True)
+_DUMMY: Final = SigningKey(Secret(""))
+
+
+class ActiveAccount(NamedTuple):
+    """An enabled account with the keys of its secret and its old secret."""
+
+    account: Account
+    keys: Keys
+
+
+@final
+class RightsJudge:
+    """Remembers keys and decisions until the table changes, but never a signature."""
+
+    def __init__(self, table: AccountTable, inner: SigningFile) -> None:
+        self._table, self._inner = table, inner
+        self._version = table.version
+        self._active: dict[str, ActiveAccount] = {}
+        self._decisions: dict[tuple[str, str, Need], bool] = {}
+
+    def active(self, name: str) -> ActiveAccount | None:
+        """The account, unless it is unknown or disabled."""
+        if self._version != self._table.version:
+            self._version, self._active, self._decisions = self._table.version, {}, {}
+        found = self._active.get(name)
+        if found is not None:
+            return found
+        if name == INNER:
+            return ActiveAccount(_PROGRAMS, self._inner.keys)
+        account = self._table.get(name)
+        if account is None or account.status != "enable":
+            return None
+        keys = [(one, SigningKey(one)) for one in (account.secret, account.old_secret) if one]
+        found = self._active[name] = ActiveAccount(account, keys)
+        return found
+
+    def lacking(self, account: Account, needs: Sequence[Need], host: str) -> Need | None:
+        """The first need that is not met. `account` comes from `active`, with no await since."""
+        if account.type == "Super":
+            return INNER_WORK if account is not _PROGRAMS and INNER_WORK in needs else None
+        for need in needs:
+            allowed = self._decisions.get((account.name, host, need))
+            if not (self._decide(account, need, host) if allowed is None else allowed):
+                return need
+        return None
+
+    def _decide(self, account: Account, need: Need, host: str) -> bool:
+        entry = deciding(account.entries, need, host) if need.actions else None
+        allowed = entry is not None and entry.decision == "Allow"
+        if len(self._decisions) >= DECISIONS_MAX:
+            self._decisions.clear()
+        if len(need.resource) <= RESOURCE_CHARS_MAX:
+            self._decisions[account.name, host, need] = allowed
+        return allowed
+
+
+def signed_with(keys: Keys, fields: bytes, body: bytes, signature: bytes) -> Secret | None:
+    """The secret that made the signature. A failure takes as long with two keys as with none."""
+    for secret, key in keys:
+        if compare_digest(key.signature(fields, body), signature):
+            return secret
+    for _ in range(len(keys), 2):
+        compare_digest(_DUMMY.signature(fields, body), signature)
+    return None

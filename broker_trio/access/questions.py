@@ -1,0 +1,67 @@
+"""Answers ACCESS (26202): who the sender is, and which entry decides about a right."""
+
+from ipaddress import ip_address
+
+from msgspec.structs import replace
+
+from broker_trio.access.gate import requester_of
+from broker_trio.access.table import AccountTable
+from broker_trio.model.access.account import Account
+from broker_trio.model.access.policy import ACTIONS, Need, deciding, read_choice, read_resource
+from broker_trio.model.addresses import host_of
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.remoting.dispatch import Request, Response
+from broker_trio.wire.access.reports import AccessAnswer, AccessQuestion
+from broker_trio.wire.access.rights import ADMINISTRATION, on_topic
+from broker_trio.wire.access.users import acl_of
+from broker_trio.wire.bodies.coding.codec import decode_request, encode_body
+
+
+def answer_question(table: AccountTable, mode: str, request: Request, _header: None) -> Response:
+    """Without accounts the sender is nobody and may do everything."""
+    command, session, question = request.command, request.session, AccessQuestion()
+    if command.body:
+        question = decode_request(command.body, command.serialize, AccessQuestion)
+    need = _need_in(question)
+    address = question.address or host_of(session.peer_address)
+    answer = AccessAnswer(mode=mode, address=address, tls=session.is_tls)
+    if request.caller is None:
+        answer = replace(answer, allowed=True if need else None)
+    else:
+        sender = requester_of(request)
+        is_other = question.user not in {"", sender.claimed}
+        if is_other or question.address:
+            sender.is_enforced = True
+            sender.require(ADMINISTRATION)
+        answer = replace(answer, user=question.user, old_secret=sender.has_old_secret)
+        answer = _about(table.get(question.user) if is_other else sender.account, need, answer)
+    return Response(body=encode_body(answer, command.serialize))
+
+
+def _need_in(question: AccessQuestion) -> Need | None:
+    try:
+        if question.address:
+            ip_address(question.address)
+        if not question.action and not question.resource:
+            return None
+        actions = (read_choice("action", question.action, ACTIONS),)
+        resource = read_resource(question.resource)
+    except ValueError as error:
+        raise Refused(ResponseCode.INVALID_PARAMETER, str(error)) from error
+    kind, _, name = resource.partition(":")
+    return on_topic(actions, name) if kind == "Topic" else Need(actions, resource)
+
+
+def _about(account: Account | None, need: Need | None, answer: AccessAnswer) -> AccessAnswer:
+    if account is not None:
+        answer = replace(answer, user=account.name, type=account.type, status=account.status)
+    if need is None:
+        return answer
+    if account is None or account.status != "enable":
+        return replace(answer, allowed=False)
+    entry = deciding(account.entries, need, answer.address)
+    if account.type == "Super" or entry is None:
+        return replace(answer, allowed=account.type == "Super")
+    shown = acl_of(account.name, [entry]).policies[0].entries[0]
+    return replace(answer, allowed=entry.decision == "Allow", entry=shown)

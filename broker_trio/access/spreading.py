@@ -1,0 +1,159 @@
+"""Merges this program's accounts with those of every nameserver that it knows: ACCOUNTS (26201).
+
+    asker                                   nameserver
+    digests                          ──▶
+                                     ◀──    digests, the rows of some buckets that differ
+    digests, the rows that it lacked ──▶    and so on, until the digests are equal
+
+A change reaches the nameservers at once, and every other program at its next question. A program
+without a table has the cluster's once it is equal to a program that has it. If no nameserver can
+give one, because all are new or keep no accounts, its own table counts.
+"""
+
+from collections.abc import Iterable
+from typing import Any, Final, final
+
+import structlog
+import trio
+
+from broker_trio.access.table_file import AccountFile
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.remoting.client import RemotingClient, Unreachable
+from broker_trio.remoting.dispatch import Later, Request, Response, Route
+from broker_trio.wire.access.rows import (
+    BUCKETS,
+    TableExchange,
+    decode_exchange,
+    decode_row,
+    encode_exchange,
+)
+from broker_trio.wire.frames.command import Command
+
+INTERVAL_S: Final = 4.0  # two hops then take less than ten seconds
+RETRY_S: Final = 1.0
+CALL_S: Final = 3.0
+WAIT_S: Final = 1.0  # the longest that a change waits for the nameservers, before and after
+ROWS_AT_ONCE: Final = 500  # an answer takes no further bucket, so that merging it is short
+
+log = structlog.get_logger("access")
+
+
+@final
+class TablePeer:
+    """A nameserver. `done` is set at the end of the next exchange that begins."""
+
+    def __init__(self, address: str) -> None:
+        self.address, self.problem = address, ""
+        self.has_no_table = False
+        self.wake, self.done = trio.Event(), trio.Event()
+
+
+@final
+class Spreading:
+    """Asks the nameservers, and answers if this program is one."""
+
+    def __init__(self, file: AccountFile, peers: Iterable[str], *, is_nameserver: bool) -> None:
+        self._file, self._table, self._is_nameserver = file, file.table, is_nameserver
+        self._peers = [TablePeer(address) for address in peers]
+
+    def routes(self) -> tuple[Route[Any], ...]:
+        note = "ours: programs merge their tables of accounts"
+        route: Route[None] = Route(RequestCode.ACCOUNTS, None, self._asked, note=note)
+        return (route,) if self._is_nameserver else ()
+
+    async def run(self, client: RemotingClient) -> None:
+        """`client` must be its own: a registration ends with the connection that it came by."""
+        async with client, trio.open_nursery() as nursery:
+            for peer in self._peers:
+                nursery.start_soon(self._follow, client, peer)
+
+    async def exchange_now(self) -> None:
+        """Ask all nameservers, and wait briefly for those that answered the last time."""
+        expected = [peer.done for peer in self._peers if not peer.problem]
+        for peer in self._peers:
+            peer.wake.set()
+        with trio.move_on_after(WAIT_S):
+            for done in expected:
+                await done.wait()
+
+    def note_if_alone(self) -> None:
+        """Let this table count as the cluster's if no nameserver has one to give."""
+        if all(peer.has_no_table for peer in self._peers):
+            self._file.met()
+
+    async def _follow(self, client: RemotingClient, peer: TablePeer) -> None:
+        while True:
+            done, peer.done, peer.wake = peer.done, trio.Event(), trio.Event()
+            try:
+                await self._exchange(client, peer)
+                peer.problem = ""
+            except (Unreachable, RemoteProtocolError, Refused) as error:
+                if str(error) != peer.problem:
+                    log.warning("accounts.exchange_failed", peer=peer.address, problem=str(error))
+                peer.problem = str(error)
+            self.note_if_alone()
+            done.set()
+            await self._file.save()
+            is_settled = self._file.is_complete and not peer.problem
+            with trio.move_on_after(INTERVAL_S if is_settled else RETRY_S):
+                await peer.wake.wait()
+
+    async def _exchange(self, client: RemotingClient, peer: TablePeer) -> None:
+        lacking: list[bytes] = []
+        for _ in range(2 * BUCKETS):
+            question = TableExchange(self._table.digests, self._file.is_complete, lacking)
+            answer = await _ask(client, peer.address, question)
+            if answer is None:
+                peer.has_no_table = True
+                return
+            has_learnt = self._take(answer)
+            theirs = set(answer.entries)
+            sent, ours = lacking, self._table.rows(answer.whole)
+            lacking = [row.data for row in ours if row.data not in theirs]
+            # Tables stay different while only one of two clocks says that a deletion is old.
+            if answer.buckets == self._table.digests or not (has_learnt or lacking != sent):
+                peer.has_no_table = self._is_nameserver and not answer.is_complete
+                return
+
+    def _take(self, theirs: TableExchange) -> bool:
+        has_learnt = self._table.merge([decode_row(row) for row in theirs.entries])
+        if theirs.is_complete and theirs.buckets == self._table.digests:
+            self._file.met()
+        return has_learnt
+
+    def _asked(self, request: Request, _header: None) -> Response | Later:
+        question, table = decode_exchange(request.command.body), self._table
+        has_learnt = self._take(question)
+        whole, count = set(), 0
+        for index, bucket in enumerate(table.buckets):
+            if question.buckets[index] != table.digests[index] and count < ROWS_AT_ONCE:
+                whole.add(index)
+                count += max(len(bucket), ROWS_AT_ONCE // 4)  # the asker's may be much fuller
+        rows = [row.data for row in table.rows(whole)]
+        answer = TableExchange(table.digests, self._file.is_complete, rows, frozenset(whole))
+        response = Response(body=encode_exchange(answer))
+
+        async def once_saved() -> Response:
+            await self._file.save()
+            return response
+
+        return once_saved if has_learnt and not whole else response
+
+
+async def _ask(
+    client: RemotingClient, address: str, question: TableExchange
+) -> TableExchange | None:
+    """None from a nameserver without accounts. The header is JSON, which Apache's can read."""
+    command = Command(RequestCode.ACCOUNTS, body=encode_exchange(question))
+    with trio.move_on_after(CALL_S):
+        answer = await client.call(address, command)
+        if answer.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED:
+            return None
+        if answer.code == ResponseCode.NO_PERMISSION:
+            raise Refused(ResponseCode.NO_PERMISSION, f"{answer.remark}; compare auth.inner_file")
+        if answer.code != ResponseCode.SUCCESS:
+            raise RemoteProtocolError(f"code {answer.code}: {answer.remark}")
+        return decode_exchange(answer.body)
+    await client.drop(address)
+    raise Unreachable(address, f"no answer within {CALL_S:g} s", sent=True)

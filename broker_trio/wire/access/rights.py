@@ -1,0 +1,208 @@
+"""Says which rights each request needs, by what its header or body names.
+
+A code without a row is for administrators. Rights that depend on stored data are asked for by the
+handler, through `Request.require`: an id or an offset may belong to a message of any topic.
+"""
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from broker_trio.model.access.policy import Action, Need
+from broker_trio.model.codes import RequestCode
+from broker_trio.model.message import PROPERTY_RETRY_TOPIC
+from broker_trio.model.names import DLQ_PREFIX, RETRY_PREFIX, TBW102
+from broker_trio.wire.bodies.group import decode_group_config, decode_group_config_list
+from broker_trio.wire.bodies.lock import decode_lock_request
+from broker_trio.wire.bodies.topic_config import decode_topic_config_list
+from broker_trio.wire.frames.command import Command
+from broker_trio.wire.records.properties import parse_properties
+
+Actions = tuple[Action, ...]
+Rule = Callable[[Command, str], list[Need]]
+"""The needs of a request at a program of the named cluster. Raises `RemoteProtocolError`."""
+
+PUB: Final[Actions] = ("Pub",)
+SUB: Final[Actions] = ("Sub",)
+GET: Final[Actions] = ("Get",)
+READ: Final[Actions] = ("Sub", "Get")
+CREATE: Final[Actions] = ("Create",)
+UPDATE: Final[Actions] = ("Update",)
+DELETE: Final[Actions] = ("Delete",)
+
+ADMINISTRATION: Final = Need((), "administrators")  # no entry of a policy gives these two
+INNER_WORK: Final = Need((), "the cluster's own programs")
+
+
+def on_topic(actions: Actions, topic: str) -> Need:
+    """The need for a topic; the retries and dead letters of a group count as that group."""
+    if topic.startswith((RETRY_PREFIX, DLQ_PREFIX)):
+        return on_group(actions, topic.split("%", 2)[2])
+    return Need(actions, "Topic:" + topic)
+
+
+def on_group(actions: Actions, group: str) -> Need:
+    return Need(actions, "Group:" + group)
+
+
+def on_cluster(actions: Actions, cluster: str) -> Need:
+    return Need(actions, "Cluster:" + cluster)
+
+
+def _always(*needs: Need) -> Rule:
+    return lambda _command, _cluster: list(needs)
+
+
+def _named(actions: Actions, topic: str = "", group: str = "") -> Rule:
+    """The rule for the topic and the group in these fields; one with `?` may be empty."""
+    fields = [
+        (need, field.rstrip("?"), not field.endswith("?"))
+        for need, field in ((on_topic, topic), (on_group, group))
+        if field
+    ]
+    return lambda command, _cluster: [
+        need(actions, name)
+        for need, field, is_required in fields
+        if (name := str(command.ext.get(field, ""))) or is_required
+    ]
+
+
+def _cluster(actions: Actions) -> Rule:
+    return lambda _command, cluster: [on_cluster(actions, cluster)]
+
+
+def _named_cluster(actions: Actions) -> Rule:
+    return lambda command, own: [on_cluster(actions, str(command.ext.get("clusterName") or own))]
+
+
+def _send(topic_field: str, properties_field: str) -> Rule:
+    def rule(command: Command, _cluster: str) -> list[Need]:
+        topic = str(command.ext.get(topic_field, ""))
+        if not topic.startswith(RETRY_PREFIX):
+            return [on_topic(PUB, topic)]
+        # Consumers take a retry for a message of the topic that this property names.
+        raw = str(command.ext.get(properties_field, "")).encode(errors="replace")
+        origin = parse_properties(raw).get(PROPERTY_RETRY_TOPIC)
+        return [on_topic(SUB, name) for name in (topic, origin) if name]
+
+    return rule
+
+
+def _route(command: Command, _cluster: str) -> list[Need]:
+    topic = str(command.ext.get("topic", ""))
+    if topic == TBW102:  # every Java client asks for it, whatever it sends to
+        return []
+    return [on_topic(READ if topic.startswith(RETRY_PREFIX) else PUB + READ, topic)]
+
+
+def _lock(command: Command, _cluster: str) -> list[Need]:
+    return [on_group(SUB, decode_lock_request(command.body, command.serialize).consumer_group)]
+
+
+def _new_topics(command: Command, _cluster: str) -> list[Need]:
+    configs = decode_topic_config_list(command.body, command.serialize)
+    return [on_topic(CREATE, config.topic_name) for config in configs]
+
+
+def _new_group(command: Command, _cluster: str) -> list[Need]:
+    return [on_group(CREATE, decode_group_config(command.body, command.serialize).group_name)]
+
+
+def _new_groups(command: Command, _cluster: str) -> list[Need]:
+    configs = decode_group_config_list(command.body, command.serialize)
+    return [on_group(CREATE, config.group_name) for config in configs]
+
+
+def _listed(need: Callable[[Actions, str], Need], field: str, separator: str) -> Rule:
+    return lambda command, _cluster: [
+        need(GET, name) for name in str(command.ext.get(field, "")).split(separator) if name
+    ]
+
+
+def _both(first: Rule, second: Rule) -> Rule:
+    return lambda command, cluster: first(command, cluster) + second(command, cluster)
+
+
+def _codes(names: str) -> Iterable[RequestCode]:
+    return (RequestCode[name] for name in names.split())
+
+
+# fmt: off
+_ROWS: Final[dict[str, Rule]] = {
+    "CHECK_CLIENT_CONFIG GET_BROKER_CLUSTER_INFO": _always(),
+    # The handlers of this row ask for rights themselves.
+    "VIEW_MESSAGE_BY_ID HEART_BEAT AUTH_GET_USER AUTH_GET_ACL ACCESS": _always(),
+    "GET_ROUTEINFO_BY_TOPIC": _route,
+    "SEND_MESSAGE SEND_REPLY_MESSAGE": _send("topic", "properties"),
+    "SEND_MESSAGE_V2 SEND_BATCH_MESSAGE SEND_REPLY_MESSAGE_V2": _send("b", "i"),
+    "END_TRANSACTION": _named(PUB, "topic?"),
+    "RECALL_MESSAGE": _named(PUB, "topic"),
+    "RESUME_CHECK_HALF_MESSAGE": _named(UPDATE, "topic?"),
+    "PULL_MESSAGE LITE_PULL_MESSAGE": _named(SUB, "topic", "consumerGroup"),
+    """QUERY_MESSAGE SEARCH_OFFSET_BY_TIMESTAMP GET_MAX_OFFSET GET_MIN_OFFSET
+       GET_EARLIEST_MSG_STORETIME""": _named(READ, "topic"),
+    "QUERY_CONSUMER_OFFSET": _named(READ, "topic", "consumerGroup"),
+    "UPDATE_CONSUMER_OFFSET": _named(SUB + UPDATE, "topic", "consumerGroup"),
+    "CONSUMER_SEND_MSG_BACK": _named(SUB, group="group"),
+    "CONSUME_MESSAGE_DIRECTLY": _named(SUB, group="consumerGroup"),
+    "UNREGISTER_CLIENT": _named(SUB, group="consumerGroup?"),
+    "GET_CONSUMER_LIST_BY_GROUP GET_CONSUMER_CONNECTION_LIST": _named(READ, group="consumerGroup"),
+    "LOCK_BATCH_MQ UNLOCK_BATCH_MQ": _lock,
+    "UPDATE_AND_CREATE_TOPIC": _named(CREATE, "topic"),
+    "UPDATE_AND_CREATE_TOPIC_LIST": _new_topics,
+    "UPDATE_AND_CREATE_SUBSCRIPTIONGROUP": _new_group,
+    "UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST": _new_groups,
+    "DELETE_TOPIC_IN_BROKER": _named(DELETE, "topic"),
+    "DELETE_SUBSCRIPTIONGROUP": _named(DELETE, group="groupName"),
+    "GET_TOPIC_STATS_INFO QUERY_TOPIC_CONSUME_BY_WHO GET_TOPIC_CONFIG": _named(GET, "topic"),
+    "QUERY_TOPICS_BY_CONSUMER GET_SUBSCRIPTIONGROUP_CONFIG": _named(GET, group="group"),
+    "GET_CONSUMER_RUNNING_INFO": _named(GET, group="consumerGroup"),
+    "INVOKE_BROKER_TO_GET_CONSUMER_STATUS QUERY_CONSUME_TIME_SPAN": _named(GET, "topic", "group"),
+    "QUERY_SUBSCRIPTION_BY_CONSUMER": _named(GET, "topic?", "group"),
+    "QUERY_CONSUME_QUEUE": _named(GET, "topic", "consumerGroup?"),
+    "GET_CONSUME_STATS":
+        _both(_named(GET, "topic?", "consumerGroup"), _listed(on_topic, "topicList", ";")),
+    "QUERY_CORRECTION_OFFSET":
+        _both(_named(GET, "topic", "compareGroup"), _listed(on_group, "filterGroups", ",")),
+    "INVOKE_BROKER_TO_RESET_OFFSET UPDATE_AND_GET_GROUP_FORBIDDEN FORGET_CONSUMER_OFFSET":
+        _named(UPDATE, "topic", "group"),
+    "CLONE_GROUP_OFFSET": _named(UPDATE, "topic?", "destGroup"),
+    """GET_ALL_TOPIC_CONFIG GET_BROKER_CONFIG GET_BROKER_RUNTIME_INFO GET_ALL_CONSUMER_OFFSET
+       GET_ALL_DELAY_OFFSET GET_TIMER_CHECK_POINT GET_TIMER_METRICS GET_KV_CONFIG
+       GET_ALL_SUBSCRIPTIONGROUP_CONFIG GET_PRODUCER_CONNECTION_LIST GET_KVLIST_BY_NAMESPACE
+       GET_ALL_TOPIC_LIST_FROM_NAMESERVER GET_TOPICS_BY_CLUSTER GET_SYSTEM_TOPIC_LIST_FROM_NS
+       GET_SYSTEM_TOPIC_LIST_FROM_BROKER GET_UNIT_TOPIC_LIST GET_HAS_UNIT_SUB_TOPIC_LIST
+       GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST VIEW_BROKER_STATS_DATA GET_BROKER_CONSUME_STATS
+       GET_NAMESRV_CONFIG GET_ALL_PRODUCER_INFO GET_BROKER_HA_STATUS PAIR_STATUS HOST_FACTS
+       """: _cluster(GET),
+    """PUT_KV_CONFIG DELETE_KV_CONFIG WIPE_WRITE_PERM_OF_BROKER ADD_WRITE_PERM_OF_BROKER
+       REGISTER_TOPIC_IN_NAMESRV CLEAN_EXPIRED_CONSUMEQUEUE CLEAN_UNUSED_TOPIC
+       DELETE_EXPIRED_COMMITLOG""": _cluster(UPDATE),
+    "QUERY_DATA_VERSION GET_BROKER_MEMBER_GROUP": _named_cluster(GET),
+    "REGISTER_BROKER UNREGISTER_BROKER BROKER_HEARTBEAT DELETE_TOPIC_IN_NAMESRV":
+        _named_cluster(UPDATE),
+    "PAIR_CONFIRM PAIR_RECORD PAIR_PASS ACCOUNTS": _always(INNER_WORK),
+}
+
+AUDITED: Final = frozenset(_codes("""
+    UPDATE_AND_CREATE_TOPIC UPDATE_AND_CREATE_TOPIC_LIST DELETE_TOPIC_IN_BROKER
+    DELETE_TOPIC_IN_NAMESRV UPDATE_AND_CREATE_SUBSCRIPTIONGROUP DELETE_SUBSCRIPTIONGROUP
+    UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST UPDATE_AND_GET_GROUP_FORBIDDEN
+    INVOKE_BROKER_TO_RESET_OFFSET CLONE_GROUP_OFFSET FORGET_CONSUMER_OFFSET
+    UPDATE_BROKER_CONFIG UPDATE_NAMESRV_CONFIG PUT_KV_CONFIG DELETE_KV_CONFIG UNREGISTER_BROKER
+    WIPE_WRITE_PERM_OF_BROKER ADD_WRITE_PERM_OF_BROKER CLEAN_EXPIRED_CONSUMEQUEUE CLEAN_UNUSED_TOPIC
+    DELETE_EXPIRED_COMMITLOG RESUME_CHECK_HALF_MESSAGE PAIR_ORDER PAIR_ADOPT
+    AUTH_CREATE_USER AUTH_UPDATE_USER AUTH_DELETE_USER AUTH_CREATE_ACL AUTH_UPDATE_ACL
+    AUTH_DELETE_ACL"""))
+"""The administrative changes: each gets a line in the audit log."""
+# fmt: on
+
+ALWAYS_ENFORCED: Final = frozenset(
+    {RequestCode.ACCOUNTS, *(code for code in RequestCode if code.name.startswith("AUTH_"))}
+)
+"""Refused under `permissive` too, or a stranger could make an account that outlasts that mode."""
+
+RULES: Final = {code: rule for names, rule in _ROWS.items() for code in _codes(names)}
+
+
+def rule_of(code: RequestCode) -> Rule:
+    return RULES.get(code) or _always(ADMINISTRATION)
