@@ -91,7 +91,7 @@ class Spreading:
             except (Unreachable, RemoteProtocolError, Refused) as error:
                 if str(error) != peer.problem:
                     log.warning("accounts.exchange_failed", peer=peer.address, problem=str(error))
-                peer.problem = str(error)
+                peer.problem, peer.has_no_table = str(error), False
             self.note_if_alone()
             done.set()
             await self._file.save()

@@ -1,7 +1,7 @@
 """Reads the record that a request names by its position, if the sender may read its topic."""
 
-from broker_trio.store.queues.units import decode_unit
 from broker_trio.remoting.dispatch import Request
+from broker_trio.store.queues.units import decode_unit
 from broker_trio.store.store import Store
 from broker_trio.wire.access.rights import READ, on_topic
 from broker_trio.wire.records.record import RecordInfo, check_record

@@ -12,8 +12,9 @@ several segments, consume queues and index files.
 see that a checker finds it.
 """
 
+from collections import defaultdict
 from collections.abc import Callable
-from typing import ClassVar, Final
+from typing import Any, ClassVar, Final
 
 import msgspec
 import trio
@@ -25,7 +26,10 @@ from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT
 from broker_trio.model.errors import StoreFailed
 from broker_trio.namesrv.app import NameserverApp
 from broker_trio.namesrv.config import NameserverConfig, NameserverHttp
+from broker_trio.remoting.bridge import through
+from broker_trio.remoting.client import Connect
 from broker_trio.sim.cluster.history import BrokerLife, History
+from broker_trio.sim.network import SimHost
 from broker_trio.sim.promises import Cells
 from broker_trio.sim.world import Node, World
 from broker_trio.store.config import KIB, StoreConfig
@@ -84,6 +88,10 @@ class SimCluster:
         self.nameserver_apps: dict[str, NameserverApp] = {}
         self.apps: dict[str, BrokerApp] = {}
         self.store, self._plant = store, plant
+        self.dial: Callable[[SimHost], Connect] = through  # how simulated clients connect
+        self.overrides: dict[str, dict[str, Any]] = defaultdict(dict)
+        """Settings by host, and `arguments` of its program; both apply from its next start."""
+        self.arguments: dict[str, dict[str, Any]] = defaultdict(dict)
         self._ready: dict[str, trio.Event] = {}
         for name in self.nameserver_names:
             world.node(name, self._nameserver)
@@ -97,8 +105,9 @@ class SimCluster:
     # ---- programs
 
     async def _nameserver(self, node: Node) -> None:
+        config = msgspec.structs.replace(self.nameserver_config(node), **self.overrides[node.name])
         app = self.nameserver_apps[node.name] = NameserverApp(
-            node.clock, node.disk, node.network, self.nameserver_config(node)
+            node.clock, node.disk, node.network, config, **self.arguments[node.name]
         )
         await self._serve(node, app)
 
@@ -108,8 +117,8 @@ class SimCluster:
             node.disk,
             node.network,
             node.entropy,
-            self.broker_config(node),
-            pair_key=self.pair_key,
+            msgspec.structs.replace(self.broker_config(node), **self.overrides[node.name]),
+            **{"pair_key": self.pair_key, **self.arguments[node.name]},
         )
         await self._serve(node, app)
 

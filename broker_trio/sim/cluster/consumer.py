@@ -17,7 +17,6 @@ from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.message import MessageExt
 from broker_trio.model.route import MessageQueue
-from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.cluster import SimCluster
@@ -86,7 +85,10 @@ class SimConsumer:
         )
 
     async def _main(self, node: Node) -> None:
-        async with RemotingClient(through(node.network)) as client, trio.open_nursery() as nursery:
+        async with (
+            RemotingClient(self._cluster.dial(node.network)) as client,
+            trio.open_nursery() as nursery,
+        ):
             calls = Calls(client, timeout_s=CALL_S)
             nameservers = Nameservers(calls, self._cluster.nameserver_addresses)
             group = GroupCalls(calls, self.group)

@@ -28,7 +28,6 @@ from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import LEADING, MemberStatus, Risk
-from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.sim.cluster.pair import NAME, Pair
 from broker_trio.wire.bodies import pair as bodies
@@ -86,7 +85,7 @@ class Operator:
         command = Command(code, body=bodies.encode(asked), serialize=Serialize.CBOR)
         network = self.pair.world.network.host(HOST)
         with trio.move_on_after(within_s):
-            async with RemotingClient(through(network)) as client:
+            async with RemotingClient(self.pair.dial(network)) as client:
                 try:
                     answer = await client.call(address, command)
                 except (Unreachable, RemoteProtocolError) as error:

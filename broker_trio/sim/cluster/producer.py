@@ -21,7 +21,6 @@ from broker_trio.client.errors import BatchFailed, BrokerRefused, ClientError, N
 from broker_trio.client.produce.message import DelayLevel, Message
 from broker_trio.client.produce.receipt import Receipt
 from broker_trio.model.codes import ResponseCode
-from broker_trio.remoting.bridge import through
 from broker_trio.runtime.seams import Entropy
 from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.cluster.history import AttemptOutcome, SendAttempt
@@ -92,7 +91,7 @@ class SimProducer:
             nameserver_timeout_s=CALL_S,
             send_timeout_s=self.send_timeout_s,
             send_attempts_max=1,
-            connect=through(node.network),
+            connect=self._cluster.dial(node.network),
             wall_ms=node.clock.wall_ms,
             entropy=self._cluster.world.rng(f"client/{self.name}/{node.starts}"),
         )

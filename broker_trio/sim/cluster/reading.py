@@ -16,7 +16,6 @@ from broker_trio.client.routes.nameservers import Nameservers, masters
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.route import MessageQueue
-from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.cluster import SimCluster
@@ -34,7 +33,7 @@ LOOK_S: Final = 0.25
 async def _asking(cluster: SimCluster) -> AsyncIterator[tuple[Calls, Nameservers]]:
     """A client on its own machine."""
     network = cluster.world.network.boot("reader")
-    async with RemotingClient(through(network)) as client:
+    async with RemotingClient(cluster.dial(network)) as client:
         calls = Calls(client, timeout_s=CALL_S)
         yield calls, Nameservers(calls, cluster.nameserver_addresses)
 
