@@ -58,7 +58,7 @@ def print_status(
         print_table("", ("behind", "told by", "bytes", "messages", "seconds", ""), lags)
     print_table("", ("nameserver", "record", "copies"), _witness_rows(view))
     for address, text in sorted(view.silent.items()):
-        click.echo(f"silent: {address}: {text}")
+        click.echo(f"silent: {address}: {text.removeprefix(f'{address}: ')}")
     click.echo("\n" + "\n".join(takeover_lines(view, nameserver_option(target))))
     click.echo(f"\n{todo.verb}: {todo.text}")
     if command:
