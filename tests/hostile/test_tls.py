@@ -1,0 +1,190 @@
+"""Strangers at a port with real TLS cost bounded time and memory, beside a good client."""
+
+import gc
+import random
+from contextlib import asynccontextmanager, suppress
+
+import pytest
+import trio
+
+from broker_trio.namesrv.app import NameserverApp
+from broker_trio.namesrv.config import NameserverConfig, NameserverHttp
+from broker_trio.remoting.bridge import through
+from broker_trio.remoting.client import PROBE, TLS_ONLY, RemotingClient
+from broker_trio.remoting.limits import RemotingLimits
+from broker_trio.remoting.tls.connect import with_tls
+from broker_trio.runtime.tls.openssl import OpenSslSession
+from broker_trio.runtime.tls.stream import TlsStream
+from broker_trio.wire.frames.command import Command, Serialize
+from broker_trio.wire.frames.serialize import encode
+from tests.fuzz.mutate import mutate
+from tests.hostile.programs import Peer
+from tests.simulated import simulated
+from tests.tls_files import RealFiles
+
+ADDRESS = "ns0:9876"
+FRAME = encode(Command(PROBE))
+CLOSED_S = 12  # the deadline of a first frame, and the next sweep
+
+
+class Port:
+    """A nameserver's port, and the ways to come to it."""
+
+    def __init__(self, world, app, client):
+        self.world, self.app, self.client = world, app, client
+        session = client.connect("ns0")
+        session.handshake(b"")
+        self.hello = session.output()
+
+    async def knock(self, data=b""):
+        stream = await self.world.network.host("evil").connect(ADDRESS)
+        await stream.send_all(data)
+        return stream
+
+    async def shaken(self):
+        """The plain stream, the session and the peer of a connection after its handshake."""
+        plain, session = await self.knock(), self.client.connect("ns0")
+        stream = TlsStream(plain, session)
+        await stream.handshake(b"", trio.Lock())
+        return plain, session, Peer(stream)
+
+    async def works(self):
+        connect = with_tls(through(self.world.network.host("good")), self.client)
+        with trio.fail_after(3):
+            async with RemotingClient(connect) as client:
+                assert await client.serialize_of(ADDRESS) is Serialize.CBOR
+
+
+@asynccontextmanager
+async def attacked(world, folder, mode="enforcing", within_s=CLOSED_S, **limits):
+    """After the block a good client works, and `within_s` later no connection is left."""
+    files, ready = RealFiles(folder), trio.Event()
+    config = NameserverConfig(
+        listen=ADDRESS, allow_insecure_listen=True, http=NameserverHttp(address=""),
+        tls=files.section("ns0", mode=mode), remoting=RemotingLimits(**limits),
+    )  # fmt: skip
+    apps = []
+
+    async def main(node):
+        apps.append(NameserverApp(node.clock, node.disk, node.network, config))
+        async with trio.open_nursery() as nursery:
+            await nursery.start(apps[0].run, node.stopping)
+            ready.set()
+
+    world.node("ns0", main).start()
+    await ready.wait()
+    yield (port := Port(world, apps[0], files.client()))
+    await port.works()
+    await trio.sleep(within_s)
+    assert port.app.server.connections == {}
+    await port.works()
+
+
+@pytest.mark.parametrize("mode", ["permissive", "enforcing"])
+@simulated(1)
+async def test_a_hello_of_a_byte_a_second_is_cut_off(world, tmp_path, mode):
+    """New bytes do not move its deadline."""
+    async with attacked(world, tmp_path, mode, within_s=1) as port:
+        stream = await port.knock()
+        with suppress(trio.BrokenResourceError):
+            for byte in port.hello[:CLOSED_S]:
+                await stream.send_all(bytes([byte]))
+                await trio.sleep(1)
+    assert port.app.server.stats.protocol_errors == {"first_frame": 1}
+
+
+@pytest.mark.parametrize("count", [50, pytest.param(1_000, marks=pytest.mark.slow)])
+@simulated(2)
+async def test_half_handshakes_leave_nothing_behind(world, tmp_path, count):
+    """Whether they send nothing, a part of a hello or all of it, their sessions are freed."""
+
+    def sessions():
+        gc.collect()
+        return sum(type(each) is OpenSslSession for each in gc.get_objects())
+
+    before = sessions()
+    async with attacked(world, tmp_path) as port:
+        for number in range(count):
+            await port.knock(port.hello[: number * 13])
+    assert port.app.tls.handshakes["failed"] == count - 1
+    await trio.sleep(1)
+    assert sessions() <= before
+
+
+@simulated(3)
+async def test_a_huge_hello_is_refused_before_its_end(world, tmp_path):
+    """OpenSSL alone would wait for all 128,000 bytes."""
+    message = b"\x01" + (128_000).to_bytes(3) + bytes(5 * 16_384 - 4)
+    records = [
+        b"\x16\x03\x01\x40\x00" + message[at : at + 16_384] for at in range(0, len(message), 16_384)
+    ]
+    async with attacked(world, tmp_path, within_s=3) as port:
+        await port.knock(b"".join(records))
+
+
+@pytest.mark.parametrize("rounds", [200, pytest.param(20_000, marks=pytest.mark.fuzz)])
+@simulated(4)
+async def test_mutated_first_bytes_harm_nobody(world, tmp_path, rounds):
+    """They are mutations of a hello and of plaintext requests."""
+    rng = random.Random(4)
+    async with attacked(world, tmp_path) as port:
+        seeds = [port.hello, *(encode(Command(PROBE, serialize=each)) for each in Serialize)]
+        for _ in range(rounds):
+            await port.knock(mutate(rng, rng.choice(seeds), seeds))
+            await trio.sleep(0.05)
+
+
+@simulated(5)
+async def test_a_record_that_ends_anywhere_is_never_handled(world, tmp_path):
+    """Its connection ends with the peer's, or as an idle one."""
+    frame = encode(Command(PROBE, serialize=Serialize.ROCKETMQ))
+    async with attacked(world, tmp_path, idle_s=10) as port:
+        for cut in range(len(frame) + 22):
+            plain, session, _ = await port.shaken()
+            await plain.send_all(session.encrypt(frame)[:cut])
+            if cut % 2:
+                await plain.aclose()
+        await trio.sleep(1)
+        assert port.app.server.stats.frames_in == 0
+
+
+@simulated(6)
+async def test_nothing_can_be_replayed_into_tls(world, tmp_path):
+    """A recorded record closes its own connection and any other, and so does a plain frame."""
+    async with attacked(world, tmp_path) as port:
+        plain, session, peer = first = await port.shaken()
+        await plain.send_all(record := session.encrypt(FRAME))
+        assert await peer.answer() is not None
+        others = await port.shaken(), await port.shaken()
+        for (plain, _, peer), data in zip((first, *others), (record, record, FRAME), strict=True):
+            await plain.send_all(data)
+            assert await peer.closed()
+        assert port.app.server.stats.frames_in == 1
+
+
+@pytest.mark.parametrize("serialize", list(Serialize))
+@simulated(7)
+async def test_plaintext_is_refused_before_its_body_is_read(world, tmp_path, serialize):
+    """The answer has code 16 and the request's opaque, so that any client shows it."""
+    frame = encode(Command(310, 77, body=bytes(1 << 20), serialize=serialize))
+    async with attacked(world, tmp_path, within_s=2) as port:
+        peer = Peer(await port.knock(frame[:500]))
+        answer = await peer.answer()
+        assert (answer.code, answer.opaque, answer.remark) == (16, 77, TLS_ONLY)
+        assert await peer.closed()
+
+
+@simulated(8)
+async def test_strangers_go_first_when_buffers_are_full(world, tmp_path):
+    """A client that has signed in keeps its connection, although it holds more."""
+    frame = encode(Command(PROBE, body=bytes(9_000)))
+    async with attacked(world, tmp_path, buffered_bytes_max=10_000, idle_s=10) as port:
+        *_, known = await port.shaken()
+        (connection,) = port.app.server.connections.values()
+        connection.user = "shop"
+        await known.send(frame[:8_000])
+        *_, stranger = await port.shaken()
+        await stranger.send(frame[:3_000])
+        assert await stranger.closed()
+        await known.send(frame[8_000:])
+        assert await known.answer() is not None

@@ -1,0 +1,115 @@
+"""HTTP and HTTPS on one port, and what each shows to whom."""
+
+import base64
+import ssl
+from contextlib import asynccontextmanager
+from functools import partial
+
+import pytest
+import trio
+
+from broker_trio.metrics.collector import Identity, MetricsCollector
+from broker_trio.metrics.exposition import Exposition
+from broker_trio.metrics.http import Observed, Readiness, basic_account, serve
+from broker_trio.metrics.tls_samples import tls_samples
+from tests.simulated import simulated
+
+
+@asynccontextmanager
+async def pages(world, files, mode, **access):
+    """Serve a program that is not ready; gives a function that returns status and whole answer."""
+    network = files.network(world.network.host("server"), "server", mode=mode)
+    collector = MetricsCollector(Identity("c", "broker", "b"), [lambda: tls_samples(network, None)])
+    readiness = partial(Readiness, False, ("recovering",))
+    observed = Observed(Exposition(collector), readiness, tls=network, **access)
+    context = ssl.create_default_context(cadata=files.ca().decode())
+
+    async def get(scheme, path, account=""):
+        stream = await world.network.host("user").connect("server:80")
+        if scheme == "https":
+            stream = trio.SSLStream(
+                stream, context, server_hostname="server", https_compatible=True
+            )
+        lines = [f"GET {path} HTTP/1.1", "Host: server:80", "Connection: close"]
+        if account:
+            lines.append(f"Authorization: Basic {base64.b64encode(account.encode()).decode()}")
+        async with stream:
+            await stream.send_all("\r\n".join([*lines, "", ""]).encode())
+            answer = b"".join([part async for part in stream]).decode()
+        return int(answer.split()[1]), answer
+
+    async with trio.open_nursery() as nursery:
+        await nursery.start(partial(serve, observed, "server:80", network=network))
+        yield get
+        nursery.cancel_scope.cancel()
+
+
+@simulated(1)
+async def test_permissive_serves_both_schemes(world, files):
+    """The page counts the handshake, and shows both expiries."""
+    async with pages(world, files, "permissive") as get:
+        assert (await get("https", "/metrics"))[0] == 200
+        assert "recovering" in (await get("http", "/readyz"))[1]
+        _, page = await get("http", "/metrics")
+    assert 'result="ok"} 1' in page
+    assert page.count("brokertrio_tls_certificate_expiry_timestamp_seconds{") == 2
+
+
+@simulated(2)
+async def test_disabled_closes_on_a_handshake(world, files):
+    """Its page has no series of TLS."""
+    async with pages(world, files, "disabled") as get:
+        with pytest.raises(trio.BrokenResourceError):
+            await get("https", "/livez")
+        assert "\nbrokertrio_tls" not in (await get("http", "/metrics"))[1]
+
+
+@simulated(3)
+async def test_enforcing_gives_plaintext_only_what_load_balancers_need(world, files):
+    """Other pages name their address with https."""
+    async with pages(world, files, "enforcing") as get:
+        assert (await get("http", "/livez"))[0] == 200
+        status, answer = await get("http", "/readyz")
+        assert (status, "recovering" in answer) == (503, False)
+        for path in ("/", "/metrics"):
+            status, answer = await get("http", path)
+            assert (status, answer.split()[-1]) == (403, f"https://server:80{path}")
+
+
+@simulated(4)
+async def test_metrics_and_reasons_need_an_account(world, files):
+    """A wrong one waits for a second, and a probe of /readyz is no failed login."""
+    asked = []
+
+    def admits(user, secret, peer, is_tls):
+        asked.append((peer.partition(":")[0], is_tls))
+        return (user, secret) == ("prometheus", "sé:cret")
+
+    async with pages(world, files, "enforcing", admits=admits, hides_reasons=True) as get:
+        assert "recovering" not in (await get("https", "/readyz"))[1]
+        assert asked == []
+        assert "recovering" not in (await get("https", "/readyz", "prometheus:wrong"))[1]
+        assert "recovering" in (await get("https", "/readyz", "prometheus:sé:cret"))[1]
+        assert (await get("https", "/metrics", "prometheus:sé:cret"))[0] == 200
+        assert "www-authenticate: Basic" in (await get("https", "/metrics"))[1]
+        began = trio.current_time()
+        status, answer = await get("https", "/metrics", "prometheus:wrong")
+        assert (status, answer.splitlines()[-1]) == (401, "not allowed")
+        assert trio.current_time() - began >= 1
+    assert set(asked) == {(world.network.host("user").ip, True)}
+
+
+@simulated(5)
+async def test_half_a_handshake_is_closed_after_10_s(world, files):
+    """It does not get the minutes that an idle scraper has."""
+    async with pages(world, files, "enforcing"):
+        stream = await world.network.host("user").connect("server:80")
+        await stream.send_all(b"\x16\x03")
+        with trio.fail_after(11):
+            assert await stream.receive_some() == b""
+
+
+@pytest.mark.parametrize("header", ["", "Basic", "Basic a", "Basic é", "Basic /w==", "Bearer YTpi"])
+def test_a_broken_header_names_nobody(header):
+    """It is treated as a request without one."""
+    assert basic_account(header) == ("", "")
