@@ -1,6 +1,7 @@
 """The rows of the budget table, ours against Apache 5.4.0, alternating in one run.
 
     uv run python -m tests.bench.compare [--rounds 3] [--quick] [--out docs/benchmarks/NAME.json]
+    uv run python -m tests.bench.compare --secured …     what TLS and accounts do to the ratios
 
 A row is measured `rounds` times on each side, ours first in odd rounds, Apache first in even ones;
 the ratio is that of the medians. Both brokers are up all the time and idle while the other is
@@ -18,7 +19,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.table import Table
 
-from tests.bench import peers
+from tests.bench import peers, secured
 from tests.bench.lifecycle import recovery_row, start_row
 
 ROOT = Path(__file__).parents[2]
@@ -63,10 +64,10 @@ def prepare_catch_up(contenders, scale):
         peers.load(contender, "produce", topic="Catch", threads=4, batch=32, count=count, warmup=0)
 
 
-def run_rows(ours, apache, rounds, scale, say):
+def run_rows(ours, apache, rounds, scale, say, rows=ROWS):
     """All rows, `rounds` times each side, alternating."""
     results = []
-    for row in ROWS:
+    for row in rows:
         runs = {"ours": [], "apache": []}
         for attempt in range(rounds):
             pair = (ours, apache) if attempt % 2 == 0 else (apache, ours)
@@ -76,6 +77,29 @@ def run_rows(ours, apache, rounds, scale, say):
                 say(f"{row.name}: {contender.name} {figures['per_second']:,.0f}/s")
         results.append(summarise(row, runs))
     return results
+
+
+def open_rows(folder, rounds, scale, say):
+    """The whole budget table."""
+    with peers.both(folder / "up") as (ours, apache):
+        prepare_catch_up((ours, apache), scale)
+        results = run_rows(ours, apache, rounds, scale, say)
+        results.append(memory_row(ours, apache))
+    megabytes = 1024 if scale == 1 else 32
+    return [*results, start_row(folder, rounds, say), recovery_row(folder, say, megabytes)]
+
+
+def secured_rows(folder, rounds, scale, say):
+    """Rows without and then with TLS and accounts at both; a ratio may fall by 0.1."""
+    rows, tables = [row for row in ROWS if "batch" not in row.options], []
+    for name, both in (("open", peers.both), ("secured", secured.both)):
+        with both(folder / name) as contenders:
+            prepare_catch_up(contenders, scale)
+            tables.append(run_rows(*contenders, rounds, scale, say, rows))
+    for plain, row in zip(*tables, strict=True):
+        must = round(plain["ratio"] - 0.1, 2)
+        row.update(row=f"{row['row']}, secured", must=must, reached=row["ratio"] >= must)
+    return [*tables[0], *tables[1]]
 
 
 def summarise(row, runs):
@@ -119,6 +143,7 @@ def main(arguments=None):
     parser.add_argument(
         "--quick", action="store_true", help="a twentieth of the messages, one round"
     )
+    parser.add_argument("--secured", action="store_true", help="without and with TLS and accounts")
     parser.add_argument("--out", type=Path)
     options = parser.parse_args(arguments)
     reason = peers.missing()
@@ -127,14 +152,8 @@ def main(arguments=None):
     console = Console(width=110)
     scale, rounds = (0.05, 1) if options.quick else (1.0, options.rounds)
     with tempfile.TemporaryDirectory(prefix="broker-trio-bench-") as name:
-        folder = Path(name)
-        with peers.both(folder / "up") as (ours, apache):
-            prepare_catch_up((ours, apache), scale)
-            results = run_rows(ours, apache, rounds, scale, console.print)
-            results.append(memory_row(ours, apache))
-        results.append(start_row(folder, rounds, console.print))
-        megabytes = 32 if options.quick else 1024
-        results.append(recovery_row(folder, console.print, megabytes))
+        rows = secured_rows if options.secured else open_rows
+        results = rows(Path(name), rounds, scale, console.print)
     console.print(table(results))
     document = {
         "machine": {"python": platform.python_version(), "kernel": platform.release()},

@@ -51,8 +51,7 @@ def begin(command: Sequence[object], folder: Path, **options: object) -> subproc
         return subprocess.Popen(
             [str(word) for word in command],
             stderr=out,
-            env=environment(),
-            **{"stdout": out, **options},
+            **{"stdout": out, "env": environment(), **options},
         )
 
 
@@ -80,6 +79,9 @@ class Contender:
     processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
     started_s: float = 0.0
     data: Path = Path()
+    broker: str = ""
+    http: str = ""
+    load_environment: dict[str, str] = field(default_factory=dict)
 
     def memory(self) -> int:
         """Anonymous bytes of the broker: file pages are the kernel's to take back."""
@@ -129,6 +131,7 @@ def load(contender: Contender, kind: str, **options: object) -> dict[str, object
     done = subprocess.run(
         [PEERS, "load", kind, f"namesrv={contender.nameserver}", *arguments],
         capture_output=True, text=True, timeout=600, check=False,
+        env=os.environ | contender.load_environment,
     )  # fmt: skip
     lines = [line for line in done.stdout.splitlines() if line.startswith("{")]
     if not lines:
@@ -138,20 +141,23 @@ def load(contender: Contender, kind: str, **options: object) -> dict[str, object
     return figures
 
 
-def start_apache(folder: Path, **properties: object) -> Contender:
-    """Nameserver and broker of Apache 5.4.0."""
+def start_apache(folder: Path, java: str = "", **properties: object) -> Contender:
+    """Nameserver and broker of Apache 5.4.0. `java` are options of both JVMs."""
+    env = environment() | {"JDK_JAVA_OPTIONS": java}
     folder.mkdir(parents=True, exist_ok=True)
     began = time.monotonic()
     ns_port = free_port()
-    nameserver = begin([PEERS, "namesrv", ns_port, folder / "ns"], folder)
+    nameserver = begin([PEERS, "namesrv", ns_port, folder / "ns"], folder, env=env)
     wait_port(ns_port, nameserver)
     port = free_port()
     extra = [f"{key}={value}" for key, value in properties.items()]
     address = f"127.0.0.1:{ns_port}"
-    broker = begin([PEERS, "broker", port, address, folder / "broker", *extra], folder)
+    broker = begin([PEERS, "broker", port, address, folder / "broker", *extra], folder, env=env)
     wait_port(port, broker)
     seconds = time.monotonic() - began
-    return Contender("apache", address, broker.pid, [broker, nameserver], seconds, folder)
+    return Contender(
+        "apache", address, broker.pid, [broker, nameserver], seconds, folder, f"127.0.0.1:{port}"
+    )
 
 
 def start_ours(folder: Path, *options: str, pair: bool = False) -> Contender:
@@ -173,7 +179,16 @@ def start_ours(folder: Path, *options: str, pair: bool = False) -> Contender:
     ready = json.loads(line)
     seconds = time.monotonic() - began
     broker = ready["brokers"][0]
-    return Contender("ours", ready["nameservers"][0], broker["pid"], [up], seconds, folder)
+    return Contender(
+        "ours",
+        ready["nameservers"][0],
+        broker["pid"],
+        [up],
+        seconds,
+        folder,
+        broker["address"],
+        broker["http"],
+    )
 
 
 def start_nameserver(name: str, folder: Path) -> tuple[str, subprocess.Popen[bytes]]:

@@ -1,0 +1,111 @@
+"""Starts both contenders with TLS and accounts enforced, and the same files and account at both.
+
+The load signs as a normal account, because neither broker looks up the rights of an administrator.
+"""
+
+import os
+import re
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import trio
+
+from broker_trio.model.access.policy import read_entry
+from broker_trio.model.access.secret import Secret
+from broker_trio.model.codes import RequestCode
+from broker_trio.remoting.client import RemotingClient, connect_tcp
+from broker_trio.remoting.tls.connect import with_tls
+from broker_trio.runtime.tls.openssl import client_context
+from broker_trio.wire.access.signing import Signer
+from broker_trio.wire.access.users import UserInfo, acl_of, encode_info
+from broker_trio.wire.frames.command import Command
+from tests.bench import peers
+
+USER, SECRET = "benchmark", "a-secret-of-the-benchmark"
+AUTH = "org.apache.rocketmq.auth"
+HOOK = (
+    "new org.apache.rocketmq.acl.common.AclClientRPCHook(new org.apache.rocketmq.acl.common"
+    f'.SessionCredentials("{USER}", opt("secret", "{SECRET}")))'
+)
+
+
+class Access:
+    """The files that `up --secure` has made for a contender, and ways to connect with them."""
+
+    def __init__(self, ours: peers.Contender) -> None:
+        self.folder = ours.data / "secure"
+        self.admin_secret = (self.folder / "admin.secret").read_text().strip()
+        self.tls = client_context(str(self.folder / "ca.pem"))
+
+    def client(self, user: str = USER) -> RemotingClient:
+        secret = Secret(SECRET if user == USER else self.admin_secret)
+        return RemotingClient(with_tls(connect_tcp, self.tls), sign=Signer(user, secret))
+
+    async def add_account(self, contender: peers.Contender) -> None:
+        user = UserInfo(username=USER, password=SECRET, user_type="Normal")
+        rights = ["Pub", "Sub", "Get"]
+        acl = acl_of(USER, [read_entry(each, rights) for each in ("Topic:*", "Group:*")])
+        async with self.client("admin") as client:
+            for code, ext, info in (
+                (RequestCode.AUTH_CREATE_USER, {"username": USER}, user),
+                (RequestCode.AUTH_CREATE_ACL, {"subject": acl.subject}, acl),
+            ):
+                with trio.fail_after(60):
+                    answer = await client.call(
+                        contender.broker, Command(code, ext=ext, body=encode_info(info))
+                    )
+                assert answer.code == 0, f"{contender.name}: {answer.remark}"
+
+    def start_apache(self, folder: Path) -> peers.Contender:
+        pem = self.folder / "server.pem"
+        return peers.start_apache(
+            folder,
+            java="-Dtls.enable=true -Dtls.server.mode=enforcing -Dtls.test.mode.enable=false "
+            f"-Dtls.server.keyPath={pem} -Dtls.server.certPath={pem}",
+            authenticationEnabled="true",
+            authorizationEnabled="true",
+            authenticationMetadataProvider=(
+                f"{AUTH}.authentication.provider.LocalAuthenticationMetadataProvider"
+            ),
+            authorizationMetadataProvider=(
+                f"{AUTH}.authorization.provider.LocalAuthorizationMetadataProvider"
+            ),
+            initAuthenticationUser=f'{{"username":"admin","password":"{self.admin_secret}"}}',
+        )
+
+
+def signing_load(home: Path) -> dict[str, str]:
+    """Compile a copy of the load generator that signs; returns the environment that runs it."""
+    source = (peers.PEERS.parent / "Load.java").read_text()
+    source, count = re.subn(r"(= new DefaultMQ\w+\(.*)\);", rf"\1, {HOOK});", source)
+    assert count == 2, "Load.java no longer makes one producer and one consumer"
+    cache = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "broker-trio-peers"
+    home.mkdir()
+    (home / "Load.java").write_text(source)
+    (home / "lib").symlink_to(Path(os.environ.get("PEERS_HOME", cache)).absolute() / "lib")
+    command = ["javac", "-nowarn", "-cp", "lib/*", "-d", "classes", "Load.java"]
+    subprocess.run(command, cwd=home, check=True, timeout=300)
+    (home / "ready").touch()
+    return {"PEERS_HOME": str(home), "JDK_JAVA_OPTIONS": "-Dtls.enable=true"}
+
+
+@contextmanager
+def both(folder: Path) -> Iterator[tuple[peers.Contender, peers.Contender]]:
+    """As `peers.both`. Fails if either broker accepts a wrong secret."""
+    with ExitStack() as stack:
+        ours = peers.start_ours(folder / "ours", "--secure")
+        stack.callback(ours.stop)
+        access = Access(ours)
+        apache = access.start_apache(folder / "apache")
+        stack.callback(apache.stop)
+        ours.load_environment = apache.load_environment = signing_load(folder / "load")
+        for contender in (ours, apache):
+            trio.run(access.add_account, contender)
+            peers.wait_route(contender)
+            wrong = peers.load(
+                contender, "produce", topic="Warm", count=1, warmup=0, secret="wrong"
+            )
+            assert wrong["failed"] == 1, f"{contender.name} checks no signature"
+        yield ours, apache
