@@ -31,6 +31,7 @@ from broker_trio.metrics.http_line import HttpLimits, HttpLine
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.network import RealNetwork
 from broker_trio.runtime.seams import Listener, Network
+from broker_trio.runtime.tls.stream import HandshakeTurns
 
 if TYPE_CHECKING:
     from starlette.applications import Starlette
@@ -185,7 +186,7 @@ async def serve(
     """
     listeners = await _listen(network or RealNetwork(), address)
     speak, lines = _speaker(observed), set[HttpLine]()
-    is_full, turn = False, trio.Lock()
+    is_full, turns = False, HandshakeTurns()
 
     async def handle(stream: trio.abc.Stream) -> None:
         nonlocal is_full
@@ -195,7 +196,7 @@ async def serve(
                 log.warning("http.refused", connections=len(lines), limit="connections_max")
             await trio.aclose_forcefully(stream)
             return
-        line = HttpLine(stream, limits, observed.tls, turn)
+        line = HttpLine(stream, limits, observed.tls, turns)
         lines.add(line)
         try:
             with line.scope:

@@ -15,6 +15,7 @@ import trio
 
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.tls.seam import HELLO
+from broker_trio.runtime.tls.stream import HandshakeTurns
 
 log = structlog.get_logger()
 
@@ -49,12 +50,16 @@ class HttpLine:
     """A client's connection. It must be served inside `scope`, which its deadlines cancel."""
 
     def __init__(
-        self, stream: trio.abc.Stream, limits: HttpLimits, tls: TlsNetwork | None, turn: trio.Lock
+        self,
+        stream: trio.abc.Stream,
+        limits: HttpLimits,
+        tls: TlsNetwork | None,
+        turns: HandshakeTurns,
     ) -> None:
-        """`turn` is shared by the handshakes of one listener."""
+        """`turns` are shared by the handshakes of one listener."""
         self.peer_address: str = getattr(stream, "peer_address", "unknown")
         self.is_tls = False
-        self._stream, self._limits, self._tls, self._turn = stream, limits, tls, turn
+        self._stream, self._limits, self._tls, self._turns = stream, limits, tls, turns
         self._is_new = True
         self._is_asking = False
         self.socket = _Unnamed()
@@ -82,7 +87,7 @@ class HttpLine:
         if self._tls is None or not self._tls.settings.is_on:
             return b""
         self.scope.deadline = trio.current_time() + self._limits.handshake_s
-        self._stream = await self._tls.accept(self._stream, first, self._turn)
+        self._stream = await self._tls.accept(self._stream, first, self._turns)
         self.is_tls = True
         return await self._stream.receive_some()
 

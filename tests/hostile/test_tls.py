@@ -14,7 +14,7 @@ from broker_trio.remoting.client import PROBE, TLS_ONLY, RemotingClient
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.remoting.tls.connect import with_tls
 from broker_trio.runtime.tls.openssl import OpenSslSession
-from broker_trio.runtime.tls.stream import TlsStream
+from broker_trio.runtime.tls.stream import HandshakeTurns, TlsStream
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode
 from tests.fuzz.mutate import mutate
@@ -45,7 +45,7 @@ class Port:
         """The plain stream, the session and the peer of a connection after its handshake."""
         plain, session = await self.knock(), self.client.connect("ns0")
         stream = TlsStream(plain, session)
-        await stream.handshake(b"", trio.Lock())
+        await stream.handshake(b"", HandshakeTurns())
         return plain, session, Peer(stream)
 
     async def works(self):

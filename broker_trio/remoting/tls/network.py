@@ -18,7 +18,7 @@ from broker_trio.runtime import host
 from broker_trio.runtime.seams import Clock, Listener, Network, ReadFile
 from broker_trio.runtime.tls import openssl
 from broker_trio.runtime.tls.seam import NO_TLS, Tls, TlsError, TlsIdentity
-from broker_trio.runtime.tls.stream import TlsStream
+from broker_trio.runtime.tls.stream import HandshakeTurns, TlsStream
 
 RELOAD_S: Final = 10.0
 REPEAT_S: Final = 60.0  # a line about the same thing is logged no more often
@@ -66,7 +66,7 @@ class TlsNetwork:
         session = self._identity.client.connect(name_to_check(address, self.settings.names))
         stream = TlsStream(await self.plain.connect(address), session)
         try:
-            await stream.handshake(b"", trio.Lock())
+            await stream.handshake(b"", HandshakeTurns())
         except BaseException as error:
             await trio.aclose_forcefully(stream)
             if not (
@@ -78,7 +78,9 @@ class TlsNetwork:
             return await self.plain.connect(address)
         return stream
 
-    async def accept(self, plain: trio.abc.Stream, first: bytes, turn: trio.Lock) -> TlsStream:
+    async def accept(
+        self, plain: trio.abc.Stream, first: bytes, turns: HandshakeTurns
+    ) -> TlsStream:
         """Answer a handshake that began with `first`; see `TlsStream.handshake`.
 
         Raises `trio.BrokenResourceError` if it fails. The caller closes `plain`.
@@ -86,7 +88,7 @@ class TlsNetwork:
         assert self._identity is not None
         stream, result = TlsStream(plain, self._identity.accept()), "failed"
         try:
-            await stream.handshake(first, turn)
+            await stream.handshake(first, turns)
             result = "ok"
         except OSError as error:
             cause = str(error) if isinstance(error, TlsError) else "it left; does it trust our CA?"

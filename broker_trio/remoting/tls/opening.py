@@ -15,7 +15,7 @@ from broker_trio.remoting.connection import Connection, encode_answer
 from broker_trio.remoting.dispatch import Response
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.tls.seam import HELLO
-from broker_trio.runtime.tls.stream import HANDSHAKE_READ_BYTES
+from broker_trio.runtime.tls.stream import HANDSHAKE_READ_BYTES, HandshakeTurns
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.frames.frame import FrameBuffer
 
@@ -29,7 +29,7 @@ class PortOpening:
 
     def __init__(self, network: TlsNetwork) -> None:
         self._network = network
-        self._turn = trio.Lock()
+        self._turns = HandshakeTurns()
 
     async def open(self, connection: Connection, stream: trio.abc.Stream) -> bytes:
         """Return the first bytes of requests; none if the connection is to be closed.
@@ -57,7 +57,7 @@ class PortOpening:
         if connection.frame_began is None:
             connection.frame_began = trio.current_time()
         try:
-            stream = await self._network.accept(plain, first, self._turn)
+            stream = await self._network.accept(plain, first, self._turns)
         except trio.BrokenResourceError:
             await _linger(plain)
             raise

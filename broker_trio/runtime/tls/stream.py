@@ -19,6 +19,18 @@ HANDSHAKE_READ_BYTES: Final = 16 << 10
 
 
 @final
+class HandshakeTurns:
+    """Lets one new and one begun handshake do a step in each pass of the event loop.
+
+    So a thousand clients that connect at once do not hold up leases and sends. With a single queue
+    a begun handshake would wait behind all new ones, and under overload none would end in time.
+    """
+
+    def __init__(self) -> None:
+        self.new, self.begun = trio.Lock(), trio.Lock()
+
+
+@final
 class TlsStream(trio.abc.Stream):
     """An encrypted connection, once `handshake` has returned."""
 
@@ -29,14 +41,12 @@ class TlsStream(trio.abc.Stream):
         self._unread = b""  # decrypted
         self._unsent = b""  # encrypted by `send_nowait`
 
-    async def handshake(self, received: bytes, turn: trio.Lock) -> None:
-        """Raises `TlsError`, or `ConnectionError` if the peer leaves. Has no timeout.
-
-        Of all handshakes that share `turn`, one does a step in each pass of the event loop. So a
-        thousand clients that connect at once do not hold up leases and sends.
-        """
+    async def handshake(self, received: bytes, turns: HandshakeTurns) -> None:
+        """Raises `TlsError`, or `ConnectionError` if the peer leaves. Has no timeout."""
+        turn = turns.new
         try:
             while not await self._step(received, turn):
+                turn = turns.begun
                 received = bytes(await self._stream.receive_some(HANDSHAKE_READ_BYTES))
                 if not received:
                     raise ConnectionError(CUT_OFF)

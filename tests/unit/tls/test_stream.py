@@ -2,6 +2,7 @@
 
 import random
 import ssl
+from unittest.mock import AsyncMock, Mock
 
 import anyio
 import pytest
@@ -14,7 +15,7 @@ from broker_trio.remoting.client import connect_tcp
 from broker_trio.remoting.tls.connect import with_tls
 from broker_trio.runtime.tls.openssl import OpenSslClient
 from broker_trio.runtime.tls.seam import TlsError
-from broker_trio.runtime.tls.stream import ENCRYPT_BYTES_MAX, TlsStream
+from broker_trio.runtime.tls.stream import ENCRYPT_BYTES_MAX, HandshakeTurns, TlsStream
 from tests.tls_files import identity_of, shake_hands
 
 DATA = random.Random(0).randbytes(600_000)
@@ -66,7 +67,7 @@ async def test_trio_is_the_other_end(files, identity, version):
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(ask)
-        await ours.handshake(b"", trio.Lock())
+        await ours.handshake(b"", HandshakeTurns())
         await ours.send_all(b"hello")
         assert b"".join([part async for part in ours]) == DATA
 
@@ -122,26 +123,22 @@ def test_records_may_be_cut_anywhere(identity):
 
 
 async def test_handshakes_take_turns():
-    """Another task runs between the steps of handshakes that are all due at once."""
-    steps, turn = [], trio.Lock()
+    """Other tasks run between their steps, and the first ones end before the last ones begin."""
+    steps, turns = [], HandshakeTurns()
 
-    class Session:
-        def handshake(self, _received):
-            steps.append(None)
-            return True
+    def step(received):
+        steps.append(received)
+        return received == b"finished"
 
-        def output(self):
-            return b""
-
-        def decrypt(self, received):
-            return received
-
+    session = Mock(handshake=step, output=bytes)
+    peer = Mock(receive_some=AsyncMock(return_value=b"finished"))
     async with trio.open_nursery() as nursery:
         for _ in range(20):
-            nursery.start_soon(TlsStream(Kernel(0), Session()).handshake, b"", turn)
-        while (before := len(steps)) < 20:
+            nursery.start_soon(TlsStream(peer, session).handshake, b"hello", turns)
+        while (before := len(steps)) < 40:
             await trio.lowlevel.checkpoint()
-            assert len(steps) - before <= 2  # Trio shuffles the tasks of a pass
+            assert len(steps) - before <= 4  # of two passes, since Trio shuffles their tasks
+    assert b"finished" in steps[:5]
 
 
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])

@@ -20,7 +20,7 @@ from broker_trio.model.pair import StoreId
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Entropy
 from broker_trio.runtime.tls.seam import HELLO
-from broker_trio.runtime.tls.stream import HANDSHAKE_READ_BYTES
+from broker_trio.runtime.tls.stream import HANDSHAKE_READ_BYTES, HandshakeTurns
 from broker_trio.wire import replication as wire
 from broker_trio.wire.replication import Buffer, Challenge, Hello, Message, Rejection, Welcome
 
@@ -61,7 +61,7 @@ class ReplicationConnection:
             if not first:
                 raise trio.BrokenResourceError("the peer closed the connection")
         if first.startswith(HELLO):
-            self._stream = await network.accept(self._stream, first, trio.Lock())
+            self._stream = await network.accept(self._stream, first, HandshakeTurns())
         elif allows_plaintext:
             self._frames.receive_data(first)
         else:
