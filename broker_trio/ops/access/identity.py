@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from broker_trio.model.access.config import AuthSection
     from broker_trio.model.access.secret import Secret
     from broker_trio.model.tls.settings import TlsSection
-    from broker_trio.remoting.client import Connect
+    from broker_trio.remoting.client import ByteStream, Connect
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,13 +89,30 @@ def _identity(named: "OptionNames", nameservers: tuple[str, ...]) -> CommandIden
         if not user and auth.is_on and os.access(auth.inner_file, os.R_OK):
             user, path = INNER, auth.inner_file
         if connect is None and tls.is_on and not is_tls_given:
-            connect = as_program(tls, tls_only=bool(options.tls))
+            connect = _as_host(tls, tls_only=bool(options.tls))
     if connect is None and options.tls:
         connect = connector(options)
-    secret = read_secret_file(path) if path else None
-    if Path(path).is_file():
+    if not path or Path(path).is_file():
         return CommandIdentity(user, path, None, connect)
-    return CommandIdentity(user, "", secret, connect)
+    return CommandIdentity(user, "", read_secret_file(path), connect)
+
+
+def _as_host(tls: "TlsSection", *, tls_only: bool) -> "Connect":
+    """A program goes on with its last good files, so a damaged one must not lock root out."""
+    from broker_trio.client.access.transport import connector  # noqa: PLC0415
+    from broker_trio.client.options import Options  # noqa: PLC0415
+    from broker_trio.model.errors import ConfigError  # noqa: PLC0415
+
+    try:
+        return as_program(tls, tls_only=tls_only)
+    except ConfigError as error:
+        sys.stderr.write(f"warning: {error}\n")
+    options = Options(ca_file=tls.ca_file, tls_names=tls.names)
+
+    async def connect(address: str) -> "ByteStream":  # `doctor --host` works without the CA too
+        return await connector(options)(address)
+
+    return connect
 
 
 def _host_sections(nameservers: tuple[str, ...]) -> "list[tuple[AuthSection, TlsSection]]":

@@ -8,7 +8,7 @@ An error of the client becomes the `Failure` that a command ends with: see advic
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.advice import failure_of, no_route
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from broker_trio.remoting.client import Connect
 
 T = TypeVar("T")
+
+ADMITTED_S: Final = 2.0  # a refusal of an account takes one second
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,6 +126,7 @@ def run_connected(
 
     async def main() -> T:
         async with connect(target.nameservers, **options) as mq:
+            await check_admitted(mq)
             try:
                 return await work(mq)
             except (NoRoute, BaseExceptionGroup) as error:
@@ -140,3 +143,17 @@ def run_connected(
         if isinstance(sole, OSError):
             raise Failure(f"{sole.filename or 'a file'}: {sole.strerror}") from error
         raise failure_of(sole, target, changes=False) from error
+
+
+async def check_admitted(mq: "Client") -> None:
+    """Raise a refusal of the account or of TLS, which a load would only count as failed sends."""
+    import trio  # noqa: PLC0415
+
+    from broker_trio.client.errors import AccessRefused, ClientError, TlsRefused  # noqa: PLC0415
+
+    try:
+        with trio.move_on_after(ADMITTED_S):
+            await mq.session.nameservers.cluster_info()
+    except ClientError as error:  # the work itself waits for a cluster that is away
+        if isinstance(error, AccessRefused | TlsRefused):
+            raise
