@@ -31,7 +31,7 @@ from broker_trio.sim.device import CAPACITY_BYTES
 from broker_trio.sim.disk import SimDisk
 from broker_trio.testing.folder_disk import FolderDisk
 from broker_trio.testing.logs import to_logging
-from broker_trio.testing.options import App, Options, Serving, ignore, ungrouped
+from broker_trio.testing.options import App, Options, Serving, ignore, read_inner_secret, ungrouped
 from broker_trio.testing.program import Program
 from broker_trio.testing.rocketmq import RocketMQ, started
 
@@ -99,14 +99,29 @@ class LoopbackMachines:
 
     def _nameserver(self, program: Program) -> App:
         config = self.options.nameserver_config(program.address)
-        return NameserverApp(self._clock, program.disk, program.network, config)
+        return NameserverApp(
+            self._clock,
+            program.disk,
+            program.network,
+            config,
+            read_file=read_inner_secret,
+            accounts=self.options.first_accounts,
+        )
 
     def _broker(self, program: Program) -> App:
         nameservers = tuple(map(self.address, self.options.nameserver_names))
         where = program.address
         config = self.options.broker_config(program.name, where, where, nameservers)
         entropy = random.Random(f"{SEED}/{program.name}")
-        return BrokerApp(self._clock, program.disk, program.network, entropy, config)
+        return BrokerApp(
+            self._clock,
+            program.disk,
+            program.network,
+            entropy,
+            config,
+            read_file=read_inner_secret,
+            accounts=self.options.first_accounts,
+        )
 
     async def close(self) -> None:
         """Kill all programs and free their ports."""

@@ -8,15 +8,18 @@ its libraries take a quarter of a second to import.
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Literal, Protocol, Self, final
 
 from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.config import BrokerConfig, HttpSection, TopicsSection
+from broker_trio.client.admin.accounts.documents import AccountLike, check_complete, read_accounts
 from broker_trio.client.consume.received import Received
 from broker_trio.client.options import OptionNames
+from broker_trio.model.access.account import Account
+from broker_trio.model.access.config import AuthSection
 from broker_trio.namesrv.app import NameserverApp
 from broker_trio.namesrv.config import NameserverConfig, NameserverHttp
 from broker_trio.remoting.client import ByteStream
@@ -33,6 +36,11 @@ Serving = Callable[[str, App], None]
 PROGRAMS_MAX: Final = 16
 READ_AT_ONCE: Final = 32
 LIMITS: Final = RemotingLimits(stop_grace_s=0.5)
+
+
+def read_inner_secret(_path: str) -> bytes:
+    """The `ReadFile` of a test's programs, whose only file is `inner_file`."""
+    return b"the inner secret of a test's cluster"
 
 
 def ignore(_name: str, _app: App) -> None:
@@ -70,6 +78,7 @@ class Options:
     sync_flush    acknowledge after the fsync, so that messages survive `kill_broker(power=True)`
     folder        folder of the stores; None keeps them in memory
     auto_create   whether a first message creates its topic
+    accounts      accounts as an inventory lists them, which are then enforced; None: no accounts
     """
 
     brokers: int = 1
@@ -78,12 +87,32 @@ class Options:
     sync_flush: bool = False
     folder: Path | None = None
     auto_create: bool = True
+    accounts: Sequence[AccountLike] | None = field(default=None, repr=False)
 
     def __post_init__(self) -> None:
         for what in ("brokers", "nameservers"):
             count = getattr(self, what)
             if not 1 <= count <= PROGRAMS_MAX:
                 raise ValueError(f"{what}={count}, allowed 1 to {PROGRAMS_MAX}")
+        for account in self.first_accounts:
+            check_complete(account)
+
+    @property
+    def first_accounts(self) -> list[Account]:
+        """The accounts with which each program starts."""
+        return read_accounts(self.accounts or ())
+
+    @property
+    def auth(self) -> AuthSection:
+        mode: Final = "disabled" if self.accounts is None else "enforcing"
+        return AuthSection(mode=mode, inner_file="inner")
+
+    def with_secret(self, options: OptionNames) -> OptionNames:
+        """A client's options, with the secret of their `user` unless they name one."""
+        if options.keys() & {"secret", "secret_file"} or not options.get("user"):
+            return options
+        secrets = {account.name: account.secret for account in self.first_accounts}
+        return {**options, "secret": secrets.get(options["user"])}
 
     @property
     def broker_names(self) -> list[str]:
@@ -114,6 +143,7 @@ class Options:
         return NameserverConfig(
             listen=listen,
             allow_insecure_listen=listen.startswith("0.0.0.0:"),
+            auth=self.auth,
             http=NameserverHttp(address=""),
             remoting=LIMITS,
         )
@@ -134,6 +164,7 @@ class Options:
             allow_insecure_listen=listen.startswith("0.0.0.0:"),
             vip_channel=False,
             nameservers=nameservers,
+            auth=self.auth,
             http=HttpSection(address=""),
             store=store or self.store_config(),
             remoting=LIMITS,

@@ -84,10 +84,11 @@ class RocketMQ:
         """A client of this cluster: `async with rocketmq.connect() as mq`. Any number of them.
 
         Programs outside the test connect to an embedded cluster by `url`. A simulated cluster has
-        its own network and time, which only clients made here are on.
+        its own network and time, which only clients made here are on. `user` may name one of the
+        cluster's `accounts` without its secret.
         """
         every: OptionNames = self.machines.client_options()
-        every.update(options)
+        every.update(self.options.with_secret(options))
         return connect(self.nameservers, **every)
 
     # ---- messages and topics

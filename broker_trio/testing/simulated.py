@@ -31,7 +31,15 @@ from broker_trio.sim.network import DELAY_S
 from broker_trio.sim.simulate import seeded_scheduler
 from broker_trio.sim.world import Node, World
 from broker_trio.testing.logs import to_logging
-from broker_trio.testing.options import App, NotRunning, Options, Serving, ignore, ungrouped
+from broker_trio.testing.options import (
+    App,
+    NotRunning,
+    Options,
+    Serving,
+    ignore,
+    read_inner_secret,
+    ungrouped,
+)
 from broker_trio.testing.rocketmq import RocketMQ, started
 
 READY_S: Final = 30.0
@@ -123,7 +131,14 @@ class SimulatedMachines:
 
     def _nameserver(self, node: Node) -> App:
         config = self.options.nameserver_config(f"0.0.0.0:{NAMESERVER_PORT}")
-        return NameserverApp(node.clock, node.disk, node.network, config)
+        return NameserverApp(
+            node.clock,
+            node.disk,
+            node.network,
+            config,
+            read_file=read_inner_secret,
+            accounts=self.options.first_accounts,
+        )
 
     def _broker(self, node: Node) -> App:
         listen, nameservers = f"0.0.0.0:{BROKER_PORT}", self.options.nameserver_names
@@ -134,7 +149,15 @@ class SimulatedMachines:
             tuple(map(self.address, nameservers)),
             msgspec.structs.replace(self.options.store_config(), **UNHURRIED),
         )
-        return BrokerApp(node.clock, node.disk, node.network, node.entropy, config)
+        return BrokerApp(
+            node.clock,
+            node.disk,
+            node.network,
+            node.entropy,
+            config,
+            read_file=read_inner_secret,
+            accounts=self.options.first_accounts,
+        )
 
     # ---- Machines
 

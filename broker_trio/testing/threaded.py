@@ -169,7 +169,7 @@ class ThreadedRocketMQ:
 
         A test without a loop uses `broker_trio.client.blocking.connect(rocketmq.url)`.
         """
-        return connect(self.nameservers, **options)
+        return connect(self.nameservers, **self.options.with_secret(options))
 
     def messages(self, topic: str, *, broker: str | None = None) -> list[Received]:
         return self._loop.call(lambda: self._rocketmq.messages(topic, broker=broker))
