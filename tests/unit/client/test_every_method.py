@@ -20,7 +20,9 @@ LIMIT_S = 45.0
 """Several questions of 5 s one after the other, each told in the method's own docstring."""
 
 
-pytestmark = pytest.mark.rocketmq(seed=3)
+pytestmark = pytest.mark.rocketmq(
+    seed=3, accounts=[{"name": "admin", "secret": "only-in-tests", "type": "Super"}]
+)
 
 
 @pytest.fixture
@@ -30,13 +32,13 @@ def rocketmq(rocketmq_simulated: RocketMQ) -> RocketMQ:
 
 async def test_no_method_is_forgotten(rocketmq: RocketMQ) -> None:
     """What can be awaited is in the table."""
-    async with rocketmq.connect() as mq:
+    async with rocketmq.connect(user="admin") as mq:
         assert public_methods(mq) - set(METHODS) == set()
 
 
 async def test_each_works_where_nothing_is_wrong(rocketmq: RocketMQ) -> None:
     """The arguments of the table are right."""
-    async with rocketmq.connect() as mq:
+    async with rocketmq.connect(user="admin") as mq:
         scene = await Scene(rocketmq, mq).prepared()
         failures = {name: await outcome(call, scene) for name, call in METHODS.items()}
         assert {name: error for name, error in failures.items() if error} == {}
@@ -45,7 +47,7 @@ async def test_each_works_where_nothing_is_wrong(rocketmq: RocketMQ) -> None:
 @pytest.mark.parametrize("trouble", ["nameservers down", "broker silent", "all silent"])
 async def test_nothing_hangs_past_its_deadline(rocketmq: RocketMQ, trouble: str) -> None:
     """Each ends with a result or a typed error; and works again when the trouble is over."""
-    async with rocketmq.connect() as mq:
+    async with rocketmq.connect(user="admin") as mq:
         scene = await Scene(rocketmq, mq).prepared()
         if trouble != "broker silent":
             await rocketmq.kill_nameserver()
@@ -70,7 +72,7 @@ async def test_nothing_hangs_past_its_deadline(rocketmq: RocketMQ, trouble: str)
 @pytest.mark.parametrize("part", dict.fromkeys(name.partition(".")[0] for name in METHODS))
 async def test_cancelled_at_each_checkpoint(rocketmq: RocketMQ, part: str) -> None:
     """No task is left, and the same client goes on."""
-    async with rocketmq.connect() as mq:
+    async with rocketmq.connect(user="admin") as mq:
         scene = await Scene(rocketmq, mq).prepared()
         for name, method in METHODS.items():
             if name.startswith(f"{part}."):
@@ -112,7 +114,7 @@ async def test_an_answer_that_is_none_is_a_typed_error(
         await trio.lowlevel.checkpoint()
         return garbage
 
-    async with rocketmq.connect(send_timeout_s=1.0) as mq:
+    async with rocketmq.connect(user="admin", send_timeout_s=1.0) as mq:
         scene = await Scene(rocketmq, mq).prepared()
         with monkeypatch.context() as broken:
             broken.setattr(Calls, "ask", nonsense)
@@ -138,7 +140,7 @@ async def test_a_subscription_outlives_answers_that_are_none(
         return await real(*args, **named)  # type: ignore[arg-type]
 
     monkeypatch.setattr(Calls, "ask", ask)
-    async with rocketmq.connect() as mq:
+    async with rocketmq.connect(user="admin") as mq:
         await mq.send("orders", "before")
         async with mq.subscribe("orders", group="g", start="first") as messages:
             async with await anext(messages) as message:
@@ -154,7 +156,7 @@ async def test_a_subscription_outlives_answers_that_are_none(
 
 async def test_a_silent_cluster_is_told_as_what_it_is(rocketmq: RocketMQ) -> None:
     """A typed error that is retriable, or says that the outcome is unknown."""
-    async with rocketmq.connect(send_timeout_s=3.0) as mq:
+    async with rocketmq.connect(user="admin", send_timeout_s=3.0) as mq:
         await Scene(rocketmq, mq).prepared()
         with rocketmq.partition(), pytest.raises(ClientError) as raised:
             await mq.send("orders", b"x")
