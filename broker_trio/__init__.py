@@ -12,6 +12,8 @@ if TYPE_CHECKING:
     from broker_trio.client.consume.queues.delivered import Delivered as Delivered
     from broker_trio.client.consume.queues.process_queue import Limits as Limits
     from broker_trio.client.consume.received import Received as Received
+    from broker_trio.client.consume.sql_filter import SqlFilter as SqlFilter
+    from broker_trio.client.consume.sql_filter import sql as sql
     from broker_trio.client.consume.subscribe import Subscription as Subscription
     from broker_trio.client.errors import *  # noqa: F403 -- those of its `__all__`
     from broker_trio.client.events import Event as Event
@@ -45,11 +47,13 @@ _HOME_OF = {
     "Pydantic": "client.produce.codecs",
     "Receipt": "client.produce.receipt",
     "Received": "client.consume.received",
+    "SqlFilter": "client.consume.sql_filter",
     "Subscription": "client.consume.subscribe",
     "SubscriptionGroupConfig": "model.group",
     "TopicConfig": "model.topic",
     "Transaction": "client.produce.transaction",
     "connect": "client.connect",
+    "sql": "client.consume.sql_filter",
 }
 
 

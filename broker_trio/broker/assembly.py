@@ -29,6 +29,7 @@ from broker_trio.broker.consume.pull import PullRequests
 from broker_trio.broker.consume.query import Query
 from broker_trio.broker.consume.queue_locks import Locks
 from broker_trio.broker.consume.sessions import Sessions
+from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.metrics.message_ages import Ages
 from broker_trio.broker.pair.pairing import Pairing
@@ -107,6 +108,7 @@ class BrokerParts:
         self._build_tables(clock, disk, config)
         self._build_services(clock, disk, entropy, config)
         self.requests: tuple[RequestService, ...] = (
+            self.sql,
             *self._for_clients(clock, entropy, config),
             *self._for_transactions(clock, config),
             *self._for_tools(clock, disk, config),
@@ -145,6 +147,7 @@ class BrokerParts:
         self.locks = Locks(clock)
         self.held = HeldPulls(clock, config.pull.held_pulls_max)
         self.store.arrivals.append(self.held.arrived)
+        self.sql = SqlFilters(self.store.reader)
         self.ages = Ages(clock, self.store, self.offsets)
         self.registrar = Registrar(
             self._client,
@@ -178,6 +181,7 @@ class BrokerParts:
             offsets=self.offsets,
             sessions=self.sessions,
             held=self.held,
+            sql=self.sql,
             stats=stats,
             config=config,
             settings=self.settings,

@@ -21,7 +21,7 @@ from broker_trio.ops.access.run import ClusterTarget, run
 
 if TYPE_CHECKING:
     from broker_trio.client.consume.group_calls import GroupCalls
-    from broker_trio.client.consume.tag_filter import TagFilter
+    from broker_trio.client.consume.tag_filter import Filter
     from broker_trio.model.message import MessageExt
     from broker_trio.model.route import MessageQueue
 
@@ -63,6 +63,7 @@ class Printing:
 @click.option(
     "--tag", "--tags", "tags", default="*", show_default=True, help="One, or TagA || TagB."
 )
+@click.option("--sql", "expression", help="Select by properties, as in 'price > 10'.")
 @click.option("--from-first", is_flag=True, help="A new group starts at the oldest message.")
 @click.option("--follow", is_flag=True, help="Go on waiting for messages at the end.")
 @click.option("--count", type=click.IntRange(1), help="Stop after so many messages.")
@@ -73,6 +74,7 @@ def consume(
     topic: str,
     group: str,
     tags: str,
+    expression: str | None,
     from_first: bool,
     follow: bool,
     count: int | None,
@@ -85,6 +87,8 @@ def consume(
     A new group starts at the end unless --from-first. It is no member of the
     group: two of these both get all, and order is that of each queue.
     """
+    if expression is not None and tags != "*":
+        raise click.UsageError("give --tag or --sql; in SQL the tag is the property TAGS")
     streams.end_with_reader()
     printing = Printing(as_json, count)
 
@@ -92,9 +96,11 @@ def consume(
         import trio  # noqa: PLC0415
 
         from broker_trio.client.consume.group_calls import GroupCalls, readable  # noqa: PLC0415
+        from broker_trio.client.consume.sql_filter import sql  # noqa: PLC0415
         from broker_trio.client.consume.tag_filter import TagFilter  # noqa: PLC0415
 
-        calls, wanted = GroupCalls(cluster.calls, group), TagFilter.parse(tags)
+        calls = GroupCalls(cluster.calls, group)
+        wanted = TagFilter.parse(tags) if expression is None else sql(expression)
         queues = readable(topic, await cluster.nameservers.route(topic))
         async with trio.open_nursery() as nursery:
 
@@ -122,9 +128,9 @@ class QueueReader:
     """Reads one queue from the group's committed offset on."""
 
     def __init__(
-        self, calls: "GroupCalls", queue: "MessageQueue", address: str, tags: "TagFilter"
+        self, calls: "GroupCalls", queue: "MessageQueue", address: str, wanted: "Filter"
     ) -> None:
-        self._calls, self._queue, self._address, self._tags = calls, queue, address, tags
+        self._calls, self._queue, self._address, self._wanted = calls, queue, address, wanted
 
     async def read(
         self, printing: Printing, from_first: bool, *, follow: bool, commit: bool
@@ -137,7 +143,7 @@ class QueueReader:
         offset = start if committed is None else committed
         while not printing.done and (follow or offset < end):
             pulled = await calls.pull(
-                address, queue, offset, filter=self._tags, wait_ms=HOLD_MS if follow else 0
+                address, queue, offset, filter=self._wanted, wait_ms=HOLD_MS if follow else 0
             )
             following, unreadable = pulled.next_offset, None
             for message in pulled.messages:

@@ -260,6 +260,7 @@ VERDICTS: Final = {
     "waiting": "warn",
     "not started": "warn",
     "other tags": "dim",
+    "filtered out": "dim",
     "not subscribed": "dim",
 }
 

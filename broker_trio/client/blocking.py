@@ -37,6 +37,7 @@ from broker_trio.client.connect import connect as connect_async
 from broker_trio.client.consume.batches import Batch
 from broker_trio.client.consume.options import SubscribeNames
 from broker_trio.client.consume.queues.delivered import Delivered
+from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.consume.subscribe import Subscription
 from broker_trio.client.errors import FORKED, ClientClosed
 from broker_trio.client.options import OptionNames, Options
@@ -179,7 +180,7 @@ class BlockingClient:
         topics: str | Iterable[str],
         *,
         group: str,
-        filter: str = "*",  # noqa: A002 -- what RocketMQ calls it
+        filter: str | SqlFilter = "*",  # noqa: A002 -- what RocketMQ calls it
         **named: Unpack[SubscribeNames],
     ) -> "BlockingSubscription":
         """Join a consumer group: enter the result by `with`, and iterate over it.

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from broker_trio.client.consume.consumers import Consumers
     from broker_trio.client.consume.options import SubscribeNames
     from broker_trio.client.consume.pull import Puller
+    from broker_trio.client.consume.sql_filter import SqlFilter
     from broker_trio.client.consume.subscribe import Subscription
     from broker_trio.client.events import EventStream
     from broker_trio.client.produce.codecs import Codec
@@ -366,13 +367,13 @@ class Client:
         topics: str | Iterable[str],
         *,
         group: str,
-        filter: str = "*",  # noqa: A002 -- what RocketMQ calls it
+        filter: "str | SqlFilter" = "*",  # noqa: A002 -- what RocketMQ calls it
         **named: Unpack["SubscribeNames"],
     ) -> "Subscription":
         """Consume topics as a member of the consumer group `group`.
 
         Enter the result by `async with`, then iterate over it: `async for message in subscription`.
-        `filter` is `*` or tags, as `TagA || TagB`. The other arguments are the fields of
+        `filter` is `*`, tags as `TagA || TagB`, or `sql(…)`. The other arguments are the fields of
         `ConsumerOptions`: `ordered`, `mode`, `start`, `concurrency`, `retries_max`, `prefetch` …
 
         Raises `InvalidArgument` at once. Entering waits for a topic that does not exist yet and for

@@ -149,6 +149,8 @@ BROKER_FAMILIES: Final = table(
         "Timers that were recalled, copied to the end of the commit log, or skipped as damaged.",
         "event", "recalled moved skipped"),
     gauge("brokertrio_long_polls", "Pulls held until a message arrives."),
+    counter("brokertrio_sql_messages_total",
+        "Messages that pulls tested against an SQL92 filter.", "result", "matched skipped"),
     gauge("brokertrio_inflight_bytes",
         "Bytes of unfinished requests, and of answers that no peer has taken yet."),
     gauge("brokertrio_nameserver_registered",

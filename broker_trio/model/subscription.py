@@ -43,9 +43,10 @@ def build_subscription(
     kind = expression_type or TAG
     text = (expression or "").strip()
     if kind == SQL92:
-        if not text:
+        if not expression or not text:
             raise ValueError("an SQL92 subscription without an expression")
-        return SubscriptionData(topic, text, sub_version=sub_version, expression_type=SQL92)
+        # It is not stripped, because a final comment needs its line break.
+        return SubscriptionData(topic, expression, sub_version=sub_version, expression_type=SQL92)
     if kind != TAG:
         raise ValueError(f"unknown expression type {kind!r}, known are TAG and SQL92")
     if text in ("", ALL):

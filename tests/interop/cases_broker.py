@@ -232,6 +232,14 @@ PULLS: Final = [
     Case("pull, group not there", lambda s: pull(s, s.empty, 0, sysFlag=0, consumerGroup="g-none")),
     Case("pull, newer registration", lambda s: pull(s, s.filled, 0, sysFlag=0, subVersion=99)),
     Case("pull, SQL92", lambda s: pull(s, s.filled, 0, expressionType="SQL92", subscription="a>1")),
+    Case(
+        "pull, SQL92 matches",
+        lambda s: pull(s, s.filled, 0, expressionType="SQL92", subscription="TAGS = 'TagA'"),
+    ),
+    Case(
+        "pull, broken SQL92",
+        lambda s: pull(s, s.filled, 0, expressionType="SQL92", subscription="a >"),
+    ),
     Case("pull, unknown expression", lambda s: pull(s, s.filled, 0, expressionType="NO")),
     Case("pull, lite", lambda s: pull(s, s.filled, 0, sysFlag=20), "messages"),
 ]
@@ -282,6 +290,8 @@ SESSIONS: Final = [
     Case("unregister, nobody", lambda s: of(s, Code.UNREGISTER_CLIENT, clientID="nobody")),
     Case("check, tags", lambda s: client_config(s, "TAG", "a||b")),
     Case("check, SQL92", lambda s: client_config(s, "SQL92", "a > 1")),
+    Case("check, broken SQL92", lambda s: client_config(s, "SQL92", "a >")),
+    Case("check, unknown type", lambda s: client_config(s, "XPATH", "a")),
     Case("lock, free", lambda s: posted(s, Code.LOCK_BATCH_MQ, lock_body(s, "first"))),
     Case("lock, another's", locked_by_another),
     Case("unlock", lambda s: posted(s, Code.UNLOCK_BATCH_MQ, lock_body(s, "stranger"))),

@@ -31,6 +31,7 @@ APACHE: Final = {"HEAP": "768m", "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}
 LIKE_OURS: Final = (
     "recallMessageEnable=true",
     "waitTimeMillsInSendQueue=10000",  # a slow machine is no reason to refuse
+    "enablePropertyFilter=true",
 )
 _PORTS: Final = random.SystemRandom()
 

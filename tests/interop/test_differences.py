@@ -46,7 +46,8 @@ _BROKER: dict[str, dict[str, str]] = {
     ),
     "send, empty body": {"code": "13, MESSAGE_ILLEGAL; Apache falls over it (1)"},
     **dict.fromkeys(["pull, found", "pull, two", "pull, one tag of two"], FOUND),
-    **dict.fromkeys(["pull, by registration", "pull, lite"], PULLED),
+    "pull, SQL92 matches": FOUND,
+    **dict.fromkeys(["pull, by registration", "pull, lite", "pull, SQL92"], PULLED),
     **dict.fromkeys(
         [
             "pull, none matches", "pull, below the first", "pull, at the end",

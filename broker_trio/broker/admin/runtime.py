@@ -16,7 +16,6 @@ import structlog
 from broker_trio.broker.admin import runtime_table
 from broker_trio.broker.admin.shown import shown_settings
 from broker_trio.broker.config import BrokerConfig, Settings
-from broker_trio.broker.consume.pull import refuse_sql
 from broker_trio.broker.metrics.counters import BrokerStats, Span
 from broker_trio.broker.pair.slave_reads import SlaveService
 from broker_trio.broker.produce.delays import Schedule
@@ -27,7 +26,6 @@ from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.store import Store
-from broker_trio.wire.bodies.client import decode_check_client_config
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.route import encode_kv_table
 from broker_trio.wire.bodies.stats import BrokerStatsData, BrokerStatsItem
@@ -83,7 +81,6 @@ class RuntimeAdmin:
             Route(code.GET_BROKER_CONFIG, None, self.get_config),
             Route(code.GET_BROKER_RUNTIME_INFO, None, self.runtime_info),
             Route(code.VIEW_BROKER_STATS_DATA, ViewBrokerStatsDataRequestHeader, self.stats_data),
-            Route(code.CHECK_CLIENT_CONFIG, None, self.check_client, processor="heartbeat"),
             Route(code.CLEAN_EXPIRED_CONSUMEQUEUE, None, self.cleaned, "partial", nothing),
             Route(code.CLEAN_UNUSED_TOPIC, None, self.cleaned, "partial", nothing),
             Route(code.DELETE_EXPIRED_COMMITLOG, None, self.cleaned, "partial", nothing),
@@ -169,14 +166,6 @@ class RuntimeAdmin:
         events: Span = self._stats.span(SIZES.get(name, name), key, seconds)
         average = span.sum / events.sum if events.sum else 0.0
         return BrokerStatsItem(int(span.sum), round(span.rate, 3), round(average, 3))
-
-    def check_client(self, request: Request, _header: None) -> Response:
-        """CHECK_CLIENT_CONFIG (46): accept a filter by tags, and refuse one by SQL92."""
-        command = request.command
-        subscription = decode_check_client_config(command.body, command.serialize).subscription_data
-        if subscription is not None:
-            refuse_sql(subscription.expression_type)
-        return Response()
 
     def cleaned(self, _request: Request, _header: None) -> Response:
         """CLEAN_EXPIRED_CONSUMEQUEUE, CLEAN_UNUSED_TOPIC, DELETE_EXPIRED_COMMITLOG: do nothing."""

@@ -29,7 +29,7 @@ FIXED: Final[Shown] = {
     "enableControllerMode": False,
     "enableDLegerCommitLog": False,
     "enableLmq": False,
-    "enablePropertyFilter": False,
+    "enablePropertyFilter": True,
     "enableSlaveActingMaster": False,
     "maxTopicLength": TOPIC_LENGTH_MAX,
     "messageDelayLevel": "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h",

@@ -29,7 +29,8 @@ from broker_trio.remoting.dispatch import (
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.entry import Entry
 
-CODES_MAX: Final = 2_000_000  # tag codes of all held pulls together: 70 bytes each
+CODES_MAX: Final = 2_000_000  # tag codes of all held pulls together
+CODE_BYTES: Final = 70  # the memory of one; an SQL92 expression counts by its length
 
 Rerun = Callable[[], Response | Parked | Later]
 
@@ -45,6 +46,8 @@ class HeldPull:
     codes: frozenset[int] | None
     deadline: float
     rerun: Rerun
+    may_match: Callable[[bytes], bool] | None = None  # of an SQL92 filter; takes the properties
+    sql_length: int = 0
     gone: bool = False
 
 
@@ -72,7 +75,7 @@ class HeldPulls:
     def hold(self, held: HeldPull) -> None:
         """Hold a pull until a message arrives, its deadline passes or its connection closes."""
         self.count += 1
-        self.codes += len(held.codes or ())
+        self.codes += len(held.codes or ()) + held.sql_length // CODE_BYTES
         self._by_queue.setdefault((held.topic, held.queue_id), []).append(held)
         self._by_session.setdefault(held.request.session.id, set()).add(held)
         self._sequence += 1
@@ -107,7 +110,7 @@ class HeldPulls:
     def _remove(self, held: HeldPull) -> None:
         held.gone = True
         self.count -= 1
-        self.codes -= len(held.codes or ())
+        self.codes -= len(held.codes or ()) + held.sql_length // CODE_BYTES
         key = (held.topic, held.queue_id)
         waiting = self._by_queue[key]
         waiting.remove(held)
@@ -171,4 +174,6 @@ def wants(held: HeldPull, entry: Entry) -> bool:
     """Whether this arrival is one that the pull waits for."""
     if entry.queue_offset < held.offset:
         return False
+    if held.may_match is not None:
+        return held.may_match(entry.properties)
     return held.codes is None or entry.tags_code in held.codes

@@ -20,6 +20,7 @@ import trio
 from broker_trio.broker.config import BrokerConfig, Settings
 from broker_trio.broker.consume.held_pulls import HeldPull, HeldPulls
 from broker_trio.broker.consume.sessions import Sessions
+from broker_trio.broker.consume.sql_filters import SqlFilters, sql_of
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.slave_reads import (
     REDIRECT_MS,
@@ -31,7 +32,7 @@ from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.subscription import SubscriptionData, build_subscription
+from broker_trio.model.subscription import TAG, SubscriptionData, build_subscription
 from broker_trio.remoting.dispatch import PARKED, Later, Parked, Request, Response, Route
 from broker_trio.runtime.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock
@@ -46,6 +47,9 @@ MASTER: Final = "0"
 COUNT_MAX: Final = 1_024
 COLD_NOW_LOADED: Final = 8  # with so many pulls waiting for the disk, the broker counts as loaded
 BROKER, GROUP, TOPIC, BROADCASTING, SUBSCRIBED = 1, 2, 3, 4, 5  # forbiddenType of NO_PERMISSION
+
+Wanted = frozenset[int] | str | None
+"""The filter of a pull: tag codes, an SQL92 expression, or None for all messages."""
 
 _CODE_OF: Final = {
     GetStatus.FOUND: ResponseCode.SUCCESS,
@@ -83,6 +87,7 @@ class PullRequests:
         offsets: ConsumerOffsets,
         sessions: Sessions,
         held: HeldPulls,
+        sql: SqlFilters,
         stats: BrokerStats,
         config: BrokerConfig,
         settings: Settings,
@@ -90,18 +95,17 @@ class PullRequests:
     ) -> None:
         self._store, self._clock, self._topics, self._groups = store, clock, topics, groups
         self._offsets, self._sessions, self._held, self._stats = offsets, sessions, held, stats
-        self._config, self._settings = config.pull, settings
+        self._config, self._settings, self._sql = config.pull, settings, sql
         self._slave_service: SlaveService | None = None
         self._lag, self._cold_now = lag, 0
 
     def routes(self) -> tuple[Route[PullMessageRequestHeader], ...]:
-        note = "tag filters; SQL92 is refused as switched off"
         handlers = (
             (RequestCode.PULL_MESSAGE, self._handle, "pull"),
             (RequestCode.LITE_PULL_MESSAGE, self._handle_lite, "lite_pull"),
         )
         return tuple(
-            Route(code, PullMessageRequestHeader, handle, "partial", note, processor)
+            Route(code, PullMessageRequestHeader, handle, processor=processor)
             for code, handle, processor in handlers
         )
 
@@ -121,7 +125,7 @@ class PullRequests:
     def _handle(
         self, request: Request, header: PullMessageRequestHeader
     ) -> Response | Parked | Later:
-        codes = self._checked(header)
+        wanted = self._checked(header)
         reset = self._offsets.take_reset(header.consumer_group, header.topic, header.queue_id)
         if reset is not None:
             return self._moved(header, reset)
@@ -131,13 +135,13 @@ class PullRequests:
                 header.consumer_group, header.topic, header.queue_id, header.commit_offset, end
             )
         hold = bool(header.sys_flag & SUSPEND) and header.suspend_timeout_millis > 0
-        return self._attempt(request, header, codes, hold=hold)
+        return self._attempt(request, header, wanted, hold=hold)
 
     def _attempt(
         self,
         request: Request,
         header: PullMessageRequestHeader,
-        codes: frozenset[int] | None,
+        wanted: Wanted,
         *,
         hold: bool,
     ) -> Response | Parked | Later:
@@ -145,21 +149,27 @@ class PullRequests:
         reader, size = self._store.reader, header.max_msg_bytes
         place = (header.topic, header.queue_id, header.queue_offset)
         try:
-            result = reader.get_nowait(*place, count_max=count, bytes_max=size, codes=codes)
+            if isinstance(wanted, str):
+                result = self._sql.get_nowait(wanted, place, count, size)
+            else:
+                result = reader.get_nowait(*place, count_max=count, bytes_max=size, codes=wanted)
         except trio.WouldBlock:
-            cold = partial(reader.get, *place, count_max=count, bytes_max=size, codes=codes)
-            return partial(self._finish_cold, request, header, codes, cold, hold=hold)
+            if isinstance(wanted, str):
+                cold = partial(self._sql.get, wanted, place, count, size)
+            else:
+                cold = partial(reader.get, *place, count_max=count, bytes_max=size, codes=wanted)
+            return partial(self._finish_cold, request, header, wanted, cold, hold=hold)
         response = self._respond(header, result)
         elsewhere = self._redirects and result.status is GetStatus.OFFSET_TOO_SMALL
         if response.code != ResponseCode.PULL_NOT_FOUND or not hold or elsewhere:
             return self._placed(response)
-        return self._hold(request, header, codes)
+        return self._hold(request, header, wanted)
 
     async def _finish_cold(
         self,
         request: Request,
         header: PullMessageRequestHeader,
-        codes: frozenset[int] | None,
+        wanted: Wanted,
         cold: Callable[[], Awaitable[GetResult]],
         *,
         hold: bool,
@@ -174,13 +184,13 @@ class PullRequests:
             return self._placed(response)
         if self._store.queues.max_offset(header.topic, header.queue_id) != result.max_offset:
             return self._placed(response)  # a message arrived meanwhile, so no wake-up would come
-        return self._hold(request, header, codes)
+        return self._hold(request, header, wanted)
 
     def _hold(
         self,
         request: Request,
         header: PullMessageRequestHeader,
-        codes: frozenset[int] | None,
+        wanted: Wanted,
     ) -> Parked:
         held, config = self._held, self._config
         if held.full or request.session.parked_full:
@@ -203,14 +213,15 @@ class PullRequests:
             proxy_forward_client_id=None,
             bname=None,
         )
-        rerun = partial(self._attempt, request, header, codes, hold=False)
+        rerun = partial(self._attempt, request, header, wanted, hold=False)
         command = request.command  # a held pull keeps no field that a client can make large
         command.ext, command.body, command.remark = {}, b"", None
-        held.hold(
-            HeldPull(
-                request, header.topic, header.queue_id, header.queue_offset, codes, deadline, rerun
-            )
-        )
+        place = (header.topic, header.queue_id, header.queue_offset)
+        if isinstance(wanted, str):
+            may_match = partial(self._sql.may_match, wanted)
+            held.hold(HeldPull(request, *place, None, deadline, rerun, may_match, len(wanted)))
+        else:
+            held.hold(HeldPull(request, *place, wanted, deadline, rerun))
         return PARKED
 
     @property
@@ -265,8 +276,8 @@ class PullRequests:
         name = GetStatus.OFFSET_RESET.name
         return Response(ResponseCode.PULL_OFFSET_MOVED, name, _four(offset, low, high))
 
-    def _checked(self, header: PullMessageRequestHeader) -> frozenset[int] | None:
-        """Check a pull before the store is read; return its tag codes, or None for all tags."""
+    def _checked(self, header: PullMessageRequestHeader) -> Wanted:
+        """Check a pull before the store is read, and return its filter."""
         if not self._settings.readable:
             raise _forbidden(BROKER, "this broker is not readable (brokerPermission)")
         group = self._groups.find_or_create(header.consumer_group)
@@ -294,16 +305,17 @@ class PullRequests:
                 f"{topic.read_queue_nums} read queues",
             )
         subscription = self._subscription(header, broadcast=group.consume_broadcast_enable)
-        return codes_of(subscription)
+        if subscription.expression_type == TAG or (text := sql_of(subscription)) is None:
+            return codes_of(subscription)
+        return text
 
     def _subscription(
         self, header: PullMessageRequestHeader, *, broadcast: bool
     ) -> SubscriptionData:
-        kind = header.expression_type or "TAG"
+        kind = header.expression_type or TAG
         if header.sys_flag & SUBSCRIPTION:
-            refuse_sql(kind)
             try:
-                return build_subscription(header.topic, header.subscription or "*", kind)
+                return build_subscription(header.topic, header.subscription, kind)
             except ValueError as error:
                 raise Refused(ResponseCode.SUBSCRIPTION_PARSE_FAILED, str(error)) from error
         group = self._sessions.consumer_group(header.consumer_group)
@@ -332,7 +344,6 @@ class PullRequests:
                 ResponseCode.SUBSCRIPTION_NOT_LATEST,
                 "the subscription known here is older than the request's",
             )
-        refuse_sql(found.expression_type)
         return found
 
 
@@ -357,12 +368,3 @@ def _four(
 
 def _forbidden(kind: int, remark: str) -> Refused:
     return Refused(ResponseCode.NO_PERMISSION, remark, {"forbiddenType": str(kind)})
-
-
-def refuse_sql(kind: str | None) -> None:
-    """Raise `Refused` for any kind of filter but tags."""
-    if kind not in {None, "", "TAG"}:
-        raise Refused(
-            ResponseCode.SYSTEM_ERROR,
-            f"The broker does not support consumer to filter message by {kind}",
-        )

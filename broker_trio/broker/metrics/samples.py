@@ -19,6 +19,7 @@ from broker_trio import __version__
 from broker_trio.broker.config import BrokerConfig, Settings
 from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.consume.sessions import Sessions
+from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.metrics.client_samples import client_samples
 from broker_trio.broker.metrics.counters import BrokerStats, TopicStats
 from broker_trio.broker.metrics.message_ages import Ages
@@ -49,6 +50,7 @@ class Observable(Protocol):
     offsets: ConsumerOffsets
     sessions: Sessions
     held: HeldPulls
+    sql: SqlFilters
     registrar: Registrar
     settings: Settings
     loop_lag: LoopLag
@@ -197,6 +199,8 @@ def _tables(parts: Observable) -> Iterator[Sample]:
     yield sample("rocketmq_consumer_group_number", len(parts.groups.table))
     yield sample("rocketmq_broker_permission", parts.settings.broker_permission)
     yield sample("brokertrio_long_polls", parts.held.count)
+    yield sample("brokertrio_sql_messages_total", parts.sql.matched, "matched")
+    yield sample("brokertrio_sql_messages_total", parts.sql.skipped, "skipped")
     queues = parts.store.queues
     for topic in queues.topics():
         ends = sum(queue.max_offset for queue in queues.queues_of(topic))

@@ -13,7 +13,8 @@ from broker_trio.client.errors import BrokerRefused
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.message import MessageExt
-from broker_trio.model.subscription import SubscriptionData
+from broker_trio.model.sql.compiler import compile_sql
+from broker_trio.model.subscription import SQL92, SubscriptionData
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.connection import (
     ClientConnection,
@@ -28,9 +29,12 @@ from broker_trio.wire.headers.client import (
     GetConsumerRunningInfoRequestHeader,
     GetProducerConnectionListRequestHeader,
 )
+from broker_trio.wire.records.properties import format_properties
 
 RELAY_S = 10.0  # how long a broker waits for a client to which it forwards a request
-Verdict = Literal["consumed", "waiting", "not started", "other tags", "not subscribed"]
+Verdict = Literal[
+    "consumed", "waiting", "not started", "other tags", "filtered out", "not subscribed"
+]
 
 
 class Member(NamedTuple):
@@ -210,9 +214,21 @@ def judge(
         return Track(lag.group, "not subscribed", place)
     if wanted is not None and wanted.tags_set and message.tags not in wanted.tags_set:
         return Track(lag.group, "other tags", place)
+    if wanted is not None and _is_filtered_out(message, wanted):
+        return Track(lag.group, "filtered out", place)
     if place < 0 or (place == 0 and online is None):
         return Track(lag.group, "not started", place)
     return Track(lag.group, "consumed" if place > message.queue_offset else "waiting", place)
+
+
+def _is_filtered_out(message: MessageExt, wanted: SubscriptionData) -> bool:
+    if wanted.expression_type != SQL92:
+        return False
+    try:
+        selector = compile_sql(wanted.sub_string)
+    except ValueError:  # brokers refuse this group's pulls, so the message is still waiting
+        return False
+    return not selector.matches(format_properties(message.properties))
 
 
 def _members(

@@ -10,13 +10,15 @@ from functools import partial
 from typing import Final, NamedTuple, final
 
 from broker_trio.client.consume.queues.process_queue import PULL_MAX
-from broker_trio.client.consume.tag_filter import EVERYTHING, TagFilter
+from broker_trio.client.consume.tag_filter import EVERYTHING, Filter
 from broker_trio.client.routes.calls import BodyOf, Calls, answered
 from broker_trio.client.routes.nameservers import read_queues, readable_address
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.message import MessageExt, PullSysFlag
 from broker_trio.model.route import MessageQueue, TopicRouteData
-from broker_trio.wire.bodies.client import decode_consumer_list
+from broker_trio.model.subscription import SubscriptionData
+from broker_trio.wire.bodies.client import CheckClientConfig, decode_consumer_list
+from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.lock import LockRequest, decode_lock_result, encode_lock_request
 from broker_trio.wire.headers.client import GetConsumerListByGroupRequestHeader
 from broker_trio.wire.headers.offset import (
@@ -135,7 +137,7 @@ class GroupCalls:
         queue: MessageQueue,
         offset: int,
         *,
-        filter: TagFilter = EVERYTHING,  # noqa: A002 -- what RocketMQ and our API call it
+        filter: Filter = EVERYTHING,  # noqa: A002 -- what RocketMQ and our API call it
         count: int = PULL_MAX,
         wait_ms: int = 0,
         commit_offset: int | None = None,
@@ -161,7 +163,7 @@ class GroupCalls:
             suspend_timeout_millis=wait_ms,
             subscription=filter.expression,
             sub_version=0,
-            expression_type="TAG",
+            expression_type=filter.kind,
         )
         answer = await self._calls.ask(
             address, RequestCode.PULL_MESSAGE, header, accept=PULLED, longer_s=wait_ms / 1_000
@@ -177,6 +179,12 @@ class GroupCalls:
             moved=answer.code == ResponseCode.PULL_OFFSET_MOVED,
             suggested_id=offsets.suggest_which_broker_id,
         )
+
+    async def check_filter(self, address: str, subscription: SubscriptionData) -> None:
+        """Raises `BrokerRefused` unless the broker can filter by this subscription."""
+        check = CheckClientConfig(self._client_id, self.group, None, subscription)
+        code = RequestCode.CHECK_CLIENT_CONFIG
+        await self._calls.ask(address, code, body=partial(encode_body, check))
 
     async def send_back(
         self,

@@ -9,7 +9,7 @@ from typing import Final, Literal, TypedDict
 from broker_trio.client.arguments import check_fields, check_whole, whole, wrong
 from broker_trio.client.consume.queues.process_queue import Limits
 from broker_trio.client.consume.rebalance import Strategy, average
-from broker_trio.client.consume.tag_filter import EVERYTHING, TagFilter
+from broker_trio.client.consume.tag_filter import EVERYTHING, Filter
 from broker_trio.client.errors import InvalidArgument, InvalidName
 from broker_trio.model.names import check_group, check_topic, is_retry, retry_topic
 from broker_trio.model.route import MessageQueue
@@ -69,7 +69,7 @@ class ConsumerOptions:
     """The options of a subscription. Names of durations end in `_s` and are in seconds."""
 
     group: str
-    filters: Mapping[str, TagFilter]
+    filters: Mapping[str, Filter]
     ordered: bool = False
     """Consume each queue in order: one message at a time, and the next one only after it was
     handled. The brokers lock each queue for one member of the group. A message that fails blocks
@@ -164,7 +164,7 @@ class ConsumerOptions:
         return attempt > self.retries_max
 
 
-def _check_names(group: str, filters: Mapping[str, TagFilter]) -> None:
+def _check_names(group: str, filters: Mapping[str, Filter]) -> None:
     try:
         check_group(group)
     except ValueError as error:

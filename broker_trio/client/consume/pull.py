@@ -20,7 +20,8 @@ from broker_trio.client.arguments import (
 from broker_trio.client.consume.group_calls import GroupCalls
 from broker_trio.client.consume.queues.process_queue import PULL_MAX
 from broker_trio.client.consume.received import Received
-from broker_trio.client.consume.tag_filter import TagFilter
+from broker_trio.client.consume.sql_filter import SqlFilter
+from broker_trio.client.consume.tag_filter import filter_of
 from broker_trio.client.errors import ClientError, InvalidArgument, InvalidName, NoRoute
 from broker_trio.client.routes.nameservers import read_queues
 from broker_trio.client.routes.session import ClientSession
@@ -123,14 +124,14 @@ class Puller:
         queue: MessageQueue,
         offset: int,
         *,
-        filter: str = "*",  # noqa: A002 -- what RocketMQ calls it
+        filter: str | SqlFilter = "*",  # noqa: A002 -- what RocketMQ calls it
         count: int = PULL_MAX,
         wait_s: float = 0.0,
     ) -> Pull:
         """At most `count` messages from `offset` on; brokers may send fewer.
 
-        `filter` is `*` or tags, as `TagA || TagB`. At the queue's end the broker waits up to
-        `wait_s` for a new message.
+        `filter` is `*`, tags as `TagA || TagB`, or `sql(…)`. At the queue's end the broker waits
+        up to `wait_s` for a new message.
         """
         check_whole("offset", offset)
         check_whole("count", count)
@@ -140,10 +141,10 @@ class Puller:
                 f"offset = {offset}, count = {count} (1 to {COUNT_MAX}), "
                 f"wait_s = {wait_s} (0 to {WAIT_MAX_S:g})"
             )
-        tags = TagFilter.parse(filter)
+        wanted = filter_of(filter)
         wait_ms = int(wait_s * 1_000)
         pulled = await self._ask(
-            self._calls.pull, queue, offset, filter=tags, count=count, wait_ms=wait_ms
+            self._calls.pull, queue, offset, filter=wanted, count=count, wait_ms=wait_ms
         )
         return Pull(
             [Received(message, queue.broker_name) for message in pulled.messages],

@@ -23,6 +23,7 @@ from broker_trio.client.arguments import check_number, check_whole
 from broker_trio.client.consume.assignment import Assignment
 from broker_trio.client.consume.batches import Batches
 from broker_trio.client.consume.errors import NotSubscribed
+from broker_trio.client.consume.group_calls import readable
 from broker_trio.client.consume.membership import Membership
 from broker_trio.client.consume.options import ConsumerOptions
 from broker_trio.client.consume.queues.delivered import Delivered
@@ -32,9 +33,11 @@ from broker_trio.client.consume.queues.offsets import MemberOffsets
 from broker_trio.client.consume.queues.process_queue import ProcessQueue
 from broker_trio.client.consume.queues.queue_puller import QueuePuller
 from broker_trio.client.consume.rebalance import change
+from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.consumer_events import LockLost
 from broker_trio.client.errors import (
     AccessRefused,
+    BrokerRefused,
     ClientClosed,
     ClientError,
     InvalidArgument,
@@ -45,7 +48,9 @@ from broker_trio.client.errors import (
 )
 from broker_trio.client.events import Rebalanced
 from broker_trio.client.routes.session import OWN, ClientSession
+from broker_trio.model.codes import ResponseCode
 from broker_trio.model.route import MessageQueue
+from broker_trio.model.subscription import SubscriptionData
 from broker_trio.wire.bodies.heartbeat import ConsumerData
 from broker_trio.wire.bodies.running import QueueInfo, RunningInfo
 
@@ -56,6 +61,8 @@ LOOK_AGAIN_S: Final = 1.0  # pause after an incomplete rebalance; doubles
 LOOK_AGAIN_MAX_S: Final = 5.0  # so that a late broker or topic is found soon
 BEGIN_S: Final = 10.0  # how long joining waits for the offsets to begin at
 LOCK_S: Final = 2.0  # the same for ordered queues, whose locks another member may still hold
+FILTER_REFUSED: Final = (ResponseCode.SYSTEM_ERROR, ResponseCode.SUBSCRIPTION_PARSE_FAILED)
+"""The answers of a broker that has SQL92 switched off, or cannot compile the expression."""
 
 
 @final
@@ -163,7 +170,8 @@ class Subscription:
         that does not answer, which the log and `TopicMissing` report; with `wait_for_topic=False`
         it raises `NoRoute` (after 2 s, because the topic may be new) or `Unreachable`. A
         subscription can be entered once, later it raises `ClientClosed`. A wrong account or
-        certificate raises `NotSignedIn`, `NotAllowed` or `TlsRefused`.
+        certificate raises `NotSignedIn`, `NotAllowed` or `TlsRefused`. Raises `BrokerRefused` if a
+        broker cannot apply the SQL92 filter.
         """
         if self._left:
             raise ClientClosed("this subscription was left: subscribe once more for another one")
@@ -219,15 +227,26 @@ class Subscription:
 
     async def _find_topics(self) -> None:
         """Wait for the topics: nameservers learn of a new one shortly after its first message."""
-        for topic in self.options.filters:
+        for topic, wanted in self.options.filters.items():
             try:
-                await self._session.routes.get_readable(topic)
+                route = await self._session.routes.get_readable(topic)
             except (AccessRefused, ClientClosed, NoPermission, TlsRefused):
                 raise
             except ClientError:
                 if not self.options.wait_for_topic:
                     raise
                 return  # the first rebalance reports missing topics, and later ones find them
+            if isinstance(wanted, SqlFilter):
+                for address in sorted(set(readable(topic, route).values())):
+                    await self._check_filter(address, wanted.subscription(topic, 0))
+
+    async def _check_filter(self, address: str, subscription: SubscriptionData) -> None:
+        """Raise a broker's refusal of the filter. Any other failure is left to the pulls."""
+        try:
+            await self._member.calls.check_filter(address, subscription)
+        except ClientError as error:
+            if isinstance(error, BrokerRefused) and error.code in FILTER_REFUSED:
+                raise
 
     def _registration(self) -> ConsumerData:
         options, version = self.options, self._session.wall_ms()

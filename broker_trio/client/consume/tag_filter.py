@@ -7,12 +7,13 @@ tags themselves once more.
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Final
+from typing import ClassVar, Final
 
 from broker_trio.client.arguments import check_text, texts_of
+from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.errors import InvalidArgument
 from broker_trio.model.message import MessageExt
-from broker_trio.model.subscription import ALL, SubscriptionData, build_subscription
+from broker_trio.model.subscription import ALL, TAG, SubscriptionData, build_subscription
 
 SQL: Final = re.compile(
     r"[<>]|\s=\s|='|\b(in\s*\(|is\s+(not\s+)?null\b|between\s.+\sand\s|like\s*')", re.IGNORECASE
@@ -24,6 +25,7 @@ SQL: Final = re.compile(
 class TagFilter:
     """A filter expression and its tags. Without tags every message passes."""
 
+    kind: ClassVar[str] = TAG
     expression: str
     tags: frozenset[str]
 
@@ -33,8 +35,8 @@ class TagFilter:
         check_text("filter", expression)
         if SQL.search(expression):
             raise InvalidArgument(
-                f"filter = {expression!r} reads like SQL, which is not supported: name tags, "
-                "as in 'new || paid'"
+                f"filter = {expression!r} reads like SQL: write filter=sql(…), or --sql in a "
+                "command, or name tags, as in 'new || paid'"
             )
         try:
             built = build_subscription("any", expression)
@@ -55,13 +57,20 @@ class TagFilter:
 
 EVERYTHING: Final = TagFilter(ALL, frozenset())
 
+Filter = TagFilter | SqlFilter
+
+
+def filter_of(given: str | SqlFilter) -> Filter:
+    """The filter for an argument `filter`. Raises `InvalidArgument`."""
+    return given if isinstance(given, SqlFilter) else TagFilter.parse(given)
+
 
 def filters_of(
     topics: str | Iterable[str],
-    filter: str,  # noqa: A002 -- what our API calls it
-) -> dict[str, TagFilter]:
+    filter: str | SqlFilter,  # noqa: A002 -- what our API calls it
+) -> dict[str, Filter]:
     """The same filter for each topic, in their order. Raises `InvalidArgument`."""
     names = texts_of("topics", topics)
     if not names:
         raise InvalidArgument("a subscription needs at least one topic")
-    return dict.fromkeys(names, TagFilter.parse(filter))
+    return dict.fromkeys(names, filter_of(filter))

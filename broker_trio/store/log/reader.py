@@ -33,6 +33,7 @@ from broker_trio.store.index.index import Index
 from broker_trio.store.index.rows import TAGS_KEY
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.log.read_plan import GetStatus, ReadLimits, RecordRun, plan_reads
+from broker_trio.store.log.sieve import Sieve
 from broker_trio.store.log.verify import good_records
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.queues import ConsumeQueues
@@ -123,7 +124,7 @@ class StoreReader:
         result = self._result(queue, plan.status, plan.next_offset)
         for run in plan.runs:
             data = self._log.read_nowait(run.physical_offset, sum(run.sizes))
-            self._take(queue, run, data, result, trusted=self._is_trusted(run))
+            self._take(queue, run, data, result, trusted=self._is_trusted(run.physical_offset))
         return self._finished(queue, offset, result)
 
     async def get(
@@ -185,9 +186,8 @@ class StoreReader:
             result.bytes += size
             result.last_physical_offset = begin + sum(sizes) - sizes[-1]
 
-    def _is_trusted(self, run: RecordRun) -> bool:
-        """Whether this process wrote these records, within the last `TRUSTED_BYTES`."""
-        begin = run.physical_offset
+    def _is_trusted(self, begin: int) -> bool:
+        """Whether this process wrote the log from there on, within the last `TRUSTED_BYTES`."""
         return begin >= self.written_from and begin >= self._log.max_offset - self._trusted_bytes
 
     def _found_bad(self, queue: ConsumeQueue, positions: list[int]) -> None:
@@ -211,6 +211,50 @@ class StoreReader:
         elif result.status is GetStatus.OFFSET_FOUND_NULL:
             result.next_begin_offset = queue.next_file_offset(offset)
         return result
+
+    # -- by properties ----------------------------------------------------------------------------
+
+    def sift_nowait(self, sieve: Sieve, count_max: int, bytes_max: int | None) -> GetResult:
+        """As `get_nowait`, for the messages that an unused sieve selects."""
+        queue, offset = self._queues.get(sieve.topic, sieve.queue_id), sieve.next_offset
+        if queue is None or not queue.min_offset <= offset < queue.max_offset:
+            return outside(queue, offset)
+        units = queue.units_nowait(offset, self._scan_max)
+        limits = self._page.asked(count_max, bytes_max)
+        for position, size in sieve.reads(units, limits, self._log.min_offset):
+            sieve.window = self._log.read_nowait(position, size)
+        return self._sifted(queue, offset, sieve, from_memory=True)
+
+    async def sift(self, sieve: Sieve, count_max: int, bytes_max: int | None) -> GetResult:
+        """As `sift_nowait`, but waits for the device. Raises `OSError`."""
+        queue, offset = self._queues.get(sieve.topic, sieve.queue_id), sieve.next_offset
+        if queue is None or not queue.min_offset <= offset < queue.max_offset:
+            await trio.lowlevel.checkpoint()
+            return outside(queue, offset)
+        units = await queue.units(offset, self._scan_max)
+        limits = self._page.asked(count_max, bytes_max)
+        for position, size in sieve.reads(units, limits, self._log.min_offset):
+            sieve.window = await self._read(position, size)
+        return self._sifted(queue, offset, sieve, from_memory=False)
+
+    def _sifted(
+        self, queue: ConsumeQueue, offset: int, sieve: Sieve, *, from_memory: bool
+    ) -> GetResult:
+        found = sieve.found
+        status = GetStatus.FOUND if found else GetStatus.NO_MATCHED_MESSAGE
+        if sieve.next_offset == offset:
+            status = GetStatus.OFFSET_FOUND_NULL
+        result = self._result(queue, status, sieve.next_offset)
+        self._found_bad(queue, sieve.damaged)
+        if found and from_memory and self._is_trusted(found[0][1]):
+            result.records = [record for _, _, record in found]
+            result.count, result.bytes = len(found), sum(map(len, result.records))
+            result.last_physical_offset = found[-1][1]
+            return result
+        for queue_offset, position, record in found:
+            run = RecordRun(queue_offset, position, [len(record)])
+            self._take(queue, run, record, result, trusted=False)
+        return self._finished(queue, offset, result)
 
     # -- by commit-log offset ---------------------------------------------------------------------
 

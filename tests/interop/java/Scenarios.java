@@ -121,6 +121,7 @@ public class Scenarios {
             case "enough": { UNTIL.remove(w[1]).set(true); return true; }
             case "stop": return stop(w[1]);
             case "pull": return pull(w[1], w[2], opt);
+            case "evaluate": return Filters.evaluate(opt);
             case "lite": return lite(w[1], w[2], opt);
             case "query": return query(w[1], opt);
             case "offsets": return offsets(w[1], opt);
@@ -307,14 +308,14 @@ public class Scenarios {
         return s;
     }
 
-    /** subscribe NAME TOPIC [group=] [filter=A||B] [sql] [model=BROADCASTING] [ordered=] [fail=N] [level=] [max=]. */
+    /** subscribe NAME TOPIC [group=] [filter=A||B] [sql=HEX] [model=BROADCASTING] [ordered=] [fail=N] [level=] [max=]. */
     static Object subscribe(String name, String topic, Map<String, String> opt) throws Exception {
         DefaultMQPushConsumer c = new DefaultMQPushConsumer(opt.get("group"), Account.HOOK);
         configure(c, opt);
         c.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         if (opt.containsKey("model")) c.setMessageModel(MessageModel.valueOf(opt.get("model")));
         if (opt.containsKey("max")) c.setMaxReconsumeTimes(Integer.parseInt(opt.get("max")));
-        if (opt.containsKey("sql")) c.subscribe(topic, MessageSelector.bySql("a > 1"));
+        if (opt.containsKey("sql")) c.subscribe(topic, MessageSelector.bySql(Filters.decoded(opt.get("sql"))));
         else c.subscribe(topic, opt.getOrDefault("filter", "*"));
         List<Map<String, Object>> got = Collections.synchronizedList(new ArrayList<>());
         GOT.put(name, got);

@@ -380,13 +380,13 @@ async def test_a_client_is_made_to_consume_one_message(autojump_clock, broker):
 
 
 async def test_filters_are_checked_for_clients(autojump_clock, broker):
-    """46: tags are fine, SQL92 is refused before the consumer starts."""
-    for kind, code in (("TAG", 0), ("SQL92", 1)):
+    """46: tags and SQL92 are fine, any other kind is refused before the consumer starts."""
+    for kind, code in (("TAG", 0), ("SQL92", 0), ("XPATH", 23)):
         body = {
             "clientId": "c", "group": "G",
             "subscriptionData": {"topic": "T", "subString": "a", "expressionType": kind},
         }  # fmt: skip
-        assert broker.ask(46, body=json.dumps(body).encode()).code == code
+        assert (await broker.ask_later(46, body=json.dumps(body).encode())).code == code
     for code in (306, 316, 329):
         assert broker.ask(code).code == 0
 

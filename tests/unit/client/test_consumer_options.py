@@ -107,7 +107,7 @@ def test_filters_are_parsed_once(expression: str) -> None:
 )
 def test_sql_is_told_apart_from_tags(expression: str) -> None:
     """Taken for a tag it would match nothing, silently and for ever."""
-    with pytest.raises(InvalidArgument, match="reads like SQL, which is not supported"):
+    with pytest.raises(InvalidArgument, match="reads like SQL: write filter=sql"):
         TagFilter.parse(expression)
     assert TagFilter.parse("log in || log out").tags == {"log in", "log out"}
     assert TagFilter.parse("salt and pepper").tags == {"salt and pepper"}

@@ -1,0 +1,130 @@
+"""Compiles and applies the SQL92 filters of consumers, and answers CHECK_CLIENT_CONFIG (46).
+
+All filters of a broker share one allowance of work (store/log/sieve.py). While some is left, a pull
+is served at once. Then pulls wait in line: one goes on in each round of the event loop, and renews
+the allowance. So other clients are served in between, however many filters there are.
+
+Nothing is stored: clients send the expression with each heartbeat or pull.
+"""
+
+from functools import partial
+from typing import Final, final
+
+import trio
+
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.sql.compiler import Selector, compile_sql, length_problem
+from broker_trio.model.subscription import SQL92, TAG, SubscriptionData
+from broker_trio.remoting.dispatch import Later, Request, Response, Route
+from broker_trio.store.log.reader import GetResult, StoreReader
+from broker_trio.store.log.sieve import WORK_MAX, Sieve, work_of
+from broker_trio.wire.bodies.client import decode_check_client_config
+
+KEPT_MAX: Final = 4_096  # compiled filters; a dropped one is compiled again when it is needed
+KEPT_CHARACTERS_MAX: Final = 256 << 10
+COMPILE_WORK: Final = 400  # for each character, and for 100 more
+WORK_PER_S: Final = 400_000_000
+COLD_MAX: Final = 4  # pulls that read from the device at the same time
+
+Place = tuple[str, int, int]  # topic, queue id, queue offset
+
+
+@final
+class SqlFilters:
+    """The SQL92 filters of one broker. `matched` and `skipped` count the messages of pulls."""
+
+    def __init__(self, reader: StoreReader) -> None:
+        self.matched = self.skipped = 0
+        self._reader = reader
+        self._kept: dict[str, Selector] = {}
+        self._kept_characters = 0
+        self._allowance = WORK_MAX
+        self._line, self._cold = trio.Lock(), trio.Semaphore(COLD_MAX)
+
+    def routes(self) -> tuple[Route[None], ...]:
+        return (Route(RequestCode.CHECK_CLIENT_CONFIG, None, self._check, processor="heartbeat"),)
+
+    def _check(self, request: Request, _header: None) -> Response | Later:
+        command = request.command
+        subscription = decode_check_client_config(command.body, command.serialize).subscription_data
+        command.body = b""  # the request may have to wait
+        text = None if subscription is None else sql_of(subscription)
+        return Response() if text is None else partial(self._check_in_turn, text)
+
+    async def _check_in_turn(self, text: str) -> Response:
+        await self._turn()
+        self._compiled(text)
+        return Response()
+
+    def get_nowait(self, text: str, place: Place, count: int, size: int | None) -> GetResult:
+        """The selected messages. Raises `Refused`, or `trio.WouldBlock` if `get` is needed."""
+        if self._allowance <= 0:
+            raise trio.WouldBlock
+        sieve = Sieve(self._compiled(text), *place)
+        try:
+            return self._counted(self._reader.sift_nowait(sieve, count, size), sieve, place)
+        finally:
+            self._allowance -= sieve.work
+
+    async def get(self, text: str, place: Place, count: int, size: int | None) -> GetResult:
+        """As `get_nowait`, but waits for its turn and for the device. Raises `OSError`."""
+        await self._turn()
+        try:
+            return self.get_nowait(text, place, count, size)
+        except trio.WouldBlock:
+            async with self._cold:
+                sieve = Sieve(self._compiled(text), *place)
+                result = await self._reader.sift(sieve, count, size)
+                self._allowance -= sieve.work
+                await self._turn()  # the next cold pull has had its own turn long ago
+                return self._counted(result, sieve, place)
+
+    def may_match(self, text: str, properties: bytes) -> bool:
+        """Whether to wake a held pull for a new message. In doubt the pull itself finds out."""
+        selector = self._kept.get(text)
+        if selector is None or self._allowance <= 0:
+            return True
+        self._allowance -= work_of(selector, len(properties))
+        return selector.matches(properties)
+
+    async def _turn(self) -> None:
+        """Wait in line. After one very long step, leave about as much time to other clients."""
+        async with self._line:
+            if self._allowance < -2 * WORK_MAX:
+                await trio.sleep(-self._allowance / WORK_PER_S)
+            self._allowance = WORK_MAX
+
+    def _counted(self, result: GetResult, sieve: Sieve, place: Place) -> GetResult:
+        self.matched += result.count
+        self.skipped += sieve.next_offset - place[2] - result.count
+        return result
+
+    def _compiled(self, text: str) -> Selector:
+        selector = self._kept.get(text)
+        if selector is not None:
+            return selector
+        self._allowance -= COMPILE_WORK * (len(text) + 100)
+        try:
+            selector = self._kept[text] = compile_sql(text)
+        except ValueError as error:
+            raise Refused(ResponseCode.SUBSCRIPTION_PARSE_FAILED, str(error)) from error
+        self._kept_characters += len(text)
+        while len(self._kept) > KEPT_MAX or self._kept_characters > KEPT_CHARACTERS_MAX:
+            oldest = next(iter(self._kept))
+            del self._kept[oldest]
+            self._kept_characters -= len(oldest)
+        return selector
+
+
+def sql_of(subscription: SubscriptionData) -> str | None:
+    """The expression of an SQL92 subscription, or None for one by tags. Raises `Refused`."""
+    kind = subscription.expression_type or TAG
+    if kind == TAG:
+        return None
+    if kind != SQL92:
+        remark = f"unknown expression type {kind[:32]!r}, known are TAG and SQL92"
+        raise Refused(ResponseCode.SUBSCRIPTION_PARSE_FAILED, remark)
+    if problem := length_problem(subscription.sub_string):  # so that it never waits in memory
+        raise Refused(ResponseCode.SUBSCRIPTION_PARSE_FAILED, problem)
+    return subscription.sub_string

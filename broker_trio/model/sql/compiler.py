@@ -1,0 +1,221 @@
+"""Compiles an SQL92 expression into a test of a message's stored properties.
+
+    from the weakest binding:  OR │ AND │ = <> IS │ < <= > >= BETWEEN IN CONTAINS … │ NOT + -
+
+As in Apache's broker, the expression ends at the first token that cannot continue it, and the rest
+is ignored. Unlike there, the number 0.0 is allowed, and size and depth have limits.
+"""
+
+import re
+from collections.abc import Callable
+from math import isinf
+from typing import Final, NamedTuple, final
+
+from broker_trio.model.sql import terms
+from broker_trio.model.sql.terms import Term
+
+CHARACTERS_MAX: Final = 32_768
+NAMES_BYTES_MAX: Final = 200  # with more, taking all properties is cheaper than seeking the names
+SHOWN: Final = 24  # characters of the expression in an error
+
+_CONSTANTS: Final = {
+    "TRUE": terms.literal("boolean", True),
+    "FALSE": terms.literal("boolean", False),
+    "NULL": terms.NULL,
+}
+_NEGATABLE: Final = ("BETWEEN", "IN", *terms.SEARCHES)
+_WORDS: Final = frozenset({"AND", "OR", "NOT", "IS", *_NEGATABLE, *_CONSTANTS})
+_SKIPPED: Final = re.compile(r"(?:[ \t\n\r\f]+|/\*.*?\*/|--[^\n\r]*+[\n\r])*", re.DOTALL)
+_SKIPPED_IN_LAST_LINE: Final = re.compile(r"(?:[ \t\f]+|/\*.*?\*/)*")
+"""There `--` is two minus signs, and seeking a line break for each would take quadratic time."""
+_TOKEN: Final = re.compile(
+    r"""(?P<name> [a-z_$][\w$]* )
+    | (?P<text> '(?:[^']++|'')*' )
+    | (?P<double> (?:\d++\.\d*|\.\d+)(?:e[+-]?\d+)? | \d++e[+-]?\d+ )
+    | (?P<whole> 0|[1-9]\d*l? )
+    | (?P<end> \Z )
+    | <> | <= | >= | [-+=<>(),]""",
+    re.VERBOSE | re.IGNORECASE | re.ASCII,
+)
+_ADVICE: Final = {
+    "'": "this text has no closing quote",
+    '"': "a text stands in single quotes",
+    "!": "write <> or NOT instead of !",
+    "&": "write AND instead of &",
+    "|": "write OR instead of |",
+}
+
+
+class Selector(NamedTuple):
+    """A compiled expression. `matches` takes properties in stored form, and never raises."""
+
+    matches: Callable[[bytes], bool]
+    operators: int
+    ignored: str  # the text behind the end of the expression
+
+
+def length_problem(text: str) -> str | None:
+    """The refusal of an expression that is too long to be read."""
+    if len(text) <= CHARACTERS_MAX:
+        return None
+    return f"SQL92 filter of {len(text)} characters, limit {CHARACTERS_MAX}"
+
+
+def compile_sql(text: str) -> Selector:
+    """Raises `ValueError` with the place and the cause, for the user."""
+    if problem := length_problem(text):
+        raise ValueError(problem)
+    parser = _SqlParser(text)
+    try:
+        term = parser.parse()
+    except ValueError as error:
+        rest = text[parser.at : parser.at + SHOWN]
+        place = f"character {parser.at + 1} ({rest!r})" if rest else f"its end ({text[-SHOWN:]!r})"
+        raise ValueError(f"SQL92 filter, at {place}: {error}") from error
+    names = b"|".join(map(re.escape, sorted(parser.names)))
+    if len(names) > NAMES_BYTES_MAX:
+        names = b"[^\x01\x02]++"
+    pairs, evaluate = re.compile(b"\x02(%b)\x01([^\x02]+)" % names).findall, term.evaluate
+
+    def matches(properties: bytes) -> bool:
+        try:
+            return evaluate(dict(pairs(b"\x02" + properties))) is True
+        except ValueError:  # by the language's rules, a property that does not fit is no match
+            return False
+
+    return Selector(matches, term.operators, text[parser.at :])
+
+
+@final
+class _SqlParser:
+    """Descends recursively, one token ahead. That token begins at character `at`."""
+
+    def __init__(self, text: str) -> None:
+        self.at = 0
+        self.names: set[bytes] = set()
+        self._source, self._depth = text, 0
+        self._last_break = max(text.rfind("\n"), text.rfind("\r"))
+        self._token = ""
+        self._kind = ""  # a group of `_TOKEN`, or the keyword or sign itself
+
+    def parse(self) -> Term:
+        self._advance()
+        return terms.condition(self._any())
+
+    def _advance(self) -> str:
+        """Go to the next token, and return the present one."""
+        present = self._token
+        end = self.at + len(present)
+        pattern = _SKIPPED if end <= self._last_break else _SKIPPED_IN_LAST_LINE
+        skipped = pattern.match(self._source, end)
+        assert skipped is not None, "it also matches nothing"
+        self.at = skipped.end()
+        found = _TOKEN.match(self._source, self.at)
+        if found is None:
+            raise ValueError(_ADVICE.get(self._source[self.at], "this sign is not in the language"))
+        self._token, word = found[0], found[0].upper()
+        self._kind = word if word in _WORDS else found.lastgroup or word
+        return present
+
+    def _takes(self, kind: str) -> bool:
+        if self._kind != kind:
+            return False
+        self._advance()
+        return True
+
+    def _expect(self, kind: str) -> None:
+        if not self._takes(kind):
+            raise ValueError(f"expected {kind}")
+
+    def _any(self) -> Term:
+        return self._chain("OR", lambda: self._chain("AND", self._equality))
+
+    def _chain(self, word: str, part: Callable[[], Term]) -> Term:
+        parts = [part()]
+        while len(parts) <= terms.OPERATORS_MAX and self._takes(word):  # `joined` refuses more
+            parts.append(part())
+        return terms.joined(word, parts) if len(parts) > 1 else parts[0]
+
+    def _equality(self) -> Term:
+        term = self._comparison()
+        while self._kind in {"=", "<>", "IS"}:
+            if self._takes("IS"):
+                negated = self._takes("NOT")
+                self._expect("NULL")
+                term = terms.is_null(term)
+            else:
+                negated = self._advance() == "<>"
+                term = terms.equal(term, self._comparison())
+            if negated:
+                term = terms.negation(term)
+        return term
+
+    def _comparison(self) -> Term:
+        term = self._unary()
+        while True:
+            if self._kind in terms.ORDERS:
+                term = terms.ordered(term, self._advance(), self._unary())
+            elif self._kind == "NOT" or self._kind in _NEGATABLE:
+                term = self._predicate(term, negated=self._takes("NOT"))
+            else:
+                return term
+
+    def _predicate(self, term: Term, *, negated: bool) -> Term:
+        if self._takes("BETWEEN"):
+            low = self._unary()
+            self._expect("AND")
+            return terms.between(term, low, self._unary(), negated=negated)
+        if self._takes("IN"):
+            self._expect("(")
+            texts = [self._text()]
+            while self._takes(","):
+                texts.append(self._text())
+            self._expect(")")
+            return terms.among(term, frozenset(texts), negated=negated)
+        if self._kind not in terms.SEARCHES:
+            raise ValueError(f"expected one of {', '.join(_NEGATABLE)}")
+        return terms.search(term, self._advance().upper(), self._text(), negated=negated)
+
+    def _unary(self) -> Term:
+        if self._depth > terms.DEPTH_MAX:
+            raise ValueError(terms.TOO_DEEP)
+        self._depth += 1
+        if self._takes("("):
+            term = self._any()
+            self._expect(")")
+        elif self._takes("NOT"):
+            term = terms.negation(self._unary())
+        elif self._takes("-"):
+            term = terms.minus(self._unary())
+        else:
+            term = self._unary() if self._takes("+") else self._value()
+        self._depth -= 1
+        return term
+
+    def _value(self) -> Term:
+        if self._kind == "text":
+            return terms.literal("text", self._text())
+        if self._kind == "name":
+            term = terms.named(self._token.encode())
+            self.names.add(term.name)
+        elif self._kind in {"whole", "double"}:
+            term = self._number()
+        elif self._kind in _CONSTANTS:
+            term = _CONSTANTS[self._kind]
+        else:
+            raise ValueError("expected a property, a number or a 'text'")
+        self._advance()
+        return term
+
+    def _number(self) -> Term:
+        digits = self._token.rstrip("lL")
+        if self._kind == "double" and not isinf(float(digits)):
+            return terms.literal("double", float(digits))
+        if self._kind == "whole" and len(digits) < 20 and int(digits) < 1 << 63:
+            return terms.literal("int" if int(digits) < 1 << 31 else "long", int(digits))
+        raise ValueError("this number does not fit into 64 bits")
+
+    def _text(self) -> bytes:
+        if self._kind != "text":
+            raise ValueError("expected a 'text' in single quotes")
+        return self._advance()[1:-1].replace("''", "'").encode(errors="replace")

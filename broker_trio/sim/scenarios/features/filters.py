@@ -1,0 +1,74 @@
+"""Runs a consumer group with an SQL92 filter, and checks that it gets exactly its messages (I31)."""
+
+from contextlib import suppress
+from typing import Final
+
+import trio
+
+from broker_trio.client.consume.queues.delivered import Delivered
+from broker_trio.client.consume.sql_filter import sql
+from broker_trio.client.errors import ClientError
+from broker_trio.client.produce.message import Message
+from broker_trio.sim.checkers.consumers import LIVE_S
+from broker_trio.sim.checkers.verdict import PassedRun, Violation
+from broker_trio.sim.cluster.cluster import Plant, SimCluster, sound
+from broker_trio.sim.scenarios.features.run import (
+    RECEIVER, SENDER, Faults, alone, client_on, in_pair, repeat_during,
+)
+from broker_trio.sim.time import until
+from broker_trio.sim.world import World
+
+TOPIC: Final = "offers"
+FILTER: Final = "price > 2 AND region <> 'us'"
+PRICES: Final = ("1", "2", "3", "40", "500", "free")
+REGIONS: Final = ("eu", "eu", "eu", "us", "")
+WAKE_S: Final = 1.0
+
+
+async def sql_filters(world: World, *, plant: Plant = sound) -> PassedRun:
+    """A group with an SQL92 filter, at one broker under faults."""
+    return await alone(world, plant, _filtering)
+
+
+async def pair_sql_filters(world: World, *, plant: Plant = sound) -> PassedRun:
+    """A group with an SQL92 filter, at an automatic pair under faults."""
+    return await in_pair(world, plant, _filtering)
+
+
+async def _filtering(cluster: SimCluster, faults: Faults) -> None:
+    rng = cluster.world.rng("offers")
+    selected, due, got = set[str](), set[str](), set[str]()
+
+    async def send(step: int, size: int = 4) -> None:
+        """A batch without a receipt may be delivered, and need not be."""
+        offers = {f"{step}.{n}": (rng.choice(PRICES), rng.choice(REGIONS)) for n in range(size)}
+        wanted = {body for body, (p, r) in offers.items() if p in {"3", "40", "500"} and r == "eu"}
+        selected.update(wanted)
+        batch = [Message(b, properties={"price": p, "region": r}) for b, (p, r) in offers.items()]
+        with suppress(ClientError):
+            receipts = await sender.send_batch(TOPIC, batch, timeout_s=2.0)
+            due.update(wanted if receipts[0].complete else ())
+
+    async def handle(message: Delivered) -> None:
+        got.add(message.body.decode())
+
+    async def check(within_s: float) -> None:
+        await until(lambda: due <= got, within_s)
+        if got - selected:
+            raise Violation("I31", f"{FILTER} let {sorted(got - selected)[:5]} pass")
+        if not due or due - got:
+            raise Violation("I31", f"{sorted(due - got)[:5]} did not come within {within_s:g} s")
+
+    async with client_on(cluster, SENDER) as sender, client_on(cluster, RECEIVER) as receiver:
+        await send(-2, 40)
+        offers = receiver.subscribe(TOPIC, group="g", filter=sql(FILTER), start="first", hold_s=3.0)
+        async with offers, trio.open_nursery() as nursery:
+            nursery.start_soon(offers.each, handle)
+            await check(WAKE_S)
+            for step in (-1, 0):  # these wake held pulls
+                await trio.sleep(0.1)
+                await send(step, 40)
+            await check(WAKE_S)
+            await repeat_during(faults, send)
+            await check(LIVE_S)
+            nursery.cancel_scope.cancel()

@@ -1,0 +1,77 @@
+"""SQL92 filters: our compiler beside Apache's, and Java's and our client at both brokers."""
+
+from random import Random
+
+import pytest
+import trio
+
+from broker_trio import Message, connect, sql
+from tests import sql_cases
+from tests.interop.clusters import Cluster
+from tests.interop.driver import ClientError, Driver
+
+FILTER = "price BETWEEN 1990 AND 1993 AND TAGS <> 'odd'"
+SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 10))]
+
+
+def apaches(driver: Driver, cluster: Cluster, texts: list[str], rows: list[bytes]) -> list[str]:
+    expressions = ",".join(text.encode().hex() for text in texts)
+    return driver.ask(
+        cluster, "evaluate", expressions=expressions, rows=",".join(map(bytes.hex, rows))
+    )
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_both_compilers_agree(ours: Cluster, driver: Driver, seed: int) -> None:
+    """They refuse the same of 5,000 generated expressions, and select the same of 62 messages."""
+    rng = Random(seed)
+    rows, texts = sql_cases.rows(rng), [sql_cases.expression(rng) for _ in range(5_000)]
+    theirs = apaches(driver, ours, texts, rows)
+    answers = zip(texts, theirs, (sql_cases.answer(text, rows) for text in texts), strict=True)
+    assert [each for each in answers if each[1] != each[2]][:5] == []
+    assert theirs.count("refused") > 500
+    assert sum("0" in each and "1" in each for each in theirs) > 1_000
+
+
+def test_only_apache_refuses_the_number_zero_with_a_point(ours: Cluster, driver: Driver) -> None:
+    """It is the one difference in the language."""
+    assert apaches(driver, ours, ["a > 0.0"], [b"a\x01.5"]) == ["refused"]
+    assert sql_cases.answer("a > 0.0", [b"a\x01.5"]) == "1"
+
+
+def test_consumers_get_the_few_messages_that_match(
+    cluster: Cluster, driver: Driver, topic: str, group: str
+) -> None:
+    """Both clients find two messages behind more than two pulls may scan."""
+    driver.ask(cluster, "mqadmin", "updateTopic", "-b", cluster.broker, "-t", topic)
+
+    async def send_and_consume() -> list[bytes]:
+        async with connect(cluster.nameserver) as mq:
+            batch = [
+                Message(str(n), "odd" if n % 2 else "even", properties={"price": str(n)})
+                for n in range(2_000)
+            ]
+            await mq.send_batch(topic, batch, ordering_key="one queue")
+            async with mq.subscribe(
+                topic, group=f"{group}-py", filter=sql(FILTER), start="first"
+            ) as got:
+                with trio.fail_after(40):
+                    return [(await anext(got)).body for _ in range(2)]
+
+    assert trio.run(send_and_consume) == [b"1990", b"1992"]
+    driver.ask(cluster, "subscribe", group, topic, group=group, sql=FILTER.encode().hex())
+    got = driver.ask(cluster, "got", group, count=2)
+    driver.ask(cluster, "stop", group)
+    assert sorted(message["body"] for message in got) == ["1990", "1992"]
+
+
+def test_a_compile_error_reaches_a_java_consumer_at_its_start(
+    cluster: Cluster, driver: Driver, topic: str, group: str
+) -> None:
+    """The code is Apache's, and our text also has the place and the cause."""
+    driver.ask(cluster, "mqadmin", "updateTopic", "-b", cluster.broker, "-t", topic)
+    driver.ask(cluster, "send", "sync", topic, 1)
+    with pytest.raises(ClientError) as caught:
+        driver.ask(cluster, "subscribe", group, topic, group=group, sql=b"a != 1".hex())
+    assert caught.value.code == 23
+    assert cluster.make == "apache" or "character 3 ('!= 1'): write <>" in caught.value.text
