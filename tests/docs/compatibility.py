@@ -65,9 +65,6 @@ This page is generated from the dispatch tables; a test keeps it current
 
 Header serialisations: JSON (0), ROCKETMQ (1) and, between our own programs, CBOR (2).
 A request is answered in the one it came in.
-What does not exist yet is refused as the feature that is switched off in Apache's broker:
-SQL92 filters 1.
-It is never stored or delivered as something else.
 """
 
 CHOICES_HEAD: Final = """
@@ -107,6 +104,13 @@ CHOICES: Final = (
         "it has none",
         "it has `NORMAL`, which Apache's programs take it for: its dashboard hides topics without "
         "a type. Topics that a first message makes have none here, either",
+    ),
+    (
+        "a consumer has an [SQL92 filter](client/filters.md)",
+        "refused unless `enablePropertyFilter` is set; the constant `0.0` is a compile error",
+        "always on, and `0.0` is allowed. Code 23 names the place and the cause of a mistake, and "
+        "also refuses more than 32,768 characters, 1,024 operators or 64 levels. As at Apache, "
+        "words behind a complete expression are ignored",
     ),
     (
         "client ids of one connection",

@@ -74,4 +74,4 @@ def test_a_compile_error_reaches_a_java_consumer_at_its_start(
     with pytest.raises(ClientError) as caught:
         driver.ask(cluster, "subscribe", group, topic, group=group, sql=b"a != 1".hex())
     assert caught.value.code == 23
-    assert cluster.make == "apache" or "character 3 ('!= 1'): write <>" in caught.value.text
+    assert cluster.name == "apache" or "character 3 ('!= 1'): write <>" in caught.value.text

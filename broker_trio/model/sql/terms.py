@@ -90,7 +90,7 @@ def joined(word: str, parts: Sequence[Term]) -> Term:
         for test in tests:
             value = test(found)
             if value is decisive:
-                return decisive
+                return word == "OR"
             if value is None:
                 result = None
         return result

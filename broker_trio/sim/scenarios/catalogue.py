@@ -16,6 +16,7 @@ import structlog
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios import crashes, network, plain, resources, retries
+from broker_trio.sim.scenarios.features import filters
 from broker_trio.sim.scenarios.pair import crashes as pair_crashes
 from broker_trio.sim.scenarios.pair import disks, orders, promises, rules
 from broker_trio.sim.scenarios.pair import network as pair_network
@@ -35,6 +36,7 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "long_poll": plain.long_poll,
     "delays": plain.delays,
     "retries": retries.retries,
+    "sql_filters": filters.sql_filters,
     "disk_full": resources.disk_full,
     "queues_full": resources.queues_full,
     "overload": resources.overload,
@@ -57,6 +59,7 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "pair_eio": disks.pair_eio,
     "pair_full": disks.pair_full,
     "pair_other_disk": disks.pair_other_disk,
+    "pair_sql_filters": filters.pair_sql_filters,
     "pair_auto_faults": faults.pair_auto_faults,
     "pair_auto_courses": courses.pair_auto_courses,
     "pair_auto_variants": variants.pair_auto_variants,
@@ -87,9 +90,12 @@ def silence() -> Iterator[None]:
     before = structlog.get_config()
     was_configured = structlog.is_configured()
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
+    disabled = logging.root.manager.disable
+    logging.disable(logging.ERROR)  # consumers of the client log through the standard library
     try:
         yield
     finally:
+        logging.disable(disabled)
         if was_configured:
             structlog.configure(**before)
         else:

@@ -172,6 +172,12 @@ def _requests(board: Dashboard) -> None:
         q("sum(brokertrio_long_polls{[n]})", "held pulls"),
         width=6,
     )  # fmt: skip
+    board.graph(
+        "SQL filters",
+        "Messages tested per second. The broker reads a skipped message as it reads a matched one.",
+        q(f"sum by (result) (rate(brokertrio_sql_messages_total{{[n]}}{RATE}))", "{{result}}"),
+        width=12,
+    )  # fmt: skip
 
 
 def _process(board: Dashboard) -> None:

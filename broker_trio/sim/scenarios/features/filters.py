@@ -1,4 +1,4 @@
-"""Runs a consumer group with an SQL92 filter, and checks that it gets exactly its messages (I31)."""
+"""Runs a group with an SQL92 filter, and checks that it gets exactly its messages (I31)."""
 
 from contextlib import suppress
 from typing import Final
@@ -13,7 +13,13 @@ from broker_trio.sim.checkers.consumers import LIVE_S
 from broker_trio.sim.checkers.verdict import PassedRun, Violation
 from broker_trio.sim.cluster.cluster import Plant, SimCluster, sound
 from broker_trio.sim.scenarios.features.run import (
-    RECEIVER, SENDER, Faults, alone, client_on, in_pair, repeat_during,
+    RECEIVER,
+    SENDER,
+    Faults,
+    alone,
+    client_on,
+    in_pair,
+    repeat_during,
 )
 from broker_trio.sim.time import until
 from broker_trio.sim.world import World
@@ -21,7 +27,8 @@ from broker_trio.sim.world import World
 TOPIC: Final = "offers"
 FILTER: Final = "price > 2 AND region <> 'us'"
 PRICES: Final = ("1", "2", "3", "40", "500", "free")
-REGIONS: Final = ("eu", "eu", "eu", "us", "")
+EU: Final = {"region": "eu"}
+REGIONS: Final = (EU, EU, EU, {"region": "us"}, {"place": "eu"})
 WAKE_S: Final = 1.0
 
 
@@ -42,9 +49,9 @@ async def _filtering(cluster: SimCluster, faults: Faults) -> None:
     async def send(step: int, size: int = 4) -> None:
         """A batch without a receipt may be delivered, and need not be."""
         offers = {f"{step}.{n}": (rng.choice(PRICES), rng.choice(REGIONS)) for n in range(size)}
-        wanted = {body for body, (p, r) in offers.items() if p in {"3", "40", "500"} and r == "eu"}
+        wanted = {body for body, (p, r) in offers.items() if p in {"3", "40", "500"} and r is EU}
         selected.update(wanted)
-        batch = [Message(b, properties={"price": p, "region": r}) for b, (p, r) in offers.items()]
+        batch = [Message(b, properties={"price": p, **r}) for b, (p, r) in offers.items()]
         with suppress(ClientError):
             receipts = await sender.send_batch(TOPIC, batch, timeout_s=2.0)
             due.update(wanted if receipts[0].complete else ())
@@ -56,11 +63,12 @@ async def _filtering(cluster: SimCluster, faults: Faults) -> None:
         await until(lambda: due <= got, within_s)
         if got - selected:
             raise Violation("I31", f"{FILTER} let {sorted(got - selected)[:5]} pass")
-        if not due or due - got:
+        if due - got:
             raise Violation("I31", f"{sorted(due - got)[:5]} did not come within {within_s:g} s")
 
     async with client_on(cluster, SENDER) as sender, client_on(cluster, RECEIVER) as receiver:
         await send(-2, 40)
+        assert due, "no matching message was stored, so nothing would be checked"
         offers = receiver.subscribe(TOPIC, group="g", filter=sql(FILTER), start="first", hold_s=3.0)
         async with offers, trio.open_nursery() as nursery:
             nursery.start_soon(offers.each, handle)
