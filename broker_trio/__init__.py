@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from broker_trio.client.produce.receipt import Durability as Durability
     from broker_trio.client.produce.receipt import Receipt as Receipt
     from broker_trio.client.produce.transaction import Transaction as Transaction
+    from broker_trio.client.replies import Reply as Reply
     from broker_trio.model.group import SubscriptionGroupConfig as SubscriptionGroupConfig
     from broker_trio.model.route import MessageQueue as MessageQueue
     from broker_trio.model.topic import TopicConfig as TopicConfig
@@ -47,6 +48,7 @@ _HOME_OF = {
     "Pydantic": "client.produce.codecs",
     "Receipt": "client.produce.receipt",
     "Received": "client.consume.received",
+    "Reply": "client.replies",
     "SqlFilter": "client.consume.sql_filter",
     "Subscription": "client.consume.subscribe",
     "SubscriptionGroupConfig": "model.group",

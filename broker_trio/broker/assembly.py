@@ -42,6 +42,7 @@ from broker_trio.broker.passing.replay import SendReplay
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.burst import Bursts
 from broker_trio.broker.produce.delays import Schedule
+from broker_trio.broker.produce.replies import ReplyRelay
 from broker_trio.broker.produce.send import Send
 from broker_trio.broker.produce.send_back import Retry
 from broker_trio.broker.registrar import BrokerIdentity, Registrar
@@ -109,6 +110,7 @@ class BrokerParts:
         self._build_services(clock, disk, entropy, config)
         self.requests: tuple[RequestService, ...] = (
             self.sql,
+            self.replies,
             *self._for_clients(clock, entropy, config),
             *self._for_transactions(clock, config),
             *self._for_tools(clock, disk, config),
@@ -148,6 +150,9 @@ class BrokerParts:
         self.held = HeldPulls(clock, config.pull.held_pulls_max)
         self.store.arrivals.append(self.held.arrived)
         self.sql = SqlFilters(self.store.reader)
+        self.replies = ReplyRelay(
+            self.sessions, self.admission, self.stats, clock, config, self.identity.address
+        )
         self.ages = Ages(clock, self.store, self.offsets)
         self.registrar = Registrar(
             self._client,

@@ -22,6 +22,7 @@ from collections.abc import (
     Coroutine,
     Iterable,
     Iterator,
+    Mapping,
     Sequence,
 )
 from concurrent.futures import Future
@@ -37,6 +38,7 @@ from broker_trio.client.connect import connect as connect_async
 from broker_trio.client.consume.batches import Batch
 from broker_trio.client.consume.options import SubscribeNames
 from broker_trio.client.consume.queues.delivered import Delivered
+from broker_trio.client.consume.received import Received
 from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.consume.subscribe import Subscription
 from broker_trio.client.errors import FORKED, ClientClosed
@@ -44,6 +46,7 @@ from broker_trio.client.options import OptionNames, Options
 from broker_trio.client.produce.codecs import Codec
 from broker_trio.client.produce.message import BatchNames, Message, OnewayNames, SendNames
 from broker_trio.client.produce.receipt import Receipt
+from broker_trio.client.replies import Reply
 from broker_trio.runtime.ambient import process_id
 from broker_trio.runtime.loop_thread import LoopThread
 
@@ -192,6 +195,22 @@ class BlockingClient:
             return self._client.subscribe(topics, group=group, filter=filter, **named)
 
         return BlockingSubscription(self.portal, self.wait(make))
+
+    def request(self, topic: str, body: bytes | str, **named: Unpack[OnewayNames]) -> Reply:
+        """Wait for a consumer's reply; the arguments and errors are those of `Client.request`."""
+        return self.wait(self._client.request, topic, body, **named)
+
+    def reply(
+        self,
+        request: Received,
+        body: bytes | str,
+        *,
+        properties: Mapping[str, str] | None = None,
+        timeout_s: float | None = None,
+    ) -> bool:
+        """Answer a request; the arguments and errors are those of `Client.reply`."""
+        reply = self._client.reply
+        return self.wait(reply, request, body, properties=properties, timeout_s=timeout_s)
 
     def send_batch(
         self,

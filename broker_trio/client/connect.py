@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from broker_trio.client.consume.consumers import Consumers
     from broker_trio.client.consume.options import SubscribeNames
     from broker_trio.client.consume.pull import Puller
+    from broker_trio.client.consume.received import Received
     from broker_trio.client.consume.sql_filter import SqlFilter
     from broker_trio.client.consume.subscribe import Subscription
     from broker_trio.client.events import EventStream
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from broker_trio.client.produce.producer import Producer
     from broker_trio.client.produce.receipt import Receipt
     from broker_trio.client.produce.transaction import Check, ClientTransactions, Transaction
+    from broker_trio.client.replies import Reply, Requester
     from broker_trio.model.route import MessageQueue
 
 T = TypeVar("T")
@@ -104,6 +106,7 @@ class Client:
         self._transactions: ClientTransactions | None = None
         self._producer: Producer | None = None
         self._consumers: Consumers | None = None
+        self._requester: Requester | None = None
         self._context: BackgroundContext | None = None
 
     @property
@@ -122,7 +125,7 @@ class Client:
             raise ClientClosed("this client is entered already; connect once more for another one")
         session = ClientSession(self.nameservers, self.options)
         await session.__aenter__()
-        self._session = session
+        self._session, self._requester = session, None
         return self
 
     async def __aexit__(
@@ -402,6 +405,40 @@ class Client:
         from broker_trio.client.consume.pull import Puller  # noqa: PLC0415
 
         return Puller(self.session, group)
+
+    # ---- request and reply
+
+    async def request(
+        self, topic: str, body: bytes | str, **named: Unpack["OnewayNames"]
+    ) -> "Reply":
+        """Send a message, and return the first reply of a consumer.
+
+        The arguments and errors are those of `send`, without delay and codec. `timeout_s` is for
+        sending and waiting together. Raises `NoReply` if the request was stored and none came.
+        """
+        from broker_trio.client.replies import Requester  # noqa: PLC0415
+
+        producer = self._sender()
+        if self._requester is None:
+            self._requester = Requester(self.session, producer)
+        return await self._requester.request(topic, body, **named)
+
+    async def reply(
+        self,
+        request: "Received",
+        body: bytes | str,
+        *,
+        properties: Mapping[str, str] | None = None,
+        timeout_s: float | None = None,
+    ) -> bool:
+        """Answer a consumed request; returns False if the requester is no longer connected.
+
+        While the request has not timed out, the client waits up to `timeout_s` for the requester
+        to come back. Raises `InvalidArgument` unless `request.is_request`, and as `send` does.
+        """
+        from broker_trio.client.replies import reply_to  # noqa: PLC0415
+
+        return await reply_to(self.session, self._sender(), request, body, properties, timeout_s)
 
     # ---- administration
 

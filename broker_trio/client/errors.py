@@ -8,6 +8,7 @@
       Unreachable                the address cannot be reached, or no nameserver answers
         TlsRefused               a certificate was refused, or only one end speaks TLS
       NoAnswer                   no answer in time: the request may have been carried out
+      NoReply                    a request was stored, and no reply came in time
       BrokerRefused              the broker or nameserver refused the request
         AccessRefused            because of the account: NotSignedIn, NotAllowed
       RemoteProtocolError        the answer breaks the protocol
@@ -20,6 +21,7 @@
 """
 
 from collections.abc import Sequence
+from shlex import quote
 from typing import TYPE_CHECKING, Final, Literal
 
 from broker_trio.model.codes import ResponseCode
@@ -47,6 +49,7 @@ __all__ = [
     "MessageIllegal",
     "NoAnswer",
     "NoPermission",
+    "NoReply",
     "NoRoute",
     "NotAllowed",
     "NotSignedIn",
@@ -122,6 +125,19 @@ class NoAnswer(ClientError):
     def __init__(self, address: str, why: str) -> None:
         super().__init__(f"{address}: {why}")
         self.address = address
+
+
+class NoReply(ClientError):
+    """The request `message_id` is stored and may still be handled, but no reply came in time."""
+
+    unknown = True
+
+    def __init__(self, topic: str, message_id: str, timeout_s: float) -> None:
+        super().__init__(
+            f"no reply within {timeout_s:g} s to a request in topic {topic}; see who consumed it: "
+            f"broker-trio message track --topic {quote(topic)} {message_id}"
+        )
+        self.topic, self.message_id = topic, message_id
 
 
 class NoRoute(ClientError):

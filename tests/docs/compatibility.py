@@ -30,6 +30,7 @@ from broker_trio.store.store import Store
 TO_CLIENTS: Final = {
     RequestCode.CHECK_TRANSACTION_STATE: "asks a producer about an undecided transaction",
     RequestCode.NOTIFY_CONSUMER_IDS_CHANGED: "sent to the members of a group that changed",
+    RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT: "brings a reply to its requester",
     RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT: "asked of each client when 223 comes",
     RequestCode.GET_CONSUMER_RUNNING_INFO: "relayed to the client that is named",
     RequestCode.CONSUME_MESSAGE_DIRECTLY: "relayed to the client that is named",

@@ -235,10 +235,13 @@ PULLS: Final = [
     Case(
         "pull, SQL92 matches",
         lambda s: pull(s, s.filled, 0, expressionType="SQL92", subscription="TAGS = 'TagA'"),
+        "messages",
+        remark=True,
     ),
     Case(
         "pull, broken SQL92",
         lambda s: pull(s, s.filled, 0, expressionType="SQL92", subscription="a >"),
+        "messages",
     ),
     Case("pull, unknown expression", lambda s: pull(s, s.filled, 0, expressionType="NO")),
     Case("pull, lite", lambda s: pull(s, s.filled, 0, sysFlag=20), "messages"),

@@ -4,7 +4,7 @@
     start_broker("ours" | "apache", folder, nameserver, …) ──▶ Program       .restart(kill=…)
     start_up(folder) ──▶ Cluster: ours, by `broker-trio up`
 
-Both makes are set up to offer the same: SQL92 switched off. Every process
+Both makes are set up to offer the same features. Every process
 is ended by its own id; ours end by themselves too when the tests' process is gone.
 """
 

@@ -1,8 +1,11 @@
-"""Plants bugs in SQL92 filters, which their scenarios must find, alone and in a pair."""
+"""Plants bugs in filters and replies, which their scenarios must find."""
 
 import pytest
 
+from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
+from broker_trio.broker.produce.replies import ReplyRelay
+from broker_trio.client.replies import Requester
 from broker_trio.model.sql import terms
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.scenarios.catalogue import run
@@ -31,10 +34,35 @@ def a_match_wakes_nobody(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SqlFilters, "may_match", lambda *_: False)
 
 
+def a_reply_goes_to_the_oldest_request(patch: pytest.MonkeyPatch) -> None:
+    arrived = Requester._arrived
+
+    def mixed_up(requester, address, command):
+        command.ext["properties"] += f"CORRELATION_ID\x01{next(iter(requester._open), '')}"
+        return arrived(requester, address, command)
+
+    patch.setattr(Requester, "_arrived", mixed_up)
+
+
+def a_reply_is_confirmed_and_not_pushed(patch: pytest.MonkeyPatch) -> None:
+    async def push(*arguments):
+        return arguments[-1]
+
+    patch.setattr(ReplyRelay, "_push", push)
+
+
+def replies_go_to_the_first_connection(patch: pytest.MonkeyPatch) -> None:
+    find, first = Sessions.producer_session, {}
+    patch.setattr(Sessions, "producer_session", lambda s, key: first.setdefault(key, find(s, key)))
+
+
 BUGS = [
     (null_counts_as_false, "sql_filters", "I31.* pass"),
     (a_full_pull_skips_the_rest, "sql_filters", "I31.*did not come"),
     (a_match_wakes_nobody, "sql_filters", "I31.*did not come"),
+    (a_reply_goes_to_the_oldest_request, "replies", "I32.*wrong reply"),
+    (a_reply_is_confirmed_and_not_pushed, "replies", "I32.*confirmed reply"),
+    (replies_go_to_the_first_connection, "replies", "I32.*-1.*without a fault"),
 ]
 
 
@@ -43,6 +71,9 @@ BUGS = [
 def test_a_planted_bug_is_found(monkeypatch, bug, scenario: str, said: str, where: str) -> None:
     """Seed 0, which kills the master, ends with the violation that describes the bug."""
     bug(monkeypatch)
-    violation = pytest.RaisesExc(Violation, match=said)
-    with pytest.RaisesGroup(violation, flatten_subgroups=True, allow_unwrapped=True):
+    with pytest.raises((Violation, ExceptionGroup)) as caught:
         run(where + scenario, 0)
+    if caught.type is Violation:
+        caught.match(said)
+    else:
+        assert caught.group_contains(Violation, match=said)

@@ -103,6 +103,7 @@ class Sessions:
         self.subscription_bytes = 0
         self._behind: dict[str, None] = {}  # groups with a postponed notification
         self._clients: dict[int, set[str]] = {}  # client ids of each connection
+        self._producing: dict[str, dict[str, Session]] = {}  # by client id and group
         self._of_session: dict[int, set[tuple[bool, str, str]]] = {}
         self._topics, self._groups, self._clock = topics, groups, clock
 
@@ -198,6 +199,10 @@ class Sessions:
         """The id of the client at a connection; empty before its first heartbeat."""
         return min(self._clients.get(session.id, ()), default="")
 
+    def producer_session(self, client_id: str) -> Session | None:
+        """The connection on which a client last registered as a producer."""
+        return next(reversed(self._producing.get(client_id, {}).values()), None)
+
     def groups_subscribed(self, topic: str) -> list[str]:
         return sorted(
             name for name, group in self.consumers.items() if topic in group.subscriptions
@@ -272,7 +277,10 @@ class Sessions:
         if channels is None:
             self._admit(channel)
             channels = self.producers[group] = {}
-        self._join(False, group, channels, channel)
+        if self._join(False, group, channels, channel):
+            groups = self._producing.setdefault(channel.client_id, {})
+            groups.pop(group, None)  # the newest goes last
+            groups[group] = channel.session
 
     def _is_ordered(self, data: ConsumerData) -> bool:
         configs = (self._topics.get(sub.topic) for sub in data.subscription_data_set)
@@ -341,6 +349,8 @@ class Sessions:
             return
         del channels[client_id]
         self.channels -= 1
+        if not consumer:
+            self._stop_producing(client_id, name)
         keys = self._of_session.get(channel.session.id)
         if keys is not None:
             keys.discard(key)
@@ -355,6 +365,11 @@ class Sessions:
             del self.consumers[name]
         else:
             del self.producers[name]
+
+    def _stop_producing(self, client_id: str, group: str) -> None:
+        del self._producing[client_id][group]
+        if not self._producing[client_id]:
+            del self._producing[client_id]
 
     def closed(self, session: Session) -> None:
         """Remove the members of a closed connection at once."""

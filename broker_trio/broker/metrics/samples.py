@@ -23,6 +23,7 @@ from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.metrics.client_samples import client_samples
 from broker_trio.broker.metrics.counters import BrokerStats, TopicStats
 from broker_trio.broker.metrics.message_ages import Ages
+from broker_trio.broker.produce.replies import ReplyRelay
 from broker_trio.broker.registrar import Registrar
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
@@ -51,6 +52,7 @@ class Observable(Protocol):
     sessions: Sessions
     held: HeldPulls
     sql: SqlFilters
+    replies: ReplyRelay
     registrar: Registrar
     settings: Settings
     loop_lag: LoopLag
@@ -201,6 +203,8 @@ def _tables(parts: Observable) -> Iterator[Sample]:
     yield sample("brokertrio_long_polls", parts.held.count)
     yield sample("brokertrio_sql_messages_total", parts.sql.matched, "matched")
     yield sample("brokertrio_sql_messages_total", parts.sql.skipped, "skipped")
+    for result, count in parts.replies.counts.items():
+        yield sample("brokertrio_replies_total", count, result)
     queues = parts.store.queues
     for topic in queues.topics():
         ends = sum(queue.max_offset for queue in queues.queues_of(topic))

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from broker_trio.client.produce.message import RESERVED
 from broker_trio.model.message import (
     OUR_DLQ_CAUSE,
+    PROPERTY_CLUSTER,
+    PROPERTY_REPLY_TO_CLIENT,
     PROPERTY_RETRY_TOPIC,
     PROPERTY_SHARDING_KEY,
     MessageExt,
@@ -66,6 +68,11 @@ class Received:
     def ordering_key(self) -> str | None:
         """The key that chose its queue; None if it has none."""
         return self.record.properties.get(PROPERTY_SHARDING_KEY)
+
+    @property
+    def is_request(self) -> bool:
+        """Whether its producer asked for a reply, which `Client.reply` sends."""
+        return PROPERTY_REPLY_TO_CLIENT in self.properties and PROPERTY_CLUSTER in self.properties
 
     @property
     def message_id(self) -> str:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, Unpack, final
 import anyio
 
 from broker_trio.client.arguments import check_number, check_target, wrong
-from broker_trio.client.errors import BatchFailed, ClientError, InvalidArgument
+from broker_trio.client.errors import BatchFailed, BrokerRefused, ClientError, InvalidArgument
 from broker_trio.client.produce.batch import body_of, pieces, receipt_of, receipts_of
 from broker_trio.client.produce.delivery import Deliveries
 from broker_trio.client.produce.message import (
@@ -36,6 +36,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.message import PROPERTY_PGROUP, PROPERTY_TRAN_MSG
 from broker_trio.model.names import TBW102
 from broker_trio.model.route import MessageQueue
+from broker_trio.wire.headers.reply import NOT_PUSHED
 from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
 from broker_trio.wire.sends.passed import PASSED_ON
 
@@ -255,6 +256,63 @@ class Producer:
             topic, carry, timeout_s=timeout_s, ordering_key=ordering_key, queue=queue
         )
 
+    async def send_request(
+        self,
+        topic: str,
+        body: bytes | str,
+        marks: Mapping[str, str],
+        register: Callable[[str, MessageQueue, float], Awaitable[None]],
+        *,
+        queue: MessageQueue | None = None,
+        timeout_s: float | None = None,
+        **named: Unpack[PropertyNames],
+    ) -> Receipt:
+        """Store a message with the properties `marks`; `register` begins each attempt."""
+        check_target(topic, queue)
+        message_id = self._ids.next()
+        with self._span(topic, message_id) as carried:
+            message = self._outgoing(topic, body, message_id, {**carried, **marks}, **named)
+
+            async def carry(
+                address: str, queue: MessageQueue, within_s: float, attempt: int
+            ) -> Receipt:
+                deadline = anyio.current_time() + within_s
+                await register(address, queue, within_s)
+                left_s = deadline - anyio.current_time()
+                return await self._send_one(message, address, queue, left_s, attempt)
+
+            return await self._deliveries.deliver(
+                topic,
+                carry,
+                timeout_s=self._timeout_s(timeout_s),
+                ordering_key=named.get("ordering_key"),
+                queue=queue,
+            )
+
+    async def send_reply(
+        self,
+        queue: MessageQueue,
+        body: bytes | str,
+        marks: Mapping[str, str],
+        properties: Mapping[str, str] | None,
+        timeout_s: float,
+    ) -> bool:
+        """Hand a reply to the queue's broker, and return whether it reached the requester."""
+        message = self._outgoing(queue.topic, body, self._ids.next(), marks, properties=properties)
+
+        async def carry(address: str, queue: MessageQueue, within_s: float, _attempt: int) -> bool:
+            header = self._header(queue, message.properties, message.sys_flag)
+            code, calls = RequestCode.SEND_REPLY_MESSAGE_V2, self._session.calls
+            try:
+                await calls.ask(address, code, header, message.body, within_s=within_s)
+            except BrokerRefused as refusal:
+                if refusal.remark.startswith(NOT_PUSHED):
+                    return False
+                raise
+            return True
+
+        return await self._deliveries.deliver(queue.topic, carry, timeout_s=timeout_s, queue=queue)
+
     # ---- requests
 
     def _outgoing(
@@ -301,9 +359,14 @@ class Producer:
         return self._tracing.sending(topic, message_id, count)
 
     def _timeout_s(self, timeout_s: float | None) -> float:
-        if timeout_s is None:
-            return self._options.send_timeout_s
-        check_number("timeout_s", timeout_s)
-        if timeout_s <= 0:
-            raise InvalidArgument(f"timeout_s = {timeout_s!r}, must be above 0")
-        return timeout_s
+        return timeout_of(timeout_s, self._options.send_timeout_s)
+
+
+def timeout_of(timeout_s: float | None, default_s: float) -> float:
+    """The checked argument `timeout_s`, or its default. Raises `InvalidArgument`."""
+    if timeout_s is None:
+        return default_s
+    check_number("timeout_s", timeout_s)
+    if timeout_s <= 0:
+        raise InvalidArgument(f"timeout_s = {timeout_s!r}, must be above 0")
+    return timeout_s

@@ -122,6 +122,9 @@ class Calls:
         except TimeoutError as error:
             raise Unreachable(address, f"takes nothing for {within_s:g} s", sent=True) from error
 
+    def is_connected(self, address: str) -> bool:
+        return self._client.spoken(address) is not None
+
     async def reach(self, address: str, within_s: float) -> None:
         """Connect, unless connected; cancelling leaves nothing unknown. Raises `Unreachable`."""
         self.check_process()

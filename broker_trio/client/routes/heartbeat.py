@@ -41,6 +41,7 @@ class Heartbeat:
         self._producers: dict[str, ProducerData] = {}
         self._consumers: dict[str, ConsumerData] = {}
         self._registered: set[str] = set()  # addresses of brokers
+        self._requesting: set[str] = set()  # those that surely know this client as a producer
         self._failures = 0  # rounds in a row in which a broker did not accept it
         self._wake = anyio.Event()
 
@@ -59,6 +60,15 @@ class Heartbeat:
             self._check_room()
             self._consumers[data.group_name] = data
             self.wake()
+
+    async def register_producer(self, address: str, within_s: float) -> None:
+        """Register the producer groups at one broker now, once for each connection."""
+        if address not in self._requesting:
+            beat = HeartbeatData(self._client_id, list(self._producers.values()))
+            code = RequestCode.HEART_BEAT
+            await self._calls.ask(address, code, None, body_of(beat), within_s=within_s)
+            if self._calls.is_connected(address):  # else `lost` has been called already
+                self._requesting.add(address)
 
     def _check_room(self) -> None:
         count = len(self._producers) + len(self._consumers)
@@ -103,6 +113,7 @@ class Heartbeat:
 
     def lost(self, address: str) -> None:
         """Register again after a lost connection: the broker has forgotten the client."""
+        self._requesting.discard(address)
         if address in self._registered:
             self._registered.discard(address)
             self.wake()
@@ -149,6 +160,7 @@ class Heartbeat:
             consumer_data_set=list(self._consumers.values()),
         )
         self._registered.intersection_update(addresses)
+        self._requesting.intersection_update(addresses)
         failed: list[ClientError] = []
 
         async def register(address: str) -> None:

@@ -16,7 +16,7 @@ import structlog
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios import crashes, network, plain, resources, retries
-from broker_trio.sim.scenarios.features import filters
+from broker_trio.sim.scenarios.features import filters, replies
 from broker_trio.sim.scenarios.pair import crashes as pair_crashes
 from broker_trio.sim.scenarios.pair import disks, orders, promises, rules
 from broker_trio.sim.scenarios.pair import network as pair_network
@@ -37,6 +37,7 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "delays": plain.delays,
     "retries": retries.retries,
     "sql_filters": filters.sql_filters,
+    "replies": replies.replies,
     "disk_full": resources.disk_full,
     "queues_full": resources.queues_full,
     "overload": resources.overload,
@@ -60,6 +61,7 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "pair_full": disks.pair_full,
     "pair_other_disk": disks.pair_other_disk,
     "pair_sql_filters": filters.pair_sql_filters,
+    "pair_replies": replies.pair_replies,
     "pair_auto_faults": faults.pair_auto_faults,
     "pair_auto_courses": courses.pair_auto_courses,
     "pair_auto_variants": variants.pair_auto_variants,

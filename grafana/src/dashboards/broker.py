@@ -173,6 +173,12 @@ def _requests(board: Dashboard) -> None:
         width=6,
     )  # fmt: skip
     board.graph(
+        "Replies",
+        "Per second. A requester is missing when it has ended, or knows only other brokers.",
+        q(f"sum by (result) (rate(brokertrio_replies_total{{[n]}}{RATE}))", "{{result}}"),
+        width=12,
+    )  # fmt: skip
+    board.graph(
         "SQL filters",
         "Messages tested per second. The broker reads a skipped message as it reads a matched one.",
         q(f"sum by (result) (rate(brokertrio_sql_messages_total{{[n]}}{RATE}))", "{{result}}"),

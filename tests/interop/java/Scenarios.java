@@ -122,6 +122,7 @@ public class Scenarios {
             case "stop": return stop(w[1]);
             case "pull": return pull(w[1], w[2], opt);
             case "evaluate": return Filters.evaluate(opt);
+            case "request": return Replies.request(w[1], w[2], opt);
             case "lite": return lite(w[1], w[2], opt);
             case "query": return query(w[1], opt);
             case "offsets": return offsets(w[1], opt);
@@ -308,7 +309,7 @@ public class Scenarios {
         return s;
     }
 
-    /** subscribe NAME TOPIC [group=] [filter=A||B] [sql=HEX] [model=BROADCASTING] [ordered=] [fail=N] [level=] [max=]. */
+    /** subscribe NAME TOPIC [group=] [filter=A||B] [sql=HEX] [model=BROADCASTING] [ordered=] [fail=N] [level=] [max=] [reply=]. */
     static Object subscribe(String name, String topic, Map<String, String> opt) throws Exception {
         DefaultMQPushConsumer c = new DefaultMQPushConsumer(opt.get("group"), Account.HOOK);
         configure(c, opt);
@@ -328,6 +329,7 @@ public class Scenarios {
         } else {
             c.registerMessageListener((MessageListenerConcurrently) (ms, ctx) -> {
                 if (opt.containsKey("level")) ctx.setDelayLevelWhenNextConsume(Integer.parseInt(opt.get("level")));
+                if (opt.containsKey("reply")) ms.forEach(m -> Replies.reply(m, opt));
                 boolean later = false;
                 for (MessageExt m : ms) { got.add(shown(m)); later |= m.getReconsumeTimes() < fail; }
                 return later ? ConsumeConcurrentlyStatus.RECONSUME_LATER : ConsumeConcurrentlyStatus.CONSUME_SUCCESS;

@@ -6,16 +6,19 @@ looking, so that a new one cannot be forgotten.
 
 import inspect
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any
 
 import anyio
 import anyio.lowlevel
+import msgspec
 
 from broker_trio.client.admin.pairs.plans import PairPlan
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.client.connect import Client
-from broker_trio.client.errors import ClientError
+from broker_trio.client.consume.received import Received
+from broker_trio.client.errors import ClientError, NoReply
 from broker_trio.client.events import Event
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.route import MessageQueue
@@ -101,6 +104,17 @@ async def each(scene: Scene) -> None:
         await messages.each(handler)
 
 
+async def request(scene: Scene) -> None:
+    with suppress(NoReply):
+        await scene.mq.request(TOPIC, b"?", timeout_s=0.5)
+
+
+async def reply(scene: Scene) -> None:
+    marks = {"REPLY_TO_CLIENT": scene.mq.client_id, "CLUSTER": "DefaultCluster"}
+    record = msgspec.structs.replace(scene.message, properties=marks)
+    await scene.mq.reply(Received(record, QUEUE.broker_name), b"!")
+
+
 async def listen(scene: Scene) -> None:
     events = scene.mq.events()
     scene.mq.session.events.emit(Event())
@@ -155,6 +169,8 @@ METHODS: dict[str, Call] = {
     "Subscription.__anext__": next_one,
     "Subscription.batches": next_batch,
     "Subscription.each": each,
+    "Client.request": request,
+    "Client.reply": reply,
     "Client.events": listen,
     "Puller.queues": lambda s: s.puller.queues(TOPIC),
     "Puller.committed": lambda s: s.puller.committed(QUEUE),

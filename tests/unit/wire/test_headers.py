@@ -26,6 +26,7 @@ from broker_trio.wire.headers.offset import (
     SearchOffsetRequestHeader,
 )
 from broker_trio.wire.headers.pull import PullMessageRequestHeader, PullMessageResponseHeader
+from broker_trio.wire.headers.reply import ReplyMessageRequestHeader
 from broker_trio.wire.headers.route import RegisterBrokerRequestHeader
 from broker_trio.wire.headers.send import (
     SEND_V2_KEYS,
@@ -58,9 +59,9 @@ BESIDE_THE_TABLE = {
 }
 # Paging starts at 0 where all three fields are absent.
 OPTIONAL_HERE = {(21, "topicSeq"), (201, "groupSeq")}
-# Request-reply, POP, static topics, recall, access control, cleaning, containers,
+# POP, static topics, recall, access control, cleaning, containers,
 # controllers, acting masters: no header yet.
-NOT_YET = {308, 321, 324, 325, 326, 354, 355, 370, 513, 902, 903, 905, 906, 908}
+NOT_YET = {308, 321, 354, 355, 370, 513, 902, 903, 905, 906, 908}
 NOT_YET_RANGES = ((1000, 4000), (200050, 200152))
 
 SEND = {
@@ -89,6 +90,7 @@ PULL = {
 
 TO_CLIENTS: dict[RequestCode, type[Header]] = {
     RequestCode.CHECK_TRANSACTION_STATE: CheckTransactionStateRequestHeader,
+    RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT: ReplyMessageRequestHeader,
     RequestCode.NOTIFY_CONSUMER_IDS_CHANGED: NotifyConsumerIdsChangedRequestHeader,
     RequestCode.RESET_CONSUMER_CLIENT_OFFSET: ResetOffsetRequestHeader,
     RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT: GetConsumerStatusRequestHeader,
@@ -105,6 +107,7 @@ def struct_of() -> dict[str, dict[int, type[Header]]]:
         RequestCode.HEART_BEAT: HeartbeatResponseHeader,
         RequestCode.SEND_MESSAGE_V2: SendMessageResponseHeader,
         RequestCode.SEND_BATCH_MESSAGE: SendMessageResponseHeader,
+        RequestCode.SEND_REPLY_MESSAGE_V2: SendMessageResponseHeader,
     }
     by_name = {struct.__name__: struct for struct in Header.__subclasses__()}
     for code, struct in requests.items():

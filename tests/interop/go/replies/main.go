@@ -42,8 +42,12 @@ func main() {
 			reply, err := consumer.CreateReplyMessage(request, nil)
 			check(err)
 			reply.Body = append([]byte("go:"), request.Body...) // CreateReplyMessage sets no body
-			_, err = sender.SendSync(ctx, reply)
-			check(err)
+			for {
+				if _, err = sender.SendSync(ctx, reply); err == nil {
+					break
+				}
+				time.Sleep(200 * time.Millisecond) // a Go requester registers a second after its start
+			}
 		}
 		return consumer.ConsumeSuccess, nil
 	}

@@ -1,0 +1,195 @@
+"""Passes the reply to a request (324, 325) on to the client that waits for it (326).
+
+    replier ──325──▶ broker ──326──▶ requester, on its connection as a producer
+                       └──▶ a copy in the reply topic, for people to look at
+
+The replier gets SUCCESS only if the requester has the reply. As in Apache's broker, the copy has no
+part in that: a slave and a broker with a full disk pass replies on without one.
+"""
+
+from collections import Counter
+from functools import partial
+from typing import Final, final
+
+import trio
+
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.consume.sessions import CLIENT_ID_MAX, Sessions
+from broker_trio.broker.metrics.counters import BrokerStats
+from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.produce.properties import checked
+from broker_trio.broker.produce.send import KEPT_FLAGS
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.hosts import encode_host, message_id
+from broker_trio.model.message import (
+    PROPERTY_CRC32,
+    PROPERTY_MSG_REGION,
+    PROPERTY_PUSH_REPLY_TIME,
+    PROPERTY_REPLY_TO_CLIENT,
+    PROPERTY_TRACE_ON,
+    SysFlag,
+)
+from broker_trio.model.names import reply_topic
+from broker_trio.remoting.dispatch import Later, Request, Response, Route, Session
+from broker_trio.runtime.seams import Clock
+from broker_trio.store.store import Draft
+from broker_trio.wire.frames.command import Command
+from broker_trio.wire.headers.base import to_ext
+from broker_trio.wire.headers.reply import NOT_PUSHED, ReplyMessageRequestHeader
+from broker_trio.wire.headers.send import (
+    SendMessageRequestHeader,
+    SendMessageResponseHeader,
+    SendMessageV2RequestHeader,
+)
+from broker_trio.wire.records.properties import format_properties, parse_properties
+from broker_trio.wire.records.record import dispatch_tags_code
+
+PUSH_S: Final = 10.0
+REQUESTER_BYTES_MAX: Final = 16 << 20  # of replies that one requester has not confirmed yet
+PUSHING_BYTES_MAX: Final = 128 << 20  # the same for all requesters
+RESULTS: Final = ("delivered", "no_requester", "unconfirmed")
+
+
+@final
+class ReplyRelay:
+    """Handles the replies at one broker. `counts` has their number for each of `RESULTS`."""
+
+    def __init__(
+        self,
+        sessions: Sessions,
+        admission: Admission,
+        stats: BrokerStats,
+        clock: Clock,
+        config: BrokerConfig,
+        address: str,
+    ) -> None:
+        self.counts = dict.fromkeys(RESULTS, 0)
+        self._sessions, self._admission, self._stats = sessions, admission, stats
+        self._clock, self._config, self._address = clock, config, address
+        self._host = encode_host(address)
+        self._pushing: Counter[int] = Counter()  # bytes, by the requester's session id
+        self._pushing_total = 0
+
+    def routes(self) -> tuple[Route[SendMessageRequestHeader], ...]:
+        kinds: dict[RequestCode, type[SendMessageRequestHeader]] = {
+            RequestCode.SEND_REPLY_MESSAGE: SendMessageRequestHeader,
+            RequestCode.SEND_REPLY_MESSAGE_V2: SendMessageV2RequestHeader,
+        }
+        note = "passed on to the requester as 326; stored only in the cluster's reply topic"
+        return tuple(
+            Route(code, kind, self._handle, note=note, processor="reply")
+            for code, kind in kinds.items()
+        )
+
+    def _handle(self, request: Request, header: SendMessageRequestHeader) -> Later:
+        size, limit = len(request.command.body), self._config.store.message_size_max
+        if size > limit:
+            remark = f"the body has {size} bytes, limit {limit} (store.message_size_max)"
+            raise Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
+        properties = parse_properties(header.properties or "")
+        properties[PROPERTY_MSG_REGION] = self._config.region_id
+        properties[PROPERTY_TRACE_ON] = str(self._config.trace_on).lower()
+        properties.pop(PROPERTY_CRC32, None)  # recovery would take a wrong one for damage
+        raw = format_properties(properties)
+        checked(raw)
+        client_id = properties.get(PROPERTY_REPLY_TO_CLIENT)
+        if client_id is None:
+            remark = f"the reply has no property {PROPERTY_REPLY_TO_CLIENT}: copy the request's"
+            raise Refused(ResponseCode.SYSTEM_ERROR, remark)
+        answer = self._store_copy(request, header, raw)
+        requester = self._sessions.producer_session(client_id)
+        if requester is None:
+            raise self._failure("no_requester", client_id, "is not connected to this broker")
+        now_ms = self._clock.wall_ms()
+        properties[PROPERTY_PUSH_REPLY_TIME] = str(now_ms)
+        push = ReplyMessageRequestHeader(
+            producer_group=header.producer_group,
+            topic=header.topic,
+            default_topic=header.default_topic,
+            default_topic_queue_nums=header.default_topic_queue_nums,
+            queue_id=header.queue_id,
+            sys_flag=header.sys_flag,
+            born_timestamp=header.born_timestamp,
+            flag=header.flag,
+            properties=format_properties(properties).decode(),
+            reconsume_times=header.reconsume_times,
+            born_host=request.session.peer_address,
+            store_host=self._address,
+            store_timestamp=now_ms,
+        )
+        code = RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT
+        command = Command(code, ext=to_ext(push), body=request.command.body)
+        return partial(self._push, requester, client_id, command, answer)
+
+    async def _push(
+        self, requester: Session, client_id: str, command: Command, answer: Response
+    ) -> Response:
+        size = len(command.body) + sum(len(str(value)) for value in command.ext.values())
+        own = self._pushing[requester.id]
+        if own >= REQUESTER_BYTES_MAX or self._pushing_total >= PUSHING_BYTES_MAX:
+            raise Refused(
+                ResponseCode.SYSTEM_BUSY,
+                f"[OVERLOAD]replies of {own} bytes wait for {client_id!r}, limit "
+                f"{REQUESTER_BYTES_MAX}, and of {self._pushing_total} for all, limit "
+                f"{PUSHING_BYTES_MAX}",
+            )
+        self._note_pushing(requester, size)
+        try:
+            with trio.fail_after(PUSH_S):
+                confirmed = await requester.call(command)
+        except (trio.TooSlowError, trio.ClosedResourceError) as error:
+            why = f"left, or did not answer within {PUSH_S:g} s"
+            raise self._failure("unconfirmed", client_id, why) from error
+        finally:
+            self._note_pushing(requester, -size)
+        if confirmed.code != ResponseCode.SUCCESS:
+            raise self._failure("unconfirmed", client_id, f"answered with code {confirmed.code}")
+        self.counts["delivered"] += 1
+        return answer
+
+    def _note_pushing(self, requester: Session, size: int) -> None:
+        self._pushing_total += size
+        self._pushing[requester.id] += size
+        if not self._pushing[requester.id]:
+            del self._pushing[requester.id]
+
+    def _failure(self, result: str, client_id: str, why: str) -> Refused:
+        """With SYSTEM_ERROR a Java replier tries another broker, which may know the requester."""
+        self.counts[result] += 1
+        remark = f"{NOT_PUSHED} failed: the requester {client_id[:CLIENT_ID_MAX]!r} {why}"
+        return Refused(ResponseCode.SYSTEM_ERROR, remark)
+
+    def _store_copy(
+        self, request: Request, header: SendMessageRequestHeader, raw: bytes
+    ) -> Response:
+        """Store the reply if that is possible now, and return the answer for the replier."""
+        topic, body = reply_topic(self._config.cluster_name), request.command.body
+        if header.topic != topic or not body:
+            return self._answer()
+        born_host, flags = encode_host(request.session.peer_address), header.sys_flag & KEPT_FLAGS
+        flags |= SysFlag.BORNHOST_V6 if len(born_host) == 20 else 0
+        flags |= SysFlag.STOREHOST_V6 if len(self._host) == 20 else 0
+        code = dispatch_tags_code(topic, raw, 0)
+        draft = Draft(
+            topic, 0, body, raw, header.flag, flags, header.born_timestamp, born_host, code
+        )
+        try:
+            appended = self._admission.admit(None, 1, len(body), 0).append(draft)
+        except Refused:
+            return self._answer()
+        for counted in (self._stats.topic(topic), self._stats.totals):
+            counted.puts += 1
+            counted.put_bytes += appended.size
+        return self._answer(message_id(self._host, appended.physical_offset), appended.queue_offset)
+
+    def _answer(self, stored_as: str = "0", queue_offset: int = 0) -> Response:
+        """Clients need all fields of a send's answer. The id "0" says that there is no copy."""
+        header = SendMessageResponseHeader(
+            msg_id=stored_as,
+            queue_id=0,
+            queue_offset=queue_offset,
+            region_id=self._config.region_id,
+            trace_on=self._config.trace_on,
+        )
+        return Response(ext=to_ext(header))
