@@ -174,6 +174,7 @@ class RocketMQ:
             raise ValueError(f"jump({by!r}), allowed 0 to 10 years")
         self.machines.step_clocks(max(0, to_ms + 1 - now_ms))
         for parts in brokers:
+            await parts.transactions.checks.round()
             await parts.timers.next_round()
             while parts.timers.late_ms and not parts.timers.is_stalled:
                 await parts.timers.next_round()

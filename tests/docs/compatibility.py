@@ -114,6 +114,22 @@ CHOICES: Final = (
         "words behind a complete expression are ignored",
     ),
     (
+        "a transaction is committed twice, or after its rollback",
+        "each commit delivers the message",
+        "[the first decision wins](operating/transactions.md). In both, a committed message keeps "
+        "`TRAN_MSG` and loses `REAL_TOPIC` and `REAL_QID`",
+    ),
+    (
+        "a decision has the right offsets and another message's id",
+        "it counts",
+        "it is refused with 1: after a lost tail of the log, offsets name other messages",
+    ),
+    (
+        "a producer's clock is wrong",
+        "the first check of its transactions comes by that clock",
+        "it comes by the broker's, so that no running transaction is checked early",
+    ),
+    (
         "client ids of one connection",
         "as many as come",
         "64, then heartbeats are refused with 29: each member of a group costs the others. A proxy "

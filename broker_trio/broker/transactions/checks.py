@@ -25,6 +25,7 @@ from broker_trio.model.message import PROPERTY_REAL_QID, MessageExt
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.retention import HOUR_MS
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import PUB, on_topic
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.headers.transaction import CheckTransactionStateRequestHeader
@@ -137,7 +138,11 @@ class TransactionChecks:
 
     def _ask(self, one: OpenTransaction, half: MessageExt) -> str:
         """Ask one producer of the group, another one each time, and return the result's label."""
-        channels = self._sessions.producer_channels(one.key.group)
+        channels = [
+            channel  # any account may name the group, and a check shows the message
+            for channel in self._sessions.producer_channels(one.key.group)
+            if channel.caller is None or channel.caller.may(on_topic(PUB, one.key.topic))
+        ]
         command = check_command(half, one, self._broker_name)
         first = one.key.body_crc + one.checks
         for turn in range(first, first + len(channels)):

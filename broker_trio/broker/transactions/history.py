@@ -106,9 +106,14 @@ class TransactionHistory:
             return None
         await self.visible(physical_offset + 1)
         data = await self._store.reader.record_at(physical_offset)
-        await trio.lowlevel.checkpoint_if_cancelled()  # a former master must not act on it
         message = None if data is None else decode_record(data)
-        return message if message is not None and records.is_half(message) else None
+        if message is not None and records.is_half(message):
+            # A body may hold bytes that look like a half message, but no queue points to those.
+            is_real = message == await self.queued(message.topic, message.queue_offset)
+        else:
+            is_real = False
+        await trio.lowlevel.checkpoint_if_cancelled()  # a former master must not act on it
+        return message if is_real else None
 
     async def queued(self, topic: str, queue_offset: int) -> MessageExt | None:
         """Return a record of a system topic by its queue offset, or None."""

@@ -14,7 +14,6 @@ from typing import Final, NamedTuple
 from zlib import crc32
 
 from broker_trio.broker.produce.delays import copy_of
-from broker_trio.broker.produce.diversion import real_place
 from broker_trio.model import names
 from broker_trio.model.hashes import tags_code
 from broker_trio.model.message import (
@@ -59,9 +58,9 @@ def number(text: str | bytes | None) -> int | None:
     return None
 
 
-def half_properties(stored: bytes, uniq_key: bytes, topic: str, queue_id: int) -> bytes:
-    """Add the broker's properties. They come last, and so override any that the sender set."""
-    return b"%b__transactionId__\x01%b\x02%b" % (stored, uniq_key, real_place(topic, queue_id))
+def with_id(stored: bytes, uniq_key: bytes) -> bytes:
+    """Return the properties of a commit. Its half message has `real_place` behind them."""
+    return b"%b__transactionId__\x01%b\x02" % (stored, uniq_key)
 
 
 def key_of(message: MessageExt) -> TransactionKey:
@@ -90,10 +89,9 @@ def checks_of(message: MessageExt) -> int | None:
 
 def real_draft(half: MessageExt) -> Draft:
     """Return a half message as a draft for its own queue."""
-    properties = half.properties
-    return copy_of(
-        half, properties[PROPERTY_REAL_TOPIC], int(properties[PROPERTY_REAL_QID]), properties
-    )
+    properties = dict(half.properties)
+    topic, queue_id = properties.pop(PROPERTY_REAL_TOPIC), int(properties.pop(PROPERTY_REAL_QID))
+    return copy_of(half, topic, queue_id, properties)
 
 
 def copy_draft(half: MessageExt, topic: str, checks: int) -> Draft:

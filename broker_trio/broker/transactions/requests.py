@@ -22,7 +22,7 @@ from broker_trio.broker.transactions.writer import TransactionWriter
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.hosts import decode_message_id
-from broker_trio.model.message import MessageExt, SysFlag
+from broker_trio.model.message import PROPERTY_REAL_TOPIC, MessageExt, SysFlag
 from broker_trio.remoting.dispatch import (
     PARKED,
     Diverted,
@@ -35,6 +35,7 @@ from broker_trio.remoting.dispatch import (
 )
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.store import Draft, Store
+from broker_trio.wire.access.rights import PUB, UPDATE, on_topic
 from broker_trio.wire.headers.transaction import (
     EndTransactionRequestHeader,
     ResumeCheckHalfMessageRequestHeader,
@@ -126,6 +127,8 @@ class TransactionRequests:
             return self._enqueue(
                 request, header.commit_log_offset, partial(self._end_stored, header)
             )
+        if request.caller is not None:
+            request.require(on_topic(PUB, one.key.topic))
         check_sender(header, one.key)
         self._decide(header, one, one.draft)
         return self._answer(request)
@@ -248,6 +251,8 @@ class TransactionRequests:
                 ResponseCode.SYSTEM_ERROR,
                 f"Find prepared transaction message failed: none is at {waiting.physical_offset}",
             )
+        action = PUB if waiting.request.command.code == RequestCode.END_TRANSACTION else UPDATE
+        waiting.request.require(on_topic(action, half.properties[PROPERTY_REAL_TOPIC]))
         try:
             await waiting.work(half)
         except Diverted as diverted:

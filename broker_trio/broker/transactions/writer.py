@@ -12,6 +12,7 @@ import structlog
 from broker_trio.broker.config import TransactionsSection
 from broker_trio.broker.consume.sessions import PRODUCER_GROUP_MAX
 from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.produce.diversion import real_place
 from broker_trio.broker.produce.properties import checked
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.broker.transactions import records
@@ -66,12 +67,11 @@ class TransactionWriter:
         topic, queue_id = draft.topic, draft.queue_id
         group, immune_s = self._accept(draft.properties, uniq_key, 1)
         key = self._key(uniq_key, topic, group, draft.body)
-        draft.properties = checked(
-            records.half_properties(draft.properties, uniq_key, topic, queue_id)
-        )
+        own = records.with_id(draft.properties, uniq_key)
+        draft.properties = checked(own + real_place(topic, queue_id))
         draft.topic, draft.queue_id = HALVES, 0
         appended = appender.append(draft)
-        draft.topic, draft.queue_id = topic, queue_id
+        draft.topic, draft.queue_id, draft.properties = topic, queue_id, own
         self._open(key, appended.queue_offset, appended.physical_offset, immune_s, draft)
         return appended, b""
 
@@ -82,14 +82,13 @@ class TransactionWriter:
         topic, queue_ids, count = run.topic, run.queue_ids, len(uniq_keys)
         group, immune_s = self._accept(run.properties[0], uniq_keys[0], count)
         keys = [self._key(uniq_keys[n], topic, group, run.bodies[n]) for n in range(count)]
-        run.properties = list(
-            map(records.half_properties, run.properties, uniq_keys, [topic] * count, queue_ids)
-        )
+        own = list(map(records.with_id, run.properties, uniq_keys))
+        run.properties = [own[n] + real_place(topic, queue_ids[n]) for n in range(count)]
         run.topic, run.queue_ids = HALVES, [0] * count
         begin, size, offsets = appended = appender.append_run(run)
         for n, key in enumerate(keys):
             draft = Draft(
-                topic, queue_ids[n], run.bodies[n], run.properties[n], run.flag, run.sys_flag,
+                topic, queue_ids[n], run.bodies[n], own[n], run.flag, run.sys_flag,
                 run.born_timestamps_ms[n], run.born_host, run.tags_code,
             )  # fmt: skip
             self._open(key, offsets[n], begin + n * size, immune_s, draft)
@@ -134,6 +133,8 @@ class TransactionWriter:
         immune_s: int | None,
         draft: Draft | None,
     ) -> None:
+        if draft is not None and b"REAL_" in draft.properties:
+            draft = None  # `real_draft` drops the sender's own REAL_TOPIC and REAL_QID
         ops_from, now_ms = self._store.queues.next_offset(OPS, 0), self._clock.wall_ms()
         self.table.add(
             OpenTransaction(key, queue_offset, physical_offset, ops_from, now_ms, immune_s, draft)

@@ -20,7 +20,7 @@ from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.headers.transaction import UndecidedTransactions
 from broker_trio.wire.records.properties import format_properties
-from broker_trio.wire.records.record import decode_record
+from broker_trio.wire.records.record import decode_record, encode_record
 from tests.unit.broker.fakes import SMALL, FakeSession, Producer, running, send_fields
 from tests.unit.broker.test_burst import CODECS, compare, frame
 
@@ -102,18 +102,22 @@ def disk():
     return SimDisk(random.Random(1))
 
 
+@pytest.mark.parametrize("own", [{}, {"REAL_TOPIC": "other", "REAL_QID": "3"}])
 @pytest.mark.parametrize("draft_bytes", [0, 1 << 20], ids=["read", "from memory"])
-async def test_a_commit_stores_apache_s_records(autojump_clock, monkeypatch, draft_bytes):
+async def test_a_commit_stores_apache_s_records(autojump_clock, monkeypatch, draft_bytes, own):
     """The sender's own REAL_TOPIC does not count, and the op record follows within a second."""
     monkeypatch.setattr(table, "DRAFT_BYTES_MAX", draft_bytes)
     async with opened() as shop:
         shop.broker.put("other")
-        half = await shop.half(TAGS="t", REAL_TOPIC="other", REAL_QID="3")
+        await trio.sleep(0.1)
+        half = await shop.half(TAGS="t", **own)
         assert (await shop.end(half, 0), shop.bodies()) == (0, [])
         assert await shop.end(half, COMMIT) == 0
         (stored,), (real,) = shop.broker.messages(HALVES), shop.broker.messages()
         assert (stored.sys_flag, stored.properties["__transactionId__"]) == (0, "K")
         assert (real.sys_flag, real.prepared_transaction_offset) == (8, stored.physical_offset)
+        assert stored.properties == real.properties | {"REAL_TOPIC": "T", "REAL_QID": "0"}
+        assert "REAL_TOPIC" not in real.properties
         await trio.sleep(1.5)
         assert [(op.tags, op.body) for op in shop.broker.messages(OPS)] == [("d", b"0,")]
         assert shop.broker.parts.offsets.query(CHECKS_GROUP, HALVES, 0) == 1
@@ -242,6 +246,20 @@ async def test_wrong_decisions_change_nothing(autojump_clock, wait_s):
         assert (await shop.end(half, COMMIT), shop.bodies()) == (0, [b"x"])
 
 
+async def test_a_record_inside_a_body_is_no_half_message(autojump_clock):
+    """It would count as given up, and a decision would deliver it."""
+    async with opened() as shop:
+        half = await shop.half()
+        at = shop.broker.store.log.max_offset + 88  # where the next body begins
+        inner = replace(
+            shop.broker.messages(HALVES)[0], topic=GIVEN_UP, physical_offset=at, stored_body=b"y"
+        )
+        record = encode_record(inner, bytes(8), bytes(8), format_properties(inner.properties))
+        shop.broker.put("other", body=record)
+        assert await shop.broker.store.reader.record_at(at) == record
+        assert (await shop.end(half, COMMIT, commitLogOffset=at), shop.bodies()) == (1, [])
+
+
 async def test_a_flood_of_wrong_decisions_delays_no_right_one(autojump_clock, monkeypatch):
     """Their queue has a limit, and the usual decision does not enter it."""
     monkeypatch.setattr(requests, "WAITING_BYTES_MAX", 10_000)
@@ -361,6 +379,7 @@ async def test_a_full_disk_keeps_a_half_message_until_its_decision(autojump_cloc
         broker.store.retention._config = replace(
             store, disk_used_ratio_force=0.1, disk_used_ratio_refuse=0.2
         )
+        broker.parts.offsets.reset(CHECKS_GROUP, HALVES, 0, 0)  # an operator's mistake
         await trio.sleep(20)
         assert (broker.store.log.min_offset, (await shop.send("L")).code) == (0, 14)
         assert (await shop.end(half, COMMIT), shop.bodies()) == (0, [b"x"])

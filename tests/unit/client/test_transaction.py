@@ -74,6 +74,19 @@ async def test_a_later_process_answers_the_checks(rocketmq):
     assert (bodies(rocketmq), sorted(orders.asked)) == ([kept], [kept, b"lost"])
 
 
+async def test_a_jump_of_the_test_kit_brings_a_check(rocketmq):
+    """So a test of a check function need not wait for 30 s."""
+    orders = Orders()
+    async with rocketmq.connect() as mq:
+        mq.answer_checks("orders", orders.has, group="shop")
+        with trio.move_on_after(1):
+            async with mq.transaction("orders", "x"):
+                await trio.sleep_forever()
+        await rocketmq.jump("1m")
+        await trio.sleep(1)
+    assert orders.asked == [b"x"]
+
+
 async def test_a_long_block_and_checks(rocketmq):
     """Its own client does not answer. If another one rolls it back, the block's end says so."""
     orders = Orders()

@@ -7,7 +7,6 @@ from broker_trio.client.admin.asking import Asked, ask_each
 from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode
-from broker_trio.model.names import TRANS_CHECK_MAX_TIME_TOPIC
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.headers.transaction import (
     ListTransactionsRequestHeader,
@@ -48,7 +47,7 @@ class Transactions:
     async def resume(self, transaction: UndecidedTransaction) -> None:
         """Let its broker check a given-up transaction again. Raises `BrokerRefused` if decided."""
         header = ResumeCheckHalfMessageRequestHeader(
-            topic=TRANS_CHECK_MAX_TIME_TOPIC, msg_id=transaction.offset_message_id
+            topic=transaction.topic, msg_id=transaction.offset_message_id
         )
         address = await self._brokers.address_of(transaction.broker_name)
         await self._calls.ask(address, RequestCode.RESUME_CHECK_HALF_MESSAGE, header)
