@@ -63,6 +63,7 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
     "sim": ("broker_trio.cli.sim.command:sim", "Replay a simulated cluster run from its seed."),
     "lab": ("broker_trio.cli.lab.command:lab", "Boot a fleet of real hosts here, and break it."),
     "bundle": ("broker_trio.cli.bundle:bundle", "Build the wheelhouse that hosts install from."),
+    "secure": ("broker_trio.cli.secure:secure", "Make the CA and the secrets of an inventory."),
     "completion": ("broker_trio.cli.completion:completion", "Print a shell's completion script."),
 }
 """Module and help text of each command: `--help` imports none of them."""

@@ -96,10 +96,26 @@ def issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
     return True
 
 
+def leads_to(chain: str, trust: str) -> bool:
+    """Whether a CA in `trust` signed the first certificate of `chain`, by its others."""
+    trusted = x509.load_pem_x509_certificates(trust.encode())
+    leaf, *between = x509.load_pem_x509_certificates(chain.encode())
+    for each in reversed(between):
+        if any(issued_by(each, issuer) for issuer in trusted):
+            trusted.append(each)
+    return any(issued_by(leaf, issuer) for issuer in trusted)
+
+
+def is_valid_for(certificate: x509.Certificate, name: str) -> bool:
+    """Whether a certificate has an IP address or host name, also by a wildcard."""
+    wanted = str(_alternative(name).value)
+    return not names_in(certificate).isdisjoint([wanted, f"*.{wanted.partition('.')[2]}"])
+
+
 def names_in(certificate: x509.Certificate) -> set[str]:
     """The IP addresses and host names for which a certificate is valid."""
     return {
-        str(name.value)
+        str(name.value).lower()
         for extension in certificate.extensions
         if isinstance(extension.value, x509.SubjectAlternativeName)
         for name in extension.value

@@ -1,0 +1,27 @@
+"""`broker-trio secure`: makes the CA and the secrets of an inventory."""
+
+import importlib.util
+import shlex
+from pathlib import Path
+
+import click
+
+from broker_trio.cli.common.output import answer, json_option
+from broker_trio.ops.errors import Failure
+
+
+@click.command()
+@click.argument("inventory", type=click.Path(exists=True, file_okay=False, path_type=Path))
+@click.option("--next-ca", is_flag=True, help="Make the CA that rotate.yml -e what=ca changes to.")
+@json_option
+def secure(inventory: Path, *, next_ca: bool, as_json: bool) -> None:
+    """Make the CA and the secrets that the folder INVENTORY lacks. Replaces nothing."""
+    if importlib.util.find_spec("cryptography") is None:
+        raise Failure("a CA needs the package cryptography", "pip install 'broker-trio[ops]'")
+    from broker_trio.ops.security.inventory import PUBLIC, secure_inventory  # noqa: PLC0415
+
+    made = secure_inventory(inventory, next_ca=next_ca)
+    private = [str(path) for path in made if path.name != PUBLIC]
+    last = f" next: ansible-vault encrypt {shlex.join(private)}" if made else "nothing is missing"
+    data = {"made": list(map(str, made)), "encrypt": private}
+    answer(data, *(f"made {path}" for path in made), last, as_json=as_json)

@@ -1,0 +1,58 @@
+"""`broker-trio secure` makes what an inventory lacks, and replaces or hides nothing."""
+
+import shlex
+from pathlib import Path
+
+import pytest
+import yaml
+from click.testing import CliRunner, Result
+
+from broker_trio.cli.main import cli
+
+
+def secure(folder: Path, *words: str) -> Result:
+    return CliRunner().invoke(cli, ["secure", str(folder), *words])
+
+
+def files(folder: Path) -> dict[str, str]:
+    return {str(p.relative_to(folder)): p.read_text() for p in folder.rglob("*") if p.is_file()}
+
+
+def write(path: Path, text: str) -> None:
+    path.parent.mkdir(parents=True)
+    path.write_text(text)
+
+
+def test_it_makes_private_files_once_and_says_how_to_encrypt_them(tmp_path: Path) -> None:
+    (folder := tmp_path / "my orders").mkdir()
+    output, made = secure(folder).output, files(folder)
+    command = shlex.split(output.splitlines()[-1])
+    assert command[:3] == ["next:", "ansible-vault", "encrypt"]
+    assert {Path(each).name: Path(each).stat().st_mode & 0o777 for each in command[3:]} == {
+        "ca.key": 0o600, "vault_security.yml": 0o600, "vault.yml": 0o600,
+    }  # fmt: skip
+    secrets = yaml.safe_load(made["group_vars/all/vault_security.yml"]).values()
+    assert len({each for each in secrets if each not in output}) == 3
+    assert secure(folder).output == "nothing is missing\n"
+    assert files(folder) == made
+    secure(folder, "--next-ca")
+    added = dict(files(folder).items() - made.items())
+    assert sorted(added) == ["tls/next/ca.key", "tls/next/ca.pem"]
+
+
+@pytest.mark.parametrize(
+    ("name", "text"), [("vault.yml", "$ANSIBLE_VAULT;1.1"), ("keys", "vault_broker_pair_key: x")]
+)
+def test_a_pair_key_that_may_exist_is_not_overridden(tmp_path: Path, name: str, text: str) -> None:
+    write(tmp_path / "group_vars/all" / name, text)
+    secure(tmp_path)
+    found = files(tmp_path / "group_vars/all")
+    assert (set(found), found[name]) == ({name, "vault_security.yml"}, text)
+
+
+@pytest.mark.parametrize("name", ["group_vars/all.yml", "group_vars/all", "tls/ca.key"])
+def test_it_refuses_to_hide_variables_or_to_replace_a_key(tmp_path: Path, name: str) -> None:
+    write(tmp_path / name, "mine")
+    result = secure(tmp_path)
+    assert (result.exit_code, files(tmp_path)) == (3, {name: "mine"})
+    assert name in result.stderr
