@@ -59,3 +59,8 @@
       ansible.builtin.import_tasks: tasks/remove_floating.yml
       vars:
         floating_gone: "{{ my_broker_instances | map(attribute='instance') | intersect(host_now.facts.floating) | difference(my_floating) }}"
+
+    - name: Take them out of the certificates
+      ansible.builtin.import_tasks: tasks/secret_files.yml
+      vars: {secrets_moment: restarted}
+      when: hostvars[inventory_hostname] | bt_leaving_addresses | length > 0

@@ -175,6 +175,7 @@
         paths:
           - "/etc/broker-trio/{{ broker_each.instance }}.toml"
           - "/etc/broker-trio/credentials/{{ broker_each.instance }}.pair-key"
+          - "/etc/broker-trio/secrets/{{ broker_each.instance }}.pair-key"
           - "/etc/systemd/system/{{ broker_each.unit }}.d"
           - "/etc/broker-trio/{{ broker_each.instance }}.empty"
       loop: "{{ my_pair_instances }}"

@@ -25,6 +25,18 @@
     - role: base
     - role: runtime
   post_tasks:
+    - name: Let Prometheus scrape without TLS before programs stop serving it
+      ansible.builtin.replace:
+        path: /etc/prometheus/broker-trio/targets/broker-trio.json
+        regexp: '"__scheme__": "https"'
+        replace: '"__scheme__": "http"'
+      delegate_to: "{{ each_monitor }}"
+      loop: "{{ groups['monitors'] | default([]) if 'tls disabled' in hostvars | bt_mode_steps(ansible_play_hosts_all) else [] }}"
+      loop_control: {loop_var: each_monitor}
+      register: scheme_changed
+      failed_when: scheme_changed is failed and scheme_changed.rc | default(0) != 257 # a new monitor has no such file
+      run_once: true
+
     - name: Note that hosts are prepared
       ansible.builtin.set_fact:
         hosts_prepared: true

@@ -53,3 +53,31 @@
   tasks:
     - name: Restart this nameserver
       ansible.builtin.include_tasks: {file: tasks/restart_nameserver.yml, apply: {tags: [nameserver_service]}}
+
+- name: Accounts
+  hosts: nameservers
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  vars_files: [vars/cluster.yml]
+  tags: [accounts]
+  tasks:
+    - name: Keep accounts
+      rmq_accounts:
+        nameservers: "{{ nameserver_addresses }}"
+        program: "{{ broker_program }}"
+        accounts: "{{ hostvars[inventory_hostname] | bt_accounts_of | to_json }}"
+        exact: "{{ accounts_exact | default(false) }}"
+      register: accounts_kept
+      failed_when: false # the next task shows the reason, which this one would hide
+      run_once: true
+      when: cluster_auth != 'disabled'
+      no_log: "{{ ops_hide_secrets | default(true) }}"
+      diff: false
+
+    - name: Say how the accounts differed
+      ansible.builtin.debug:
+        msg: "{{ accounts_kept.lines | default(accounts_kept.msg) }}"
+      failed_when: accounts_kept.lines is not defined
+      run_once: true
+      when: cluster_auth != 'disabled'

@@ -39,6 +39,7 @@
       ansible.builtin.set_fact:
         host_now: "{{ host_read }}"
         host_seen_at: "{{ now().timestamp() }}"
+        host_tls_problems: "{{ hostvars | bt_tls_problems(groups, inventory_hostname, my_tls_texts, host_read) }}"
 
     - name: Find the release that the cluster runs
       ansible.builtin.import_tasks: tasks/cluster_release.yml
@@ -55,6 +56,18 @@
       failed_when: false # reported with all other mistakes
       when: host_now.facts is defined
 
+    - name: Ask whom a change of the modes would lock out
+      ansible.builtin.command:
+        argv: "{{ [broker_program] + question.words + ['--json'] }}"
+      delegate_to: "{{ question.host }}"
+      loop: "{{ [] if enforce_anyway | default(false) | bool else hostvars | bt_lockout_questions(groups, ansible_play_hosts_all) }}"
+      loop_control: {loop_var: question, label: "{{ question.step }}"}
+      register: lockouts_asked
+      changed_when: false
+      check_mode: false
+      failed_when: false # reported with all other mistakes
+      run_once: true
+
     - name: Collect every mistake
       ansible.builtin.set_fact:
         preflight_all: >-
@@ -63,6 +76,8 @@
              + (playbook_dir | bt_missing_parts(groups))
              + (preflight_needs_bundle | default(false) | ternary([bundle.problem] | select | list, []))
              + (hostvars | bt_floating_obstacles(ansible_play_hosts_all))
+             + (hostvars | bt_change_problems(groups, ansible_play_hosts_all, wanted_release))
+             + (lockouts_asked.results | default([]) | bt_lockouts(hostvars[inventory_hostname]))
              + preflight_more | default([])
              + (hostvars | bt_problems_of(groups, ansible_play_hosts_all, bundle if takes_bundle else {})) }}
       run_once: true

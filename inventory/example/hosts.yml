@@ -1,5 +1,6 @@
 ---
 # Two pairs, three nameservers, one monitor. Copy this folder, change names and addresses, then
+#   broker-trio secure inventory/mine
 #   ansible-playbook -i inventory/mine playbooks/preflight.yml
 # A host's groups say what runs on it; a host may be in several. Host names have no meaning.
 nameservers:

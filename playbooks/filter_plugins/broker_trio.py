@@ -23,6 +23,8 @@ from rmq_inventory import (
     takeover,
     variables,
 )
+from rmq_inventory.security import changes, files, modes, rotation
+from rmq_secured import certificates_in
 
 from broker_trio.model.parse.addresses import join_address
 
@@ -51,6 +53,14 @@ FILTERS = (
     takeover.floating_obstacles, takeover.floating_of, takeover.package_file,
     takeover.pairs_to_pause,
     variables.read_option,
+    certificates_in,
+    changes.change_problems, changes.lockout_questions, changes.lockouts, changes.mode_steps,
+    changes.scrape_labels,
+    files.ca_folder, files.leaving_addresses, files.secret_files, files.tls_problems,
+    files.tls_sources,
+    modes.accounts_of, modes.checked_names, modes.is_secured, modes.key_file, modes.mode,
+    rotation.both_authorities, rotation.rotated_secrets, rotation.rotation_plan,
+    rotation.rotation_problems, rotation.to_be_known,
 )  # fmt: skip
 
 

@@ -32,6 +32,7 @@ facts:
   description:
     - python, systemd, clock, release, previous, releases, bundles, units, taken, volumes, stores, witness.
     - C(told) has the nameservers in each broker's file; C(late) the instances that started with other files than are on disk.
+    - C(security) has the modes of each program, the certificates, and digests of the secrets.
     - C(peers) has the C(addresses) of each of I(peers), and the C(sources) from which this host reaches them.
     - C(emptied) are instances that an interrupted decommission found empty; C(draining) those that it drains, with the
       start of the drain in seconds since 1970.
@@ -50,6 +51,7 @@ import sys
 import time
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.rmq_secured import security_facts
 
 TOLD = re.compile(r"^nameservers = (\[.*\])$", re.MULTILINE)  # as the playbooks write it
 EMPTIED = ".empty"
@@ -260,6 +262,7 @@ def main():
             "bundles": bundles(params["root"]),
             "units": units(module),
             "floating": floating(),
+            "security": security_facts(),
             "told": files,
             "late": late(files),
             "emptied": sorted(notes(EMPTIED)),

@@ -63,12 +63,11 @@ waited:
 
 import json
 import time
-import urllib.error
-import urllib.request
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.rmq_cli import OPTIONS, Cli
 from ansible.module_utils.rmq_pairs import is_ok, named, owner_of
+from ansible.module_utils.rmq_secured import get_page
 
 POLL_S = 0.5
 SILENCES = ("timed out", "no answer within")  # where a program is down, the kernel refuses at once
@@ -81,17 +80,15 @@ FIREWALL = (
 def readiness(http):
     """Why /readyz fails; empty when it is ready."""
     try:
-        with urllib.request.urlopen("http://%s/readyz" % http, timeout=5):
-            return []
-    except urllib.error.HTTPError as error:
-        with error:
-            body = error.read()
-        try:
-            return ["%s is not ready: %s" % (http, ", ".join(json.loads(body)["reasons"]))]
-        except (ValueError, KeyError):
-            return ["%s is not ready: status %s" % (http, error.code)]
+        status, body = get_page(http, "readyz", timeout=5)
     except OSError as error:
         return ["%s does not answer: %s" % (http, error)]
+    if status == 200:
+        return []
+    try:
+        return ["%s is not ready: %s" % (http, ", ".join(json.loads(body)["reasons"]))]
+    except (ValueError, KeyError):
+        return ["%s is not ready: status %s" % (http, status)]
 
 
 class Look:

@@ -52,10 +52,9 @@ import os
 import re
 import tarfile
 import time
-import urllib.error
-import urllib.request
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.rmq_secured import CREDENTIALS, ETC, SECRETS, get_page
 
 SECRET = re.compile(
     r"""(?imx)^( \s* (?:Environment=.*?)? ["']?
@@ -65,7 +64,6 @@ SECRET = re.compile(
         (.+)$"""
 )
 HIDDEN = "[redacted]"
-CREDENTIALS = "/etc/broker-trio/credentials"
 TEXT_BYTES_MAX = 64 << 20
 SHORT = 8  # a credential shorter than this would hide half of every text
 KEPT = [
@@ -87,7 +85,7 @@ ASKED = {
     "host/firewall.txt": ["nft", "list", "ruleset"],
     "host/processes.txt": ["ps", "-eo", "pid,ppid,user,rss,pcpu,etime,stat,comm,args"],
     "host/releases.txt": ["ls", "-l", "/opt/broker-trio"],
-    "host/credentials.txt": ["ls", "-l", CREDENTIALS],
+    "host/credentials.txt": ["ls", "-lR", ETC],
     "host/kernel-log.txt": ["journalctl", "-k", "-n", "500", "--no-pager"],
 }
 
@@ -101,8 +99,7 @@ def secrets_in(folder):
                 value = content.read().strip().decode("utf-8", "replace")
         except OSError:
             continue
-        if len(value) >= SHORT:
-            found.append(value)
+        found += [line for line in value.splitlines() if len(line) >= SHORT]
     return found
 
 
@@ -119,7 +116,7 @@ class Bundle:
 
     def __init__(self, module):
         self.module, self.params = module, module.params
-        self.secrets = secrets_in(CREDENTIALS)
+        self.secrets = secrets_in(CREDENTIALS) + secrets_in(SECRETS)
         self.texts, self.missing = {}, []
 
     def keep(self, name, text):
@@ -153,13 +150,8 @@ class Bundle:
         for page in ("metrics", "readyz"):
             name = "http/%s-%s.txt" % (address.replace(":", "-"), page)
             try:
-                url = "http://%s/%s" % (address, page)
-                with urllib.request.urlopen(url, timeout=10) as answer:
-                    self.keep(name, answer.read(TEXT_BYTES_MAX).decode("utf-8", "replace"))
-            except urllib.error.HTTPError as error:
-                with error:
-                    body = error.read(TEXT_BYTES_MAX).decode("utf-8", "replace")
-                self.keep(name, "%d\n%s" % (error.code, body))
+                status, body = get_page(address, page, timeout=10)
+                self.keep(name, body if status == 200 else "%d\n%s" % (status, body))
             except OSError as error:
                 self.lack(name, error)
 

@@ -50,10 +50,11 @@ class Cli:
         return os.access(self.program, os.X_OK)
 
     def ask(self, *words, **options):
-        """Run a command. `nameservers` are those of the module, unless given."""
+        """Run a command. `nameservers` are those of the module, unless given; `stdin` is its input."""
+        given = {"data": options["stdin"]} if "stdin" in options else {}
         nameservers = options.get("nameservers") or self.module.params["nameservers"]
         command = [self.program, *words, "-n", ";".join(nameservers), "--json"]
-        code, out, err = self.module.run_command(command)
+        code, out, err = self.module.run_command(command, **given)
         return Answer(code, parsed(out), err.strip() or out.strip()[-500:])
 
     def ask_once(self, *words, **options):

@@ -12,3 +12,9 @@ wanted_release: >-
   {{ runtime_release | default('') or (bundle.release if takes_bundle else host_now | bt_kept_release or cluster_release) }}
 broker_program: "{{ runtime_root | default('/opt/broker-trio') }}/current/bin/broker-trio"
 my_floating: "{{ hostvars | bt_floating_of(groups, inventory_hostname, wanted_release) | list }}" # instances with a floating address
+cluster_is_secured: "{{ hostvars[groups['nameservers'][0]] | bt_is_secured }}" # preflight checks that all hosts have the same modes
+cluster_auth: "{{ hostvars[groups['nameservers'][0]] | bt_mode('auth') }}"
+cluster_tls: "{{ hostvars[groups['nameservers'][0]] | bt_mode('tls') }}"
+cluster_trust: "{{ lookup('ansible.builtin.file', (hostvars[groups['nameservers'][0]] | bt_tls_sources).trust) | bt_certificates_in | join }}"
+my_tls_sources: "{{ hostvars[inventory_hostname] | bt_tls_sources }}"
+my_tls_texts: "{{ dict(my_tls_sources | zip(query('ansible.builtin.file', *my_tls_sources.values()))) }}" # secret: never keep it as a fact

@@ -141,7 +141,7 @@ def started(system: str, folder: Path, bundle: Path | None) -> Iterator[Bench]:
         if system in APACHE:
             pair = ApachePair(lab, controller=system == "controller")
         else:
-            fleet = Fleet(lab, bundle or bundled(folder), folder)
+            fleet = Fleet(lab, bundle or bundled(folder), folder, secured=False)
             pair = OurPair(fleet, floating=system == "floating")
         pair.start(faults_of(system))
         yield Bench(system, pair, folder)

@@ -68,12 +68,16 @@ def scrapes(fleet: Fleet, address: str) -> bool:
 @contextmanager
 def prometheus(fleet: Fleet, folder: Path) -> Iterator[str]:
     """Its address, once it has scraped everybody."""
+    secret = fleet.vault["vault_prometheus_secret"]
+    job = {
+        "job_name": "broker-trio", "honor_labels": True, "static_configs": targets_of(fleet),
+        "scheme": "https", "tls_config": {"ca_file": str(fleet.ca_file)},
+        "basic_auth": {"username": "prometheus", "password": secret},
+    }  # fmt: skip
     config = {
         "global": {"scrape_interval": LOOK, "evaluation_interval": LOOK},
         "rule_files": [str(path) for path in sorted((ROOT / "grafana/rules").glob("*.yml"))],
-        "scrape_configs": [
-            {"job_name": "broker-trio", "honor_labels": True, "static_configs": targets_of(fleet)}
-        ],
+        "scrape_configs": [job],
     }
     (folder / "prometheus.json").write_text(json.dumps(config))  # which is YAML
     address = f"http://{CONTROLLER}:{PORT}"

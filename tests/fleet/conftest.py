@@ -23,7 +23,6 @@ from broker_trio.ops.lab.plan import HostCounts, LabError, counts_of
 from tests.fleet.plays import PROGRAM, ROOT, Fleet, Play, booted
 from tests.fleet.verbs import grown, saved, small  # noqa: F401 - fixtures
 from tests.fleet.watched import watched  # noqa: F401 - a fixture
-from tests.interop.cache import java_class_path
 from tests.interop.driver import Driver
 
 BUILD_SECONDS = 900
@@ -106,8 +105,7 @@ def fleet(bare: Fleet, deployment: Play) -> Fleet:
 @pytest.fixture
 def java(lab_can_run: None, bare: Fleet, tmp_path: Path) -> Iterator[Driver]:
     """The unmodified Java client on the controller, in the lab's network."""
-    class_path = java_class_path()
-    driver = bare.lab.in_network(lambda: Driver(class_path, tmp_path / "driver"))
+    driver = bare.java(tmp_path / "driver")
     yield driver
     driver.close()
 

@@ -26,6 +26,9 @@ from broker_trio.model.pair import PairState
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts, make_plan
 from broker_trio.ops.lab.processes import wait_until
+from broker_trio.ops.security.inventory import secure_inventory
+from tests.interop.cache import java_class_path
+from tests.interop.driver import Driver
 
 ROOT: Final = Path(__file__).parents[2]
 PROGRAM: Final = [sys.executable, "-m", "broker_trio"]
@@ -85,22 +88,45 @@ class Play:
 class Fleet:
     """Hosts of a lab, and what an operator and a client do with them."""
 
-    def __init__(self, lab: Lab, bundle: Path, folder: Path) -> None:
+    def __init__(self, lab: Lab, bundle: Path, folder: Path, *, secured: bool = True) -> None:
         self.lab, self.bundle, self.folder = lab, bundle, folder
         self.variables: dict[str, Any] = {"topics": [{"name": TOPIC, "queues": 4}]}
         self.host_variables: dict[str, dict[str, Any]] = {}  # by host: a mistake, or a spare's task
         self._number = 0
-        folder.mkdir(parents=True, exist_ok=True)
+        self.ca_file = folder / "inventory/tls/ca.pem"
+        self.login: list[str] = []  # the options with which clients sign in
+        (folder / "inventory/group_vars/all").mkdir(parents=True, exist_ok=True)
+        if secured:
+            self.login = self.secure()
+        else:
+            self.variables["allow_insecure_listen"] = True
 
     # -- the operator ----------------------------------------------------------------------------
+
+    def secure(self) -> list[str]:
+        """`broker-trio secure`; returns the options of a command that signs in as `admin`."""
+        secure_inventory(self.folder / "inventory")
+        return self.signed_in("admin", self.vault["vault_admin_secret"])
+
+    def signed_in(self, user: str, secret: str) -> list[str]:
+        """The options of a command that uses this account and TLS."""
+        file = self.folder / f"{user}.secret"
+        file.touch(0o600)
+        file.write_text(secret)
+        return [f"--user={user}", f"--secret-file={file}", f"--ca-file={self.ca_file}"]
+
+    @property
+    def vault(self) -> dict[str, str]:
+        """The secrets that `secure` made."""
+        files = self.folder.glob("inventory/group_vars/all/vault*.yml")
+        return {name: text for f in files for name, text in yaml.safe_load(f.read_text()).items()}
 
     def inventory(self) -> Path:
         """hosts.yml of the lab as it is now, with inventory/lab's variables and the test's."""
         place = self.folder / "inventory"
-        shutil.rmtree(place, ignore_errors=True)
-        shutil.copytree(ROOT / "inventory/lab/group_vars", place / "group_vars")
+        shutil.copy(ROOT / "inventory/lab/group_vars/all/main.yml", place / "group_vars/all")
         variables = {"broker_takeover": "manual", **self.variables}  # most tests give the orders
-        (place / "group_vars/all/test.yml").write_text("---\n" + yaml.safe_dump(variables))
+        (place / "group_vars/all/with_test.yml").write_text("---\n" + yaml.safe_dump(variables))
         hosts = yaml.safe_load((self.lab.folder / "hosts.yml").read_text())
         for group in hosts["all"]["children"].values():
             for name in group["hosts"]:
@@ -170,15 +196,31 @@ class Fleet:
         """What the Java driver is told."""
         return self.nameservers
 
+    def java(self, folder: Path) -> Driver:
+        """The unmodified Java client in the lab's network, with TLS and the account `admin`."""
+        class_path, secret = java_class_path(), self.vault["vault_admin_secret"]
+        login = ("-Dtls.enable=true", "-Daccount.user=admin", f"-Daccount.secret={secret}")
+        return self.lab.in_network(lambda: Driver(class_path, folder, properties=login))
+
     def program(self, *words: str, text: str = "", code: int | None = 0) -> str:
         """Run our command line in the lab's network; its stdout."""
+        return self.run([*words, *self.login], text, code).stdout
+
+    def refusal(self, *words: str) -> str:
+        """The error of a command that runs without `login`, and must fail."""
+        return self.run(list(words), code=1).stderr
+
+    def run(
+        self, words: list[str], text: str = "", code: int | None = 0
+    ) -> subprocess.CompletedProcess:
+        """Run our command line without `login`."""
         command = self.lab.network_command([*PROGRAM, *words, "-n", self.nameservers])
         done = subprocess.run(
             command, input=text, text=True, capture_output=True, check=False,
             timeout=COMMAND_SECONDS,
         )  # fmt: skip
         assert code is None or done.returncode == code, (words, done.stdout, done.stderr)
-        return done.stdout
+        return done
 
     def pair(self) -> dict[str, Any]:
         """`pair status broker-a`."""
@@ -222,7 +264,8 @@ class Fleet:
         """
         file = self.folder / f"{name}.written.cbor"
         command = [*PROGRAM, "ledger", "write", TOPIC, "--rate", str(rate), "-o", str(file)]
-        command += ["--attempts", "100", "--timeout", "30", *words, "-n", self.nameservers]
+        command += ["--attempts", "100", "--timeout", "30", *self.login, *words]
+        command += ["-n", self.nameservers]
         log = (self.folder / f"{name}.write.log").open("wb")
         writer = subprocess.Popen(
             self.lab.network_command(command), stdout=log, stderr=log, stdin=subprocess.DEVNULL

@@ -16,13 +16,13 @@ pytestmark = pytest.mark.fleet
 CONFIG = "/etc/broker-trio/broker-a-1.toml"
 
 
-def test_a_look_at_bare_hosts_tells_the_whole_deployment(bare_check: Play) -> None:
+def test_a_look_at_bare_hosts_tells_the_whole_deployment(bare: Fleet, bare_check: Play) -> None:
     """`--check --diff` ends well where nothing is installed, changes nothing, and names files."""
     assert bare_check.code == 0
     assert all(count > 3 for count in bare_check.changed.values())
     for path in ("/etc/broker-trio/firewall.nft", "/etc/broker-trio/nameserver.toml", CONFIG):
         assert path in bare_check.output
-    assert "sixteen" not in bare_check.output
+    assert not any(each in bare_check.output for each in (*bare.vault.values(), "PRIVATE KEY"))
 
 
 def test_a_first_deployment_serves(fleet: Fleet, deployment: Play) -> None:
@@ -99,10 +99,13 @@ def test_units_are_ready_and_files_are_private(fleet: Fleet, host: str) -> None:
     assert fleet.lab.execute(host, "systemctl", "is-enabled", unit).stdout == "enabled\n"
     owner = fleet.lab.execute(host, "systemctl", "show", "-p", "User", unit).stdout
     assert owner == "User=broker-trio\n"
-    secret = ["grep", "-rl", "a key of lab hosts", "/etc", "/run", "/var/log", "/tmp"]
-    found = fleet.lab.execute(host, *secret, check=False).stdout.split()
-    kept = "/etc/broker-trio/credentials/broker-a-1.pair-key"
-    for path in found:
-        assert path == kept or path.startswith("/run/credentials/"), found
-    if kept in found:
-        assert fleet.lab.execute(host, "stat", "-c", "%a %U", kept).stdout == "600 root\n"
+    folders = ["/etc/broker-trio/secrets", "/etc/broker-trio/tls"]
+    modes = fleet.lab.execute(host, "find", *folders, "-printf", r"%y %m %u:%g\n").stdout
+    assert set(modes.splitlines()) == {"d 750 root:broker-trio", "f 640 root:broker-trio"}
+
+
+def test_a_client_needs_tls_and_an_account(fleet: Fleet) -> None:
+    """`secure` and site.yml close a cluster; root on one of its hosts needs no option."""
+    assert "speaks TLS only" in fleet.refusal("topic", "list")
+    assert "account" in fleet.refusal("topic", "list", f"--ca-file={fleet.ca_file}")
+    assert TOPIC in fleet.lab.execute("broker-a1", "broker-trio", "topic", "list").stdout

@@ -83,7 +83,7 @@ def left(fleet: Fleet) -> list[str]:
     """What a drill must not leave on any host: its rules, drop-ins, files, timers."""
     look = (
         "ls -d /run/systemd/system/*.d/90-drill.conf /var/lib/broker-trio/*/.drill-fill*"
-        " /etc/broker-trio/credentials/*.drill /run/broker-trio-drill/*"
+        " /etc/broker-trio/secrets/*.drill /run/broker-trio-drill/*"
         " /var/lib/broker-trio-drill/* 2>/dev/null;"
         " nft list tables | grep broker_trio_drill;"
         " systemctl list-units --no-legend 'broker-trio-drill*'; true"
@@ -422,7 +422,7 @@ def test_heal_undoes_what_a_reboot_left(watched: Drilled) -> None:
     watched.wait_until_whole()
     slave = slave_of(watched)
     instance = f"broker-a-{1 + int(slave[-1])}"
-    key = f"/etc/broker-trio/credentials/{instance}.pair-key"
+    key = f"/etc/broker-trio/secrets/{instance}.pair-key"
     script = (ROOT / "playbooks/drills/files/fault.sh").read_text()
     watched.lab.execute(slave, "sh", "-c", "cat > /run/broker-trio-drill.sh", text=script)
     words = f"key broker-trio-broker@{instance}.service {key}"

@@ -8,7 +8,7 @@ import pytest
 from tests.fleet.verbs import Small
 
 pytestmark = pytest.mark.fleet
-CREDENTIALS = "/etc/broker-trio/credentials"
+SECRETS = "/etc/broker-trio/secrets"
 
 
 def contents(place: Path) -> dict[str, bytes]:
@@ -24,7 +24,7 @@ def contents(place: Path) -> dict[str, bytes]:
 
 def secrets(small: Small) -> set[bytes]:
     """What the hosts keep secret, as it is on them now."""
-    read = ("sh", "-c", f"cat {CREDENTIALS}/* /etc/ssh/ssh_host_ed25519_key")
+    read = ("sh", "-c", f"awk 1 {SECRETS}/* /etc/ssh/ssh_host_ed25519_key")
     found = "".join(small.lab.execute(host, *read).stdout for host in small.members)
     return {line.encode() for line in found.splitlines() if not line.startswith("-----")}
 
@@ -43,7 +43,7 @@ def test_a_bundle_has_what_is_needed_and_no_secret(small: Small, tmp_path: Path)
     )
     known = secrets(small)
     assert len(known) > 1
-    leak = f"(echo -n '# '; cat {CREDENTIALS}/broker-a-1.pair-key) > /etc/broker-trio/note.toml"
+    leak = f"(echo -n '# '; cat {SECRETS}/broker-a-1.pair-key) > /etc/broker-trio/note.toml"
     small.lab.execute(first, "sh", "-c", leak)  # as people leave it where it does not belong
     place = tmp_path / "to"
     try:

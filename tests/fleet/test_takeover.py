@@ -16,7 +16,6 @@ from broker_trio.ops.lab.plan import NETWORK, HostCounts
 from broker_trio.ops.lab.processes import wait_until
 from tests.fleet.conftest import build_bundle
 from tests.fleet.plays import AGAIN, ROOT, TOPIC, Fleet, booted, figure
-from tests.interop.cache import java_class_path
 from tests.interop.driver import Driver
 
 pytestmark = pytest.mark.fleet
@@ -40,8 +39,7 @@ def deployed(
 
 @pytest.fixture(scope="module")
 def producer(deployed: Fleet, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Driver]:
-    class_path, folder = java_class_path(), tmp_path_factory.mktemp("java")
-    driver = deployed.lab.in_network(lambda: Driver(class_path, folder / "driver"))
+    driver = deployed.java(tmp_path_factory.mktemp("java"))
     try:
         # The first sends of a cold JVM may time out on a busy machine, so no test counts them.
         before, load = (
@@ -217,7 +215,7 @@ def test_an_old_release_is_upgraded_to_auto_and_rolled_back(
 ) -> None:
     """One inventory serves both releases, and no send fails on either way."""
     with booted("upgrade", HOSTS) as lab:
-        fleet = Fleet(lab, old_bundle, tmp_path / "fleet")
+        fleet = Fleet(lab, old_bundle, tmp_path / "fleet", secured=False)
         more = {"broker_settings": {"replication": {"takeover_after_ms": 4_000}}}
         fleet.variables |= AUTOMATIC | more
         fleet.play("site")

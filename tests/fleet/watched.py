@@ -19,6 +19,7 @@ import pytest
 
 from broker_trio.ops.lab.faults import Faults
 from broker_trio.ops.lab.plan import HostCounts
+from broker_trio.ops.lab.processes import wait_until
 from tests.fleet.grafana_stub import build_stub
 from tests.fleet.plays import Fleet, booted, figure
 
@@ -69,6 +70,20 @@ class Watched(Fleet):
     def query(self, text: str) -> list[dict[str, Any]]:
         found: list[dict[str, Any]] = self.get(9090, "/api/v1/query", query=text)["data"]["result"]
         return found
+
+    def wait_for_scrapes(self, scheme: str) -> None:
+        """Until Prometheus has scraped every broker and nameserver anew, by this scheme."""
+
+        def scraped() -> set[tuple[str, str]]:
+            return {
+                (each["scrapeUrl"], each["lastScrape"])
+                for each in self.get(9090, "/api/v1/targets")["data"]["activeTargets"]
+                if (each["labels"]["job"], each["health"]) == ("broker-trio", "up")
+                and each["scrapeUrl"].startswith(f"{scheme}:")
+            }
+
+        before, count = scraped(), sum(host.group != "monitors" for host in self.lab.plan.hosts)
+        wait_until(lambda: len(scraped() - before) == count, f"scrapes by {scheme}", 120)
 
     def firing(self) -> set[str]:
         """Alerts that fire, Watchdog apart."""

@@ -9,18 +9,16 @@ from collections.abc import Sequence
 
 from rmq_inventory.instances import (
     OURS,
-    PROGRAMS,
     Groups,
     HostVars,
     Instance,
     all_instances,
-    hosts_of,
     nameservers_of,
 )
 from rmq_inventory.messages import per_mistake
+from rmq_inventory.security.modes import mode_problems
 from rmq_inventory.takeover import floating_problems
 from rmq_inventory.validation import Known, mistakes, sound, unreadable
-from rmq_inventory.variables import option
 
 KEY_CHARS_MIN = 16
 EMPTY = {
@@ -125,11 +123,7 @@ def cluster_problems(hostvars: HostVars, groups: Groups, known: Known) -> list[s
     problems += shared_stores(instances)
     problems += address_problems(hostvars, groups, instances)
     problems += floating_problems(hostvars, groups)
-    hosts = hosts_of(groups, PROGRAMS)
-    if not all(option(hostvars[host], "allow_insecure_listen") for host in hosts):
-        problems.append(
-            "accounts and TLS do not exist yet: set allow_insecure_listen: true to serve without them"
-        )
+    problems += mode_problems(hostvars, groups)
     problems += key_problems(hostvars, instances)
     return problems + per_mistake(mistakes(hostvars, groups, known), groups)
 

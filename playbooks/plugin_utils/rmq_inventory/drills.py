@@ -13,13 +13,13 @@ from rmq_inventory.instances import (
     all_instances,
     nameserver_of,
 )
+from rmq_inventory.security.modes import key_file
 
 Step = dict[str, Any]
 Target = dict[str, Any]
 Run = Mapping[str, Any]
 """The drill's run.json: `pair`, and `master` and `slave` as NAME/ID."""
 
-KEY_FILE = "/etc/broker-trio/credentials/%s.pair-key"
 FAULTS = (
     "kill", "poweroff", "cut", "isolate", "fill", "slow", "stall", "forget", "key", "restart",
     "start", "hang",
@@ -66,7 +66,7 @@ def arguments_of(fault: str, target: Target, hostvars: HostVars) -> list[str]:
         "slow": [target["unit"], target["data"]],
         "hang": [target["unit"], target["data"]],
         "forget": [target["unit"], target["data"]],
-        "key": [target["unit"], KEY_FILE % target["instance"]],
+        "key": [target["unit"], key_file(hostvars[target["host"]], target["instance"])],
         "poweroff": [],
     }
     return [fault, *more.get(fault, [target["unit"]])]

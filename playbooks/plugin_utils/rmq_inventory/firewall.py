@@ -50,13 +50,16 @@ def looked_up(name: str) -> list[str]:
         return []
 
 
-def entries_of(hostvars: HostVars, groups: Groups, host: str) -> dict[str, str]:
+def entries_of(
+    hostvars: HostVars, groups: Groups, host: str, whose: str = "client"
+) -> dict[str, str]:
     """The names, addresses and networks that a host lets in, each with its variable.
 
     An `ansible_host` beside a `cluster_address` is let in if it is an IP address: a name may be known to
     the controller's ssh only. Raises `ValueError`.
     """
-    found = dict.fromkeys(client_networks(hostvars[host]), "base_client_networks")
+    networks = client_networks if whose == "client" else operator_networks
+    found = dict.fromkeys(networks(hostvars[host]), f"base_{whose}_networks")
     for each in hosts_of(groups):
         by_ssh = str(hostvars[each].get("ansible_host") or "").strip()
         name = "cluster_address" if hostvars[each].get("cluster_address") else "ansible_host"
@@ -76,18 +79,31 @@ def client_networks(variables: Variables) -> list[str]:
     return found
 
 
+def operator_networks(variables: Variables) -> list[str]:
+    """`base_operator_networks`, each a network or an IP address. Raises `ValueError`."""
+    found: list[str] = option(variables, "base_operator_networks")
+    for entry in found:
+        if network_of(entry) is None:
+            raise ValueError(
+                f"base_operator_networks: {entry!r} is no network; write one as 10.40.0.0/24"
+            )
+    return found
+
+
 def names_to_ask(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
     """Names and addresses that preflight resolves on a host: entries of its firewall, and all hosts."""
     names = [entry for entry in entries_of(hostvars, groups, host) if network_of(entry) is None]
     return sorted({*names, *(address_of(hostvars[each]) for each in hosts_of(groups))} - {""})
 
 
-def allowed(hostvars: HostVars, groups: Groups, host: str) -> dict[str, list[str]]:
-    """The addresses that a host lets in, as `v4` and `v6`. Raises `ValueError`."""
+def allowed(
+    hostvars: HostVars, groups: Groups, host: str, whose: str = "client"
+) -> dict[str, list[str]]:
+    """The inventory's and the `client` or `operator` addresses, as `v4` and `v6`. Raises `ValueError`."""
     if lost := list(unknown_names(hostvars, groups, host)):
         raise ValueError("; ".join(lost))
     peers = peers_of(hostvars, groups, host)
-    entries = entries_of(hostvars, groups, host)
+    entries = entries_of(hostvars, groups, host, whose)
     found = sorted({text for entry in entries for text in _meant(entry, peers)})
     return {
         "v4": [text for text in found if ":" not in text],

@@ -18,19 +18,16 @@ from rmq_inventory.instances import (
 )
 from rmq_inventory.messages import Found, per_mistake
 from rmq_inventory.programs import can_judge
+from rmq_inventory.security.changes import mode_notes
 from rmq_inventory.takeover import survival_notes
 from rmq_inventory.variables import SECRETS, Variables, option, specs
 
 EXAMPLE_KEY = "an example that nobody should use"
-"""The secret of inventory/example, which is public."""
+"""The secret that inventory/example had up to release 0.6, which is public."""
 PUBLIC_KEY = (
     "broker_pair_key is the one of inventory/example, which everybody can read: write what "
     "`head -c 32 /dev/urandom | base64` prints. The members of a pair that runs must then restart "
     "together"
-)
-INSECURE = (
-    "insecure: ports are open to the inventory and base_client_networks, without accounts and TLS "
-    "(allow_insecure_listen)"
 )
 UNJUDGED = (
     "broker_settings and nameserver_settings are judged by the hosts alone: Ansible's Python has no "
@@ -79,7 +76,8 @@ def first_day_problems(hostvars: HostVars, groups: Groups) -> list[str]:
 def notes(hostvars: HostVars, groups: Groups) -> list[str]:
     """Notes that preflight prints in each run."""
     unjudged = [] if can_judge() else [UNJUDGED]
-    return [INSECURE, *cautions(hostvars, groups), *survival_notes(hostvars, groups), *unjudged]
+    modes = mode_notes(hostvars[groups["nameservers"][0]], groups)
+    return [*modes, *cautions(hostvars, groups), *survival_notes(hostvars, groups), *unjudged]
 
 
 def cautions(hostvars: HostVars, groups: Groups) -> list[str]:

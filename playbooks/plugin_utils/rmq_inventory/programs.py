@@ -10,6 +10,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from rmq_secured import NEXT
+
 from rmq_inventory.instances import (
     Groups,
     HostVars,
@@ -20,6 +22,7 @@ from rmq_inventory.instances import (
     peer_of,
 )
 from rmq_inventory.releases import knows_takeover
+from rmq_inventory.security.modes import is_secured, key_file, sections
 from rmq_inventory.variables import option
 
 Tree = dict[str, Any]
@@ -47,6 +50,7 @@ def nameserver_file(hostvars: HostVars, groups: Groups, host: str) -> str:
         "log_json": True,
         "http": {"address": mine["http"]},
         "witness": {"others": [each for each in everybody if each != mine["address"]]},
+        **sections(hostvars, groups, host),
     }
     return to_toml(merged(tree, option(variables, "nameserver_settings")))
 
@@ -79,6 +83,7 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
         "stop_grace_s": 30.0,
         "store": {"flush_disk_type": flush},
         "http": {"address": each["http"]},
+        **sections(hostvars, groups, host),
     }
     if peer:
         tree["replication"] = {
@@ -88,6 +93,9 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
             "peer": peer["address"],
             "key_file": KEY_FILE % each["instance"],
         }
+        if is_secured(variables):
+            file = key_file(variables, each["instance"])
+            tree["replication"] |= {"key_file": file, "next_key_file": file + NEXT}
         if option(variables, "broker_takeover") == "auto":
             tree["replication"] |= {"takeover": "auto", "alone": option(variables, "broker_alone")}
         if each["floating"]:

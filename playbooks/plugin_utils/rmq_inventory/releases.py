@@ -18,12 +18,22 @@ from rmq_inventory.instances import PROGRAMS, Groups, HostVars, hosts_of
 Answer = Mapping[str, Any]
 """What `rmq_host` answered of a host: `facts`, or an error."""
 TAKEOVER_SINCE = (0, 6)
+ACCOUNTS_SINCE = (0, 7)
 
 
 def knows_takeover(release: str) -> bool:
     """Whether a release has automatic takeover and floating addresses; "" is this checkout."""
+    return _is_at_least(release, TAKEOVER_SINCE)
+
+
+def knows_accounts(release: str) -> bool:
+    """Whether a release has accounts and TLS."""
+    return _is_at_least(release, ACCOUNTS_SINCE)
+
+
+def _is_at_least(release: str, first: tuple[int, int]) -> bool:
     version = re.match(r"(\d+)\.(\d+)", release)
-    return version is None or tuple(map(int, version.groups())) >= TAKEOVER_SINCE
+    return version is None or tuple(map(int, version.groups())) >= first
 
 
 def newest_bundle(paths: Sequence[str]) -> str:

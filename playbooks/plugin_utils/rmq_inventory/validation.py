@@ -8,9 +8,10 @@ from typing import Any, cast
 
 from jinja2.exceptions import UndefinedError
 
-from rmq_inventory.firewall import client_networks
+from rmq_inventory.firewall import client_networks, operator_networks
 from rmq_inventory.instances import (
     OF_INSTANCES,
+    PROGRAMS,
     Groups,
     HostVars,
     address_of,
@@ -19,7 +20,8 @@ from rmq_inventory.instances import (
 )
 from rmq_inventory.messages import Found
 from rmq_inventory.programs import can_judge, refused_settings
-from rmq_inventory.variables import OF_NO_ROLE, Variables, option, role_specs, specs
+from rmq_inventory.security.modes import is_secured, may_listen, refused_accounts
+from rmq_inventory.variables import OF_NO_ROLE, OF_SECURITY, Variables, option, role_specs, specs
 
 Unread = tuple[str, str, str]
 """A host, a variable, and why its value cannot be read."""
@@ -49,7 +51,13 @@ def unreadable(hostvars: HostVars, groups: Groups) -> list[Unread]:
             *OF_NO_ROLE,
             *(name for role in roles_of(host, groups) for name in role_specs()[role]),
         }
-        found += [(host, *each) for each in _unreadable(hostvars[host], names)]
+        variables = hostvars[host]
+        has_modes = not list(
+            _refused(variables, ("allow_insecure_listen", "auth_mode", "tls_mode"))
+        )
+        if host in hosts_of(groups, PROGRAMS) and (not has_modes or is_secured(variables)):
+            names |= set(OF_SECURITY)
+        found += [(host, *each) for each in _unreadable(variables, names)]
     return found
 
 
@@ -68,6 +76,7 @@ def _unreadable(variables: Variables, names: Iterable[str]) -> Iterator[tuple[st
         without_address = [("cluster_address", text)]
     yield from without_address
     yield from _problem("base_client_networks", functools.partial(client_networks, variables))
+    yield from _problem("base_operator_networks", functools.partial(operator_networks, variables))
     instances = functools.partial(declared_of, variables)
     if "broker_instances" in names and not list(_problem("broker_instances", instances)):
         for each in instances():
@@ -87,7 +96,10 @@ def _problem(name: str, read: Callable[[], Any]) -> Iterator[tuple[str, str]]:
     try:
         read()
     except UndefinedError as error:
-        yield name, f"{name}: {error}; define that, in the vault if it is secret"
+        made = (
+            "; broker-trio secure INVENTORY does" if "vault_broker_pair_key" in str(error) else ""
+        )
+        yield name, f"{name}: {error}; define that, in the vault if it is secret{made}"
     except ValueError as error:
         yield name, str(error)
 
@@ -137,7 +149,7 @@ def unknown_keys(found: Known, known: Known, where: str, path: str = "") -> list
             problems.append(f"unknown key {name} in {where}{hint}")
         elif known[key] and not isinstance(found[key], Mapping):
             problems.append(f"{name} in {where} is a section: {', '.join(sorted(known[key]))}")
-        elif isinstance(found[key], Mapping):
+        elif isinstance(found[key], Mapping) and name != "tls.names":  # its keys are addresses
             problems += unknown_keys(found[key], known[key], where, f"{name}.")
     return problems
 
@@ -152,8 +164,8 @@ def mistakes(hostvars: HostVars, groups: Groups, known: Known) -> list[Found]:
         for role in [role for role in roles_of(host, groups) if role in known]:
             name = f"{role}_settings"
             keys += unknown_keys(option(variables, name), known[role], name)
-        is_reported = keys or not option(variables, "allow_insecure_listen")
+        is_reported = keys or host not in hosts_of(groups, PROGRAMS) or not may_listen(variables)
         if can_judge() and not is_reported:
-            keys = list(refused_settings(hostvars, groups, host))
+            keys = [*refused_settings(hostvars, groups, host), *refused_accounts(variables)]
         found += [(host, text) for text in (*texts, *keys)]
     return found

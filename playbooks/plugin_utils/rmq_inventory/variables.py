@@ -23,14 +23,35 @@ Variables = Mapping[str, Any]
 Specs = Mapping[str, Mapping[str, Any]]
 
 ROLES = Path(__file__).resolve().parents[2] / "roles"
+MODES = ["", "enforcing", "permissive", "disabled"]
 OF_NO_ROLE: Specs = {
+    "allow_insecure_listen": {"type": "bool", "default": False},
+    "auth_mode": {"type": "str", "default": "", "choices": MODES},
+    "tls_mode": {"type": "str", "default": "", "choices": MODES},
     "cluster_address": {"type": "str", "default": ""},
     "brokers_per_host": {"type": "int", "default": 1},
 }
 """Variables of hosts that belong to no role."""
-EXAMPLES = {"cluster_name": "orders", "allow_insecure_listen": True}
+VAULTED = ("vault_inner_secret", "vault_admin_secret", "vault_prometheus_secret")
+OF_SECURITY: Specs = {
+    "accounts": {"type": "list", "elements": "dict", "default": []},
+    "accounts_exact": {"type": "bool", "default": False},
+    "tls_ca": {"type": "path", "default": "tls"},
+    "tls_certificate": {"type": "path", "default": ""},
+    "tls_key": {"type": "path", "default": ""},
+    "tls_trust": {"type": "path", "default": ""},
+    "tls_certificate_name": {"type": "str", "default": ""},
+    "tls_more_names": {"type": "list", "elements": "str", "default": []},
+    "tls_plaintext_from": {"type": "list", "elements": "str", "default": []},
+    **{name: {"type": "str", "default": ""} for name in VAULTED},
+}
+"""Variables of a secured cluster. The inventory of an open one may use these names otherwise."""
+EXAMPLES = {"cluster_name": "orders"}
 """Example values of options without a default."""
-SECRETS = ("broker_pair_key", "alertmanager_page", "alertmanager_ticket", "alertmanager_watchdog")
+SECRETS = (
+    "broker_pair_key", "alertmanager_page", "alertmanager_ticket", "alertmanager_watchdog",
+    "accounts", "tls_key", *VAULTED,
+)  # fmt: skip
 """Options whose values no message repeats."""
 
 
@@ -47,7 +68,7 @@ def role_specs(roles: Path = ROLES) -> Mapping[str, Specs]:
 @functools.cache
 def specs() -> Specs:
     """Every option of every role, by its name."""
-    found = dict(OF_NO_ROLE)
+    found = {**OF_NO_ROLE, **OF_SECURITY}
     for options in role_specs().values():
         found |= options
     return found

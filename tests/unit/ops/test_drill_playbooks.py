@@ -90,7 +90,7 @@ def test_each_fault_has_the_words_it_needs() -> None:
         "disk_full": ["fill", "/var/lib/broker-trio/broker-a-2"],
         "wrong_key": [
             "key", "broker-trio-broker@broker-a-1.service",
-            "/etc/broker-trio/credentials/broker-a-1.pair-key",
+            "/etc/broker-trio/secrets/broker-a-1.pair-key",
         ],
         "power_off": ["poweroff"],
         "forget_nameserver": ["forget", "broker-trio-nameserver.service", "/srv/ns"],

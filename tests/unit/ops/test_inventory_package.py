@@ -51,7 +51,7 @@ def test_linked_playbooks_find_their_checkout(tmp_path: Path) -> None:
 def test_copied_playbooks_use_the_installed_package(copied: Path, tmp_path: Path) -> None:
     """Whichever release that is."""
     package = tmp_path / "installed"
-    for part in (PARSE, "broker_trio/runtime"):
+    for part in (PARSE, "broker_trio/ops/security"):
         shutil.copytree(ROOT / part, package / part)
     for folder in ("broker_trio", "broker_trio/model"):
         (package / folder / "__init__.py").touch()

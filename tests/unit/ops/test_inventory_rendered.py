@@ -190,10 +190,13 @@ retention_hours = 72
     ("release", "more"),
     [("0.4.0-0a", ""), ("0.6.0-0a", 'takeover = "auto"\nalone = "go_on"\n')],
 )
-def test_the_example_is_deployed_as_ever(release: str, more: str) -> None:
+def test_an_open_cluster_is_deployed_as_ever(tmp_path: Path, release: str, more: str) -> None:
     """A file that changes by a letter restarts every broker of every cluster at the next run."""
-    hosts = Rendered(ROOT / "inventory/example")
+    (tmp_path / "open").write_text("[all:vars]\nallow_insecure_listen=true\n")
+    hosts = Rendered(ROOT / "inventory/example", tmp_path / "open")
     each = hosts.brokers("broker-a0")[0]
+    unit = hosts.say("broker-a0", "broker", "broker_texts[1]", broker_each=each)
+    assert "\nLoadCredential=pair-key:/etc/broker-trio/credentials/broker-a-1.pair-key\n" in unit
     text = hosts.say(
         "broker-a0", "broker", "broker_texts[2]", broker_each=each, wanted_release=release
     )

@@ -7,7 +7,7 @@ import pytest
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 
 from tests.unit.ops.inventories import SETTINGS, Found, cluster, pair_of
-from tests.unit.ops.playbooks import ROOT, filters, inventory_module, tree
+from tests.unit.ops.playbooks import ROOT, filters, inventory_module
 
 f = filters()
 variables = inventory_module("variables")
@@ -69,7 +69,7 @@ def test_a_variable_is_read_in_its_type(name: str, written: object, read: object
             {"allow_insecure_listen": "maybe"},
             "allow_insecure_listen: 'maybe' is neither true nor false",
         ),
-        ({"allow_insecure_listen": None}, "allow_insecure_listen is blank; write true"),
+        ({"base_firewall": None}, "base_firewall is blank; write true"),
         ({"cluster_name": None}, 'cluster_name is blank; write "orders", or delete the line'),
         (
             {"broker_instances": [{"broker_id": "x"}]},
@@ -169,15 +169,12 @@ def test_misspelt_groups_are_refused_with_the_right_name() -> None:
     assert other.endswith("is it group Brokers? rename that to brokers")
 
 
-EXAMPLE = ROOT / "inventory/example/group_vars/all/vault.yml"
-
-
 def test_the_examples_key_begins_no_cluster() -> None:
     """Who runs with it already is warned each time, and deployed as before."""
     hostvars, groups = pair_of(0, 1)
     bare: dict[str, Any] = {"witness": False, "stores": [], "units": {}}
     for variables in hostvars.values():
-        variables |= {"broker_pair_key": tree(EXAMPLE)["vault_broker_pair_key"]}
+        variables |= {"broker_pair_key": "an example that nobody should use"}
         variables["host_now"] = {"facts": dict(bare)}
     (refused,) = f.first_day_problems(hostvars, groups)
     assert refused.startswith("group brokers: broker_pair_key is the one of inventory/example")

@@ -55,7 +55,10 @@ def test_every_mistake_is_said_at_once() -> None:
     assert problems((hostvars, groups)) == [
         "ns2: no address; write the host's own, as ansible_host: 10.0.0.7",
         "address 10.0.0.3:10911 is there twice",
-        "accounts and TLS do not exist yet: set allow_insecure_listen: true to serve without them",
+        "a1: no vault_inner_secret, vault_admin_secret, vault_prometheus_secret: "
+        "broker-trio secure INVENTORY",
+        "auth_mode differs between hosts: set it for the group all, and allow_insecure_listen too",
+        "tls_mode differs between hosts: set it for the group all, and allow_insecure_listen too",
         "no broker_pair_key of at least 16 characters for pair broker-a on a1 "
         "(keep it in the vault)",
         "a1: unknown variable broker_mod, is it broker_mode?",

@@ -19,6 +19,10 @@ TRIED = {  # what is printed: the test that does it, and the words in which it d
         "fleet/test_restart.py", "test_what_stands_still_is_started_as_health_says",
         'small.play("site")',
     ),
+    "ca.pem to every client, then rotate.yml": (
+        "fleet/test_secured.py", "test_the_ca_is_rotated_once_clients_have_it",
+        'loud.play("rotate", what="ca", clients="done")',
+    ),
     "; next: ": (  # the command of `pair status`
         "interop/test_drill.py", "test_up_does_not_play_for_the_person",
         'told["instruction"]["command"]',

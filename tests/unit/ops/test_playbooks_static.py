@@ -82,6 +82,7 @@ def ours() -> list[Path]:
 
 
 UNJUDGED = {
+    "prometheus_login": "a secret and the CA, which preflight has checked",
     "{{ broker_key_file }}": "a secret, whose length preflight looks at",
     "kind ~ '.yaml.j2'": "YAML, for which hosts have no program; the verify stage asks Grafana",
 }
@@ -94,7 +95,7 @@ def files_in(text: str) -> list[tuple[str, str]]:
 
 
 def test_every_rendered_file_is_judged_before_it_takes_effect() -> None:
-    """`validate` names a program for each; the exceptions are these two, with their reasons."""
+    """`validate` names a program for each; the exceptions are these, with their reasons."""
     unjudged, judged = [], 0
     for role in OURS:
         for path in sorted((PLAYBOOKS / "roles" / role).glob("*/*.yml")):
@@ -114,11 +115,12 @@ def test_secrets_are_hidden() -> None:
         for task in tasks_of(path):
             files = task.get("rmq_files", {}).get("files", [])
             content = str(task.get("ansible.builtin.copy", {}).get("content", "")) + str(files)
-            if "pair_key" in content:
+            carries = re.search("pair_key|bt_secret_files|prometheus_login", content)
+            if carries or task.keys() & {"rmq_accounts", "rmq_rotate"}:
                 seen += 1
                 hidden = "no_log" in task and task.get("diff") is False
                 shown += [] if hidden else [task["name"]]
-    assert seen == 1
+    assert seen == 5
     assert shown == []
 
 
@@ -181,8 +183,8 @@ def test_every_limit_has_its_reason() -> None:
     assert {"backlogs", "swapped"} <= set(re.findall(r"\w+", reasons))
 
 
-def test_programs_log_json_and_get_secrets_from_systemd() -> None:
-    """The journal gets JSON; a pair's key comes by LoadCredential and by no other way."""
+def test_programs_log_json_and_get_secrets_from_files() -> None:
+    """The journal gets JSON; a pair's key is in no unit, setting or environment."""
     hosts = Rendered(ROOT / "inventory/example")
     each = hosts.brokers("broker-a0")[0]
     broker = tomllib.loads(hosts.say("broker-a0", "broker", "broker_texts[2]", broker_each=each))
@@ -190,11 +192,10 @@ def test_programs_log_json_and_get_secrets_from_systemd() -> None:
     assert (broker["log_json"], nameserver["log_json"]) == (True, True)
     templates = PLAYBOOKS / "roles/broker/templates"
     texts = {path.name: path.read_text() for path in templates.iterdir()}
-    assert "LoadCredential=pair-key:{{ broker_key_file }}" in texts["instance.conf.j2"]
     assert [
         name for name, text in texts.items() if re.search("broker_pair_key|Environment=", text)
     ] == []
-    assert broker["replication"]["key_file"].startswith("/run/credentials/")
+    assert broker["replication"]["key_file"].startswith("/etc/broker-trio/secrets/")
 
 
 def test_every_file_of_yaml_can_be_read() -> None:

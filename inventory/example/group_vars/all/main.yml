@@ -2,12 +2,18 @@
 cluster_name: orders-prod
 ansible_user: operator
 
-# Accounts and TLS do not exist yet: a client that reaches a port may do everything. preflight.yml reminds you.
-allow_insecure_listen: true
+# Clients need an account and TLS. `broker-trio secure inventory/mine` makes the CA and the cluster's own secrets.
+# Give each application an account, and keep its secret in vault.yml:
+# accounts:
+#   - {name: shop, secret: "{{ vault_shop_secret }}", allow: [{topic: orders, actions: [Pub]}]}
+#   - {name: billing, secret: "{{ vault_billing_secret }}", allow: [{topic: orders, actions: [Sub]}, {group: billing, actions: [Sub]}]}
+
 # Networks of clients. The hosts' firewall opens the ports to them and to the inventory's hosts only.
 base_client_networks: [10.30.0.0/16]
+# Networks from which Prometheus and Alertmanager may be opened; they have no login.
+base_operator_networks: []
 
-# The secret by which the members of a pair know each other; its value is in vault.yml, encrypted by ansible-vault.
+# The secret by which the members of a pair know each other; `broker-trio secure` writes it into vault.yml.
 broker_pair_key: "{{ vault_broker_pair_key }}"
 
 # A pair replaces a lost master, and goes on without a lost slave, by itself. With manual it waits for failover.yml.

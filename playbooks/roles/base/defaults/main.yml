@@ -2,6 +2,7 @@
 base_user: broker-trio
 base_firewall: true
 base_client_networks: []
+base_operator_networks: []
 base_sysctl:
   net.core.somaxconn: 4096
   net.ipv4.tcp_max_syn_backlog: 8192

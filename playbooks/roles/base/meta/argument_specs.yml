@@ -16,6 +16,11 @@ argument_specs:
         elements: str
         default: []
         description: Networks of clients, as 10.1.0.0/16; the firewall drops connections from others.
+      base_operator_networks:
+        type: list
+        elements: str
+        default: []
+        description: Networks that reach Prometheus, Alertmanager and node exporters where auth_mode is enforcing; clients then do not.
       base_sysctl:
         type: dict
         default:

@@ -5,6 +5,11 @@ base_monitoring_ports: >-
      + ([prometheus_port | default(9090), alertmanager_port | default(9093), grafana_port | default(3000)]
         if 'monitors' in group_names else []) }}
 base_ports: "{{ (my_ports + base_monitoring_ports) | map('int') | unique | sort }}"
+base_operator_ports: >- # they show the names of topics and groups without an account; Grafana has a login
+  {{ base_monitoring_ports | map('int') | reject('eq', grafana_port | default(3000) | int) | sort if cluster_auth == 'enforcing' else [] }}
+base_rules:
+  - {ports: "{{ base_ports | difference(base_operator_ports) | sort }}", allowed: "{{ base_allowed }}"}
+  - {ports: "{{ base_operator_ports }}", allowed: "{{ hostvars | bt_allowed(groups, inventory_hostname, 'operator') }}"}
 base_sysctl_files:
   - path: /etc/sysctl.d/60-broker-trio.conf
     content: "{{ lookup('ansible.builtin.template', 'sysctl.conf.j2') }}"

@@ -1,8 +1,11 @@
 ---
-- name: Keep the pair's key where only root reads it
+- name: Keep the pair's key where no other user reads it
   rmq_files:
     files:
-      - {path: "{{ broker_key_file }}", content: "{{ broker_pair_key }}", mode: "0600"}
+      - path: "{{ broker_key_file }}"
+        content: "{{ broker_pair_key }}"
+        group: "{{ broker_user if cluster_is_secured else 'root' }}"
+        mode: "{{ '0640' if cluster_is_secured else '0600' }}"
   loop: "{{ my_broker_instances }}"
   loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
   when: broker_is_pair

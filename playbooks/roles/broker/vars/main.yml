@@ -1,14 +1,14 @@
 ---
 broker_peer: "{{ hostvars | bt_peer_of(groups['brokers'], broker_each.name, broker_each.id) }}"
 broker_is_pair: "{{ broker_peer | length > 0 }}"
-broker_key_file: "/etc/broker-trio/credentials/{{ broker_each.instance }}.pair-key"
+broker_key_file: "{{ hostvars[inventory_hostname] | bt_key_file(broker_each.instance) }}"
 broker_dropin: "/etc/systemd/system/broker-trio-broker@{{ broker_each.instance }}.service.d/10-instance.conf"
 broker_dropin_check: >- # systemd-analyze judges a drop-in together with its unit, which is written before
   sh -c 'd=$(mktemp -d) && cat {{ broker_files[0] }} %s > $d/{{ broker_each.unit }}
   && systemd-analyze verify --man=no --recursive-errors=no $d/{{ broker_each.unit }}; r=$?; rm -r $d; exit $r'
 broker_files: >-
   {{ ['/etc/systemd/system/broker-trio-broker@.service', broker_dropin, '/etc/broker-trio/' ~ broker_each.instance ~ '.toml']
-     + ([broker_key_file] if broker_is_pair else []) }}
+     + ([broker_key_file] if not cluster_is_secured and broker_is_pair else []) }}
 broker_user: "{{ base_user | default('broker-trio') }}"
 broker_texts:
   - "{{ lookup('ansible.builtin.template', 'broker-trio-broker@.service.j2') }}"

@@ -7,10 +7,6 @@ argument_specs:
         type: str
         required: true
         description: The cluster's name, as clients and metrics see it.
-      allow_insecure_listen:
-        type: bool
-        required: true
-        description: Serve without accounts and TLS, which do not exist yet.
       nameserver_port:
         type: int
         default: 9876

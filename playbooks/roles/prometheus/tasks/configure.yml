@@ -1,4 +1,18 @@
 ---
+- name: Write the secret and the CA for scrapes
+  rmq_files:
+    folders:
+      - {path: /etc/prometheus}
+      - {path: "{{ prometheus_etc }}"}
+    files: "{{ ([prometheus_login] if cluster_auth != 'disabled' else []) + ([prometheus_trust] if cluster_tls != 'disabled' else []) }}"
+  vars:
+    prometheus_account: "{{ hostvars[groups['nameservers'][0]] | bt_accounts_of | selectattr('name', 'eq', 'prometheus') | first }}"
+    prometheus_login: {path: "{{ prometheus_etc }}/secret", content: "{{ prometheus_account.secret }}", group: prometheus, mode: "0640"}
+    prometheus_trust: {path: "{{ prometheus_etc }}/ca.pem", content: "{{ cluster_trust }}"}
+  when: cluster_is_secured
+  no_log: "{{ ops_hide_secrets | default(true) }}"
+  diff: false
+
 - name: Write rules, targets and configuration
   rmq_files:
     folders:
@@ -6,7 +20,7 @@
       - {path: "{{ prometheus_etc }}"}
       - {path: "{{ prometheus_etc }}/rules"}
       - {path: "{{ prometheus_etc }}/targets"}
-    files: "{{ prometheus_files + prometheus_last }}"
+    files: "{{ prometheus_files | rejectattr('path', 'in', prometheus_late) + prometheus_last }}"
   vars:
     prometheus_last:
       - path: /etc/prometheus/prometheus.yml

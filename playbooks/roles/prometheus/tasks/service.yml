@@ -25,3 +25,9 @@
       - name: prometheus-rules
         files: "{{ ['/etc/prometheus/prometheus.yml'] + prometheus_rule_files }}"
         run: [systemctl reload prometheus.service]
+
+# Prometheus follows its targets at once, and would fail with https before it has loaded the CA.
+- name: Write the targets that have TLS
+  rmq_files:
+    files: "{{ prometheus_files | selectattr('path', 'in', prometheus_late) }}"
+  when: prometheus_late | length > 0

@@ -6,3 +6,6 @@
     state: link
     force: true
     follow: false
+
+- name: Secure the host
+  ansible.builtin.import_tasks: ../../../tasks/secret_files.yml

@@ -1,0 +1,70 @@
+#!/usr/bin/python
+"""Brings the accounts of a cluster to those of the inventory."""
+
+DOCUMENTATION = r"""
+module: rmq_accounts
+short_description: Create, change and delete accounts as they are listed
+description:
+  - Runs C(broker-trio account apply), which gets the secrets by its standard input and prints none.
+author: [broker_trio]
+attributes:
+  check_mode: {support: full, description: Says what would change.}
+  diff_mode: {support: none, description: The differences are in C(lines).}
+options:
+  nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
+  program: {description: The command to ask with., type: str, default: /opt/broker-trio/current/bin/broker-trio}
+  accounts: {description: The list of accounts as JSON., type: str, required: true}
+  exact: {description: Delete accounts that are not listed., type: bool, default: false}
+"""
+
+EXAMPLES = r"""
+- name: Keep accounts
+  rmq_accounts:
+    nameservers: [10.0.0.1:9876]
+    accounts: "{{ accounts | to_json }}"
+"""
+
+RETURN = r"""
+lines:
+  description: A sentence for each change, and one that names the accounts that are not listed.
+  returned: success
+  type: list
+"""
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.rmq_cli import OPTIONS, Cli
+
+
+def lines_of(data):
+    lines = [
+        ("%s %s: %s" % (each["account"], each["change"], ", ".join(each["what"]))).rstrip(": ")
+        for each in data["changes"]
+    ]
+    if data["others"]:
+        lines.append("not in the inventory, and kept: " + ", ".join(data["others"]))
+    return lines or ["accounts are as the inventory lists them"]
+
+
+def main():
+    module = AnsibleModule(
+        argument_spec={
+            **OPTIONS,
+            "accounts": {"type": "str", "required": True, "no_log": True},
+            "exact": {"type": "bool", "default": False},
+        },
+        supports_check_mode=True,
+    )
+    cli, params = Cli(module), module.params
+    if module.check_mode and not cli.is_installed:
+        module.exit_json(changed=True, lines=["a run would create all accounts"])
+    words = ["account", "apply", "-"]
+    words += ["--exact"] * params["exact"] + ["--dry-run"] * module.check_mode
+    answer = cli.ask(*words, stdin=params["accounts"])
+    if module.check_mode and answer.code:  # a run would have started the nameservers with accounts
+        module.exit_json(changed=True, lines=["accounts cannot be compared yet: " + answer.problem])
+    data = cli.checked(answer, words)
+    module.exit_json(changed=data["changed"], lines=lines_of(data))
+
+
+if __name__ == "__main__":
+    main()

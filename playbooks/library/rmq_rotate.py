@@ -1,0 +1,91 @@
+#!/usr/bin/python
+"""Takes the secret files of a host one step towards a new secret."""
+
+DOCUMENTATION = r"""
+module: rmq_rotate
+short_description: One step of the rotation of the inner secret or of pairs' keys
+description:
+  - I(step=accept) adds the new secret behind the one that signs, I(step=use) puts it first, I(step=drop) leaves it alone.
+  - No step undoes a later one, so an interrupted rotation is run again from its start. Old secrets never leave the host.
+author: [broker_trio]
+attributes:
+  check_mode: {support: full, description: Says whether a file would change.}
+  diff_mode: {support: none, description: The files are secret.}
+options:
+  secrets: {description: The new secret of each file., type: dict, required: true}
+  step: {description: The step., type: str, choices: [accept, use, drop], required: true}
+"""
+
+EXAMPLES = r"""
+- name: Accept the new inner secret
+  rmq_rotate:
+    secrets: {/etc/broker-trio/secrets/inner: "{{ vault_inner_secret }}"}
+    step: accept
+"""
+
+RETURN = r"""
+paths:
+  description: Files that were changed, or would be.
+  returned: always
+  type: list
+"""
+
+import contextlib
+import os
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.rmq_saved import sync
+from ansible.module_utils.rmq_secured import NEXT, PAIR_KEY, secrets_of, text_of
+
+
+def contents(path, new, step):
+    """The text of each file after a step, in the order of writing; empty for a file that goes."""
+    present = secrets_of(path)
+    ordered = {"accept": [*present, new], "use": [new, *present], "drop": [new]}[step]
+    secrets = list(dict.fromkeys(ordered))
+    if path.endswith(PAIR_KEY):
+        return {path: secrets[0], path + NEXT: "".join(secrets[1:2])}
+    return {path: "".join(secret + "\n" for secret in secrets)}
+
+
+def replace(files):
+    """Put all new files on the disk before the first rename, so that they change almost at once."""
+    for path, text in files.items():
+        with contextlib.suppress(FileNotFoundError):  # only a killed run leaves one
+            os.remove(path + ".part")
+        if text:
+            handle = os.open(path + ".part", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+            with os.fdopen(handle, "wb") as out:
+                os.fchown(handle, -1, os.stat(os.path.dirname(path)).st_gid)
+                os.fchmod(handle, 0o640)
+                out.write(text.encode(errors="surrogateescape"))
+                out.flush()
+                os.fsync(handle)
+    for path, text in files.items():
+        if text:
+            os.replace(path + ".part", path)
+        else:
+            os.remove(path)
+    for folder in {os.path.dirname(path) for path in files}:
+        sync(folder)
+
+
+def main():
+    module = AnsibleModule(
+        argument_spec={
+            "secrets": {"type": "dict", "required": True, "no_log": True},
+            "step": {"type": "str", "choices": ["accept", "use", "drop"], "required": True},
+        },
+        supports_check_mode=True,
+    )
+    wanted = {}
+    for path, new in module.params["secrets"].items():
+        wanted |= contents(path, new, module.params["step"])
+    files = {path: text for path, text in wanted.items() if text != text_of(path)}
+    if not module.check_mode:
+        replace(files)
+    module.exit_json(changed=bool(files), paths=list(files))
+
+
+if __name__ == "__main__":
+    main()

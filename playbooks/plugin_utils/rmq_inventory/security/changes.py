@@ -1,0 +1,199 @@
+"""Refuses changes of a running cluster's modes and secrets that would lock somebody out.
+
+disabled ◀──▶ permissive ◀──▶ enforcing, one step a run
+to enforcing ──────▶ no gaps, no plaintext clients, and a day in which programs could note them
+TLS to disabled ───▶ no TLS clients
+"""
+
+import json
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from ipaddress import ip_address
+from typing import Any
+
+from rmq_secured import known_as
+
+from rmq_inventory.firewall import network_of
+from rmq_inventory.instances import NAMESERVER_UNIT, Facts, Groups, HostVars, all_instances
+from rmq_inventory.messages import per_mistake
+from rmq_inventory.releases import kept_release, knows_accounts
+from rmq_inventory.security.files import on_host
+from rmq_inventory.security.modes import KINDS, is_closed, is_secured, mode
+from rmq_inventory.variables import Variables, option
+
+NOTED_HOURS_MIN = 24
+NAMED_MAX = 20
+ROTATED = {"inner": "vault_inner_secret", "pair": "broker_pair_key"}
+OVERRULE = "-e enforce_anyway=true changes the mode all the same"
+
+
+def running(variables: Variables) -> dict[str, Facts]:
+    """The modes and keys of a host's programs that run, by instance."""
+    units = variables.get("host_now", {}).get("facts", {}).get("units", {})
+    return {
+        name: each
+        for name, each in on_host(variables)["programs"].items()
+        if units.get(_unit(name)) == "active"
+    }
+
+
+def _unit(name: str) -> str:
+    return NAMESERVER_UNIT if name == "nameserver" else f"broker-trio-broker@{name}.service"
+
+
+def mode_steps(hostvars: HostVars, hosts: Sequence[str]) -> dict[str, str]:
+    """The steps away from `permissive` in this run, as `tls enforcing`, each with one of its hosts."""
+    found: dict[str, str] = {}
+    for host in hosts:
+        variables = hostvars[host]
+        for kind in KINDS:
+            if any(each[kind] == "permissive" for each in running(variables).values()):
+                found.setdefault(f"{kind} {mode(variables, kind)}", host)
+    return found
+
+
+def change_problems(
+    hostvars: HostVars, groups: Groups, hosts: Sequence[str], release: str
+) -> list[str]:
+    """Why the hosts cannot get the inventory's modes, secrets and certificates in this run."""
+    found = [(host, text) for host in hosts for text in _problems(hostvars[host], release)]
+    return per_mistake(found, groups)
+
+
+def _problems(variables: Variables, release: str) -> Iterator[str]:
+    yield from variables.get("host_tls_problems", [])
+    for old in dict.fromkeys([release, kept_release(variables.get("host_now"))]):
+        if is_secured(variables) and not knows_accounts(old):
+            yield (
+                f"release {old} has no accounts and no TLS: set allow_insecure_listen: true, and "
+                "auth_mode and tls_mode to disabled, as long as a host runs it or is to get it"
+            )
+    for name, program in running(variables).items():
+        for kind in KINDS:
+            now, wanted = program[kind], mode(variables, kind)
+            is_late = name in variables["host_now"]["facts"]["late"]
+            if {now, wanted} == {"disabled", "enforcing"}:
+                yield (
+                    f"{kind}_mode cannot go from {now} to {wanted} while the cluster runs: "
+                    f"run site.yml with {kind}_mode: permissive and allow_insecure_listen: true first"
+                )
+            elif is_late and (now, wanted) == ("permissive", "enforcing"):
+                yield f"the run with {kind}_mode: permissive was not finished: run it again first"
+    for what in unrotated(variables):
+        yield (
+            f"its programs use another secret than {ROTATED[what]}: put that back, "
+            f"or change it in a secured cluster with rotate.yml -e what={what}"
+        )
+
+
+def unrotated(variables: Variables) -> Iterator[str]:
+    """`inner` and `pair` where running programs have any other secret than the inventory's."""
+    for program in running(variables).values():
+        secrets = {}
+        if "disabled" not in (program["auth"], mode(variables, "auth")):
+            secrets["inner"] = option(variables, ROTATED["inner"]), on_host(variables)["inner"]
+        if program["pair"] and is_secured(variables):
+            secrets["pair"] = str(variables.get(ROTATED["pair"], "")), program["pair"]
+        for what, (secret, known) in secrets.items():
+            if secret and set(known) - {known_as(secret)}:
+                yield what
+
+
+def lockout_questions(
+    hostvars: HostVars, groups: Groups, hosts: Sequence[str]
+) -> list[dict[str, Any]]:
+    """The commands that show who would be locked out by this run, each with a host to run it."""
+    steps = mode_steps(hostvars, hosts)
+    brokers = all_instances(hostvars, groups["brokers"]) if steps else []
+    also = [
+        f"--also={e['address']}" for e in brokers if e["instance"] in running(hostvars[e["host"]])
+    ]
+    gaps = ["account", "gaps", *also]
+    asked = {
+        "auth enforcing": [gaps],
+        "tls enforcing": [gaps, ["client", "list", "--plaintext"]],
+        "tls disabled": [["client", "list", "--encrypted"]],
+    }
+    return [
+        {"step": step, "host": host, "words": words}
+        for step, host in steps.items()
+        for words in asked.get(step, [])
+    ]
+
+
+def lockouts(
+    results: Sequence[Mapping[str, Any]], variables: Variables, now: float | None = None
+) -> list[str]:
+    """Who would be locked out, by the answers to `lockout_questions`."""
+    found: list[str] = []
+    for result in results:
+        question = result["question"]
+        command = "broker-trio " + " ".join(w for w in question["words"] if "=" not in w)
+        if result.get("rc") != 0:
+            lines = [f"{command} failed: {result.get('stderr') or result.get('msg')}"]
+        else:
+            data = json.loads(result["stdout"])
+            lines = list(
+                dict.fromkeys(_locked(question["step"], data, variables, now or time.time()))
+            )
+        if len(lines) > NAMED_MAX:
+            lines[NAMED_MAX:] = [f"and {len(lines) - NAMED_MAX} more: {command}"]
+        found += [f"{question['step'].replace(' ', '_mode: ')}: {line}" for line in lines]
+    return [*found, OVERRULE] if found else []
+
+
+def _locked(step: str, data: Facts, variables: Variables, now: float) -> Iterator[str]:
+    gaps = data.get("gaps", []) if step == "auth enforcing" else []
+    # Until the last program had restarted, our own programs left gaps too. Programs forget a gap
+    # after a day, and a later start refuses the step anyway.
+    last_start = max((each["since_ms"] for each in data.get("programs", [])), default=0)
+    for gap in (each for each in gaps if each["last_ms"] > last_start):
+        who = repr(gap["user"]) if gap["user"] else "a client without an account"
+        what = f"{gap['action']} on {gap['resource']!r}" if gap["resource"] else "its requests"
+        yield f"{who} from {gap['address']} would be refused {what} (cause: {gap['cause']})"
+    for each in data.get("connections", []):
+        host = each["address"].rpartition(":")[0].strip("[]")
+        who = f"{each['client_id']!r} from {host}" if each["client_id"] else f"a client from {host}"
+        if step == "tls disabled":
+            yield f"{who} uses TLS"
+        elif not _may_use_plaintext(host, variables):
+            yield f"{who} uses no TLS, and is not in tls_plaintext_from"
+    for each in data.get("programs", []):
+        hours = (now - each["since_ms"] / 1000) / 3600
+        if hours < NOTED_HOURS_MIN:
+            yield f"{each['address']} has seen clients for {hours:.1f} h of {NOTED_HOURS_MIN} h"
+    for address, text in data["problems"].items():
+        yield f"{address} cannot be asked: {text}"
+
+
+def _may_use_plaintext(host: str, variables: Variables) -> bool:
+    networks = map(network_of, option(variables, "tls_plaintext_from"))
+    return any(each is not None and ip_address(host) in each for each in networks)
+
+
+def scrape_labels(variables: Variables) -> dict[str, str]:
+    """The scheme and the certificate's name for Prometheus; `http` until site.yml has brought TLS."""
+    if mode(variables, "tls") == "disabled":
+        return {}
+    is_deployed = "broker_stale" in variables or "nameserver_stale" in variables
+    lacks = any(each["tls"] == "disabled" for each in running(variables).values())
+    scheme = "http" if lacks and not is_deployed else "https"
+    return {"__scheme__": scheme, "__tls_name": option(variables, "tls_certificate_name")}
+
+
+def mode_notes(variables: Variables, groups: Groups) -> list[str]:
+    """What preflight says in each run about who gets in."""
+    auth, tls = (mode(variables, kind) for kind in KINDS)
+    how = (
+        f"with auth_mode {auth} and tls_mode {tls}"
+        if is_secured(variables)
+        else "without accounts and TLS"
+    )
+    open_to = f"insecure: ports are open to the inventory and base_client_networks, {how} (allow_insecure_listen)"
+    notes = ["secured: clients need an account and TLS" if is_closed(variables) else open_to]
+    if auth != "disabled" and groups.get("monitors"):
+        notes.append(
+            "with auth_mode enforcing, the firewall opens Prometheus, Alertmanager and node exporters "
+            "to the inventory and base_operator_networks only"
+        )
+    return notes

@@ -1,0 +1,153 @@
+"""Computes the secrets and certificates of a host. Keys are made here, on the controller.
+
+Ansible reads the files of `tls_sources`, because they may be encrypted, and passes them as `texts`.
+"""
+
+import os
+from collections import ChainMap
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, cast
+
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+from rmq_secured import CA_FILE, CERTIFICATE_FILE, INNER_FILE, certificates_in
+
+from broker_trio.ops.security.certificates import Authority, is_valid_for, leads_to
+from rmq_inventory.instances import Facts, Groups, HostVars
+from rmq_inventory.security.modes import addresses_of, checked_names, mode, secure_command
+from rmq_inventory.variables import Variables, option
+
+Texts = Mapping[str, str]
+"""The contents of `trust`, of `key`, and of a `certificate` that the operator brings."""
+NOTHING: Facts = {"programs": {}, "inner": [], "ca": [], "certificate": []}
+
+
+def on_host(variables: Variables) -> Facts:
+    """What preflight read of a host's modes, secrets and certificates."""
+    found: Facts = variables.get("host_now", {}).get("facts", {}).get("security", NOTHING)
+    return found
+
+
+def ca_folder(variables: Variables) -> str:
+    return _path(variables, option(variables, "tls_ca"))
+
+
+def _path(variables: Variables, written: str) -> str:
+    return str(Path(variables.get("inventory_dir") or ".") / Path(written).expanduser())
+
+
+def tls_paths(variables: Variables) -> dict[str, str]:
+    """The controller's files from which a host's TLS files are made."""
+    if mode(variables, "tls") == "disabled":
+        return {}
+    found = {"trust": f"{ca_folder(variables)}/ca.pem", "key": f"{ca_folder(variables)}/ca.key"}
+    own = {name: option(variables, f"tls_{name}") for name in ("trust", "key", "certificate")}
+    return found | {name: _path(variables, path) for name, path in own.items() if path}
+
+
+def tls_sources(variables: Variables) -> dict[str, str]:
+    """Those of them that exist."""
+    return {name: path for name, path in tls_paths(variables).items() if os.path.isfile(path)}
+
+
+def leaving_addresses(variables: Variables) -> list[str]:
+    """Floating addresses that the inventory no longer has; clients use them until the restart."""
+    held = {each["floating"] for each in on_host(variables)["programs"].values()}
+    return sorted(held - {"", *addresses_of(variables)})
+
+
+def names_of(variables: Variables) -> list[str]:
+    """The names in a host's certificate."""
+    names = [variables["inventory_hostname"], *addresses_of(variables)]
+    names += [str(variables.get("ansible_host") or "").strip(" []")]
+    names += [option(variables, "tls_certificate_name"), *option(variables, "tls_more_names")]
+    return [name for name in names if name]
+
+
+def secret_files(
+    variables: Variables, texts: Texts, moment: str = "deploy"
+) -> list[dict[str, Any]]:
+    """`files` for rmq_files. A certificate of the private CA is among them only if it is due.
+
+    `moment`: `deploy` has all files, `trust` the CAs, `renew` the certificate too, and `restarted`
+    one without the leaving addresses.
+    """
+    files = {}
+    if mode(variables, "auth") != "disabled" and moment == "deploy":
+        files[INNER_FILE] = option(variables, "vault_inner_secret") + "\n"
+    if mode(variables, "tls") != "disabled":
+        files[CA_FILE] = "".join(certificates_in(texts["trust"]))
+        if moment != "trust" and (served := _served(variables, texts, moment == "restarted")):
+            files[CERTIFICATE_FILE] = served
+    access = {"group": option(variables, "base_user"), "mode": "0640"}
+    return [{"path": path, "content": content, **access} for path, content in files.items()]
+
+
+def _served(variables: Variables, texts: Texts, is_restarted: bool) -> str:
+    if "certificate" in texts:
+        key = texts["key"].replace("\r", "").strip() + "\n"
+        chain = [each for each in certificates_in(texts["certificate"]) if each not in key]
+        return key + "".join(chain)
+    authority = Authority(texts["trust"], texts["key"])
+    names = names_of(variables) + ([] if is_restarted else leaving_addresses(variables))
+    present = "".join(on_host(variables)["certificate"])
+    return authority.issue(names) if authority.renewal_cause(present, names) else ""
+
+
+def tls_problems(
+    hostvars: HostVars, groups: Groups, host: str, texts: Texts, read: Facts
+) -> list[str]:
+    """Why a host's certificate cannot be made, or would be refused by the other programs.
+
+    `read` is the answer of rmq_host.
+    """
+    variables = ChainMap({"host_now": read}, cast(dict[str, Any], hostvars[host]))
+    paths = tls_paths(variables)
+    if not paths:
+        return []
+    is_own = "certificate" in paths
+    if is_own != bool(option(variables, "tls_key")):
+        return ["tls_certificate and tls_key go together: set both, or none"]
+    if any("-----BEGIN" in path for path in paths.values()):
+        return ["tls_certificate, tls_key and tls_trust name files: write paths, not their text"]
+    if missing := [path for name, path in paths.items() if name not in texts]:
+        advice = "set tls_certificate, tls_key, tls_trust" if is_own else secure_command(variables)
+        return [f"no {', '.join(missing)}: {advice}"]
+    try:
+        return list(_certificate_problems(variables, texts, checked_names(hostvars, groups)))
+    except (ValueError, TypeError) as error:
+        return [f"no certificate can be made of {', '.join(paths.values())}: {error}"]
+
+
+def _certificate_problems(
+    variables: Variables, texts: Texts, checked: Mapping[str, str]
+) -> Iterator[str]:
+    pem = texts.get("certificate")
+    if pem is None:
+        pem = Authority(texts["trust"], texts["key"]).issue(names_of(variables))
+    else:
+        yield from _own_problems(texts, [checked.get(e, e) for e in addresses_of(variables)])
+    there = on_host(variables)
+    is_running = "active" in variables["host_now"].get("facts", {}).get("units", {}).values()
+    if is_running and any(each["tls"] != "disabled" for each in there["programs"].values()):
+        both_ways = [(pem, "".join(there["ca"])), ("".join(there["certificate"]), texts["trust"])]
+        if not all(leads_to(chain, trust) for chain, trust in both_ways if chain and trust):
+            yield (
+                "its CA would change in one step, which cuts off programs and clients: "
+                "put the CA in use back, and see docs/operating/verbs/rotate.md"
+            )
+
+
+def _own_problems(texts: Texts, names: list[str]) -> Iterator[str]:
+    leaf = x509.load_pem_x509_certificate(texts["certificate"].encode())
+    if load_pem_private_key(texts["key"].encode(), None).public_key() != leaf.public_key():
+        yield "tls_key is not the key of tls_certificate"
+    if not leads_to(texts["certificate"], texts["trust"]):
+        yield "no CA of tls_trust signed tls_certificate: append the certificates between them to it"
+    if leaf.not_valid_after_utc < datetime.now(UTC):
+        yield f"tls_certificate expired on {leaf.not_valid_after_utc:%Y-%m-%d}: get a new one"
+    for name in names:
+        if not is_valid_for(leaf, name):
+            yield f"tls_certificate is not for {name}: add that, or set tls_certificate_name"

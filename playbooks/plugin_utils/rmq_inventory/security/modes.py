@@ -1,0 +1,137 @@
+"""Reads the modes, accounts and secrets of an inventory, and writes `[auth]` and `[tls]`."""
+
+import json
+import shlex
+from collections.abc import Iterator
+from typing import Any
+
+from rmq_secured import CA_FILE, CERTIFICATE_FILE, CREDENTIALS, INNER_FILE, PAIR_KEY, SECRETS
+
+from rmq_inventory.instances import PROGRAMS, Groups, HostVars, address_of, hosts_of, instances_of
+from rmq_inventory.messages import per_mistake
+from rmq_inventory.variables import VAULTED, Variables, option
+
+KINDS = ("auth", "tls")
+SECRET_CHARS_MIN = 16
+
+
+def mode(variables: Variables, kind: str) -> str:
+    """The `auth` or `tls` mode of a host."""
+    written: str = option(variables, f"{kind}_mode")
+    return written or ("disabled" if option(variables, "allow_insecure_listen") else "enforcing")
+
+
+def is_secured(variables: Variables) -> bool:
+    """Whether a host has accounts or TLS at all."""
+    return any(mode(variables, kind) != "disabled" for kind in KINDS)
+
+
+def is_closed(variables: Variables) -> bool:
+    """Whether a host enforces both."""
+    return all(mode(variables, kind) == "enforcing" for kind in KINDS)
+
+
+def may_listen(variables: Variables) -> bool:
+    return is_closed(variables) or bool(option(variables, "allow_insecure_listen"))
+
+
+def key_file(variables: Variables, instance: str) -> str:
+    """The file of a pair's key. An open cluster keeps it where releases without TLS expect it."""
+    return f"{SECRETS if is_secured(variables) else CREDENTIALS}/{instance}{PAIR_KEY}"
+
+
+def secure_command(variables: Variables) -> str:
+    return f"broker-trio secure {shlex.quote(str(variables.get('inventory_dir') or 'INVENTORY'))}"
+
+
+def sections(hostvars: HostVars, groups: Groups, host: str) -> dict[str, Any]:
+    """`[auth]` and `[tls]` of a host's programs; none for `disabled`, which older releases refuse."""
+    variables, found = hostvars[host], dict[str, Any]()
+    if mode(variables, "auth") != "disabled":
+        found["auth"] = {"mode": mode(variables, "auth"), "inner_file": INNER_FILE}
+    if mode(variables, "tls") != "disabled":
+        found["tls"] = {
+            "mode": mode(variables, "tls"),
+            "certificate_file": CERTIFICATE_FILE,
+            "ca_file": CA_FILE,
+            "plaintext_from": option(variables, "tls_plaintext_from"),
+        }
+        if names := checked_names(hostvars, groups):
+            found["tls"]["names"] = names
+    return found
+
+
+def addresses_of(variables: Variables) -> list[str]:
+    """A host's own address, and the floating addresses that it may hold."""
+    is_broker = "brokers" in variables.get("group_names", ())
+    floating = [each["floating"] for each in instances_of(variables)] if is_broker else []
+    return [address_of(variables), *filter(None, floating)]
+
+
+def checked_names(hostvars: HostVars, groups: Groups) -> dict[str, str]:
+    """`tls_certificate_name` by address; of a floating address only if both hosts have the same."""
+    names: dict[str, set[str]] = {}
+    for host in hosts_of(groups, PROGRAMS):
+        variables = hostvars[host]
+        for address in addresses_of(variables):
+            names.setdefault(address, set()).add(option(variables, "tls_certificate_name"))
+    return {address: min(each) for address, each in names.items() if len(each) == 1 and all(each)}
+
+
+def accounts_of(variables: Variables) -> list[dict[str, Any]]:
+    """The inventory's accounts with `admin` and `prometheus`, to which an entry of that name adds."""
+    reads = [{"cluster": option(variables, "cluster_name"), "actions": ["Get"]}]
+    ours = {
+        "admin": {"secret": option(variables, "vault_admin_secret"), "type": "Super"},
+        "prometheus": {"secret": option(variables, "vault_prometheus_secret"), "allow": reads},
+    }
+    listed = [ours.pop(str(each.get("name")), {}) | each for each in option(variables, "accounts")]
+    return [*listed, *({"name": name, **each} for name, each in ours.items())]
+
+
+def refused_accounts(variables: Variables) -> list[str]:
+    """Why `account apply` would refuse the inventory's accounts."""
+    if mode(variables, "auth") == "disabled" or any(_problems(variables)):
+        return []
+    # Imported here, because an Ansible that is installed apart from our package cannot import it.
+    from broker_trio.client.admin.accounts import documents  # noqa: PLC0415
+
+    try:
+        # Through JSON, as on the way to the host: msgspec refuses Ansible's own types.
+        listed = json.loads(json.dumps(accounts_of(variables), default=str))
+        for account in documents.read_accounts(listed):
+            documents.check_complete(account)
+    except ValueError as error:
+        return [f"accounts: {error}"]
+    return []
+
+
+def mode_problems(hostvars: HostVars, groups: Groups) -> list[str]:
+    """Modes and secrets that are missing, contradict each other, or differ between hosts."""
+    hosts = {host: hostvars[host] for host in hosts_of(groups, PROGRAMS)}
+    found = [(host, text) for host, variables in hosts.items() for text in _problems(variables)]
+    shared = {f"{kind}_mode": {mode(each, kind) for each in hosts.values()} for kind in KINDS}
+    signing = [each for each in hosts.values() if mode(each, "auth") != "disabled"]
+    shared |= {name: {option(each, name) for each in signing} for name in VAULTED}
+    return per_mistake(found, groups) + [
+        f"{name} differs between hosts: set it for the group all"
+        + (", and allow_insecure_listen too" if name not in VAULTED else "")
+        for name, values in shared.items()
+        if len(values) > 1
+    ]
+
+
+def _problems(variables: Variables) -> Iterator[str]:
+    if not may_listen(variables):
+        yield (
+            f"auth_mode is {mode(variables, 'auth')} and tls_mode {mode(variables, 'tls')}: "
+            "set allow_insecure_listen: true until both are enforcing"
+        )
+    if mode(variables, "auth") == "disabled":
+        return
+    secrets = {name: option(variables, name) for name in VAULTED}
+    if missing := [name for name in secrets if not secrets[name]]:
+        yield f"no {', '.join(missing)}: {secure_command(variables)}"
+    for name, secret in secrets.items():
+        if secret and (len(secret) < SECRET_CHARS_MIN or not secret.isprintable()):
+            yield f"{name} must be one line of at least {SECRET_CHARS_MIN} characters"

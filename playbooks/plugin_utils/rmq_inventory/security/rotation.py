@@ -1,0 +1,111 @@
+"""Computes what rotate.yml changes on a host, why it may not, and what programs must then report."""
+
+import hashlib
+import ssl
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from rmq_secured import INNER_FILE, certificates_in, known_as
+
+from broker_trio.ops.security.certificates import Authority
+from rmq_inventory.instances import (
+    PROGRAMS,
+    Groups,
+    HostVars,
+    hosts_of,
+    instances_of,
+    nameserver_of,
+)
+from rmq_inventory.messages import per_mistake
+from rmq_inventory.security.changes import ROTATED, running, unrotated
+from rmq_inventory.security.files import ca_folder, on_host
+from rmq_inventory.security.modes import KINDS, is_secured, key_file, mode, secure_command
+from rmq_inventory.variables import Variables, option
+
+
+def _addresses(variables: Variables) -> dict[str, str]:
+    """The programs that the inventory gives a host, by instance."""
+    mine = variables["group_names"]
+    brokers = instances_of(variables) if "brokers" in mine else []
+    found = {each["instance"]: each["address"] for each in brokers}
+    if "nameservers" in mine:
+        found["nameserver"] = nameserver_of(variables)["address"]
+    return found
+
+
+def rotated_secrets(variables: Variables, what: str) -> dict[str, str]:
+    """The inventory's secret for each file of a host that this rotation changes."""
+    if what == "inner":
+        return {INNER_FILE: option(variables, "vault_inner_secret")}
+    paired = [name for name, each in running(variables).items() if each["pair"]]
+    return {key_file(variables, name): str(variables["broker_pair_key"]) for name in paired}
+
+
+def rotation_problems(
+    hostvars: HostVars, groups: Groups, hosts: Sequence[str], what: str
+) -> list[str]:
+    """Why a rotation cannot begin."""
+    if what not in ("inner", "pair", "ca"):
+        return ["say what to rotate: -e what=inner, -e what=pair or -e what=ca"]
+    programs = hosts_of(groups, PROGRAMS)
+    if left_out := [host for host in programs if host not in hosts]:
+        return [f"--limit leaves out {', '.join(left_out)}: a rotation needs every host"]
+    return per_mistake(
+        [(h, text) for h in programs for text in _problems(hostvars[h], what)], groups
+    )
+
+
+def _problems(variables: Variables, what: str) -> Iterator[str]:
+    programs, kind = running(variables), "tls" if what == "ca" else "auth"
+    if not is_secured(variables) or (what != "pair" and mode(variables, kind) == "disabled"):
+        yield f"{kind}_mode is disabled: secure the cluster first, see docs/operating/security.md"
+        return
+    for name in _addresses(variables):
+        if name not in programs:
+            yield f"{name} does not run, and would miss the rotation: start it"
+        elif any(programs[name][each] != mode(variables, each) for each in KINDS):
+            yield f"{name} has other modes than the inventory: run site.yml first"
+        elif what == "pair" and len(keys := programs[name]["pair"]) > 1:
+            new = known_as(str(variables["broker_pair_key"]))
+            # A pair has room for two keys, and each of its members may sign with another one.
+            if new not in keys:
+                yield "a rotation to another broker_pair_key was interrupted: finish that one first"
+    if what != "ca":
+        return
+    if option(variables, "tls_certificate") or option(variables, "tls_trust"):
+        yield "certificates of your own are changed by site.yml: see docs/operating/verbs/rotate.md"
+    elif not Path(ca_folder(variables), "next/ca.pem").exists():
+        yield f"no next CA in {ca_folder(variables)}/next/: {secure_command(variables)} --next-ca"
+
+
+def rotation_plan(hostvars: HostVars, hosts: Sequence[str], what: str, waits: bool) -> str:
+    """The plan of rotate.yml. It says so if the inventory's secret is the one in use."""
+    if what == "ca":
+        then = "until clients have it" if waits else "renew all certificates, drop the old CA"
+        return f"plan: trust the next CA beside the old one, {then}; no restart"
+    name = ROTATED[what]
+    if due := [host for host in hosts if what in unrotated(hostvars[host])]:
+        return f"plan: accept {name} on {', '.join(due)}, use it, drop the old one; no restart"
+    return f"plan: no change, all hosts have {name} already; write a new one into the vault first"
+
+
+def both_authorities(present: str, coming: str, coming_key: str) -> str:
+    """A `ca.pem` with the next CA in it. Raises `ValueError` if that could issue nothing."""
+    Authority(coming, coming_key).issue(["localhost"])
+    return "".join(dict.fromkeys(certificates_in(present + coming)))
+
+
+def to_be_known(hostvars: HostVars, groups: Groups, what: str) -> dict[str, dict[str, list[str]]]:
+    """By address, the digests that a program reports once it has read the files of its host."""
+    found = {}
+    for host in hosts_of(groups, PROGRAMS):
+        there = on_host(hostvars[host])
+        tls = {"ca": _digests(there["ca"]), "certificate": _digests(there["certificate"][:1])}
+        for name, address in _addresses(hostvars[host]).items():
+            secrets = {"inner": there["inner"], "pair": there["programs"][name]["pair"]}
+            found[address] = tls if what == "ca" else {what: secrets[what]}
+    return found
+
+
+def _digests(certificates: Sequence[str]) -> list[str]:
+    return [hashlib.sha256(ssl.PEM_cert_to_DER_cert(each)).hexdigest()[:8] for each in certificates]

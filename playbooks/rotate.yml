@@ -1,0 +1,59 @@
+---
+# Changes the inner secret, the pairs' keys or the CA without a restart: -e what=inner, pair or ca.
+# All programs accept the new one, then use it, then drop the old one. Run it again after an interruption.
+- name: Rotate
+  hosts: nameservers:brokers
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  vars_files: [vars/cluster.yml, vars/settings.yml]
+  vars:
+    # Computed; not for operators to set.
+    rotate_folder: "{{ hostvars[inventory_hostname] | bt_ca_folder }}"
+    rotate_waits: "{{ what == 'ca' and clients | default('') != 'done' }}"
+  tasks:
+    - name: Read every host
+      rmq_host:
+      register: host_now
+
+    - name: Refuse with every reason
+      ansible.builtin.assert:
+        that: rotate_problems | length == 0
+        fail_msg: "{{ rotate_problems }}"
+        quiet: true
+      run_once: true
+      vars:
+        rotate_problems: >-
+          {{ hostvars | bt_cluster_problems(groups, known_settings)
+             or hostvars | bt_rotation_problems(groups, ansible_play_hosts_all, what | default('')) }}
+
+    - name: Plan
+      ansible.builtin.debug:
+        msg: "{{ hostvars | bt_rotation_plan(ansible_play_hosts_all, what, rotate_waits) }}"
+      run_once: true
+
+    - name: End here in check mode
+      ansible.builtin.meta: end_play
+      when: ansible_check_mode
+
+    - name: Take each step
+      ansible.builtin.include_tasks: tasks/rotate_step.yml
+      loop: "{{ ['accept'] if rotate_waits else ['accept', 'use', 'drop'] }}"
+      loop_control: {loop_var: rotate_step}
+
+    - name: Delete the folder of the next CA, which is the present one now
+      ansible.builtin.file:
+        path: "{{ rotate_folder }}/next"
+        state: absent
+      delegate_to: localhost
+      become: false
+      run_once: true
+      vars:
+        ansible_python_interpreter: "{{ ansible_playbook_python }}"
+      when: what == 'ca' and not rotate_waits
+
+    - name: Say what is left to do
+      ansible.builtin.debug:
+        msg: "next: give {{ rotate_folder }}/ca.pem to every client, then rotate.yml -e what=ca -e clients=done"
+      run_once: true
+      when: rotate_waits

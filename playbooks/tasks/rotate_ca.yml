@@ -1,0 +1,41 @@
+---
+# Each step changes the inventory first, so that site.yml can run while clients get the new CA.
+- name: Change the inventory
+  delegate_to: localhost
+  become: false
+  run_once: true
+  diff: false
+  vars:
+    ansible_python_interpreter: "{{ ansible_playbook_python }}"
+  block:
+    - name: Add the next CA to ca.pem of the inventory
+      ansible.builtin.copy:
+        content: "{{ my_tls_texts.trust | bt_both_authorities(rotate_new[0], rotate_new[1]) }}"
+        dest: "{{ rotate_folder }}/ca.pem"
+        mode: "0644"
+      vars:
+        rotate_new: "{{ query('ansible.builtin.file', rotate_folder ~ '/next/ca.pem', rotate_folder ~ '/next/ca.key') }}"
+      when: rotate_step == 'accept'
+
+    - name: Replace a file of the inventory's CA by the next one
+      ansible.builtin.copy:
+        src: "{{ rotate_folder }}/next/{{ rotate_file }}"
+        dest: "{{ rotate_folder }}/{{ rotate_file }}"
+        remote_src: true # so that an encrypted key stays encrypted
+        mode: preserve
+      vars:
+        rotate_file: "{{ 'ca.key' if rotate_step == 'use' else 'ca.pem' }}"
+      when: rotate_step != 'accept'
+
+- name: Change the hosts
+  ansible.builtin.import_tasks: secret_files.yml
+  vars:
+    secrets_moment: "{{ 'renew' if rotate_step == 'use' else 'trust' }}"
+
+- name: Give Prometheus the CAs
+  rmq_files:
+    files: [{path: /etc/prometheus/broker-trio/ca.pem, content: "{{ cluster_trust }}"}]
+  delegate_to: "{{ rotate_monitor }}"
+  loop: "{{ groups['monitors'] | default([]) }}"
+  loop_control: {loop_var: rotate_monitor}
+  run_once: true

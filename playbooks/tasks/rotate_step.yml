@@ -1,0 +1,26 @@
+---
+# One step of rotate.yml on all hosts; it ends when every program has read it.
+- name: Write the secret files for the step {{ rotate_step }}
+  rmq_rotate:
+    secrets: "{{ hostvars[inventory_hostname] | bt_rotated_secrets(what) }}"
+    step: "{{ rotate_step }}"
+  when: what != 'ca'
+  no_log: "{{ ops_hide_secrets | default(true) }}"
+  diff: false
+
+- name: Change the CA
+  ansible.builtin.include_tasks: rotate_ca.yml
+  when: what == 'ca'
+
+- name: Read the digests of the files
+  rmq_host:
+  register: host_now
+
+- name: Wait until every program has read the step {{ rotate_step }}
+  rmq_known:
+    nameservers: "{{ nameserver_addresses }}"
+    program: "{{ broker_program }}"
+    known: "{{ hostvars | bt_to_be_known(groups, what) }}"
+    # The program of a floating address has no port to be asked at. It reads its files every 10 s.
+    at_least: "{{ 12 if what != 'pair' and hostvars | bt_all_instances(groups['brokers']) | selectattr('floating') | list else 0 }}"
+  run_once: true

@@ -1,0 +1,76 @@
+"""An open cluster becomes a secured one and an open one again, while a producer sends."""
+
+from pathlib import Path
+
+import pytest
+
+from broker_trio.ops.lab.machines import Lab
+from broker_trio.ops.lab.plan import HostCounts
+from tests.fleet.plays import AGAIN, TOPIC
+from tests.fleet.watched import Watched
+
+pytestmark = [pytest.mark.fleet, pytest.mark.slow]
+LAB = HostCounts(pairs=1, nameservers=2, monitors=1)
+SHOP = "the secret of the shop"
+
+
+def modes(auth: str, tls: str) -> dict[str, object]:
+    is_closed = auth == tls == "enforcing"
+    return {"auth_mode": auth, "tls_mode": tls, "allow_insecure_listen": not is_closed}
+
+
+def refused(fleet: Watched, auth: str, tls: str) -> str:
+    play = fleet.play("site", good=False, **modes(auth, tls))
+    assert (play.code, play.changed_tasks) == (2, set())
+    return play.said
+
+
+def permit(fleet: Watched) -> None:
+    """Steps 1 and 2: a client without account and TLS notices nothing, and preflight names it."""
+    assert "broker-trio secure " in refused(fleet, "permissive", "permissive")
+    fleet.secure()
+    assert "cannot go from disabled to enforcing" in refused(fleet, "enforcing", "enforcing")
+    rights = [{"topic": TOPIC, "actions": ["Pub"]}]
+    fleet.variables["accounts"] = [{"name": "shop", "secret": SHOP, "allow": rights}]
+    with fleet.load("permissive", *AGAIN, rate=20) as ledger:
+        fleet.play("site", **modes("permissive", "permissive"))
+        said = refused(fleet, "enforcing", "enforcing")
+    ledger.must_be_whole("from open to permissive")
+    for words in (f"would be refused Pub on 'Topic:{TOPIC}'", "uses no TLS", "h of 24 h"):
+        assert words in said, said
+    clients = [line for line in said.split(", ") if " from " in line]
+    assert all(" from 10.86.0.1 " in line for line in clients), said  # and none of our programs
+    fleet.wait_for_scrapes("https")
+
+
+def enforce_and_return(fleet: Watched) -> None:
+    """Steps 3 and 4, and back to `permissive`, with a client that has both."""
+    fleet.login = fleet.secure()
+    with fleet.load("enforcing", *AGAIN, *fleet.signed_in("shop", SHOP), rate=20) as ledger:
+        fleet.play("site", enforce_anyway=True, **modes("enforcing", "permissive"))
+        assert "account" in fleet.refusal("topic", "list")
+        fleet.play("site", enforce_anyway=True, **modes("enforcing", "enforcing"))
+        assert "speaks TLS only" in fleet.refusal("topic", "list")
+        fleet.wait_for_scrapes("https")
+        assert {each["value"][1] for each in fleet.query("brokertrio_insecure")} == {"0"}
+        fleet.play("site", **modes("permissive", "permissive"))
+        assert "from 10.86.0.1 uses TLS" in refused(fleet, "disabled", "disabled")
+    ledger.must_be_whole("to enforcing and back")
+
+
+def reopen(fleet: Watched) -> None:
+    fleet.login = []
+    with fleet.load("open", *AGAIN, rate=20) as ledger:
+        fleet.play("site")
+    ledger.must_be_whole("from permissive to open")
+    fleet.wait_for_scrapes("http")
+
+
+def test_a_cluster_is_secured_and_opened_under_load(lab: Lab, bundle: Path, tmp_path: Path) -> None:
+    """No send fails, and preflight says who would be locked out before anybody is."""
+    fleet = Watched(lab, bundle, tmp_path, secured=False)
+    fleet.variables["broker_pair_key"] = "the key that the open cluster has"
+    assert "without accounts and TLS" in fleet.play("site").output
+    permit(fleet)
+    enforce_and_return(fleet)
+    reopen(fleet)

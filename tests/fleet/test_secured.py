@@ -1,0 +1,208 @@
+"""A secured cluster with a floating address and a monitor: accounts, rotations, canary secrets.
+
+Its vault is encrypted, and every playbook runs with `-vvv --diff`.
+"""
+
+import json
+import os
+import secrets
+import signal
+import subprocess
+import sys
+import tarfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+from broker_trio.ops.lab.plan import HostCounts
+from broker_trio.ops.lab.processes import wait_until
+from broker_trio.ops.security.certificates import Authority
+from broker_trio.ops.security.inventory import secure_inventory
+from tests.fleet.plays import TOPIC, Play, booted
+from tests.fleet.verbs import workers_gone
+from tests.fleet.watched import Watched
+
+pytestmark = pytest.mark.fleet
+HOSTS = HostCounts(pairs=1, nameservers=1, monitors=1)
+PROGRAMS = ("ns1", "broker-a0", "broker-a1")
+SERVED = "/etc/broker-trio/tls/server.pem"
+SHOP = "canary-of-the-shop"
+VARIABLES = {
+    "broker_takeover": "auto",
+    "broker_address": "10.86.0.200",
+    "accounts": [{"name": "shop", "secret": SHOP, "allow": [{"topic": TOPIC, "actions": ["Pub"]}]}],
+}
+PUBLIC = """
+journalctl -o export
+cat /proc/[0-9]*/cmdline /proc/[0-9]*/environ
+setpriv --reuid=nobody --regid=nogroup --clear-groups find /etc /run /tmp /home /root /var/tmp \
+  /var/log /var/backups /var/lib/broker-trio /var/lib/prometheus -type f -exec cat {} +
+"""
+
+
+class Loud(Watched):
+    """Runs playbooks as verbosely as possible, and remembers every secret."""
+
+    def prepare(self) -> None:
+        self.variables |= VARIABLES
+        self.canaries = {SHOP, *self.vault.values()}
+        self.password = self.folder / "vault.password"
+        self.password.write_text("of the vault")
+        self.encrypt(self.ca_file.with_name("ca.key"))
+
+    def encrypt(self, key: Path) -> None:
+        self.authority = Authority(key.with_name("ca.pem").read_text(), key.read_text())
+        self.canaries.add(self.authority.key.splitlines()[2])
+        program = Path(sys.executable).with_name("ansible-vault")
+        words = [program, "encrypt", f"--vault-password-file={self.password}", key]
+        environment = {**os.environ, "LC_ALL": "C.UTF-8"}
+        subprocess.run(words, input=b"", capture_output=True, check=True, env=environment)
+
+    def command(self, book: str, *words: str, **extra: object) -> tuple[list[str], dict[str, str]]:
+        more = ("-vvv", "--diff", f"--vault-password-file={self.password}")
+        return super().command(book, *words, *more, **extra)
+
+    def play(self, book: str, *words: str, good: bool = True, **extra: object) -> Play:
+        play = super().play(book, *words, good=good, **extra)
+        self.canaries |= {self.read(host, SERVED).splitlines()[2] for host in PROGRAMS}
+        assert self.found_in(play.output) == []
+        return play
+
+    def found_in(self, text: str) -> list[str]:
+        return [each for each in self.canaries if each in text]
+
+    def read(self, host: str, pattern: str) -> str:
+        return self.lab.execute(host, "sh", "-c", f"cat {pattern}").stdout
+
+    def new_secret(self, name: str) -> str:
+        secret = self.variables[name] = secrets.token_hex()
+        self.canaries.add(secret)
+        return secret
+
+
+@pytest.fixture(scope="module")
+def loud(
+    lab_can_run: None, bundle: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Loud]:
+    with booted("secured", HOSTS) as lab:
+        fleet = Loud(lab, bundle, tmp_path_factory.mktemp("secured"))
+        fleet.prepare()
+        fleet.play("site")
+        yield fleet
+
+
+@contextmanager
+def unnoticed(fleet: Loud, name: str) -> Iterator[None]:
+    """Meanwhile no send fails and no program restarts."""
+
+    def processes() -> list[str]:
+        words = ("systemctl", "show", "-p", "MainPID", "broker-trio-*")
+        return sorted(
+            w for host in PROGRAMS for w in fleet.lab.execute(host, *words).stdout.split()
+        )
+
+    before = processes()
+    with fleet.load(name, rate=20) as ledger:
+        yield
+    ledger.must_be_whole(f"rotation of {name}")
+    assert processes() == before
+
+
+def test_an_account_of_the_inventory_has_its_rights_only(loud: Loud) -> None:
+    """An account that a command made stays and is named, until `accounts_exact` deletes it."""
+    shop = loud.signed_in("shop", SHOP)
+    loud.run(["produce", TOPIC, *shop], "from the shop\n")
+    assert "shop may not" in loud.refusal("topic", "delete", TOPIC, "--yes", *shop)
+    loud.program("account", "create", "guest")
+    kept = loud.play("nameservers", "--tags=accounts")
+    assert kept.changed_tasks == set()
+    assert "not in the inventory, and kept: guest" in kept.output
+    assert (
+        "guest deleted" in loud.play("nameservers", "--tags=accounts", accounts_exact=True).output
+    )
+
+
+def test_a_killed_rotation_of_the_inner_secret_is_finished_by_the_next(loud: Loud) -> None:
+    """site.yml refuses the new secret meanwhile, and the old one is refused afterwards."""
+    file = "/etc/broker-trio/secrets/inner"
+    old, new = loud.read("ns1", file), loud.new_secret("vault_inner_secret")
+    with unnoticed(loud, "inner"):
+        run, _ = loud.begin("rotate", what="inner")
+        try:
+            wait_until(lambda: loud.read("ns1", file).startswith(new), "the second step", 600)
+        finally:
+            os.killpg(run.pid, signal.SIGKILL)
+            run.wait()
+            workers_gone(loud.folder)
+        assert "rotate.yml -e what=inner" in loud.play("site", good=False).said
+        loud.play("rotate", what="inner")
+    assert {loud.read(host, file) for host in PROGRAMS} == {new + "\n"}
+    assert "no such account" in loud.refusal("topic", "list", *loud.signed_in("broker-trio", old))
+
+
+def test_the_key_of_a_pair_is_rotated(loud: Loud) -> None:
+    """A switchover afterwards makes a new connection, with the new key."""
+    new = loud.new_secret("vault_broker_pair_key")
+    with unnoticed(loud, "pair"):
+        loud.play("rotate", what="pair")
+    assert {loud.read(host, "/etc/broker-trio/secrets/*key*") for host in PROGRAMS[1:]} == {new}
+    loud.play("switchover", pair="broker-a")
+    loud.wait_until_whole()
+
+
+def test_the_ca_is_rotated_once_clients_have_it(loud: Loud) -> None:
+    """The old CA serves until `clients=done`; playbooks before and after change nothing."""
+    old = loud.folder / "old.pem"
+    old.write_text(loud.ca_file.read_text())
+    late = ["topic", "list", *loud.login, f"--ca-file={old}"]
+    secure_inventory(loud.folder / "inventory", next_ca=True)
+    loud.encrypt(loud.ca_file.parent / "next/ca.key")
+    with unnoticed(loud, "trust"):
+        assert "clients=done" in loud.play("rotate", what="ca").output
+    assert loud.play("hosts").changed_tasks == set()
+    loud.run(late)
+    with unnoticed(loud, "ca"):
+        loud.play("rotate", what="ca", clients="done")
+    assert "signed by" in loud.refusal(*late)
+    assert loud.ca_file.read_text() == loud.authority.certificate
+    assert loud.ca_file.with_name("ca.key").read_text().startswith("$ANSIBLE_VAULT")
+    assert loud.play("site").changed_tasks == set()
+    loud.wait_for_scrapes("https")
+
+
+def test_an_expired_certificate_is_renewed(loud: Loud) -> None:
+    """Clients refuse it, while the playbooks go on."""
+    names = ["ns1", loud.lab.plan.host("ns1").address]
+    expired = loud.authority.issue(names, now=datetime.now(UTC) - timedelta(days=400))
+    loud.lab.execute("ns1", "sh", "-c", f'printf %s "$0" > {SERVED}', expired)
+    ask = ["topic", "list", *loud.login]
+    wait_until(lambda: "expired" in loud.run(ask, code=None).stderr, "the expired one", 60)
+    renewed = loud.play("nameservers").changed_tasks
+    assert renewed == {("ns1", "runtime : Write secrets and certificates")}
+    wait_until(lambda: not loud.run(ask, code=None).returncode, "the renewed one", 60)
+
+
+def test_no_secret_is_found_where_others_can_look(loud: Loud, tmp_path: Path) -> None:
+    """Journals, processes, files that `nobody` reads, metrics, `--json`, bundle and backup."""
+    planted, texts = "a planted canary", {}
+    for host in (*PROGRAMS, "monitor1"):
+        loud.lab.execute(host, "sh", "-c", f"umask 022; echo {planted} > /var/tmp/planted")
+        search = f"({PUBLIC}) 2>/dev/null | tr -cd '[:print:]'"
+        texts[host] = loud.lab.execute(host, "sh", "-c", search).stdout
+        assert planted in texts[host]
+    for words in ("account list", "account show shop", "account gaps", "whoami", "doctor"):
+        texts[words] = str(json.loads(loud.program(*words.split(), "--json", code=None)))
+    loud.play("support_bundle", support_to=str(tmp_path))
+    with tarfile.open(next(tmp_path.glob("*.tar.gz"))) as tar:
+        texts |= {e.name: content.read().decode() for e in tar if (content := tar.extractfile(e))}
+    metrics = [text for name, text in texts.items() if name.endswith("-metrics.txt")]
+    assert ["brokertrio_ready" in each for each in metrics] == [True] * len(PROGRAMS)
+    texts["prometheus"] = str(loud.query('{job="broker-trio"}'))  # the bundle's copy is redacted
+    loud.play("backup", backup_to=str(tmp_path / "backup"))
+    saved = [path for path in (tmp_path / "backup").rglob("*") if path.is_file()]
+    assert saved
+    texts |= {str(path): path.read_text("latin-1") for path in saved}
+    assert [name for name, text in texts.items() if loud.found_in(text)] == []
