@@ -3,8 +3,8 @@
     request ─▶ signed in? ─▶ rights by header and body? ─▶ handler ─▶ rights by the stored record?
                    └─ no ───────────┴─ no ─▶ a gap: served under `permissive`, else refused ◀─ no ─┘
 
-Whoever is not signed in is told "not allowed" and nothing else, after a second. The gate wraps the
-routes, so a program without accounts runs none of this.
+Whoever is not signed in is told "not allowed" and nothing else, after a second. The routes of
+a program without accounts have no check.
 """
 
 import shlex
@@ -44,7 +44,6 @@ from broker_trio.wire.access.signing import (
     signed_fields,
 )
 from broker_trio.wire.frames.command import Command
-from broker_trio.wire.headers.base import from_ext
 from broker_trio.wire.sends.burst import Cut, SendForm
 
 NOT_ALLOWED: Final = "not allowed"
@@ -55,7 +54,7 @@ LAST_ANSWER_S: Final = 0.1
 
 
 @final
-class Requester:
+class RequestSender:
     """The sender of one request: a `Caller`. Without an `account`, `cause` says why it has none."""
 
     __slots__ = ("_gate", "account", "cause", "claimed", "is_enforced", "needs", "peer", "secret")
@@ -116,12 +115,12 @@ class AccessGate:
         self._changing: dict[int, dict[Request, partial[None]]] = {}  # not yet in the audit log
 
     def guarded(self, route: Route[Any]) -> Route[Any]:
-        """Wrap a route. Its header is read after the check, so a stranger hears of no mistake."""
-        rule, handle, kind = rights.rule_of(route.code), route.handle, route.header
+        """The route with its check. A stranger does not hear of mistakes in the header."""
+        rule = rights.rule_of(route.code)
         is_enforced = self.is_enforcing or route.code in rights.ALWAYS_ENFORCED
         is_audited = route.code in rights.AUDITED
 
-        def checked(request: Request, _header: None) -> Response | Parked | Later:
+        def check(request: Request) -> Response | Parked | Later | None:
             command, session = request.command, request.session
             if self._failures and self._failures.get(session.id, 0) >= FAILURES_MAX:
                 return self._ignore(session)
@@ -138,25 +137,24 @@ class AccessGate:
             self._admit(sender, 1)
             if is_audited:
                 self._log_outcome(request, sender)
-            return handle(request, None if kind is None else from_ext(command.ext, kind))
+            return None
 
-        return replace(route, header=None, handle=checked)
+        return replace(route, check=check)
 
     def passed_on(self, route: Route[Any]) -> Route[Any]:
-        """Wrap a route for requests that the other replica has let in.
+        """The route for requests that the other replica has let in.
 
         Only the stored record is left to judge, by the client's own account and address.
         """
 
-        def vouched(request: Request, header: object) -> Response | Parked | Later:
+        def check(request: Request) -> None:
             if request.caller is None:
                 claimed = str(request.command.ext.get(ACCESS_KEY, ""))
-                sender = request.caller = Requester(self, claimed, request.session.peer_address)
+                sender = request.caller = RequestSender(self, claimed, request.session.peer_address)
                 active = self.judge.active(claimed or ANONYMOUS)
                 sender.account = active.account if active else None
-            return route.handle(request, header)
 
-        return replace(route, handle=vouched)
+        return replace(route, check=check)
 
     def is_stranger(self, session: Session) -> bool:
         """Whether the connection's frames must be handled singly, and teach no form of a burst."""
@@ -166,7 +164,9 @@ class AccessGate:
 
     def admits_burst(self, session: Session, form: SendForm, cut: Cut) -> bool:
         """Check every frame. False counts nothing, because each is then handled singly."""
-        sender = Requester(self, str(form.command.ext.get(ACCESS_KEY, "")), session.peer_address)
+        sender = RequestSender(
+            self, str(form.command.ext.get(ACCESS_KEY, "")), session.peer_address
+        )
         active = self.judge.active(sender.claimed or ANONYMOUS)
         if sender.claimed:
             fields, given = form.signed_fields(cut), b"".join(cut.signatures)
@@ -185,7 +185,7 @@ class AccessGate:
 
     def admits_reader(self, user: str, secret: str, peer: str, is_tls: bool) -> bool:
         """Whether HTTP may show metrics to the sender of this Basic authentication."""
-        sender, given = Requester(self, user, peer), Secret(secret)
+        sender, given = RequestSender(self, user, peer), Secret(secret)
         active = self.judge.active(user or ANONYMOUS)
         sender.secret = (
             next((one for one, _ in active.keys if one == given), None) if active else None
@@ -203,11 +203,11 @@ class AccessGate:
         for write in self._changing.pop(session.id, {}).values():
             write(None)
 
-    def allows(self, sender: Requester, needs: Sequence[Need]) -> bool:
+    def allows(self, sender: RequestSender, needs: Sequence[Need]) -> bool:
         account = sender.account
         return account is not None and not self.judge.lacking(account, needs, host_of(sender.peer))
 
-    def decide(self, sender: Requester, needs: Sequence[Need], count: int = 1) -> bool:
+    def decide(self, sender: RequestSender, needs: Sequence[Need], count: int = 1) -> bool:
         """Whether the sender has the rights. If not, note a gap; raise `Refused` if enforced."""
         cause, need = sender.cause, needs[0] if needs else None
         if sender.account is not None:
@@ -221,19 +221,19 @@ class AccessGate:
         self._audit.results["gap"] += count
         return False
 
-    def _admit(self, sender: Requester, count: int) -> None:
+    def _admit(self, sender: RequestSender, count: int) -> None:
         if self.decide(sender, sender.needs, count):
             self._audit.results["ok" if sender.claimed else "anonymous"] += count
         if sender.has_old_secret:
             self._audit.old_secrets[sender.claimed] += count
 
-    def _sign_in(self, command: Command, session: Session) -> Requester:
+    def _sign_in(self, command: Command, session: Session) -> RequestSender:
         """Check the signature, and take it out of the request, which may be relayed to a client.
 
         The account's name stays only if it is proven, because `passed_on` believes it.
         """
         ext = command.ext
-        sender = Requester(self, str(ext.get(ACCESS_KEY, "")), session.peer_address)
+        sender = RequestSender(self, str(ext.get(ACCESS_KEY, "")), session.peer_address)
         active = self.judge.active(sender.claimed or ANONYMOUS)
         if sender.claimed:
             given = str(ext.pop(SIGNATURE, "")).encode(errors="replace")
@@ -244,7 +244,7 @@ class AccessGate:
             ext.pop(ACCESS_KEY, None)
         return sender
 
-    def _believe(self, sender: Requester, active: ActiveAccount | None, is_tls: bool) -> None:
+    def _believe(self, sender: RequestSender, active: ActiveAccount | None, is_tls: bool) -> None:
         """Give the sender its account, or the cause why it has none."""
         if active is None:
             return
@@ -257,7 +257,7 @@ class AccessGate:
         else:
             sender.account = active.account
 
-    def _turn_away(self, request: Request, sender: Requester, rule: rights.Rule) -> Later:
+    def _turn_away(self, request: Request, sender: RequestSender, rule: rights.Rule) -> Later:
         command, session = request.command, request.session
         command.body, command.remark = b"", None  # a stranger's body is neither decoded nor kept
         try:
@@ -284,7 +284,7 @@ class AccessGate:
             session.give_up()
         return Response(ResponseCode.NO_PERMISSION) if session.closed else PARKED
 
-    def _log_outcome(self, request: Request, sender: Requester) -> None:
+    def _log_outcome(self, request: Request, sender: RequestSender) -> None:
         """Write the audit line with the answer, or when the connection ends before it."""
         user = sender.account.name if sender.account else ""
         session_id = request.session.id
@@ -298,7 +298,7 @@ class AccessGate:
         request.watch(answered)
 
 
-def _refusal(sender: Requester, need: Need | None) -> Refused:
+def _refusal(sender: RequestSender, need: Need | None) -> Refused:
     kind: RefusalKind
     user = sender.claimed
     if sender.cause == "plaintext":
@@ -315,7 +315,7 @@ def _refusal(sender: Requester, need: Need | None) -> Refused:
     return Refused(ResponseCode.NO_PERMISSION, text, {REFUSAL: kind})
 
 
-def requester_of(request: Request) -> Requester:
+def sender_of(request: Request) -> RequestSender:
     """The sender of a request that has passed the gate."""
-    assert isinstance(request.caller, Requester), f"request {request.command.code} met no gate"
+    assert isinstance(request.caller, RequestSender), f"request {request.command.code} met no gate"
     return request.caller

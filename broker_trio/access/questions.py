@@ -4,7 +4,7 @@ from ipaddress import ip_address
 
 from msgspec.structs import replace
 
-from broker_trio.access.gate import requester_of
+from broker_trio.access.gate import sender_of
 from broker_trio.access.table import AccountTable
 from broker_trio.model.access.account import Account
 from broker_trio.model.access.policy import ACTIONS, Need, deciding, read_choice, read_resource
@@ -29,7 +29,7 @@ def answer_question(table: AccountTable, mode: str, request: Request, _header: N
     if request.caller is None:
         answer = replace(answer, allowed=True if need else None)
     else:
-        sender = requester_of(request)
+        sender = sender_of(request)
         is_other = question.user not in {"", sender.claimed}
         if is_other or question.address:
             sender.is_enforced = True

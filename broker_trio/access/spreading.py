@@ -10,6 +10,7 @@ without a table has the cluster's once it is equal to a program that has it. If 
 give one, because all are new or keep no accounts, its own table counts.
 """
 
+from collections import deque
 from collections.abc import Iterable
 from typing import Any, Final, final
 
@@ -56,6 +57,7 @@ class Spreading:
     def __init__(self, file: AccountFile, peers: Iterable[str], *, is_nameserver: bool) -> None:
         self._file, self._table, self._is_nameserver = file, file.table, is_nameserver
         self._peers = [TablePeer(address) for address in peers]
+        self._order = deque(range(BUCKETS))
 
     def routes(self) -> tuple[Route[Any], ...]:
         note = "ours: programs merge their tables of accounts"
@@ -126,10 +128,12 @@ class Spreading:
         question, table = decode_exchange(request.command.body), self._table
         has_learnt = self._take(question)
         whole, count = set(), 0
-        for index, bucket in enumerate(table.buckets):
+        self._order.rotate()  # buckets that stay different must not keep the others waiting
+        for index in self._order:
             if question.buckets[index] != table.digests[index] and count < ROWS_AT_ONCE:
                 whole.add(index)
-                count += max(len(bucket), ROWS_AT_ONCE // 4)  # the asker's may be much fuller
+                # Even empty buckets count, because those of the asker may be full.
+                count += max(len(table.buckets[index]), ROWS_AT_ONCE // 4)
         rows = [row.data for row in table.rows(whole)]
         answer = TableExchange(table.digests, self._file.is_complete, rows, frozenset(whole))
         response = Response(body=encode_exchange(answer))

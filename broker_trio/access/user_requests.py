@@ -12,7 +12,7 @@ from typing import Any, Final, final
 import trio
 from msgspec.structs import replace
 
-from broker_trio.access.gate import requester_of
+from broker_trio.access.gate import sender_of
 from broker_trio.access.spreading import Spreading
 from broker_trio.access.table_file import AccountFile
 from broker_trio.model.access.account import (
@@ -37,6 +37,7 @@ from broker_trio.wire.access.users import (
     AclHeader,
     AclInfo,
     AclListHeader,
+    SubjectHeader,
     UserHeader,
     UserInfo,
     UserListHeader,
@@ -70,14 +71,14 @@ class UserRequests:
             writing(code.AUTH_DELETE_USER, UserHeader, partial(change, lambda *_: None)),
             reading(code.AUTH_GET_USER, UserHeader, self._get_user),
             reading(code.AUTH_LIST_USER, UserListHeader, self._list_users),
-            writing(code.AUTH_CREATE_ACL, AclHeader, partial(change, _with_entries)),
-            writing(code.AUTH_UPDATE_ACL, AclHeader, partial(change, _with_entries)),
+            writing(code.AUTH_CREATE_ACL, SubjectHeader, partial(change, _with_entries)),
+            writing(code.AUTH_UPDATE_ACL, SubjectHeader, partial(change, _with_entries)),
             writing(code.AUTH_DELETE_ACL, AclHeader, partial(change, _without_entries)),
-            Route(code.AUTH_GET_ACL, AclHeader, self._get_acl),
+            Route(code.AUTH_GET_ACL, SubjectHeader, self._get_acl),
             Route(code.AUTH_LIST_ACL, AclListHeader, self._list_acls),
         )
 
-    def _change(self, edit: Edit, request: Request, header: UserHeader | AclHeader) -> Later:
+    def _change(self, edit: Edit, request: Request, header: UserHeader | SubjectHeader) -> Later:
         name, table = _name_in(header), self._table
 
         async def later() -> Response:
@@ -103,12 +104,12 @@ class UserRequests:
         account = self._readable(request, header.username)
         return Response(body=_user_text(_sees_secrets(request), account) if account else b"")
 
-    def _get_acl(self, request: Request, header: AclHeader) -> Response:
+    def _get_acl(self, request: Request, header: SubjectHeader) -> Response:
         account = self._readable(request, _name_in(header))
         return Response(body=_acl_text("", account) if account else b"")
 
     def _readable(self, request: Request, name: str) -> Account | None:
-        if name != requester_of(request).claimed:
+        if name != sender_of(request).claimed:
             request.require(ADMINISTRATION)
         return self._table.get(name)
 
@@ -130,7 +131,7 @@ class UserRequests:
         return Response(body=b"[" + b",".join(texts) + b"]")
 
 
-def _name_in(header: UserHeader | AclHeader) -> str:
+def _name_in(header: UserHeader | SubjectHeader) -> str:
     if isinstance(header, UserHeader):
         return header.username
     if not header.subject.lower().startswith(SUBJECT_PREFIX.lower()):
@@ -139,7 +140,7 @@ def _name_in(header: UserHeader | AclHeader) -> str:
     return header.subject[len(SUBJECT_PREFIX) :]
 
 
-def _existing(account: Account | None, header: UserHeader | AclHeader) -> Account:
+def _existing(account: Account | None, header: UserHeader | SubjectHeader) -> Account:
     if account is None:
         text = f"there is no account {_name_in(header)}: broker-trio account create makes one"
         raise Refused(ResponseCode.USER_NOT_EXIST, text)
@@ -168,7 +169,7 @@ def _updated(request: Request, header: UserHeader, known: Account | None) -> Acc
         sees_secrets=known.sees_secrets if info.sees_secrets is None else info.sees_secrets,
     )
     is_handed_out = wanted.sees_secrets and replace(wanted, status=known.status) != known
-    if is_handed_out and requester_of(request).claimed != INNER:
+    if is_handed_out and sender_of(request).claimed != INNER:
         raise ValueError(
             f"{known.name} would see secrets, so only the inventory (site.yml) or root on a host "
             "of the cluster may set it up"
@@ -176,7 +177,7 @@ def _updated(request: Request, header: UserHeader, known: Account | None) -> Acc
     return wanted
 
 
-def _with_entries(request: Request, header: AclHeader, known: Account | None) -> Account:
+def _with_entries(request: Request, header: SubjectHeader, known: Account | None) -> Account:
     known = _existing(known, header)
     entries = entries_of(decode_request(request.command.body, Serialize.JSON, AclInfo))
     return replace(known, entries=known.entries + entries)
@@ -192,7 +193,7 @@ def _without_entries(_request: Request, header: AclHeader, known: Account | None
 
 
 def _sees_secrets(request: Request) -> bool:
-    reader, session = requester_of(request).account, request.session
+    reader, session = sender_of(request).account, request.session
     if reader is None or not reader.sees_secrets:
         return False
     return reader.name == INNER or session.is_tls or is_loopback(session.peer_address)

@@ -109,6 +109,7 @@ class NameserverApp:
             insecure=config.allow_insecure_listen,
             witnessing=self.witnessing,
         )
+        self._source.has_accounts = lambda: not self.access.not_ready
 
     @property
     def ready(self) -> bool:

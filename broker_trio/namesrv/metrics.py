@@ -1,7 +1,7 @@
 """Turns the nameserver's counters and tables into samples for its metrics page."""
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import final
 
 import trio
@@ -37,9 +37,10 @@ class NameserverSource:
         self._remoting, self._loop_lag = remoting, loop_lag
         self._insecure, self._witnessing = insecure, witnessing
         self.ready = False
+        self.has_accounts: Callable[[], bool] = lambda: True
 
     def __call__(self) -> Iterator[Sample]:
-        yield sample("brokertrio_ready", float(self.ready))
+        yield sample("brokertrio_ready", float(self.ready and self.has_accounts()))
         yield from self._process()
         yield from self._routes()
         yield from self._records()

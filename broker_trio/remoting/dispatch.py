@@ -180,7 +180,8 @@ class Route(Generic[H]):
 
     `header` None: the handler reads `request.command` itself, and gets None. `support` ("full",
     "partial" or "refused") and `note` fill a row of docs/compatibility.md. `processor` names the
-    family of requests in metrics and limits: send, pull, admin …
+    family of requests in metrics and limits: send, pull, admin … `check` runs before the header is
+    read; a result other than None takes the place of the handler's.
     """
 
     code: RequestCode
@@ -189,6 +190,7 @@ class Route(Generic[H]):
     support: str = "full"
     note: str = ""
     processor: str = "admin"
+    check: Callable[[Request], "Response | Parked | Later | None"] | None = None
 
 
 @final
@@ -263,6 +265,8 @@ class Dispatcher:
             remark = f" request type {command.code} not supported"
             return Response(ResponseCode.REQUEST_CODE_NOT_SUPPORTED, remark)
         try:
+            if route.check is not None and (instead := route.check(request)) is not None:
+                return instead
             header = None if route.header is None else from_ext(command.ext, route.header)
             return route.handle(request, header)
         except Diverted as diverted:

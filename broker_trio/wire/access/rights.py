@@ -10,7 +10,7 @@ from typing import Final
 from broker_trio.model.access.policy import Action, Need
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.message import PROPERTY_RETRY_TOPIC
-from broker_trio.model.names import DLQ_PREFIX, RETRY_PREFIX, TBW102
+from broker_trio.model.names import DLQ_PREFIX, RETRY_PREFIX, TBW102, reply_topic
 from broker_trio.wire.bodies.group import decode_group_config, decode_group_config_list
 from broker_trio.wire.bodies.lock import decode_lock_request
 from broker_trio.wire.bodies.topic_config import decode_topic_config_list
@@ -87,11 +87,21 @@ def _send(topic_field: str, properties_field: str) -> Rule:
     return rule
 
 
+def _reply(_command: Command, cluster: str) -> list[Need]:
+    """A reply reaches its requester whatever topic the header names."""
+    return [on_topic(PUB, reply_topic(cluster))]
+
+
 def _route(command: Command, _cluster: str) -> list[Need]:
     topic = str(command.ext.get("topic", ""))
     if topic == TBW102:  # every Java client asks for it, whatever it sends to
         return []
     return [on_topic(READ if topic.startswith(RETRY_PREFIX) else PUB + READ, topic)]
+
+
+def _timers(command: Command, cluster: str) -> list[Need]:
+    topic = command.ext.get("topic")
+    return [on_topic(GET, str(topic)) if topic else on_cluster(GET, cluster)]
 
 
 def _lock(command: Command, _cluster: str) -> list[Need]:
@@ -132,8 +142,9 @@ _ROWS: Final[dict[str, Rule]] = {
     # The handlers of this row ask for rights themselves.
     "VIEW_MESSAGE_BY_ID HEART_BEAT AUTH_GET_USER AUTH_GET_ACL ACCESS": _always(),
     "GET_ROUTEINFO_BY_TOPIC": _route,
-    "SEND_MESSAGE SEND_REPLY_MESSAGE": _send("topic", "properties"),
-    "SEND_MESSAGE_V2 SEND_BATCH_MESSAGE SEND_REPLY_MESSAGE_V2": _send("b", "i"),
+    "SEND_MESSAGE": _send("topic", "properties"),
+    "SEND_MESSAGE_V2 SEND_BATCH_MESSAGE": _send("b", "i"),
+    "SEND_REPLY_MESSAGE SEND_REPLY_MESSAGE_V2": _reply,
     "END_TRANSACTION": _named(PUB, "topic?"),
     "RECALL_MESSAGE": _named(PUB, "topic"),
     "RESUME_CHECK_HALF_MESSAGE": _named(UPDATE, "topic?"),
@@ -173,7 +184,8 @@ _ROWS: Final[dict[str, Rule]] = {
        GET_SYSTEM_TOPIC_LIST_FROM_BROKER GET_UNIT_TOPIC_LIST GET_HAS_UNIT_SUB_TOPIC_LIST
        GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST VIEW_BROKER_STATS_DATA GET_BROKER_CONSUME_STATS
        GET_NAMESRV_CONFIG GET_ALL_PRODUCER_INFO GET_BROKER_HA_STATUS PAIR_STATUS HOST_FACTS
-       """: _cluster(GET),
+       LIST_TRANSACTIONS""": _cluster(GET),
+    "LIST_TIMERS": _timers,
     """PUT_KV_CONFIG DELETE_KV_CONFIG WIPE_WRITE_PERM_OF_BROKER ADD_WRITE_PERM_OF_BROKER
        REGISTER_TOPIC_IN_NAMESRV CLEAN_EXPIRED_CONSUMEQUEUE CLEAN_UNUSED_TOPIC
        DELETE_EXPIRED_COMMITLOG""": _cluster(UPDATE),

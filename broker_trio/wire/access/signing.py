@@ -8,7 +8,7 @@ request code nor the names of the fields nor a time, so only TLS keeps it from b
 
 import hashlib
 from binascii import b2a_base64
-from typing import Final, Literal, final
+from typing import Any, Final, Literal, final
 
 import msgspec
 
@@ -64,8 +64,11 @@ def signed_names(command: Command) -> list[str]:
 
 def signed_fields(command: Command) -> bytes:
     """The part of the header that the signature covers."""
-    values = map(command.ext.__getitem__, signed_names(command))
-    text = "".join([value if type(value) is str else text_of(value) for value in values])
+    values: list[Any] = list(map(command.ext.__getitem__, signed_names(command)))
+    try:
+        text = "".join(values)
+    except TypeError:  # numbers or booleans
+        text = "".join([value if type(value) is str else text_of(value) for value in values])
     return text.encode(errors="surrogatepass")
 
 

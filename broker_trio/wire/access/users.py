@@ -1,8 +1,8 @@
 """Headers and bodies of Apache's requests about users and their policies, 3001 to 3010.
 
-    3001 create, 3002 update   UserHeader, UserInfo       3006, 3007   AclHeader, AclInfo
+    3001 create, 3002 update   UserHeader, UserInfo       3006, 3007   SubjectHeader, AclInfo
     3003 delete                UserHeader                 3008         AclHeader
-    3004 get    ─▶ UserInfo    UserHeader                 3009         AclHeader ─▶ AclInfo
+    3004 get    ─▶ UserInfo    UserHeader                 3009         SubjectHeader ─▶ AclInfo
     3005 list   ─▶ an array    UserListHeader             3010         AclListHeader ─▶ an array
 
 Bodies are JSON, whatever the encoding of the frame's header. The answer to a get is empty if there
@@ -30,10 +30,13 @@ class UserListHeader(Header, frozen=True):
     filter: str | None = None  # a part of the name
 
 
-class AclHeader(Header, frozen=True):
+class SubjectHeader(Header, frozen=True):
+    subject: str = ""
+
+
+class AclHeader(SubjectHeader, frozen=True):
     """A deletion without `resource` deletes all entries; one with it means Custom by default."""
 
-    subject: str = ""
     policy_type: str | None = None
     resource: str | None = None
 

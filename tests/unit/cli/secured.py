@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from broker_trio.access import spreading
 from click.testing import Result
 from msgspec.structs import replace
 
+from broker_trio.access import spreading
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.model.parse.toml import read_toml
 from broker_trio.ops.access.identity import sections_of

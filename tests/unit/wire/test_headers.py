@@ -112,7 +112,7 @@ def struct_of() -> dict[str, dict[int, type[Header]]]:
     by_name = {struct.__name__: struct for struct in Header.__subclasses__()}
     for code, struct in requests.items():
         response = by_name.get(struct.__name__.replace("Request", "Response"))
-        if response is not None:
+        if response is not None and response is not struct:
             responses[code] = response
     return {"request": requests, "response": responses}
 

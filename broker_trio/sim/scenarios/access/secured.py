@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, Final, final
 
 from broker_trio.access.control import AccessControl
+from broker_trio.broker.app import BrokerApp
 from broker_trio.model.access.account import INNER, Account
 from broker_trio.model.access.config import AuthSection
 from broker_trio.model.access.policy import PolicyEntry
@@ -16,6 +17,7 @@ from broker_trio.model.access.secret import Secret, read_secrets
 from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.tls.settings import TlsSection
+from broker_trio.namesrv.app import NameserverApp
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import ByteStream, Connect, RemotingClient, Sign
 from broker_trio.remoting.tls.connect import with_tls
@@ -60,7 +62,7 @@ class SecuredCluster:
     """Clients sign by `client_sign`, and speak TLS if they have a `client_ca`; both may change."""
 
     def __init__(self, cluster: SimCluster, accounts: tuple[Account, ...] = (ADMIN, APP)) -> None:
-        """Only the first nameserver starts with the `accounts`."""
+        """The nameservers start with the `accounts`, and the brokers get them there."""
         self.cluster = cluster
         self.names = [*cluster.nameserver_names, *cluster.broker_names]
         self.client_sign: Sign | None = signer_of(APP)
@@ -77,7 +79,8 @@ class SecuredCluster:
             self.set_modes(name, "enforcing", "enforcing")
         for name in cluster.broker_names:
             cluster.arguments[name]["pair_key"] = b""
-        cluster.arguments[self.names[0]]["accounts"] = accounts
+        for name in cluster.nameserver_names:
+            cluster.arguments[name]["accounts"] = accounts
         cluster.dial = self._dial
 
     def certificate(self, name: str, issuer: str) -> bytes:
@@ -91,8 +94,14 @@ class SecuredCluster:
             "allow_insecure_listen": not auth_mode == tls_mode == "enforcing",
         }
 
+    def app(self, name: str) -> BrokerApp | NameserverApp:
+        return self.cluster.apps.get(name) or self.cluster.nameserver_apps[name]
+
+    def tables_agree(self) -> bool:
+        return len({self.access(name).table.fingerprint for name in self.names}) == 1
+
     def access(self, name: str) -> AccessControl:
-        return (self.cluster.apps.get(name) or self.cluster.nameserver_apps[name]).access
+        return self.app(name).access
 
     def address(self, name: str) -> str:
         return f"{name}:{BROKER_PORT if name in self.cluster.broker_names else NAMESERVER_PORT}"

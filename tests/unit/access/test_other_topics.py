@@ -1,0 +1,92 @@
+"""Delays, timers and transactions give no account a way into a topic that is not its own."""
+
+import json
+
+import pytest
+import trio
+
+from broker_trio.model import names
+from broker_trio.wire.frames.command import Command
+from tests.simulated import simulated
+from tests.unit.access.rig import AS_ADMIN, AS_APP, Line, position_of, send, started
+
+HALF = "TRAN_MSG\x01true\x02PGROUP\x01pg\x02"
+TIMER = "TIMER_DELAY_SEC\x013\x02"
+ELSEWHERE = "REAL_TOPIC\x01payroll\x02REAL_QID\x010\x02"
+
+
+def commit(half, topic="t", number=0):
+    place = {"tranStateTableOffset": half.ext["queueOffset"], "commitLogOffset": position_of(half)}
+    rest = {"producerGroup": "pg", "commitOrRollback": 8, "msgId": f"{number:032X}"}
+    return Command(37, ext={"topic": topic, **place, **rest})
+
+
+def counts(secured):
+    queues = secured.cluster.parts("b0").store.queues
+    return queues.max_offset("t", 0), queues.max_offset("payroll", 0)
+
+
+@pytest.mark.parametrize("kind", ["DELAY\x011\x02", TIMER, HALF], ids=["delay", "timer", "half"])
+@simulated(1)
+async def test_a_send_cannot_name_its_real_topic(world, kind):
+    secured = await started(world)
+    line = await Line.to(secured)
+    await line.ask(AS_ADMIN(send("payroll")))
+    await line.write(*[AS_APP(send("t", n, ELSEWHERE + kind + ELSEWHERE)) for n in range(12)])
+    for number, answer in enumerate(await line.read(12)):
+        if kind == HALF:
+            await line.ask(AS_APP(commit(answer, number=number)))
+    await trio.sleep(6)
+    assert counts(secured) == (12, 1)
+
+
+@simulated(2)
+async def test_nobody_sends_to_the_topics_in_which_messages_wait(world):
+    line = await Line.to(await started(world))
+    for topic in (
+        names.SCHEDULE_TOPIC,
+        names.TIMER_TOPIC,
+        names.TRANS_HALF_TOPIC,
+        names.TRANS_OP_HALF_TOPIC,
+    ):
+        assert (await line.ask(AS_ADMIN(send(topic, more=ELSEWHERE)))).code == 16
+
+
+@simulated(3)
+async def test_a_timer_of_another_topic_cannot_be_recalled(world):
+    secured = await started(world)
+    line = await Line.to(secured)
+    due = f"TIMER_DELIVER_MS\x01{secured.cluster.node('b0').clock.wall_ms() + 4_000}\x02"
+    theirs, ours = [await line.ask(AS_ADMIN(send(topic, more=due))) for topic in ("payroll", "t")]
+    for topic, sent, code in (("payroll", theirs, 16), ("t", theirs, 604), ("t", ours, 0)):
+        recall = Command(370, ext={"topic": topic, "recallHandle": sent.ext["recallHandle"]})
+        assert (await line.ask(AS_APP(recall))).code == code
+    for key in (f"{0:032X}", f"payroll+{0:032X}"):
+        await line.ask(AS_APP(send("t", 1, f"{due}TIMER_DEL_UNIQKEY\x01{key}\x02{ELSEWHERE}")))
+    await trio.sleep(7)
+    assert counts(secured)[1] == 1
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@simulated(4)
+async def test_a_transaction_is_judged_by_its_half_message(world, restarts):
+    secured = await started(world)
+    half = await secured.call("b0", send("payroll", more=HALF), AS_ADMIN)
+    if restarts:  # the half message is then read from the log
+        await secured.cluster.stop("b0")
+        await secured.cluster.up("b0")
+    line = await Line.to(secured)
+    for command in (commit(half), commit(half, ""), Command(323, ext={"msgId": half.ext["msgId"]})):
+        assert "on Topic:payroll" in str((await line.ask(AS_APP(command))).remark)
+    assert counts(secured) == (0, 0)
+
+
+@simulated(5)
+async def test_a_check_goes_only_to_a_producer_that_may_send_to_the_topic(world):
+    line = await Line.to(await started(world))
+    beat = {"clientID": "c@1", "producerDataSet": [{"groupName": "pg"}]}
+    await line.ask(AS_APP(Command(34, body=json.dumps(beat).encode())))
+    for number, topic in enumerate(("payroll", "t")):
+        await line.ask(AS_ADMIN(send(topic, number, HALF)))
+    await line.read(within_s=40)
+    assert {command.ext["topic"] for command in line.asked} == {"t"}

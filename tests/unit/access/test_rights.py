@@ -1,0 +1,84 @@
+"""The rights of each request are Apache's, except for those listed here."""
+
+import json
+
+import pytest
+import trio
+
+from broker_trio.model.codes import RequestCode
+from broker_trio.wire.access.rights import RULES, rule_of
+from broker_trio.wire.frames.command import Command
+from tests.docs.compatibility import dispatchers
+from tests.unit.model.test_codes import spec  # noqa: F401 -- a fixture
+
+BODY = {
+    "consumerGroup": "g",
+    "clientId": "c",
+    "groupName": "g",
+    "groupConfigList": [{"groupName": "g"}, {"groupName": "h"}],
+    "topicConfigList": [{"topicName": "t"}, {"topicName": "%DLQ%g"}],
+}
+OURS = {
+    (33, 34, 46, 106, 3004, 3009, 26_202): "",
+    (105,): "Pub|Sub|Get Topic:t",
+    (29, 30, 31, 32): "Sub|Get Topic:t",
+    (14,): "Sub|Get Topic:t, Sub|Get Group:g",
+    (15,): "Sub|Update Topic:t, Sub|Update Group:g",
+    (35, 36, 41, 42, 309): "Sub Group:g",
+    (38, 203): "Sub|Get Group:g",
+    (18,): "Create Topic:t, Create Group:g",
+    (200,): "Create Group:g",
+    (225,): "Create Group:g, Create Group:h",
+    (324, 325): "Pub Topic:own_REPLY_TOPIC",
+    (26_101,): "Update Topic:t, Update Group:g",
+    (21, 26, 28, 43, 45, 60, 61, 201, 206, 224, 304, 305, 311, 312, 313): "Get Cluster:own",
+    (319, 907, 26_003, 26_100, 26_301): "Get Cluster:own",
+    (26_311,): "Get Topic:t",
+    (306, 316, 329): "Update Cluster:own",
+    (25, 318, 3001, 3002, 3003, 3005, 3006, 3007, 3008, 3010): " administrators",
+    (26_004, 26_005, 26_203): " administrators",
+    (26_001, 26_002, 26_006, 26_201): " the cluster's own programs",
+}
+BY_CODE = {code: text for codes, text in OURS.items() for code in codes}
+
+
+def needs_of(code, **ext):
+    command = Command(code, ext=ext, body=json.dumps(BODY).encode())
+    return [f"{'|'.join(need.actions)} {need.resource}" for need in rule_of(code)(command, "own")]
+
+
+def test_rights_that_are_ours():
+    fields = {"topic": "t", "group": "g", "consumerGroup": "g", "clusterName": "claimed"}
+    assert {code: ", ".join(needs_of(code, **fields)) for code in BY_CODE} == BY_CODE
+
+
+def test_all_other_rights_are_those_of_apache(spec):  # noqa: F811
+    rows = {row["code"]: row for row in spec["request_codes"]}
+    for code in RULES.keys() - BY_CODE.keys():
+        row = rows[code]
+        kinds = {
+            one["name"]: one["resource"] for one in row["request_fields"] if one.get("resource")
+        }
+        actions = "|".join(row["acl"]["actions"]).title()
+        named = kinds or {"own": row["acl"]["resource"]}
+        expected = {f"{actions} {kind.title()}:{name}" for name, kind in named.items()}
+        assert set(needs_of(code, **{name: name for name in kinds})) == expected, code
+
+
+def test_no_route_is_for_administrators_by_oversight():
+    served = {code for table in trio.run(dispatchers).values() for code in table.routes}
+    assert served - RULES.keys() - BY_CODE.keys() == set()
+
+
+@pytest.mark.parametrize(
+    ("code", "ext", "expected"),
+    [
+        (RequestCode.UNREGISTER_CLIENT, {"consumerGroup": ""}, []),
+        (RequestCode.GET_ROUTEINFO_BY_TOPIC, {"topic": "TBW102"}, []),
+        (RequestCode.PULL_MESSAGE, {"topic": "%DLQ%a%b"}, ["Sub Group:a%b", "Sub Group:"]),
+        (RequestCode.SEND_MESSAGE_V2, {"b": "%RETRY%g", "a": "mine"}, ["Sub Group:g"]),
+        (RequestCode.SEND_MESSAGE_V2, {"b": "theirs", "topic": "mine"}, ["Pub Topic:theirs"]),
+    ],
+)
+def test_names_that_are_missing_or_mean_something_else(code, ext, expected):
+    assert needs_of(code, **ext) == expected
