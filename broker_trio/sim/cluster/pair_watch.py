@@ -75,17 +75,19 @@ class PairWatch:
 
     def look(self) -> None:
         """Check all invariants once. Raises `Violation`."""
-        seen = []
+        seen, closed = [], set()
         for name, app in self._apps().items():
             assert app.parts is not None
             assert app.parts.pairing is not None
             seen.append(_Seen(name, app.parts, app.parts.pairing.replica))
+            if app._listeners_closed.is_set():  # its store dispatches all, for no reader is left
+                closed.add(name)
         now = trio.current_time()
         for one in seen:
             self._write_down(one.replica, now)
         self._check_alone(seen, now)
         for one in seen:
-            if one.replica.machine.may_write(now) is None:
+            if one.replica.machine.may_write(now) is None and one.name not in closed:
                 self._check_owner(one, seen)
         for look in self.on_look:
             look()
