@@ -16,6 +16,7 @@ import structlog
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios import crashes, network, plain, resources, retries
+from broker_trio.sim.scenarios.access import migration, partition, rotation
 from broker_trio.sim.scenarios.features import filters, replies
 from broker_trio.sim.scenarios.pair import crashes as pair_crashes
 from broker_trio.sim.scenarios.pair import disks, orders, promises, rules
@@ -62,6 +63,9 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "pair_other_disk": disks.pair_other_disk,
     "pair_sql_filters": filters.pair_sql_filters,
     "pair_replies": replies.pair_replies,
+    "access_migration": migration.access_migration,
+    "access_rotation": rotation.access_rotation,
+    "access_partition": partition.access_partition,
     "pair_auto_faults": faults.pair_auto_faults,
     "pair_auto_courses": courses.pair_auto_courses,
     "pair_auto_variants": variants.pair_auto_variants,

@@ -150,7 +150,14 @@ async def trouble(
     `light`: only two producers, for scenarios that are about refused sends.
     """
     run = PairRun(world, mode_of(world, letters, shift), plant, store, light=light)
-    world.log("mode", run.mode.letter)
+    async with busy(run, on_call=on_call):
+        yield run
+
+
+@asynccontextmanager
+async def busy(run: PairRun, *, on_call: bool) -> AsyncIterator[None]:
+    """Do what `trouble` does, for a pair that the caller has prepared."""
+    run.world.log("mode", run.mode.letter)
     async with trio.open_nursery() as nursery:
         await run.pair.whole()
         nursery.start_soon(run.pair.watch.run)
@@ -162,7 +169,7 @@ async def trouble(
         async with trio.open_nursery() as calls:
             if on_call:
                 calls.start_soon(run.on_call)
-            yield run
+            yield
             calls.cancel_scope.cancel()
         await run.conclude()
         nursery.cancel_scope.cancel()

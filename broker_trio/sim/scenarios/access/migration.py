@@ -1,0 +1,66 @@
+"""Takes a busy pair from open to secured and back, one program after the other."""
+
+from broker_trio.model.codes import RequestCode
+from broker_trio.sim import tls
+from broker_trio.sim.checkers.verdict import PassedRun, Violation
+from broker_trio.sim.cluster.cluster import Plant, sound
+from broker_trio.sim.scenarios.access.run import SPREAD_S, AccessRun
+from broker_trio.sim.scenarios.access.secured import (
+    ADMIN,
+    APP,
+    FIRST_CA,
+    acl_command,
+    signer_of,
+    user_command,
+)
+from broker_trio.sim.scenarios.pair.run import busy, chance
+from broker_trio.sim.time import until
+from broker_trio.sim.world import World
+
+
+async def access_migration(world: World, *, plant: Plant = sound) -> PassedRun:
+    """An open cluster gets accounts and TLS step by step, and loses them again, with kills."""
+    run = AccessRun(world, plant)
+    secured = run.secured
+    secured.client_sign, secured.client_ca = None, b""
+    for name in secured.names:
+        secured.set_modes(name, "disabled", "disabled")
+        run.pair.arguments[name]["accounts"] = ()
+    async with busy(run.load, on_call=False):
+        await _roll(run, "permissive", "permissive")
+        await _give_accounts(run)
+        await _roll(run, "enforcing", "permissive")
+        await _roll(run, "enforcing", "enforcing")
+        await _roll(run, "enforcing", "permissive")
+        await _roll(run, "permissive", "permissive")
+        secured.client_sign, secured.client_ca = None, b""
+        await _roll(run, "disabled", "disabled")
+    return run.load.verdict
+
+
+async def _give_accounts(run: AccessRun) -> None:
+    secured = run.secured
+    if not any(gap.action == "Pub" for gap in secured.access(run.load.master()).audit.gaps()):
+        raise Violation("I34", "the master has noted no gap for producers without an account")
+    for account in (ADMIN, APP):
+        assert account.secret is not None
+        members = {"password": account.secret.reveal(), "user_type": account.type}
+        await run.must(user_command(RequestCode.AUTH_CREATE_USER, account.name, **members))
+        await run.must(acl_command(account.name, *account.entries))
+    secured.client_sign, secured.client_ca = signer_of(APP), tls.authority(FIRST_CA)
+    await until(secured.tables_agree, SPREAD_S)
+    await run.check_served("with accounts")
+
+
+async def _roll(run: AccessRun, auth_mode: str, tls_mode: str) -> None:
+    """Restart each program in the new modes; the roll rests once, with the modes mixed."""
+    when = f"on the way to auth {auth_mode} and tls {tls_mode}"
+    resting_after = run.shuffled()[0]
+    for name in run.shuffled():
+        run.secured.set_modes(name, auth_mode, tls_mode)
+        await run.restart(name)
+        if chance(run.rng, 0.15):
+            await run.restart(run.shuffled()[0])
+        if name == resting_after:
+            await run.check_served(when)
+    await run.check_served(when)

@@ -1,0 +1,93 @@
+"""Changes accounts on both sides of partitions, and checks the tables and what they let in.
+
+I35   all tables are equal 10 s after the last fault, with every new account and no deleted one
+I36   no account reads a message of a topic that it has no right to
+"""
+
+from itertools import product
+from typing import Final
+
+from broker_trio.model.access.policy import PolicyEntry
+from broker_trio.model.access.secret import Secret
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.sim.checkers.verdict import PassedRun, Violation
+from broker_trio.sim.cluster.cluster import Plant, sound
+from broker_trio.sim.cluster.history import AttemptOutcome
+from broker_trio.sim.scenarios.access.run import SPREAD_S, AccessRun
+from broker_trio.sim.scenarios.access.secured import acl_command, user_command
+from broker_trio.sim.scenarios.pair.run import busy, chance
+from broker_trio.sim.time import until
+from broker_trio.sim.world import World
+from broker_trio.wire.access.signing import Signer
+from broker_trio.wire.access.users import CHANGED
+from broker_trio.wire.frames.command import Command
+
+ROUNDS: Final = 2
+CHANGES: Final = 14
+WORD: Final = "the same for all"
+
+
+async def access_partition(world: World, *, plant: Plant = sound) -> PassedRun:
+    """Accounts are made, changed and deleted on both sides of a cut, by clocks that disagree."""
+    run = AccessRun(world, plant)
+    exists = {f"u{number}": True for number in range(4)}
+    for name in run.pair.nameserver_names:
+        run.pair.node(name).clock.step(run.rng.randint(-600_000, 600_000))
+    async with busy(run.load, on_call=False):
+        for name in exists:
+            await run.must(user_command(RequestCode.AUTH_CREATE_USER, name, password=WORD))
+        for _ in range(ROUNDS):
+            names, size = run.shuffled(), run.rng.randint(1, 2)
+            for one, other in product(names[:size], names[size:]):
+                world.network.cut(one, other)
+            for _ in range(CHANGES):
+                await _change(run, exists)
+            world.network.heal_all()
+            await _check_tables(run, exists)
+            await run.check_served("after a partition")
+        await _read_by_position(run)
+    return run.load.verdict
+
+
+async def _change(run: AccessRun, exists: dict[str, bool]) -> None:
+    """Names are never used twice, so a deletion that some program has made is final."""
+    rng, new = run.rng, f"u{len(exists)}"
+    program, name = run.shuffled()[0], rng.choice(list(exists))
+    command = rng.choice(
+        (
+            user_command(RequestCode.AUTH_CREATE_USER, new, password=WORD),
+            user_command(RequestCode.AUTH_UPDATE_USER, name, password=f"{rng.random():.12f}"),
+            user_command(RequestCode.AUTH_DELETE_USER, name),
+            acl_command(name, PolicyEntry(f"Topic:t{rng.randrange(3)}", ("Pub",))),
+        )
+    )
+    answer = await run.as_root(program, command)
+    if answer.ext.get(CHANGED) == "true" and command.code == RequestCode.AUTH_CREATE_USER:
+        exists[new] = True
+    if answer.ext.get(CHANGED) == "true" and command.code == RequestCode.AUTH_DELETE_USER:
+        exists[name] = False
+    if chance(rng, 0.15):
+        await run.pair.end(program, power=program in run.pair.nameserver_names)
+        await run.pair.up(program)
+
+
+async def _check_tables(run: AccessRun, exists: dict[str, bool]) -> None:
+    if not await until(run.secured.tables_agree, SPREAD_S):
+        raise Violation("I35", f"the tables differ {SPREAD_S:g} s after the last fault")
+    table = run.secured.access(run.shuffled()[0]).table
+    for name, wanted in exists.items():
+        if (table.get(name) is not None) != wanted:
+            raise Violation("I35", f"{name} {'is lost' if wanted else 'was deleted and is back'}")
+
+
+async def _read_by_position(run: AccessRun) -> None:
+    """An account asks for another topic's message, and names a topic of its own in the header."""
+    master = run.load.master()
+    await run.as_root(master, user_command(RequestCode.AUTH_CREATE_USER, "other", password=WORD))
+    await run.as_root(master, acl_command("other", PolicyEntry("Topic:own", ("All",))))
+    acked = [sent for sent in run.pair.history.sent if sent.outcome is AttemptOutcome.ACKED]
+    position = run.rng.choice(acked).physical_offset
+    command = Command(RequestCode.VIEW_MESSAGE_BY_ID, ext={"topic": "own", "offset": position})
+    answer = await run.secured.call(master, command, Signer("other", Secret(WORD)))
+    if answer.code != ResponseCode.NO_PERMISSION:
+        raise Violation("I36", f"another topic's message at {position} gives code {answer.code}")

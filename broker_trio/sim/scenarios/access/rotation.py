@@ -1,0 +1,124 @@
+"""Rotates a secret of a busy pair: all accept the new one, all use it, all drop the old one.
+
+Each step is interrupted after some hosts, for long enough that those read their files. Then a
+program restarts and the replicas' connections break, because only new connections prove keys and
+certificates. The seed chooses the inner secret, the pair's key, the CA or an account's secret.
+"""
+
+from collections.abc import Callable
+from itertools import permutations
+from typing import Final
+
+import trio
+
+from broker_trio.model.access.account import Account
+from broker_trio.model.access.secret import Secret
+from broker_trio.model.codes import RequestCode
+from broker_trio.remoting.tls.network import RELOAD_S
+from broker_trio.sim import tls
+from broker_trio.sim.checkers.verdict import PassedRun, Violation
+from broker_trio.sim.cluster.cluster import Plant, sound
+from broker_trio.sim.scenarios.access.run import SPREAD_S, AccessRun
+from broker_trio.sim.scenarios.access.secured import (
+    APP,
+    FIRST_CA,
+    INNER_SECRET,
+    SecuredCluster,
+    signer_of,
+    user_command,
+)
+from broker_trio.sim.scenarios.pair.run import busy
+from broker_trio.sim.world import World
+from broker_trio.wire.access.reports import AccessReport
+from broker_trio.wire.bodies.coding.codec import decode_body
+from broker_trio.wire.frames.command import Command
+
+NEW: Final = b"the second secret or key"
+SECOND_CA: Final = "second CA"
+
+FileChanges = dict[str, bytes]  # an empty content deletes the file
+Steps = Callable[[SecuredCluster, str], list[FileChanges]]
+
+
+def inner_steps(_secured: SecuredCluster, _name: str) -> list[FileChanges]:
+    return [
+        {"inner": b"\n".join(lines)} for lines in ([INNER_SECRET, NEW], [NEW, INNER_SECRET], [NEW])
+    ]
+
+
+def pair_steps(secured: SecuredCluster, _name: str) -> list[FileChanges]:
+    old = secured.cluster.pair_key
+    return [{"next.key": NEW}, {"pair.key": NEW, "next.key": old}, {"next.key": b""}]
+
+
+def ca_steps(secured: SecuredCluster, name: str) -> list[FileChanges]:
+    old, new = tls.authority(FIRST_CA), tls.authority(SECOND_CA)
+    return [{"ca": old + new}, {"certificate": secured.certificate(name, SECOND_CA)}, {"ca": new}]
+
+
+async def access_rotation(world: World, *, plant: Plant = sound) -> PassedRun:
+    """The inner secret, the pair's key, the CA or an account's secret changes, with kills."""
+    run = AccessRun(world, plant)
+    run.secured.client_ca += tls.authority(SECOND_CA)
+    for settings in run.pair.settings.values():
+        settings["next_key_file"] = "next.key"
+    steps = (inner_steps, pair_steps, ca_steps, None)[world.seed % 4]
+    async with busy(run.load, on_call=False):
+        if steps is None:
+            await _rotate_account(run)
+        else:
+            for number in range(3):
+                await _step(run, steps, number)
+        await _interrupt(run, "after the rotation")
+    return run.load.verdict
+
+
+async def _step(run: AccessRun, steps: Steps, number: int) -> None:
+    secured, when = run.secured, f"in step {number + 1}"
+    names = [name for name in run.shuffled() if steps is not pair_steps or name in run.pair.apps]
+    cut = run.rng.randrange(1, len(names))
+    for part in (names[:cut], names[cut:]):
+        before = {name: await _known(run, name) for name in part}
+        for name in part:
+            files = secured.files[name] | steps(secured, name)[number]
+            secured.files[name] = {path: content for path, content in files.items() if content}
+        with trio.move_on_after(RELOAD_S + 5) as waiting:
+            for name in part:
+                while await _known(run, name) == before[name]:  # noqa: ASYNC110 -- as rotate.yml
+                    await trio.sleep(1)
+        if waiting.cancelled_caught:
+            raise Violation("I34", f"{when} not all of {part} read their files")
+        if part[0] == names[0]:
+            await _interrupt(run, when)
+
+
+async def _known(run: AccessRun, name: str) -> dict[str, list[str]]:
+    answer = await run.as_root(name, Command(RequestCode.ACCESS_REPORT))
+    if answer.code:
+        raise Violation("I34", f"{name} refuses root on its own host: {answer.remark}")
+    return decode_body(answer.body, answer.serialize, AccessReport).known
+
+
+async def _interrupt(run: AccessRun, when: str) -> None:
+    for one, other in permutations(run.secured.names, 2):
+        try:
+            stream = await run.secured.app(one).tls.connect(run.secured.address(other))
+        except OSError as error:
+            raise Violation("I34", f"{when} {one} cannot reach {other}: {error}") from error
+        await stream.aclose()
+    run.pair.world.network.reset(*run.pair.broker_names)
+    await run.restart(run.shuffled()[0])
+    await run.check_served(when)
+
+
+async def _rotate_account(run: AccessRun) -> None:
+    assert APP.secret is not None
+    update, new = RequestCode.AUTH_UPDATE_USER, NEW.decode()
+    await run.must(user_command(update, APP.name, password=new, old_password=APP.secret.reveal()))
+    await _interrupt(run, "with two secrets")
+    await trio.sleep(SPREAD_S)
+    if not run.secured.access(run.load.master()).audit.old_secrets[APP.name]:
+        raise Violation("I34", "the master counts no use of the old secret")
+    run.secured.client_sign = signer_of(Account(APP.name, Secret(new)))
+    await trio.sleep(30)  # pulls that were signed with the old secret are held for so long at most
+    await run.must(user_command(update, APP.name, old_password=""))

@@ -1,0 +1,66 @@
+"""Runs a busy pair with accounts, and checks that nobody who belongs is refused (I34)."""
+
+from typing import Final, final
+
+import trio
+
+from broker_trio.model.codes import ResponseCode
+from broker_trio.sim.checkers.verdict import Violation
+from broker_trio.sim.cluster.cluster import Plant
+from broker_trio.sim.cluster.history import AttemptOutcome
+from broker_trio.sim.cluster.pair import mode_of
+from broker_trio.sim.scenarios.access.secured import SecuredCluster
+from broker_trio.sim.scenarios.pair.run import PairRun
+from broker_trio.sim.time import until
+from broker_trio.sim.world import World
+from broker_trio.wire.frames.command import Command
+
+SERVED_S: Final = 60.0
+SPREAD_S: Final = 10.0
+
+
+@final
+class AccessRun:
+    """A synchronous pair and three nameservers, with both modes `enforcing` at first."""
+
+    def __init__(self, world: World, plant: Plant) -> None:
+        self.load = PairRun(world, mode_of(world, "DC", shift=4), plant, None, light=True)
+        del self.load.producers[0]  # these runs are long, and one producer shows every refusal
+        self.pair, self.rng = self.load.pair, self.load.rng
+        self.secured = SecuredCluster(self.pair)
+
+    def shuffled(self) -> list[str]:
+        """All programs in a random order."""
+        return self.rng.sample(self.secured.names, len(self.secured.names))
+
+    async def as_root(self, name: str, command: Command) -> Command:
+        return await self.secured.call(name, command, self.secured.root(name))
+
+    async def must(self, command: Command) -> None:
+        """Have any one program make a change."""
+        answer = await self.as_root(self.shuffled()[0], command)
+        if answer.code != ResponseCode.SUCCESS:
+            raise Violation("I34", f"root's request {command.code} is refused: {answer.remark}")
+
+    async def restart(self, name: str) -> None:
+        """Kill or stop a program, and start it again."""
+        self._check_refusals(name)
+        await self.rng.choice((self.pair.end, self.pair.stop))(name)
+        await self.pair.up(name)
+
+    async def check_served(self, when: str) -> None:
+        """The pair becomes whole and acknowledges sends, and no program has refused a request."""
+        history, began = self.pair.history, trio.current_time()
+        await until(self.pair.is_whole, SERVED_S)
+        before = history.count(AttemptOutcome.ACKED)
+        goes_on = await until(lambda: history.count(AttemptOutcome.ACKED) > before, SERVED_S, 0.2)
+        for name in self.secured.names:
+            self._check_refusals(name)
+        if not goes_on:
+            waited_s = trio.current_time() - began
+            raise Violation("I34", f"{when} no send is acknowledged for {waited_s:.0f} s")
+
+    def _check_refusals(self, name: str) -> None:
+        access = self.secured.access(name)
+        if access.audit.results["refused"]:
+            raise Violation("I34", f"{name} has refused {access.audit.gaps()[-1]}")
