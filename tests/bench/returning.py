@@ -22,6 +22,7 @@ import trio
 
 from broker_trio.broker.takeover import survey
 from broker_trio.model.codes import RequestCode
+from broker_trio.remoting.client import Unreachable
 from broker_trio.runtime.network import RealNetwork
 from broker_trio.wire.bodies.pair import Naming
 from broker_trio.wire.frames.command import Command, Serialize
@@ -74,11 +75,17 @@ async def leave_halfway(ours: peers.Contender, access: Access, count: int) -> di
 
 
 async def come_back(ours: peers.Contender, access: Access, count: int) -> dict[str, float]:
-    served, leases_ms = [], []
+    served, leases_ms, failures = [], [], []
 
     async def one() -> None:
         async with access.client() as client:
-            await send(client, ours.broker)
+            while True:
+                try:
+                    await send(client, ours.broker)
+                    break
+                except Unreachable as error:
+                    failures.append(error.cause)
+                    await trio.sleep(1)
             served.append(trio.current_time())
             await trio.sleep_forever()
 
@@ -99,6 +106,7 @@ async def come_back(ours: peers.Contender, access: Access, count: int) -> dict[s
         "all_served_s": served[-1] - began,
         "loop_late_at_most_ms": 1_000
         * min(bound for bound, seen in lags.items() if seen == max(lags.values())),
+        "failed_attempts": len(failures),
         "lease_left_min_ms": min(leases_ms),
         "broker_cpu_ms_each": 1_000 * cpu_s / count,
         "memory_kib_each": memory / 1_024 / count,
