@@ -46,6 +46,14 @@ def read_file(path: str) -> bytes:
     return content
 
 
+def release_memory() -> None:
+    """Give freed memory back to the system. The C library of GNU keeps it unless it is told so."""
+    import ctypes  # noqa: PLC0415 -- most processes never need it
+
+    if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
+        trim(0)
+
+
 def processors() -> int:
     """The number of processors of the host."""
     return os.cpu_count() or 1

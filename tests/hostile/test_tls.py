@@ -3,6 +3,7 @@
 import gc
 import random
 from contextlib import asynccontextmanager, suppress
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -13,7 +14,7 @@ from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import PROBE, TLS_ONLY, RemotingClient
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.remoting.tls.connect import with_tls
-from broker_trio.runtime.tls.openssl import OpenSslSession
+from broker_trio.runtime import host
 from broker_trio.runtime.tls.stream import HandshakeTurns, TlsStream
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode
@@ -93,22 +94,27 @@ async def test_a_hello_of_a_byte_a_second_is_cut_off(world, tmp_path, mode):
     assert port.app.server.stats.protocol_errors == {"first_frame": 1}
 
 
-@pytest.mark.parametrize("count", [50, pytest.param(1_000, marks=pytest.mark.slow)])
+@pytest.fixture
+def release_memory(monkeypatch):
+    """Counts the calls, while the garbage collector is off: an idle program seldom runs it."""
+    monkeypatch.setattr(host, "release_memory", Mock(wraps=host.release_memory))
+    gc.disable()
+    yield host.release_memory
+    gc.enable()
+
+
+@pytest.mark.parametrize("count", [120, pytest.param(1_000, marks=pytest.mark.slow)])
 @simulated(2)
-async def test_half_handshakes_leave_nothing_behind(world, tmp_path, count):
-    """Whether they send nothing, a part of a hello or all of it, their sessions are freed."""
-
-    def sessions():
-        gc.collect()
-        return sum(type(each) is OpenSslSession for each in gc.get_objects())
-
-    before = sessions()
-    async with attacked(world, tmp_path) as port:
-        for number in range(count):
-            await port.knock(port.hello[: number * 13])
+async def test_half_handshakes_leave_nothing_behind(world, tmp_path, release_memory, count):
+    """They send nothing, a part of a hello or all of it, and then leave or stay."""
+    async with attacked(world, tmp_path, within_s=2 * CLOSED_S) as port:
+        streams = [await port.knock(port.hello[: number * 13]) for number in range(count)]
+        await trio.sleep(1)
+        for stream in streams[1::2]:
+            await stream.aclose()
     assert port.app.tls.handshakes["failed"] == count - 1
-    await trio.sleep(1)
-    assert sessions() <= before
+    assert len(port.app.tls._accepted) <= 2  # those of the good client
+    assert release_memory.called
 
 
 @simulated(3)

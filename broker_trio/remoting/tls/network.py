@@ -5,6 +5,7 @@ on either way.
 """
 
 from typing import Final, final
+from weakref import WeakSet
 
 import structlog
 import trio
@@ -23,6 +24,7 @@ from broker_trio.runtime.tls.stream import HandshakeTurns, TlsStream
 RELOAD_S: Final = 10.0
 REPEAT_S: Final = 60.0  # a line about the same thing is logged no more often
 SAID_MAX: Final = 100  # lines in that time, however many strangers come
+RELEASE_AFTER: Final = 100  # connections fewer than at the peak; OpenSSL held 40 KiB for each
 
 log = structlog.get_logger("tls")
 
@@ -48,6 +50,8 @@ class TlsNetwork:
         self._read_file, self._tls = read_file, tls
         self._contents: tuple[bytes, bytes] | None = None
         self._identity: TlsIdentity | None = None
+        self._accepted: WeakSet[TlsStream] = WeakSet()
+        self._accepted_peak = 0
         self._said: set[tuple[str, str]] = set()
         self._said_until = float("-inf")
         if settings.is_on:
@@ -87,6 +91,8 @@ class TlsNetwork:
         """
         assert self._identity is not None
         stream, result = TlsStream(plain, self._identity.accept()), "failed"
+        self._accepted.add(stream)
+        self._accepted_peak = max(self._accepted_peak, len(self._accepted))
         try:
             await stream.handshake(first, turns)
             result = "ok"
@@ -125,7 +131,7 @@ class TlsNetwork:
         }
 
     async def watch(self, clock: Clock) -> None:
-        """Follow the files until cancelled. Returns at once if TLS is disabled."""
+        """Follow the files and release memory until cancelled; return if TLS is disabled."""
         while self.settings.is_on:
             for role, each in self.first_to_expire().items():
                 if each.expires_s * 1_000 < clock.wall_ms() and self._is_news("expired", role):
@@ -133,6 +139,9 @@ class TlsNetwork:
                     log.error("tls.expired", role=role, since=each.expires, advice=advice)
             await trio.sleep(RELOAD_S)
             self.reload()
+            if self._accepted_peak - len(self._accepted) >= RELEASE_AFTER:
+                self._accepted_peak = len(self._accepted)
+                host.release_memory()
 
     def reload(self) -> None:
         """Use the files if they have changed and are good."""

@@ -4,6 +4,7 @@ A client that speaks the wrong one gets an answer before it is closed. Without o
 its own mistake from a program that is restarting.
 """
 
+from contextlib import suppress
 from typing import Final, final
 
 import trio
@@ -60,7 +61,7 @@ class PortOpening:
             stream = await self._network.accept(plain, first, self._turns)
         except trio.BrokenResourceError:
             await _linger(plain)
-            raise
+            return b""  # an exception would keep the session until the next garbage collection
         connection.secured(stream)
         return await stream.receive_some(HANDSHAKE_READ_BYTES)
 
@@ -88,7 +89,7 @@ async def _refuse(stream: trio.abc.Stream, request: Command | None, remark: str)
 
 async def _linger(stream: trio.abc.Stream) -> None:
     """Let the peer read our last bytes: closing with unread ones would reset the connection."""
-    with trio.move_on_after(LINGER_S):
+    with trio.move_on_after(LINGER_S), suppress(trio.BrokenResourceError):
         if isinstance(stream, trio.abc.HalfCloseableStream):
             await stream.send_eof()
         while await stream.receive_some():
