@@ -62,6 +62,7 @@ class World:
         self.events = 0
         self.tail: deque[tuple[object, ...]] = deque(maxlen=TAIL_MAX)
         self.nodes: dict[str, Node] = {}
+        self.broker_settings: dict[str, object] = {}  # a scenario's own fields of `BrokerConfig`
         self.struck: list[Struck] = []
         self.cells: Cells | None = None  # which cells of the promises this run reaches
         self.calm = False  # after the last fault: kills for the checks are not noted

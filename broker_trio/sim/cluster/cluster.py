@@ -117,7 +117,10 @@ class SimCluster:
             node.disk,
             node.network,
             node.entropy,
-            msgspec.structs.replace(self.broker_config(node), **self.overrides[node.name]),
+            msgspec.structs.replace(
+                msgspec.structs.replace(self.broker_config(node), **self.world.broker_settings),
+                **self.overrides[node.name],
+            ),
             **{"pair_key": self.pair_key, **self.arguments[node.name]},
         )
         await self._serve(node, app)

@@ -17,7 +17,7 @@ from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios import crashes, network, plain, resources, retries
 from broker_trio.sim.scenarios.access import migration, partition, rotation
-from broker_trio.sim.scenarios.features import filters, replies
+from broker_trio.sim.scenarios.features import filters, replies, transactions
 from broker_trio.sim.scenarios.pair import crashes as pair_crashes
 from broker_trio.sim.scenarios.pair import disks, orders, promises, rules
 from broker_trio.sim.scenarios.pair import network as pair_network
@@ -37,6 +37,7 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "long_poll": plain.long_poll,
     "delays": plain.delays,
     "retries": retries.retries,
+    "transactions": transactions.transactions,
     "sql_filters": filters.sql_filters,
     "replies": replies.replies,
     "disk_full": resources.disk_full,
@@ -61,6 +62,7 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "pair_eio": disks.pair_eio,
     "pair_full": disks.pair_full,
     "pair_other_disk": disks.pair_other_disk,
+    "pair_transactions": transactions.pair_transactions,
     "pair_sql_filters": filters.pair_sql_filters,
     "pair_replies": replies.pair_replies,
     "access_migration": migration.access_migration,

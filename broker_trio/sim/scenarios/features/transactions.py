@@ -1,0 +1,195 @@
+"""Runs transactions under faults, with a producer that repeats and contradicts itself (I28).
+
+It sends to any replica, so that decisions are passed on too. It wants an answer to each decision,
+which tells the checker what was acknowledged.
+"""
+
+from dataclasses import dataclass, field
+from typing import Final, final
+
+import trio
+
+from broker_trio.broker.config import TransactionsSection
+from broker_trio.client.connect import Client
+from broker_trio.client.errors import ClientError
+from broker_trio.model.addresses import BROKER_PORT
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.message import SysFlag
+from broker_trio.model.route import MessageQueue
+from broker_trio.remoting.bridge import through
+from broker_trio.remoting.client import RemotingClient, Unreachable
+from broker_trio.sim.checkers.verdict import PassedRun, Violation
+from broker_trio.sim.cluster.cluster import Plant, SimCluster, sound
+from broker_trio.sim.cluster.direct_sender import ANSWER_S
+from broker_trio.sim.scenarios.features.run import (
+    RECEIVER,
+    SENDER,
+    Faults,
+    alone,
+    client_on,
+    in_pair,
+    repeat_during,
+)
+from broker_trio.sim.world import World
+from broker_trio.wire.frames.command import Command, Ext
+
+TOPIC: Final = "paid"
+COMMIT, ROLLBACK = SysFlag.TRANSACTION_COMMIT, SysFlag.TRANSACTION_ROLLBACK
+MINDS: Final = ((COMMIT,), (COMMIT,), (ROLLBACK,), (COMMIT, ROLLBACK))
+PAUSES_S: Final = (0.0, 0.0, 0.5, 3.0)  # before a decision
+HEARTBEAT: Final = b'{"clientID":"c","producerDataSet":[{"groupName":"shop"}]}'
+QUICK: Final = TransactionsSection(timeout_ms=300, check_interval_ms=700, checks_max=3)
+SETTLED_S: Final = 90.0
+
+
+@dataclass
+class SimTransaction:
+    """What the producer tried for one message, and what was acknowledged."""
+
+    mind: tuple[int, ...]  # each of its decisions is one of these
+    is_mute: bool  # it answers no check while faults last
+    is_sending: bool = True
+    halves_acked: int = 0
+    deliveries_max: int = 1
+    tried: set[int] = field(default_factory=set)
+    acked: set[int] = field(default_factory=set)
+
+    def flaw(self, deliveries: int) -> str:
+        """Return what is wrong with so many deliveries once everything is settled, or ""."""
+        if deliveries > self.deliveries_max:
+            return "delivered twice"
+        if deliveries and COMMIT not in self.tried:
+            return "delivered without a commit"
+        if deliveries == self.deliveries_max and ROLLBACK in self.acked:
+            return "delivered after a rollback"
+        is_owed = COMMIT in self.acked or (self.halves_acked and ROLLBACK not in self.tried)
+        return "forgotten" if is_owed and not deliveries else ""
+
+
+@final
+class FickleProducer:
+    """Sends half messages, and decides each never, once or several times."""
+
+    def __init__(self, cluster: SimCluster, tasks: trio.Nursery) -> None:
+        self._cluster, self._tasks, self._rng = cluster, tasks, cluster.world.rng("transactions")
+        self.client = RemotingClient(
+            through(cluster.world.network.boot(SENDER)), on_request=self._asked
+        )
+        self.sent: dict[str, SimTransaction] = {}
+        self.answers_all = False
+
+    async def _ask(self, code: int, ext: Ext, body: bytes = b"") -> Ext | None:
+        """Return the fields of a successful answer from any replica, or None."""
+        address = f"{self._rng.choice(self._cluster.broker_names)}:{BROKER_PORT}"
+        try:
+            with trio.fail_after(ANSWER_S):
+                answer = await self.client.call(address, Command(code, ext=ext, body=body))
+        except (Unreachable, trio.TooSlowError):
+            await self.client.drop(address)
+            return None
+        self._cluster.world.log("transaction", int(code), ext.get("msgId"), answer.code)
+        return answer.ext if answer.code == ResponseCode.SUCCESS else None
+
+    async def beat(self) -> None:
+        await self._ask(RequestCode.HEART_BEAT, {}, HEARTBEAT)
+
+    async def step(self, number: int) -> None:
+        self._tasks.start_soon(self.beat)
+        for letter in "ab":
+            self._tasks.start_soon(self._transact, f"{letter}{number}")
+
+    async def _transact(self, key: str) -> None:
+        rng = self._rng
+        one = self.sent[key] = SimTransaction(rng.choice(MINDS), rng.random() < 0.3)
+        properties = f"UNIQ_KEY\x01{key}\x02TRAN_MSG\x01true\x02PGROUP\x01shop\x02"
+        values = ("shop", TOPIC, "TBW102", "1", "0", "4", "0", "0", properties)
+        header: Ext = dict(zip("abcdefghi", values, strict=True))
+        answers = [
+            await self._ask(RequestCode.SEND_MESSAGE_V2, header, key.encode())
+            for _ in range(rng.choice((1, 1, 2)))
+        ]
+        halves = [answer for answer in answers if answer is not None]
+        one.is_sending, one.halves_acked = False, len(halves)
+        if len(halves) < len(answers):  # a repetition may still arrive after the decision
+            one.deliveries_max = len(answers)
+        for half in halves * rng.randint(0, 2):
+            await trio.sleep(rng.choice(PAUSES_S))
+            offset = int(str(half["msgId"])[-16:], 16)
+            await self._decide(
+                {
+                    "msgId": key,
+                    "tranStateTableOffset": half["queueOffset"],
+                    "commitLogOffset": offset,
+                }
+            )
+
+    def _asked(self, _address: str, check: Command) -> None:
+        one = self.sent[str(check.ext["msgId"])]
+        if not one.is_sending and (self.answers_all or not one.is_mute):
+            self._tasks.start_soon(self._decide, {**check.ext, "fromTransactionCheck": "true"})
+
+    async def _decide(self, half: Ext) -> None:
+        one = self.sent[str(half["msgId"])]
+        decision = self._rng.choice(one.mind)
+        one.tried.add(decision)
+        header: Ext = {**half, "producerGroup": "shop", "commitOrRollback": decision}
+        if await self._ask(RequestCode.END_TRANSACTION, header) is not None:
+            one.acked.add(decision)
+
+
+async def _settle(mq: Client, producer: FickleProducer) -> list[str]:
+    """Resume what was given up until nothing is undecided, and return the delivered keys."""
+    producer.answers_all, problem = True, ""
+    async with mq:
+        with trio.move_on_after(SETTLED_S):
+            while True:
+                await producer.beat()
+                is_sending = any(one.is_sending for one in producer.sent.values())
+                try:
+                    ((name, listed),) = (await mq.admin.transactions.undecided()).all().items()
+                    problem = str(listed.transactions[:3])
+                    for one in listed.transactions:
+                        if one.given_up:
+                            await mq.admin.transactions.resume(one)
+                    await trio.sleep(0.5)
+                    if not listed.transactions and not is_sending:
+                        puller, queue, keys = (
+                            mq.pull("g"),
+                            MessageQueue(TOPIC, name, 0),
+                            list[str](),
+                        )
+                        while found := (await puller.pull(queue, len(keys))).messages:
+                            keys += [message.message_id for message in found]
+                        return keys
+                except ClientError as error:
+                    problem = str(error)
+                    await trio.sleep(0.5)
+    raise Violation("I28", f"not settled {SETTLED_S:g} s after the last fault: {problem}")
+
+
+async def _workload(cluster: SimCluster, faults: Faults) -> None:
+    async def later_faults() -> None:
+        await trio.sleep(cluster.world.rng("checks").uniform(0, 2))  # checks are under way then
+        await faults()
+
+    async with trio.open_nursery() as tasks:
+        producer, operator = FickleProducer(cluster, tasks), client_on(cluster, RECEIVER)
+        async with producer.client:
+            await repeat_during(later_faults, producer.step)
+            delivered = await _settle(operator, producer)
+            tasks.cancel_scope.cancel()
+    for key, one in producer.sent.items():
+        if flaw := one.flaw(delivered.count(key)):
+            raise Violation("I28", f"{flaw}: {key}, {one}")
+
+
+async def transactions(world: World, *, plant: Plant = sound) -> PassedRun:
+    """Transactions at one broker under any fault: the first decision wins."""
+    world.broker_settings["transactions"] = QUICK
+    return await alone(world, plant, _workload)
+
+
+async def pair_transactions(world: World, *, plant: Plant = sound) -> PassedRun:
+    """Transactions at a pair under any fault: the first decision wins over a takeover."""
+    world.broker_settings["transactions"] = QUICK
+    return await in_pair(world, plant, _workload)
