@@ -340,7 +340,9 @@ class BrokerParts:
         routes, gate = self._routes(*self.requests), None
         if self.access is not None:
             routes, gate = self.access.guarded(routes), self.access.gate
-        return Dispatcher(routes, Bursts(self.send, gate).take, RequestCode.SEND_MESSAGE_V2)
+        dispatcher = Dispatcher(routes, Bursts(self.send, gate).take, RequestCode.SEND_MESSAGE_V2)
+        dispatcher.reorder = self.transactions.reorder
+        return dispatcher
 
     def _routes(self, *services: RequestService) -> Iterable[Route[Any]]:
         routes: Iterable[Route[Any]] = (route for one in services for route in one.routes())

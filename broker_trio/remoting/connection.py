@@ -154,7 +154,8 @@ class Connection:
         self.last_active = now
         frames = self._frames
         if data:
-            frames.receive_data(data)
+            reorder = self._dispatcher.reorder
+            frames.receive_data(data if reorder is None or frames.buffered else reorder(data))
         self._feeding = True
         count = 0
         room, long = self._limits.outbound_bytes_max, self._dispatcher.long

@@ -246,6 +246,8 @@ class Dispatcher:
     ) -> None:
         """`burst_code`: the request code under which bursts are counted."""
         self.take_burst, self.burst_code = take_burst, burst_code
+        self.reorder: Callable[[bytes | bytearray], bytes | bytearray] | None = None
+        """May change the order of the frames of a read that begins with a frame."""
         self.routes: dict[int, Route[Any]] = {}
         for route in routes:
             assert route.code not in self.routes, f"two handlers for {route.code.name}"

@@ -147,8 +147,11 @@ class TransactionRequests:
     def _decide(
         self, header: EndTransactionRequestHeader, one: OpenTransaction, draft: Draft
     ) -> None:
-        is_late = one.is_late(self._clock.wall_ms(), self._timeout_ms)
-        if is_late and not header.from_transaction_check:
+        if (
+            one.immune_s is not None
+            and not header.from_transaction_check
+            and self._clock.wall_ms() - one.began_ms > max(one.immune_s * 1_000, self._timeout_ms)
+        ):
             raise Refused(
                 ResponseCode.ILLEGAL_OPERATION,
                 f"CHECK_IMMUNITY_TIME_IN_SECONDS={one.immune_s} is over, so a check will decide",

@@ -53,12 +53,6 @@ class OpenTransaction(msgspec.Struct, gc=False, eq=False):
         wait_ms = timeout_ms if self.immune_s is None else self.immune_s * 1_000
         return not -wait_ms <= now_ms - self.began_ms <= wait_ms
 
-    def is_late(self, now_ms: int, timeout_ms: int) -> bool:
-        """Return whether its immunity is over, after which only a check's answer counts."""
-        if self.immune_s is None:
-            return False
-        return now_ms - self.began_ms > max(self.immune_s * 1_000, timeout_ms)
-
 
 @final
 class OpenTransactions:

@@ -36,6 +36,11 @@ _IMMUNITY: Final = PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS.encode()
 log = structlog.get_logger()
 
 
+def _may_keep(properties: bytes) -> bool:
+    """Whether a commit can use these properties. Else `real_draft` drops the sender's REAL_*."""
+    return b"REAL_" not in properties
+
+
 @final
 class TransactionWriter:
     """Implements `Diversion` for half messages, and stores what becomes of them."""
@@ -72,7 +77,7 @@ class TransactionWriter:
         draft.topic, draft.queue_id = HALVES, 0
         appended = appender.append(draft)
         draft.topic, draft.queue_id, draft.properties = topic, queue_id, own
-        self._open(key, appended.queue_offset, appended.physical_offset, immune_s, draft)
+        self._open(key, appended, immune_s, draft if _may_keep(own) else None)
         return appended, b""
 
     def append_run(
@@ -86,12 +91,15 @@ class TransactionWriter:
         run.properties = [own[n] + real_place(topic, queue_ids[n]) for n in range(count)]
         run.topic, run.queue_ids = HALVES, [0] * count
         begin, size, offsets = appended = appender.append_run(run)
+        ops_from, now_ms = self._store.queues.next_offset(OPS, 0), self._clock.wall_ms()
+        keeps = _may_keep(own[0])
         for n, key in enumerate(keys):
             draft = Draft(
                 topic, queue_ids[n], run.bodies[n], own[n], run.flag, run.sys_flag,
                 run.born_timestamps_ms[n], run.born_host, run.tags_code,
             )  # fmt: skip
-            self._open(key, offsets[n], begin + n * size, immune_s, draft)
+            kept, at = draft if keeps else None, begin + n * size
+            self.table.add(OpenTransaction(key, offsets[n], at, ops_from, now_ms, immune_s, kept))
         return appended, ()
 
     def _accept(self, properties: bytes, uniq_key: bytes, count: int) -> tuple[str, int | None]:
@@ -126,25 +134,16 @@ class TransactionWriter:
         return key
 
     def _open(
-        self,
-        key: TransactionKey,
-        queue_offset: int,
-        physical_offset: int,
-        immune_s: int | None,
-        draft: Draft | None,
+        self, key: TransactionKey, half: Appended, immune_s: int | None, draft: Draft | None
     ) -> None:
-        if draft is not None and b"REAL_" in draft.properties:
-            draft = None  # `real_draft` drops the sender's own REAL_TOPIC and REAL_QID
         ops_from, now_ms = self._store.queues.next_offset(OPS, 0), self._clock.wall_ms()
-        self.table.add(
-            OpenTransaction(key, queue_offset, physical_offset, ops_from, now_ms, immune_s, draft)
-        )
+        offset, at = half.queue_offset, half.physical_offset
+        self.table.add(OpenTransaction(key, offset, at, ops_from, now_ms, immune_s, draft))
 
     def renew(self, half: MessageExt, checks: int) -> None:
         """Store a copy of a half message, which opens its transaction again if it was given up."""
         appended = self._append(records.copy_draft(half, HALVES, checks))
-        key = records.key_of(half)
-        self._open(key, appended.queue_offset, appended.physical_offset, None, None)
+        self._open(records.key_of(half), appended, None, None)
 
     # -- ends -------------------------------------------------------------------------------------
 

@@ -18,9 +18,11 @@ from broker_trio.sim.disk import SimDisk
 from broker_trio.store.index import query
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.frames.command import Command, Serialize
+from broker_trio.wire.frames.serialize import encode
 from broker_trio.wire.headers.transaction import UndecidedTransactions
 from broker_trio.wire.records.properties import format_properties
 from broker_trio.wire.records.record import decode_record, encode_record
+from broker_trio.wire.sends.decisions import decisions_first
 from tests.unit.broker.fakes import SMALL, FakeSession, Producer, running, send_fields
 from tests.unit.broker.test_burst import CODECS, compare, frame
 
@@ -338,6 +340,24 @@ async def test_each_of_a_burst_commits_to_its_queue(autojump_clock, monkeypatch)
             assert await shop.end(place, COMMIT, msgId=one.uniq_key) == 0
         assert shop.bodies() == [b"20", b"24", b"28", b"32", b"36"]
         assert [op.body.count(b",") for op in shop.broker.messages(OPS)] == [8, 8]
+
+
+@pytest.mark.parametrize("serialize", [Serialize.ROCKETMQ, Serialize.JSON])
+async def test_sends_between_decisions_go_in_a_burst(autojump_clock, serialize):
+    """That is how Java's threads write. A read that begins inside a frame is left as it is."""
+    async with opened() as shop:
+        await trio.sleep(0.1)
+        producer, ends = Producer(shop.broker), []
+        for key in "abcdefghij":
+            fields = ending(await shop.half(key, key.encode()), COMMIT)
+            ends.append(encode(Command(37, 1, 2, fields, serialize=serialize)))
+        sends = [frame(n, properties=HALF, serialize=serialize) for n in range(20, 30)]
+        read = b"".join(map(bytes.__add__, sends, ends))
+        for rest in (ends[0][:5], ends[0][:-1], b"\xff" * 20, bytes(20)):
+            assert decisions_first(read + rest) == b"".join((*ends, *sends, rest))
+        producer.send(read + frame(99, body=read)[: -len(read)])
+        producer.send(read)
+        assert (b"".join(shop.bodies()), producer.bursts()) == (b"abcdefghij" + read, 1)
 
 
 async def test_offsets_ahead_of_the_log_hide_no_transaction(autojump_clock, disk):
