@@ -54,6 +54,13 @@ class RecallMessageRequestHeader(Header, frozen=True, kw_only=True):
     bname: str | None = None
 
 
+class RecallMessageResponseHeader(Header, frozen=True, kw_only=True):
+    """Answer to RECALL_MESSAGE."""
+
+    msg_id: str
+    region_id: str | None = msgspec.field(default=None, name="MSG_REGION")
+
+
 class ListTimersRequestHeader(Header, frozen=True, kw_only=True):
     """LIST_TIMERS: the next pending timers in the order of delivery, behind the one named.
 

@@ -21,8 +21,10 @@ from broker_trio.model.hosts import encode_host
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.store import Store
+from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.timers import (
     RecallMessageRequestHeader,
+    RecallMessageResponseHeader,
     decode_handle,
 )
 
@@ -109,7 +111,8 @@ class Recalls:
             timers.events["recalled"] += 1
         self._store.write_out()
         await self._durable(self._store.log.max_offset)
-        return Response(ext={"msgId": message_id, "MSG_REGION": self._config.region_id})
+        fields = RecallMessageResponseHeader(msg_id=message_id, region_id=self._config.region_id)
+        return Response(ext=to_ext(fields))
 
     async def _durable(self, physical_end: int) -> None:
         outcome = AckOutcome.OK

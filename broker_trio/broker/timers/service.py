@@ -32,7 +32,7 @@ from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
 from broker_trio.store.store import Draft, Store
 
-BATCH_MAX: Final = 48
+BATCH_MAX: Final = 32
 FLOOR_LAG_MAX: Final = 1_024  # finished timers that a start may read although none was delivered
 ADOPTED_MAX: Final = 16
 IDLE_S: Final = 3_600.0

@@ -17,7 +17,7 @@ from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios import crashes, network, plain, resources, retries
 from broker_trio.sim.scenarios.access import migration, partition, rotation
-from broker_trio.sim.scenarios.features import filters, replies, transactions
+from broker_trio.sim.scenarios.features import filters, replies, timers, transactions
 from broker_trio.sim.scenarios.pair import crashes as pair_crashes
 from broker_trio.sim.scenarios.pair import disks, orders, promises, rules
 from broker_trio.sim.scenarios.pair import network as pair_network
@@ -38,6 +38,8 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "delays": plain.delays,
     "retries": retries.retries,
     "transactions": transactions.transactions,
+    "timers": timers.timers,
+    "pair_timers": timers.pair_timers,
     "sql_filters": filters.sql_filters,
     "replies": replies.replies,
     "disk_full": resources.disk_full,

@@ -100,8 +100,10 @@ def _route(command: Command, _cluster: str) -> list[Need]:
 
 
 def _timers(command: Command, cluster: str) -> list[Need]:
-    topic = command.ext.get("topic")
-    return [on_topic(GET, str(topic)) if topic else on_cluster(GET, cluster)]
+    """A list shows tags and keys of messages, so the right on the cluster gives only counts."""
+    if topic := command.ext.get("topic"):
+        return [on_topic(GET, str(topic))]
+    return [on_cluster(GET, cluster) if str(command.ext.get("count", 0)) == "0" else ADMINISTRATION]
 
 
 def _lock(command: Command, _cluster: str) -> list[Need]:

@@ -59,9 +59,9 @@ BESIDE_THE_TABLE = {
 }
 # Paging starts at 0 where all three fields are absent.
 OPTIONAL_HERE = {(21, "topicSeq"), (201, "groupSeq")}
-# POP, static topics, recall, access control, cleaning, containers,
+# POP, static topics, access control, cleaning, containers,
 # controllers, acting masters: no header yet.
-NOT_YET = {308, 321, 354, 355, 370, 513, 902, 903, 905, 906, 908}
+NOT_YET = {308, 321, 354, 355, 513, 902, 903, 905, 906, 908}
 NOT_YET_RANGES = ((1000, 4000), (200050, 200152))
 
 SEND = {

@@ -118,6 +118,26 @@ async def test_one_far_timer_keeps_no_memory_for_finished_ones(autojump_clock, m
         assert (index.floor, index.end) == (61, 62)
 
 
+async def test_a_cut_of_the_log_takes_deliveries_and_recalls_back(autojump_clock):
+    """As when a master returns whose last records no slave had, and later leads again."""
+    async with running("timers") as broker:
+        timers, store = broker.parts.timers, broker.store
+        _, handle = timer(broker, 1, b"a"), timer(broker, 9, b"b")
+        common = store.log.max_offset
+        timer(broker, 9, b"cut")
+        await recall(broker, handle)
+        await trio.sleep(4)
+        timers.owns = lambda: False
+        assert (bodies(broker), (await recall(broker, handle)).code) == ([b"a"], 11)
+        await store.replica().cut(common)
+        assert timers.tracker.needed_from() == 0
+        await trio.sleep(9)
+        assert (bodies(broker), pending(broker)) == ([], 2)
+        timers.owns = lambda: True
+        await trio.sleep(2)
+        assert bodies(broker) == [b"a", b"b"]
+
+
 def stored(broker, body, second, **properties):
     """Store a record as Apache's broker does."""
     properties = {"UNIQ_KEY": body.decode(), "REAL_TOPIC": "T", "REAL_QID": "0", **properties}

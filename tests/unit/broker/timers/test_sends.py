@@ -7,9 +7,12 @@ import trio
 
 from broker_trio.broker.config import TimersSection
 from broker_trio.broker.timers.samples import timer_samples
+from broker_trio.model.codes import RequestCode
 from broker_trio.model.message import OUR_PREFER_TIMER
 from broker_trio.model.names import SCHEDULE_TOPIC, TIMER_TOPIC
 from broker_trio.sim.clock import START_MS
+from broker_trio.wire.access import rights
+from broker_trio.wire.frames.command import Command
 from broker_trio.wire.sends.passed import decode_round
 from broker_trio.wire.timers import decode_handle
 from tests.unit.broker.fakes import Producer, running
@@ -161,3 +164,17 @@ async def test_bad_handles_cancel_and_store_nothing(autojump_clock):
         await step(broker, -DAY_MS)
         assert (await recall(broker, old)).code == 604
         assert (pending(broker), broker.store.log.max_offset) == (1, end)
+
+
+@pytest.mark.parametrize(
+    ("fields", "need"),
+    [
+        ({"topic": "T", "count": 5}, rights.on_topic(rights.GET, "T")),
+        ({"count": "0", "key": "k"}, rights.on_cluster(rights.GET, "c")),
+        ({"count": 5}, rights.ADMINISTRATION),
+    ],
+)
+def test_a_list_needs_the_right_to_read_its_topic(fields, need):
+    """The right on the cluster gives only the counts."""
+    code = RequestCode.LIST_TIMERS
+    assert list(rights.rule_of(code)(Command(code, ext=fields), "c")) == [need]
