@@ -1,6 +1,7 @@
 """`broker-trio message`: gets a message by id, finds some by key or time, sends and tracks one."""
 
 import sys
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -22,7 +23,8 @@ from broker_trio.cli.common.output import (
 from broker_trio.cli.common.text_arguments import named_values
 from broker_trio.cli.common.times import When, time_text
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.model.errors import BodyUnreadable
+from broker_trio.client.errors import NoRoute
+from broker_trio.model.errors import BodyUnreadable, ClientError
 from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget, client_of, run
 from broker_trio.ops.errors import Failure
@@ -270,39 +272,82 @@ VERDICTS: Final = {
 @click.option("--topic", type=TopicName(), help="MESSAGE_ID is a unique key of it.")
 @cluster_command
 def track(*, message_id: str, topic: str | None, target: ClusterTarget, as_json: bool) -> None:
-    """Tell which groups have consumed a message."""
+    """Show a message's way from its producer to each group.
 
-    async def work(cluster: Cluster) -> list[dict[str, Any]]:
-        (found, *_) = await by_any_id(cluster, target, message_id, topic)
-        groups = await cluster.admin.topics.groups_of(found.topic)
-        tracks = await cluster.admin.connections.tracks(found, groups)
-        return [
-            {
-                "group": each.group,
-                "verdict": each.verdict,
-                "place": each.place,
-                "queue_id": found.queue_id,
-                "queue_offset": found.queue_offset,
-            }
-            for each in tracks
-        ]
+    The steps are those that clients have traced. The verdicts come from the groups' offsets.
+    """
+    way = run(target, lambda cluster: way_of(cluster, target, message_id, topic))
+    answer(way, partial(print_way, way), as_json=as_json)
 
-    rows = run(target, work)
-    shown = [
+
+async def way_of(
+    cluster: Cluster, target: ClusterTarget, message_id: str, topic: str | None
+) -> dict[str, Any]:
+    """A trace names the topic, and outlasts a message that is not in it. Raises `Failure`."""
+    admin, groups = cluster.admin, []
+    found: list[MessageExt] = []
+    steps, problem = await steps_of(cluster, message_id)
+    if not steps:
+        found = await by_any_id(cluster, target, message_id, topic)
+        if found[0].message_id != message_id:
+            steps, problem = await steps_of(cluster, found[0].message_id)
+    elif topic := topic or next((step["topic"] for step in steps if step["topic"]), None):
+        with suppress(NoRoute):  # the topic may have been deleted since
+            found = await admin.messages.by_key(topic, message_id, unique=True)
+    for first in found[:1]:
+        tracks = await admin.connections.tracks(first, await admin.topics.groups_of(first.topic))
+        place = {"queue_id": first.queue_id, "queue_offset": first.queue_offset}
+        groups = [each._asdict() | place for each in tracks]
+    return {
+        "message_id": message_id,
+        "topic": found[0].topic if found else topic,
+        "stored": bool(found),
+        "steps": steps,
+        "steps_problem": problem,
+        "groups": groups,
+    }
+
+
+async def steps_of(cluster: Cluster, message_id: str) -> tuple[list[dict[str, Any]], str | None]:
+    """The traced steps as JSON, or the reason for which they cannot be read."""
+    try:
+        steps = await cluster.admin.messages.trace(message_id)
+    except ClientError as error:
+        return [], str(error)
+    return [
+        {
+            "at_ms": step.at_ms,
+            "event": step.event,
+            "group": step.group,
+            "attempt": step.retries + 1 if step.delivery_id else None,
+            "took_ms": step.took_ms if step.kind in {"Pub", "SubAfter"} else None,
+            "client": step.client,
+            "topic": step.topic or None,
+        }
+        for step in steps
+    ], None
+
+
+def print_way(way: dict[str, Any]) -> None:
+    names = ("event", "group", "attempt", "took_ms", "client")
+    steps = [(time_text(step["at_ms"]), *(step[name] for name in names)) for step in way["steps"]]
+    why = way["steps_problem"] or "clients write one with message_traces=True or enableMsgTrace"
+    print_table("", (Column("time", "whole"), *names), steps, empty=f"no trace: {why}")
+    groups = [
         (
             row["group"],
             Styled(row["verdict"], VERDICTS[row["verdict"]]),
             row["place"] if row["place"] >= 0 else None,
             row["queue_offset"],
         )
-        for row in rows
+        for row in way["groups"]
     ]
+    empty = "no group consumes its topic"
+    if not way["stored"]:
+        empty = "its topic does not have it now" if way["topic"] else "for verdicts add --topic"
     columns = ("group", Column("verdict", "whole"), "group is at", "message is at")
-    answer(
-        {"message_id": message_id, "groups": rows},
-        lambda: print_table("", columns, shown, empty="no group consumes its topic"),
-        as_json=as_json,
-    )
+    click.echo()
+    print_table("", columns, groups, empty=empty)
 
 
 # -- sending -------------------------------------------------------------------------------------

@@ -126,6 +126,11 @@ class Client:
         session = ClientSession(self.nameservers, self.options)
         await session.__aenter__()
         self._session, self._requester = session, None
+        if self.options.message_traces:
+            from broker_trio.client.trace_writer import TraceWriter  # noqa: PLC0415
+
+            session.traces = TraceWriter(session, self._sender())
+            session.start_soon(session.traces.run)
         return self
 
     async def __aexit__(

@@ -99,6 +99,14 @@ class TransactionUndecided(Event):
 
 
 @dataclass(frozen=True, slots=True)
+class TracesDropped(Event):
+    """So many steps of messages may be missing in the trace topic. The messages are unharmed."""
+
+    count: int
+    cause: str
+
+
+@dataclass(frozen=True, slots=True)
 class Rebalanced(Event):
     """The group's queues were shared anew: this client now consumes these `queues` of the topic."""
 

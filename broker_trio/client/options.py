@@ -86,6 +86,8 @@ class Options:
     """How many events wait for a slow listener before the oldest is dropped."""
     tracing: bool = True
     """Carry W3C trace context in messages' properties, if OpenTelemetry is installed."""
+    message_traces: bool = False
+    """Write each send and delivery to RocketMQ's trace topic, for `broker-trio message track`."""
     on_event: Callable[[Event], None] | None = None
     """Called at once with each event. It must not block and must not raise."""
     connect: Connect = connect_tcp
@@ -178,6 +180,7 @@ class OptionNames(TypedDict, total=False):
     topics_max: int
     events_max: int
     tracing: bool
+    message_traces: bool
     on_event: Callable[[Event], None] | None
     connect: Connect
     wall_ms: Callable[[], int]

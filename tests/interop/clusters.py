@@ -32,6 +32,7 @@ LIKE_OURS: Final = (
     "recallMessageEnable=true",
     "waitTimeMillsInSendQueue=10000",  # a slow machine is no reason to refuse
     "enablePropertyFilter=true",
+    "traceTopicEnable=true",
 )
 _PORTS: Final = random.SystemRandom()
 

@@ -1,11 +1,15 @@
-"""Plants bugs in filters and replies, which their scenarios must find."""
+"""Plants bugs in filters, replies and traces, which their scenarios must find."""
+
+from unittest.mock import AsyncMock
 
 import pytest
 
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.produce.replies import ReplyRelay
+from broker_trio.client.consume.queues.delivered import Outcome, Verdict
 from broker_trio.client.replies import Requester
+from broker_trio.client.trace_writer import TraceWriter
 from broker_trio.model.sql import terms
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.scenarios.catalogue import run
@@ -56,6 +60,15 @@ def replies_go_to_the_first_connection(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Sessions, "producer_session", lambda s, key: first.setdefault(key, find(s, key)))
 
 
+def closing_forgets_the_last_steps(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(TraceWriter, "close", AsyncMock())
+
+
+def a_failure_is_traced_as_handled(patch: pytest.MonkeyPatch) -> None:
+    settled, good = TraceWriter.settled, Outcome(Verdict.ACKNOWLEDGED)
+    patch.setattr(TraceWriter, "settled", lambda writer, step, _: settled(writer, step, good))
+
+
 BUGS = [
     (null_counts_as_false, "sql_filters", "I31.* pass"),
     (a_full_pull_skips_the_rest, "sql_filters", "I31.*did not come"),
@@ -63,6 +76,8 @@ BUGS = [
     (a_reply_goes_to_the_oldest_request, "replies", "I32.*wrong reply"),
     (a_reply_is_confirmed_and_not_pushed, "replies", "I32.*confirmed reply"),
     (replies_go_to_the_first_connection, "replies", "I32.*-1.*without a fault"),
+    (closing_forgets_the_last_steps, "traces", "I33.*missing"),
+    (a_failure_is_traced_as_handled, "traces", "I33.*did not happen"),
 ]
 
 

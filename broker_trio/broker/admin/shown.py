@@ -42,7 +42,7 @@ FIXED: Final[Shown] = {
     "storeType": "default",
     "timerPrecisionMs": 1_000,
     "timerWheelEnable": True,
-    "traceTopicEnable": False,
+    "traceTopicEnable": True,
     "transientStorePoolEnable": False,
     "useServerSideResetOffset": True,
     "useTLS": False,

@@ -49,6 +49,7 @@ def system_topics(cluster: str, broker_name: str, settings: Settings) -> list[To
         (broker_name, 1, RW | Perm.INHERIT),
         (names.OFFSET_MOVED_EVENT, 1, RW),
         (names.SCHEDULE_TOPIC, 18, RW),
+        (names.TRACE_TOPIC, 1, RW),
         (names.reply_topic(cluster), 1, RW),
         (names.TIMER_TOPIC, 1, RW),
         (names.SYNC_MEMBER_PREFIX + broker_name, 1, Perm.INHERIT),

@@ -4,6 +4,7 @@ No group's offsets change: messages are read as group TOOLS_CONSUMER, which ever
 nothing is committed.
 """
 
+from contextlib import suppress
 from typing import Final, NamedTuple, Self, final
 
 from broker_trio.client.admin.asking import ask_each
@@ -11,19 +12,22 @@ from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.problems import ForeignMessageId, NoSuchMessage
 from broker_trio.client.consume.group_calls import GroupCalls
-from broker_trio.client.errors import BrokerRefused
+from broker_trio.client.errors import BodyUnreadable, BrokerRefused
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.hosts import decode_message_id
 from broker_trio.model.message import MessageExt
+from broker_trio.model.names import TRACE_TOPIC
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.headers.query import QueryMessageRequestHeader, ViewMessageRequestHeader
 from broker_trio.wire.records.record import decode_record, decode_records
+from broker_trio.wire.records.traces import TraceStep, decode_steps, in_order
 
 LATEST_MS: Final = (1 << 63) - 1
 TOOL_GROUP: Final = "TOOLS_CONSUMER"  # exists on every broker
 PAGE: Final = 32
+TRACES_MAX: Final = 512  # trace messages that are read for one message
 
 
 class Page(NamedTuple):
@@ -111,6 +115,17 @@ class Messages:
         asked = await ask_each(await self._brokers.readable_of_topic(topic), one)
         found = [each for messages in asked.some().values() for each in messages]
         return sorted(found, key=lambda each: each.store_timestamp_ms)[:count_max]
+
+    async def trace(self, message_id: str) -> list[TraceStep]:
+        """The steps that clients have traced for a producer's message id, in the order of time.
+
+        Raises `NoRoute` if the cluster has no trace topic.
+        """
+        steps: list[TraceStep] = []
+        for found in await self.by_key(TRACE_TOPIC, message_id, count_max=TRACES_MAX):
+            with suppress(BodyUnreadable):  # as `decode_steps` leaves out unreadable steps
+                steps += decode_steps(found.body, found.born_host)
+        return in_order([step for step in steps if step.message_id == message_id])
 
     # -- by place and time ---------------------------------------------------------------------
 

@@ -91,10 +91,11 @@ class Producer:
         within_s: float,
         attempt: int,
     ) -> Receipt:
+        header = self._header(queue, message.properties, message.sys_flag)
         answer = await self._session.calls.ask(
             address,
             RequestCode.SEND_MESSAGE_V2,
-            self._header(queue, message.properties, message.sys_flag),
+            header,
             message.body,
             accept=STORED,
             within_s=within_s,
@@ -102,6 +103,8 @@ class Producer:
         if PASSED_ON in answer.ext:
             self._deliveries.masters.search(message.topic)
         receipt = receipt_of(answer, message, queue, attempt)
+        if self._session.traces is not None:
+            self._session.traces.sent(message, receipt, address, answer, header.born_timestamp)
         if handle := answer.ext.get("recallHandle"):
             return TimerReceipt(*receipt).bound(str(handle), self._recall)
         return receipt
@@ -110,6 +113,8 @@ class Producer:
         """Cancel a timer: see `Client.recall`."""
         calls, group = self._session.calls, self._options.group
         await recall(self._deliveries, calls, group, handle, self._timeout_s(timeout_s))
+        if self._session.traces is not None:
+            self._session.traces.recalled(handle)
 
     async def send_oneway(
         self,
@@ -240,17 +245,22 @@ class Producer:
         async def carry(
             address: str, queue: MessageQueue, within_s: float, attempt: int
         ) -> list[Receipt]:
+            header = self._header(queue, "", 0, batch=True)
             answer = await self._session.calls.ask(
                 address,
                 RequestCode.SEND_BATCH_MESSAGE,
-                self._header(queue, "", 0, batch=True),
+                header,
                 body,
                 accept=STORED,
                 within_s=within_s,
             )
             if PASSED_ON in answer.ext:
                 self._deliveries.masters.search(topic)
-            return receipts_of(answer, piece, queue, attempt)
+            receipts = receipts_of(answer, piece, queue, attempt)
+            if (traces := self._session.traces) is not None:
+                for message, receipt in zip(piece, receipts, strict=True):
+                    traces.sent(message, receipt, address, answer, header.born_timestamp)
+            return receipts
 
         return await self._deliveries.deliver(
             topic, carry, timeout_s=timeout_s, ordering_key=ordering_key, queue=queue

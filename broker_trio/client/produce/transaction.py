@@ -170,6 +170,8 @@ class ClientTransactions:
             self._deciding[header.msg_id] or header, commit_or_rollback=flag
         )
         await self._session.calls.ask(address, RequestCode.END_TRANSACTION, header)
+        if self._session.traces is not None:
+            self._session.traces.decided(address, header)
 
     def _report(self, message_id: str, cause: str) -> None:
         self._session.events.emit(TransactionUndecided(message_id, cause))

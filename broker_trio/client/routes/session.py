@@ -20,7 +20,7 @@ own tasks report failures as events, so that a group comes only from a bug.
 
 from collections.abc import Callable, Coroutine, Sequence
 from types import TracebackType
-from typing import Any, Final, Self, TypeVarTuple, final
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVarTuple, final
 
 import anyio
 
@@ -36,6 +36,9 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.runtime.ambient import fresh_entropy
 from broker_trio.wire.frames.command import Command
+
+if TYPE_CHECKING:
+    from broker_trio.client.trace_writer import TraceWriter
 
 Hook = Callable[[str, Command], Command | None]
 Args = TypeVarTuple("Args")
@@ -69,6 +72,7 @@ class ClientSession:
         self.routes = KnownRoutes(self.nameservers, self.events, options)
         self.heartbeat = Heartbeat(self.client_id, self.calls, self.routes, self.events, options)
         self.routes.on_change = self.heartbeat.routes_changed
+        self.traces: TraceWriter | None = None
         self.tasks = anyio.create_task_group()
         self._outer = anyio.create_task_group()
         self._shield = anyio.CancelScope(shield=True)
@@ -135,6 +139,8 @@ class ClientSession:
     ) -> bool | None:
         """Unregister within `leave_timeout_s`, end every task, close every connection."""
         try:
+            if self.traces is not None:
+                await self.traces.close()
             with anyio.move_on_after(self.options.leave_timeout_s, shield=True):
                 await self.heartbeat.leave()
         finally:

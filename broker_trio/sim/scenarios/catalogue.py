@@ -17,7 +17,7 @@ from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios import crashes, network, plain, resources, retries
 from broker_trio.sim.scenarios.access import migration, partition, rotation
-from broker_trio.sim.scenarios.features import filters, replies, timers, transactions
+from broker_trio.sim.scenarios.features import filters, replies, timers, traces, transactions
 from broker_trio.sim.scenarios.pair import crashes as pair_crashes
 from broker_trio.sim.scenarios.pair import disks, orders, promises, rules
 from broker_trio.sim.scenarios.pair import network as pair_network
@@ -42,6 +42,7 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "pair_timers": timers.pair_timers,
     "sql_filters": filters.sql_filters,
     "replies": replies.replies,
+    "traces": traces.traces,
     "disk_full": resources.disk_full,
     "queues_full": resources.queues_full,
     "overload": resources.overload,
@@ -70,6 +71,7 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "access_migration": migration.access_migration,
     "access_rotation": rotation.access_rotation,
     "access_partition": partition.access_partition,
+    "pair_traces": traces.pair_traces,
     "pair_auto_faults": faults.pair_auto_faults,
     "pair_auto_courses": courses.pair_auto_courses,
     "pair_auto_variants": variants.pair_auto_variants,

@@ -123,6 +123,7 @@ public class Scenarios {
             case "pull": return pull(w[1], w[2], opt);
             case "evaluate": return Filters.evaluate(opt);
             case "request": return Replies.request(w[1], w[2], opt);
+            case "traced": return traced(w[1], opt);
             case "lite": return lite(w[1], w[2], opt);
             case "query": return query(w[1], opt);
             case "offsets": return offsets(w[1], opt);
@@ -135,6 +136,7 @@ public class Scenarios {
     static void configure(ClientConfig c, Map<String, String> opt) {
         c.setNamesrvAddr(opt.get("namesrv"));
         c.setInstanceName("interop" + System.nanoTime());
+        c.setEnableTrace(opt.containsKey("trace"));
         if (opt.containsKey("defaults")) return;
         c.setPollNameServerInterval(1000);
         c.setHeartbeatBrokerInterval(1000);
@@ -338,6 +340,14 @@ public class Scenarios {
         c.start();
         CONSUMERS.put(name, c);
         return Map.of("started", name);
+    }
+
+    /** traced TOPIC trace=: the id of one message, whose producer stays to write its trace. */
+    static Object traced(String topic, Map<String, String> opt) throws Exception {
+        DefaultMQProducer p = new DefaultMQProducer("traced_producer");
+        configure(p, opt);
+        p.start();
+        return p.send(new Message(topic, new byte[] {'j'}), 20000).getMsgId();
     }
 
     /** got NAME [count=N] [ms=]: what the consumer received, once that is N messages or the time is over. */

@@ -218,6 +218,7 @@ METHODS: dict[str, Call] = {
     "Messages.by_id": lambda s: s.admin.messages.by_id(s.offset_id),
     "Messages.place_of": lambda s: s.admin.messages.place_of(s.offset_id),
     "Messages.by_key": lambda s: s.admin.messages.by_key(TOPIC, "k"),
+    "Messages.trace": lambda s: s.admin.messages.trace("k"),
     "Messages.read": lambda s: s.admin.messages.read(QUEUE, s.address, 0),
     "Messages.newest": lambda s: s.admin.messages.newest(TOPIC, 2),
     "Messages.by_time": lambda s: s.admin.messages.by_time(TOPIC, 0, 1 << 50, 10),

@@ -12,7 +12,7 @@ cancelled, it cannot be sent back: it stays unresolved, and another member gets 
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
 import anyio
 import anyio.lowlevel
@@ -27,6 +27,9 @@ from broker_trio.client.errors import ClientError
 from broker_trio.client.produce.tracing import tracing_of
 from broker_trio.model.message import DELAY_LEVELS_S
 from broker_trio.model.route import MessageQueue
+
+if TYPE_CHECKING:
+    from broker_trio.wire.records.traces import TraceStep
 
 LOOK_S: Final = 1.0
 YIELD_EVERY: Final = 16  # messages that are handed out at once before other tasks get a turn
@@ -44,6 +47,8 @@ class InFlightMessages:
         self._tracing = tracing_of(session.client_id, wanted=session.options.tracing)
         self._span = None if self._tracing is None else self._around
         self._out: dict[int, Delivered] = {}
+        self._traces = session.traces
+        self._traced: dict[int, TraceStep] = {}  # for some of `_out`, under the same keys
         self._full = False  # whether a task waits because of `concurrency`
         self._closed = False
         self._handed = 0
@@ -65,7 +70,7 @@ class InFlightMessages:
             taken = member.inbox.take(anyio.current_time())
             if taken is not None:
                 message = Delivered(taken.source, taken.held, self.settle, self._span)
-                self._out[id(message)] = message
+                self._hand_out(message)
                 return message
             await member.wait(member.inbox.wake_at())
         raise StopAsyncIteration
@@ -103,8 +108,13 @@ class InFlightMessages:
         now = anyio.current_time()
         while not self._closed and len(found) < size and (taken := self._member.inbox.take(now)):
             found.append(Delivered(taken.source, taken.held, self.settle))
-        self._out.update((id(message), message) for message in found)
+            self._hand_out(found[-1])
         return found
+
+    def _hand_out(self, message: Delivered) -> None:
+        self._out[id(message)] = message
+        if self._traces and (step := self._traces.received(self._member.group, message)):
+            self._traced[id(message)] = step
 
     def _around(self, message: Delivered) -> AbstractContextManager[None]:
         """The tracing span of a message's handling, a child of the one in which it was sent."""
@@ -137,6 +147,8 @@ class InFlightMessages:
         return dropped
 
     def _settled(self, message: Delivered, outcome: Outcome) -> None:
+        if self._traces and (step := self._traced.pop(id(message), None)):
+            self._traces.settled(step, outcome)
         source, offset = message.source, message.queue_offset
         if outcome.verdict is Verdict.ACKNOWLEDGED:
             source.resolve(offset)

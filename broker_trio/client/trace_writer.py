@@ -1,0 +1,203 @@
+"""Writes the steps of a client's messages to the trace topic, with the option `message_traces`.
+
+Steps are collected and sent in the background, so no send and no handler waits or fails for them.
+Those that cannot be kept or stored are reported by the event `TracesDropped`.
+"""
+
+from collections import deque
+from typing import TYPE_CHECKING, Final, final
+
+import anyio
+import msgspec
+
+from broker_trio.client.consume.queues.delivered import Delivered, Outcome, Verdict
+from broker_trio.client.errors import ClientError
+from broker_trio.client.events import TracesDropped
+from broker_trio.client.produce.message import OutgoingMessage
+from broker_trio.client.produce.receipt import Receipt
+from broker_trio.model.message import (
+    PROPERTY_DELAY,
+    PROPERTY_KEYS,
+    PROPERTY_MSG_REGION,
+    PROPERTY_TAGS,
+    PROPERTY_TRACE_ON,
+    PROPERTY_TRAN_MSG,
+    SysFlag,
+)
+from broker_trio.model.names import TRACE_TOPIC
+from broker_trio.wire.frames.command import Command
+from broker_trio.wire.headers.transaction import EndTransactionRequestHeader
+from broker_trio.wire.records import traces
+from broker_trio.wire.records.properties import parse_properties
+from broker_trio.wire.records.traces import TraceStep
+from broker_trio.wire.timers import decode_handle
+
+if TYPE_CHECKING:
+    from broker_trio.client.produce.producer import Producer
+    from broker_trio.client.routes.session import ClientSession
+
+COLLECT_S: Final = 0.2
+WAITING_BYTES_MAX: Final = 4 << 20
+BODY_BYTES_MAX: Final = 24 << 10  # so that the keys of its steps fit into the properties
+
+
+@final
+class TraceWriter:
+    """The steps of one client that are not stored yet."""
+
+    def __init__(self, session: "ClientSession", producer: "Producer") -> None:
+        self._session, self._producer = session, producer
+        self._waiting: deque[tuple[bytes, list[str]]] = deque()
+        self._waiting_bytes = self._overflowed = 0
+        self._some, self._writing = anyio.Event(), anyio.Lock()
+
+    # ---- steps
+
+    def sent(
+        self,
+        message: OutgoingMessage,
+        receipt: Receipt,
+        address: str,
+        answer: Command,
+        began_ms: int,
+    ) -> None:
+        if message.topic == TRACE_TOPIC or answer.ext.get(PROPERTY_TRACE_ON) == "false":
+            return
+        properties, kind = parse_properties(message.properties), traces.NORMAL
+        if PROPERTY_TRAN_MSG in properties:
+            kind = traces.HALF
+        elif PROPERTY_DELAY in properties or "recallHandle" in answer.ext:
+            kind = traces.DELAYED
+        step = TraceStep(
+            kind="Pub",
+            message_id=message.message_id,
+            at_ms=began_ms,
+            region=str(answer.ext.get(PROPERTY_MSG_REGION, "")),
+            group=self._session.options.group,
+            topic=message.topic,
+            tag=properties.get(PROPERTY_TAGS, ""),
+            keys=properties.get(PROPERTY_KEYS, ""),
+            broker=address,
+            size=len(message.body),
+            took_ms=self._ms_since(began_ms),
+            message_type=kind,
+            offset_message_id=receipt.offset_message_id,
+            success=receipt.complete,
+        )
+        self._add(step)
+
+    def decided(self, address: str, header: EndTransactionRequestHeader) -> None:
+        commit = header.commit_or_rollback == SysFlag.TRANSACTION_COMMIT
+        step = TraceStep(
+            kind="EndTransaction",
+            message_id=header.msg_id,
+            at_ms=self._session.wall_ms(),
+            group=header.producer_group,
+            topic=header.topic or "",
+            broker=address,
+            message_type=traces.COMMITTED,
+            transaction_id=header.transaction_id or "",
+            decision="COMMIT_MESSAGE" if commit else "ROLLBACK_MESSAGE",
+            by_check=header.from_transaction_check,
+        )
+        self._add(step)
+
+    def recalled(self, handle: str) -> None:
+        timer = decode_handle(handle)
+        topic, key = timer.topic, timer.key.decode(errors="replace")
+        now_ms, group = self._session.wall_ms(), self._session.options.group
+        self._add(TraceStep(kind="Recall", message_id=key, at_ms=now_ms, group=group, topic=topic))
+
+    def received(self, group: str, message: Delivered) -> TraceStep | None:
+        """Returns the step for `settled`, or None if the message is not to be traced."""
+        properties = message.properties
+        if message.topic == TRACE_TOPIC or properties.get(PROPERTY_TRACE_ON) == "false":
+            return None
+        step = TraceStep(
+            kind="SubBefore",
+            message_id=message.message_id,
+            at_ms=self._session.wall_ms(),
+            region=properties.get(PROPERTY_MSG_REGION, ""),
+            group=group,
+            keys=properties.get(PROPERTY_KEYS, ""),
+            delivery_id=f"{self._session.entropy.getrandbits(64):016X}",
+            retries=message.attempt - 1,
+        )
+        self._add(step)
+        return step
+
+    def settled(self, received: TraceStep, outcome: Outcome) -> None:
+        success = outcome.verdict is Verdict.ACKNOWLEDGED
+        failure = traces.DECLINED if outcome.error is None else traces.RAISED
+        step = msgspec.structs.replace(
+            received,
+            kind="SubAfter",
+            at_ms=self._session.wall_ms(),
+            took_ms=self._ms_since(received.at_ms),
+            success=success,
+            result_code=traces.HANDLED if success else failure,
+        )
+        self._add(step)
+
+    def _ms_since(self, began_ms: int) -> int:
+        """Apache's tools read 32 bits, and the clock may have stepped."""
+        return min(max(self._session.wall_ms() - began_ms, 0), 2**31 - 1)
+
+    def _add(self, step: TraceStep) -> None:
+        if self._waiting_bytes >= WAITING_BYTES_MAX:
+            self._overflowed += 1
+            return
+        encoded = traces.encode_step(step)
+        self._waiting.append((encoded, traces.keys_of(step)))
+        self._waiting_bytes += len(encoded)
+        self._some.set()
+
+    # ---- writing
+
+    async def run(self) -> None:
+        """Write steps shortly after they come, until cancelled."""
+        while True:
+            await self._some.wait()
+            await anyio.sleep(COLLECT_S)
+            self._some = anyio.Event()
+            await self._write_waiting()
+
+    async def close(self) -> None:
+        """Write the rest within `leave_timeout_s`, also while the program is being cancelled."""
+        with anyio.move_on_after(self._session.options.leave_timeout_s, shield=True):
+            await self._write_waiting()
+        self._report(len(self._waiting) + self._overflowed, "the client was closed")
+
+    async def _write_waiting(self) -> None:
+        """Steps that come meanwhile wait for the next call, so that they share a message."""
+        async with self._writing:
+            left = len(self._waiting)
+            while left > 0:
+                left -= await self._write_one()
+                overflowed, self._overflowed = self._overflowed, 0
+                self._report(overflowed, f"{WAITING_BYTES_MAX} bytes of steps were waiting")
+
+    async def _write_one(self) -> int:
+        """Send one trace message, and return the number of its steps."""
+        limit = min(BODY_BYTES_MAX, self._session.options.body_bytes_max)
+        body, keys, count = bytearray(), set[str](), 0
+        for encoded, found_by in self._waiting:
+            if body and len(body) + len(encoded) > limit:
+                break
+            body += encoded
+            keys.update(found_by)
+            count += 1
+        try:
+            receipt = await self._producer.send(TRACE_TOPIC, bytes(body), keys=sorted(keys))
+            if not receipt.complete:
+                self._report(count, f"the broker answered {receipt.status}")
+        except ClientError as error:
+            self._report(count, str(error))
+        for _ in range(count):
+            self._waiting.popleft()
+        self._waiting_bytes -= len(body)
+        return count
+
+    def _report(self, count: int, cause: str) -> None:
+        if count:
+            self._session.events.emit(TracesDropped(count, cause))

@@ -1,0 +1,59 @@
+"""`message track` with traces, and `consume --sql`, against a real broker."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from broker_trio import sql
+from broker_trio.client import blocking
+
+from .live import Live, live
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Live]:
+    with live() as running:
+        yield running
+
+
+def test_track_shows_the_way_to_each_group(cluster: Live) -> None:
+    """Either id is enough. One group rejects the message, and another's filter leaves it out."""
+    with blocking.connect(cluster.nameservers, group="shop", message_traces=True) as mq:
+        receipt = mq.send("orders", "pen", properties={"price": "3"})
+        with (
+            mq.subscribe("orders", group="bill", start="first") as got,
+            got.handling(next(got)) as one,
+        ):
+            one.reject()
+    with (
+        blocking.connect(cluster.nameservers) as mq,
+        mq.subscribe("orders", group="vip", filter=sql("price > 10")),
+    ):
+        for given in (receipt.message_id, receipt.offset_message_id):
+            way = cluster.json("message", "track", given)
+            steps = [(step["group"], step["event"], step["attempt"]) for step in way["steps"]]
+            assert steps == [("shop", "sent", None), ("bill", "received", 1), ("bill", "failed", 1)]
+            verdicts = {row["group"]: row["verdict"] for row in way["groups"]}
+            assert verdicts == {"bill": "consumed", "vip": "filtered out"}
+        shown = cluster.run("message", "track", receipt.message_id).stdout
+    assert shown.index("sent") < shown.index("failed") < shown.index("filtered out")
+
+
+def test_track_says_what_is_not_there(cluster: Live) -> None:
+    """A recalled timer has only a trace, and an untraced message only verdicts."""
+    with blocking.connect(cluster.nameservers, message_traces=True) as mq:
+        receipt = mq.send("later", "x", delay=1_000)
+        mq.wait(receipt.recall)
+    shown = cluster.run("message", "track", receipt.message_id).stdout
+    assert shown.index("recalled") < shown.index("its topic does not have it")
+    plain = cluster.json("message", "send", "later", "y")["offset_message_id"]
+    assert "no trace: clients write one" in cluster.run("message", "track", plain).stdout
+
+
+def test_consume_selects_by_sql(cluster: Live) -> None:
+    """A mistake is named, and tags and SQL exclude each other."""
+    for price in ("3", "40"):
+        cluster.run("message", "send", "offers", price, "--property", f"price={price}")
+    assert cluster.run("consume", "offers", "--from-first", "--sql", "price > 10").stdout == "40\n"
+    assert "write <>" in cluster.run("consume", "offers", "--sql", "a != 1", code=None).stderr
+    assert "TAGS" in cluster.run("consume", "offers", "--sql", "a", "--tag", "b", code=2).stderr
