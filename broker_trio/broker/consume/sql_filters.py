@@ -21,7 +21,7 @@ from broker_trio.store.log.reader import GetResult, StoreReader
 from broker_trio.store.log.sieve import WORK_MAX, Sieve, work_of
 from broker_trio.wire.bodies.client import decode_check_client_config
 
-KEPT_MAX: Final = 4_096  # compiled filters; a dropped one is compiled again when it is needed
+KEPT_MAX: Final = 1_024  # compiled filters; a dropped one is compiled again when it is needed
 KEPT_CHARACTERS_MAX: Final = 256 << 10
 COMPILE_WORK: Final = 400  # for each character, and for 100 more
 WORK_PER_S: Final = 400_000_000

@@ -44,53 +44,70 @@ class Sieve:
         self.topic, self.queue_id, self.next_offset = topic, queue_id, offset
         self.window = b""
         self.work = 0
+        self._room = 0  # bytes that the answer may still take
         self.found: list[tuple[int, int, bytes]] = []  # queue offset, physical offset, record
         self.damaged: list[int] = []  # physical offsets
 
     def reads(self, units: bytes, limits: ReadLimits, log_min: int) -> Iterator[tuple[int, int]]:
         """Yield the position and size of each read; the caller puts its bytes into `window`."""
-        if not units:
-            return
-        last_end = sum(UNIT.unpack_from(units, len(units) - UNIT.size)[:2])
-        matches, found, length_of = self._selector.matches, self.found, _LENGTH.unpack_from
-        weight, lengths = self._selector.operators + 1, 4 + len(topic_field(self.topic)) + 2
-        count_max, room = limits
-        data, base, filled = b"", 0, 0
-        for position, size, _ in UNIT.iter_unpack(units):
-            if size <= 0 or self.work > WORK_MAX or (size > room and found):
+        rest, self._room = memoryview(units), limits.size
+        while rest and self._room > 0 and self.work <= WORK_MAX:
+            position, size, _ = UNIT.unpack_from(rest)
+            count = 1
+            if position >= log_min and 0 < size != PRE_BLANK_SIZE:
+                yield position, _read_size(rest)
+                self.work += READ_WORK + len(self.window) // 8
+                count = self._test_window(rest, position, limits.records)
+            elif size <= 0:
                 return
-            self.next_offset += 1
+            self.next_offset += count
+            rest = rest[count * UNIT.size :]
+
+    def _test_window(self, units: memoryview, base: int, count_max: int) -> int:
+        """Test the first record and those that came with it; return how many are dealt with."""
+        data, filled, found = self.window, len(self.window), self.found
+        matches, length_of = self._selector.matches, _LENGTH.unpack_from
+        weight, lengths = self._selector.operators + 1, 4 + len(topic_field(self.topic)) + 2
+        budget = left = max(WORK_MAX - self.work, 0) // weight  # as `work_of` counts
+        count = 0
+        for position, size, _ in UNIT.iter_unpack(units):
             at = position - base
-            if at < 0 or at + size > filled:
-                if position < log_min or size == PRE_BLANK_SIZE:
-                    continue
-                yield position, _read_size(size, last_end - position, len(units) // UNIT.size)
-                data, base, filled, at = self.window, position, len(self.window), 0
-                self.work += READ_WORK + filled // 8
             begin = end = at + size
-            if size > _HEAD_BYTES_MAX and end <= filled:
+            if end <= filled and size > _HEAD_BYTES_MAX and at >= 0 and left >= 0:
                 begin = at + _LENGTH_AT[data[at + _FLAG_AT]]
                 begin += length_of(data, begin)[0] + lengths
-            if begin < end and data[begin - 1] == (end - begin) & 0xFF:
-                self.work += weight * (end - begin + RECORD_WORK)  # `work_of`, without the call
+            elif count:
+                break
+            if (length := end - begin) > 0 and data[begin - 1] == length & 0xFF:
+                left -= length + RECORD_WORK
                 is_match = matches(data[begin:end])
             else:
+                left -= size + READ_WORK
                 is_match = self._matches_unusual(data[at:end], position)
             if is_match:
-                found.append((self.next_offset - 1, position, data[at:end]))
-                room = room - size if len(found) < count_max else 0
+                self._room -= size
+                if found and self._room < 0:
+                    break
+                found.append((self.next_offset + count, position, data[at:end]))
+                if len(found) == count_max:
+                    self._room = filled = 0  # ends both loops
+            count += 1
+        self.work += weight * (budget - left)
+        return count
 
     def _matches_unusual(self, record: bytes, position: int) -> bool:
         """Test a record that is tiny, has no properties, is damaged or was deleted meanwhile."""
         info = check_record(record, 0, position)
         if isinstance(info, RecordInfo):
-            self.work += READ_WORK + work_of(self._selector, len(info.properties))
             return self._selector.matches(info.properties)
         if record:
             self.damaged.append(position)
         return False
 
 
-def _read_size(size: int, rest: int, count: int) -> int:
-    """The bytes to read for a record, if up to `count` records lie within the next `rest`."""
-    return max(size, min(rest, WINDOW_BYTES)) if rest <= count * CLOSE_BYTES else size
+def _read_size(units: memoryview) -> int:
+    """The bytes to read for the first of these units, and for those close behind it."""
+    position, size, _ = UNIT.unpack_from(units)
+    span = sum(UNIT.unpack_from(units, len(units) - UNIT.size)[:2]) - position
+    is_close = span <= len(units) // UNIT.size * CLOSE_BYTES
+    return int(max(size, min(span, WINDOW_BYTES)) if is_close else size)
