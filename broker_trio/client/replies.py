@@ -126,7 +126,7 @@ class Requester:
         """Be known at this broker before the request is, and soon at the cluster's others."""
         route = self._session.routes.known(queue.topic)
         for broker in () if route is None else route.broker_datas:
-            if broker.cluster not in self._clusters:
+            if broker.cluster not in self._clusters and not self._session.is_closed:
                 self._clusters.add(broker.cluster)
                 self._session.start_soon(self._find_brokers, broker.cluster)
         await self._session.heartbeat.register_producer(address, within_s)

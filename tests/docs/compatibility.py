@@ -130,6 +130,16 @@ CHOICES: Final = (
         "it comes by the broker's, so that no running transaction is checked early",
     ),
     (
+        "a pull carries an SQL92 filter that does not compile",
+        "it gets every message",
+        "23, so that a mistake does not go unnoticed",
+    ),
+    (
+        "a broker starts",
+        "it has `RMQ_SYS_TRACE_TOPIC` only with `traceTopicEnable`",
+        "it always has it, so that [traces](client/traces.md) need no setting of brokers",
+    ),
+    (
         "client ids of one connection",
         "as many as come",
         "64, then heartbeats are refused with 29: each member of a group costs the others. A proxy "

@@ -47,6 +47,13 @@ _BROKER: dict[str, dict[str, str]] = {
     "send, empty body": {"code": "13, MESSAGE_ILLEGAL; Apache falls over it (1)"},
     **dict.fromkeys(["pull, found", "pull, two", "pull, one tag of two"], FOUND),
     "pull, SQL92 matches": FOUND,
+    "pull, broken SQL92": dict.fromkeys(
+        [
+            "code", "body", *PULLED, "ext.minOffset", "ext.maxOffset", "ext.nextBeginOffset",
+            "ext.suggestWhichBrokerId",
+        ],
+        "23 with the cause; Apache ignores the filter and returns every message",
+    ),
     **dict.fromkeys(["pull, by registration", "pull, lite", "pull, SQL92"], PULLED),
     **dict.fromkeys(
         [

@@ -1,19 +1,21 @@
 """Request and reply between the Java, Go and Python clients, at our broker and at Apache's."""
 
 import subprocess
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
 
-from broker_trio import NoReply
+from broker_trio import NoReply, sql
 from broker_trio.client import blocking
 from tests.interop.clusters import Cluster
 from tests.interop.driver import Driver
 from tests.interop.go_programs import go_program
 
 LARGE = "compressed" * 1_000
+REPLIES = "DefaultCluster_REPLY_TOPIC"
 SECONDS = 45.0
 
 
@@ -40,8 +42,8 @@ def python(cluster: Cluster, _driver: Driver, topic: str) -> Iterator[None]:
     def serve() -> None:
         for request in requests:
             with requests.handling(request):
-                if not mq.reply(request, b"python:" + request.body):
-                    request.retry(1)  # on a busy machine Go's requester registers very late
+                while not mq.reply(request, b"python:" + request.body):
+                    time.sleep(0.5)  # on a busy machine Go's requester registers very late
 
     with (
         ThreadPoolExecutor() as threads,
@@ -84,9 +86,11 @@ def test_a_reply_to_a_requester_that_left_is_only_stored(
         mq.subscribe(topic, group=group, start="first") as messages,
     ):
         request = next(message for message in messages if message.is_request)
-        assert mq.reply(request, topic) is False
-        with mq.subscribe("DefaultCluster_REPLY_TOPIC", group=f"{group}-2", start="first") as all_:
-            copy = next(each.record for each in all_ if each.record.stored_body == topic.encode())
+        assert mq.reply(request, topic, properties={"last": "yes"}) is False
+        with mq.subscribe(
+            REPLIES, group=f"{group}-2", filter=sql("last = 'yes'"), start="first"
+        ) as got:
+            copy = next(got).record
     names = {"CORRELATION_ID", "REPLY_TO_CLIENT", "TTL", "MSG_TYPE", "UNIQ_KEY"}
-    names |= {"MSG_REGION", "TRACE_ON"}
+    names |= {"MSG_REGION", "TRACE_ON", "last"}
     assert (set(copy.properties), copy.queue_id, copy.sys_flag) == (names, 0, 0)

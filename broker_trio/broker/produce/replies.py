@@ -48,6 +48,7 @@ from broker_trio.wire.records.record import dispatch_tags_code
 PUSH_S: Final = 10.0
 REQUESTER_BYTES_MAX: Final = 16 << 20  # of replies that one requester has not confirmed yet
 PUSHING_BYTES_MAX: Final = 128 << 20  # the same for all requesters
+NAME_MAX: Final = 255  # a requester would close its connection at an oversized header
 RESULTS: Final = ("delivered", "no_requester", "unconfirmed")
 
 
@@ -104,9 +105,9 @@ class ReplyRelay:
         now_ms = self._clock.wall_ms()
         properties[PROPERTY_PUSH_REPLY_TIME] = str(now_ms)
         push = ReplyMessageRequestHeader(
-            producer_group=header.producer_group,
-            topic=header.topic,
-            default_topic=header.default_topic,
+            producer_group=header.producer_group[:NAME_MAX],
+            topic=header.topic[:NAME_MAX],
+            default_topic=header.default_topic[:NAME_MAX],
             default_topic_queue_nums=header.default_topic_queue_nums,
             queue_id=header.queue_id,
             sys_flag=header.sys_flag,

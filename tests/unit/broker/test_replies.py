@@ -93,6 +93,13 @@ async def test_a_repliers_checksum_is_not_stored(autojump_clock, broker):
     assert await broker.store.reader.record_at(0) is not None
 
 
+async def test_a_replier_cannot_make_the_requesters_header_large(autojump_clock, broker):
+    """The three names that it chooses are cut."""
+    requester, long = register(broker, FakeSession(reply=Command(0))), "x" * 80_000
+    await broker.ask_later(325, send_fields(a=long, b=long, c=long, i="REPLY_TO_CLIENT\x01c"))
+    assert len(str(requester.sent[0].ext)) < 2_000
+
+
 async def test_a_silent_requester_harms_no_other(autojump_clock, broker, monkeypatch):
     """Replies that wait for it have a limit, and leave room again when they time out."""
     monkeypatch.setattr(replies, "REQUESTER_BYTES_MAX", 100)
