@@ -112,7 +112,7 @@ async def request(scene: Scene) -> None:
 async def reply(scene: Scene) -> None:
     marks = {"REPLY_TO_CLIENT": scene.mq.client_id, "CLUSTER": "DefaultCluster"}
     record = msgspec.structs.replace(scene.message, properties=marks)
-    await scene.mq.reply(Received(record, QUEUE.broker_name), b"!")
+    await scene.mq.reply(Received(record, QUEUE.broker_name), b"!", timeout_s=2)
 
 
 async def listen(scene: Scene) -> None:
