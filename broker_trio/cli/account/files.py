@@ -39,7 +39,7 @@ def _parsed(text: str, *, all_text: bool) -> Any:
         raise ValueError(f"{problem}, and YAML needs the extra ops or PyYAML") from None
     try:
         return yaml.load(text, yaml.BaseLoader if all_text else yaml.SafeLoader)  # noqa: S506
-    except yaml.YAMLError as error:
+    except (yaml.YAMLError, ValueError, LookupError, AttributeError) as error:  # those of tags
         mark = getattr(error, "problem_mark", None)
         where = "it" if mark is None else f"line {mark.line + 1}"
         raise ValueError(f"{where} is neither JSON nor YAML") from None

@@ -79,27 +79,41 @@ def outcome(
     return tree, lines or ["nothing to change"]
 
 
-def existing(target: ClusterTarget, name: str) -> Account:
-    """The account of this name; an empty one for a missing `anonymous`. Raises `Failure`."""
+def updated(target: ClusterTarget, before: Account | None, after: Account) -> list[AccountChange]:
+    """Create or change one account. Raises `Failure`."""
+    return run(target, lambda cluster: cluster.admin.accounts.update(before, after), changes=True)
 
-    async def work(cluster: Cluster) -> Account:
+
+def existing(target: ClusterTarget, name: str) -> Account:
+    """The account of this name. Raises `Failure`."""
+    return run(target, lambda cluster: cluster.admin.accounts.get(name))
+
+
+def if_existing(target: ClusterTarget, name: str) -> Account | None:
+    """The account of this name, or None. Raises `Failure`."""
+
+    async def work(cluster: Cluster) -> Account | None:
         try:
             return await cluster.admin.accounts.get(name)
         except NoSuchAccount:
-            if name != ANONYMOUS:
-                raise
-            return Account(name)
+            return None
 
     return run(target, work)
 
 
 def give_secret(
-    target: ClusterTarget, account: Account, to: Path | None, wait_s: float, *, as_json: bool
+    target: ClusterTarget,
+    before: Account | None,
+    account: Account,
+    to: Path | None,
+    wait_s: float,
+    *,
+    as_json: bool,
 ) -> None:
     """Apply the account with a new secret, which is saved or else printed."""
     text = secrets.token_hex(SECRET_BYTES)
     with nullcontext() if to is None else private_file(to, f"{text}\n"):
-        changes = applied(target, [replace(account, secret=Secret(text))]).changes
+        changes = updated(target, before, replace(account, secret=Secret(text)))
     if to is None and not as_json:
         click.echo(f"the secret, shown only now: {text}")
     tree, lines = outcome(target, changes, wait_s)
@@ -119,11 +133,11 @@ def create(
     *, name: str, admin: bool, to: Path | None, wait_s: float, target: ClusterTarget, as_json: bool
 ) -> None:
     """Create the account NAME, and print its secret once."""
-    if any(one.name == name for one in run(target, lambda cluster: cluster.admin.accounts.all())):
+    if if_existing(target, name) is not None:
         advice = next_command(f"broker-trio account secret {shlex.quote(name)}", target)
         raise Failure(f"the account {name} exists already", advice)
     account = Account(name, type="Super" if admin else "Normal")
-    give_secret(target, account, to, wait_s, as_json=as_json)
+    give_secret(target, None, account, to, wait_s, as_json=as_json)
 
 
 @click.command()
@@ -149,12 +163,12 @@ def secret(
     account = existing(target, name)
     if (keep_old or drop_old) and account.secret is None:
         raise Failure(f"this account may not see the present secret of {name}", AS_ROOT)
-    account = replace(account, old_secret=account.secret if keep_old else None)
+    wanted = replace(account, old_secret=account.secret if keep_old else None)
     if drop_old:
-        tree, lines = outcome(target, applied(target, [account]).changes, wait_s)
+        tree, lines = outcome(target, updated(target, account, wanted), wait_s)
         answer(tree, *lines, as_json=as_json)
     else:
-        give_secret(target, account, to, wait_s, as_json=as_json)
+        give_secret(target, account, wanted, to, wait_s, as_json=as_json)
 
 
 @click.command()
@@ -163,7 +177,7 @@ def secret(
 @guarded_command
 def delete(*, name: str, wait_s: float, guard: OrderGuard) -> None:
     """Delete the account NAME with its rights."""
-    run(guard.target, lambda cluster: cluster.admin.accounts.get(name))
+    existing(guard.target, name)
     guard.ask(f"every client of the account {name} will be refused", {"account": name})
     if not guard.dry_run:
         run(guard.target, lambda cluster: cluster.admin.accounts.delete(name), changes=True)
@@ -181,12 +195,13 @@ def change_entries(
     as_json: bool,
 ) -> None:
     """Give an account the entries that `change` makes of its present ones."""
-    account = existing(target, name)
+    before = if_existing(target, name) if name == ANONYMOUS else existing(target, name)
+    account = before or Account(name)
     try:
-        wanted = replace(account, entries=tuple(change(account)), secret=None, old_secret=None)
+        wanted = replace(account, entries=tuple(change(account)))
     except ValueError as error:
         raise Failure(str(error)) from error
-    tree, lines = outcome(target, applied(target, [wanted]).changes, wait_s)
+    tree, lines = outcome(target, updated(target, before, wanted), wait_s)
     answer(tree, *lines, as_json=as_json)
 
 

@@ -36,7 +36,7 @@ async def reports_of(cluster: Cluster, also: tuple[str, ...] = ()) -> Reports:
 def gaps(*, also: tuple[tuple[str, ...], ...], target: ClusterTarget, as_json: bool) -> None:
     """List the requests that `enforcing` refuses, or would refuse.
 
-    Each program notes them from its start on, with the address of the last one.
+    A program keeps a gap in memory for a day after its last request, with that one's address.
     """
     asked = run(target, lambda cluster: reports_of(cluster, sum(also, ())))
     found, now = merged_gaps(asked.answers), now_ms()

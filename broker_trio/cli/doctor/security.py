@@ -39,7 +39,7 @@ def judge_reports(reports: Mapping[str, AccessReport]) -> Iterator[Finding]:
             text = f"permissive: everybody is served; enforcing would have refused {refused}"
             yield Finding("warn", "accounts", address, text, "broker-trio account gaps")
         elif refused:
-            text = f"requests refused since its start: {refused}"
+            text = f"requests refused lately: {refused}"
             yield Finding("info", "accounts", address, text, "broker-trio account gaps")
         elif report.mode == "enforcing":
             yield Finding("ok", "accounts", address, "enforcing")

@@ -38,7 +38,10 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 def profiles_file() -> Path:
     """The user's file, by the XDG rules."""
     folder = variable("XDG_CONFIG_HOME")
-    base = Path(folder) if folder.startswith("/") else Path.home() / ".config"
+    try:
+        base = Path(folder) if folder.startswith("/") else Path.home() / ".config"
+    except RuntimeError:  # the user of a container may have no home folder
+        base = Path("/.config")
     return base / "broker-trio" / "profiles.toml"
 
 

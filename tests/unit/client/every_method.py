@@ -20,6 +20,7 @@ from broker_trio.client.connect import Client
 from broker_trio.client.consume.received import Received
 from broker_trio.client.errors import ClientError, NoReply
 from broker_trio.client.events import Event
+from broker_trio.model.access.account import Account
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.route import MessageQueue
 from broker_trio.model.topic import TopicConfig
@@ -255,6 +256,7 @@ METHODS: dict[str, Call] = {
     "Accounts.with_short_secrets": lambda s: s.admin.accounts.with_short_secrets(),
     "Accounts.reports": lambda s: s.admin.accounts.reports(),
     "Accounts.apply": lambda s: s.admin.accounts.apply([{"name": "shop", "secret": "12345678"}]),
+    "Accounts.update": lambda s: s.admin.accounts.update(None, Account("anonymous")),
     "Accounts.delete": lambda s: s.admin.accounts.delete("shop"),
     "Accounts.wait_until_spread": lambda s: s.admin.accounts.wait_until_spread(),
     "Hosts.facts": lambda s: s.admin.hosts.facts(s.address, lambda: 0),

@@ -4,12 +4,16 @@ from dataclasses import asdict
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from broker_trio import InvalidArgument, NotAllowed, NotSignedIn, Options, connect
+from broker_trio.client.access.credentials import Credentials
+from broker_trio.client.access.refusals import refusal_of
 from broker_trio.client.admin.accounts.accounts import AccountsDisabled, NoSuchAccount
 from broker_trio.client.admin.accounts.documents import document_of, read_accounts
 from broker_trio.client.admin.accounts.plain_acl import read_plain_acl
-from broker_trio.model.access.policy import Need, deciding
+from broker_trio.model.access.policy import Need, deciding, read_entry
+from broker_trio.wire.frames.command import Command
 
 OLD, NEW = "the-first-secret-of-it", "the-second-secret-of-it"
 SHOP = {"name": "shop", "secret": OLD, "allow": [{"topic": "orders", "actions": ["Pub"]}]}
@@ -215,6 +219,30 @@ async def test_an_administrator_changes_itself_last_and_is_not_deleted_by_omissi
             await mq.admin.accounts.apply([SHOP], exact=True)
         changes, _ = await mq.admin.accounts.apply([one | {"secret": NEW} for one in (ADMIN, SHOP)])
     assert [one.account for one in changes] == ["shop", "admin"]
+
+
+async def test_updates_of_one_account_at_the_same_time_all_count(cluster):
+    """As those of two `account allow` do."""
+    async with cluster.connect(user="admin") as mq:
+        before = await mq.admin.accounts.get("shop")
+        for topic in "ab":
+            entries = (*before.entries, read_entry(f"Topic:{topic}", ["Pub"]))
+            await mq.admin.accounts.update(before, replace(before, entries=entries))
+        assert len((await mq.admin.accounts.get("shop")).entries) == 3
+
+
+def test_only_the_inner_identity_names_the_person(monkeypatch):
+    """The audit log has no other way to tell who was root."""
+    monkeypatch.setenv("SUDO_USER", "ada")
+    signers = [Credentials(Options(user=user, secret=OLD)).sign for user in ("broker-trio", "shop")]
+    assert [sign(Command(17)).ext.get("by") for sign in signers] == ["ada", None]
+
+
+def test_an_administrator_without_tls_is_given_the_url():
+    """The same code for a topic that is read-only is still worth another attempt."""
+    answer = Command(16, remark="admin may do that over TLS only", ext={"refusal": "tls"})
+    assert str(refusal_of("ns1:9876", answer, "")) == f"{answer.remark}: rocketmqs://ns1:9876"
+    assert refusal_of("a:10911", Command(16, remark="the topic is read-only"), "").retriable
 
 
 async def test_a_list_with_a_mistake_changes_nothing(cluster):

@@ -105,11 +105,11 @@ class Accounts:
         """One account. Raises `NoSuchAccount`."""
         holder, _ = await self._holder()
         user = await self._calls.ask(holder, RequestCode.AUTH_GET_USER, UserHeader(username=name))
-        if not user.body:
-            raise NoSuchAccount(f"no account {name}")
         header = AclHeader(subject=SUBJECT_PREFIX + name)
         acl = await self._calls.ask(holder, RequestCode.AUTH_GET_ACL, header)
-        return _accounts_of(user.body, acl.body)[0]
+        for account in _accounts_of(user.body, acl.body):
+            return account
+        raise NoSuchAccount(f"no account {name}")
 
     async def with_short_secrets(self) -> list[str]:
         """The accounts whose secrets are shorter than is advised."""
@@ -175,6 +175,17 @@ class Accounts:
             if change := await self._change(holder, name, before, after, dry_run=dry_run):
                 changes.append(change)
         return AccountsApplied(changes, [] if exact else others)
+
+    async def update(self, before: Account | None, after: Account) -> list[AccountChange]:
+        """Make the changes from an account of `get` to `after`; None: create it.
+
+        Unlike `apply`, it keeps the entries that somebody else has added meanwhile.
+        """
+        if before is None:
+            check_complete(after)
+        holder, _ = await self._holder()
+        change = await self._change(holder, after.name, before, after, dry_run=False)
+        return [] if change is None else [change]
 
     async def delete(self, name: str) -> None:
         """Delete an account with its rights, if it exists."""

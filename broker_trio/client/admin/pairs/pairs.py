@@ -15,7 +15,7 @@ from broker_trio.client.admin.pairs.plans import PairOrder, PairPlan
 from broker_trio.client.admin.pairs.statuses import ask_pair, order, registered, status_of
 from broker_trio.client.admin.pairs.verdict import PairVerdict, verdict
 from broker_trio.client.admin.pairs.view import PairView, label
-from broker_trio.client.errors import BrokerRefused, ClientError, InvalidArgument
+from broker_trio.client.errors import AccessRefused, BrokerRefused, ClientError, InvalidArgument
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.pair import SUSPEND_S_MAX, MemberStatus
@@ -87,6 +87,8 @@ class Pairs:
             try:
                 status = await order(self._calls, step.address, asked)
             except BrokerRefused as error:
+                if number == 0 and isinstance(error, AccessRefused):
+                    raise
                 if paused is not None:
                     resume = msgspec.structs.replace(paused.order, verb="resume")
                     await order(self._calls, paused.address, resume)

@@ -13,7 +13,13 @@ from typing import Final
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.pairs.view import PairView
-from broker_trio.client.errors import AccessRefused, BrokerRefused, ClientError, TlsRefused
+from broker_trio.client.errors import (
+    AccessRefused,
+    BrokerRefused,
+    ClientError,
+    NotAllowed,
+    TlsRefused,
+)
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
@@ -52,12 +58,17 @@ async def registered(calls: Calls, nameservers: Iterable[str]) -> dict[str, set[
 async def status_of(
     calls: Calls, address: str, name: str, *, within_s: float | None = None
 ) -> MemberStatus | str:
-    """Return a program's status, or why it gives none in `within_s` (a second by default)."""
+    """Return a program's status, or why it gives none in `within_s` (a second by default).
+
+    Raises `NotAllowed`.
+    """
     body = bodies.encode(bodies.Naming(broker_name=name))
     within_s = min(STATUS_S_MAX if within_s is None else within_s, calls.timeout_s)
     try:
         answer = await calls.ask(address, RequestCode.PAIR_STATUS, body=body, within_s=within_s)
         return bodies.decode(answer.body, MemberStatus)
+    except NotAllowed:
+        raise
     except BrokerRefused as error:
         if error.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED:
             return NO_PAIR
@@ -85,7 +96,9 @@ async def ask_pair(
         async def one(address: str) -> MemberStatus | str:
             return await status_of(calls, address, name, within_s=within_s)
 
-        told = (await ask_each({address: address for address in addresses}, one)).answers
+        asked = await ask_each({address: address for address in addresses}, one)
+        told = asked.answers if found else asked.some()
+        silent.update({address: str(why) for address, why in asked.problems.items()})
         silent.update({a: why for a, why in told.items() if isinstance(why, str)})
         return {a: status for a, status in told.items() if isinstance(status, MemberStatus)}
 
