@@ -174,7 +174,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.instance }} lets everybody in"
-          description: "allow_insecure_listen is on: neither authentication nor TLS."
+          description: "allow_insecure_listen is on: accounts or TLS may be missing."
           next: "broker-trio client list"
           dashboard: bt-overview
           runbook_url: https://runbooks.example/InsecureListen

@@ -21,7 +21,10 @@ from tests.interop.error_panels import expand
 from tests.interop.monitored import Monitored, binary, monitored
 
 pytestmark = pytest.mark.slow  # minutes: by hand, and where CI has time
-BOARDS = sorted((ROOT / "grafana/dashboards").glob("*.json"))
+BOARDS = sorted(
+    path for path in (ROOT / "grafana/dashboards").glob("*.json") if path.stem != "bt-security"
+)
+"""This cluster is open; secured/test_monitoring.py has the one for accounts and TLS."""
 ALL = ".*"
 CALM_S = 60.0
 NOT_OURS = ("rocketmq_", "brokertrio_ns_")  # it takes a nameserver's ns for nanoseconds

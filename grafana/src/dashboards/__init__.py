@@ -10,10 +10,11 @@ from grafana.src.dashboards import (
     nameservers,
     overview,
     replication,
+    security,
 )
 from grafana.src.dashboards.builder import Dashboard
 
 DASHBOARDS: Final[tuple[Dashboard, ...]] = tuple(
     module.dashboard()
-    for module in (overview, broker, replication, lag, nameservers, hosts, drills)
+    for module in (overview, broker, replication, lag, nameservers, security, hosts, drills)
 )

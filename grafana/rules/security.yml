@@ -1,0 +1,60 @@
+# Written by `python -m grafana.src`: change grafana/src instead.
+groups:
+  - name: security
+    interval: 15s
+    rules:
+      - alert: TlsCertificateExpiring
+        expr: "brokertrio_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400"
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Its {{ $labels.role }} certificate has less than 30 days left."
+          next: "broker-trio client list --encrypted"
+          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          dashboard: bt-security
+          runbook_url: https://runbooks.example/TlsCertificateExpiring
+      - alert: TlsCertificateAlmostExpired
+        expr: "brokertrio_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400"
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Its {{ $labels.role }} certificate has less than 3 days left."
+          next: "broker-trio client list --encrypted"
+          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          dashboard: bt-security
+          runbook_url: https://runbooks.example/TlsCertificateAlmostExpired
+      - alert: TlsReloadFailed
+        expr: "brokertrio_tls_reload_success == 0"
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load its TLS files"
+          description: "It still serves the last good certificate, and would not start again with these files."
+          next: "broker-trio doctor --host"
+          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          dashboard: bt-security
+          runbook_url: https://runbooks.example/TlsReloadFailed
+      - alert: AccountsDisagree
+        expr: "max by (cluster) (brokertrio_accounts_fingerprint) != min by (cluster) (brokertrio_accounts_fingerprint)"
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Programs of {{ $labels.cluster }} hold different accounts"
+          description: "A change of accounts has not reached every broker and nameserver."
+          next: "broker-trio doctor"
+          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          dashboard: bt-security
+          runbook_url: https://runbooks.example/AccountsDisagree
+      - alert: AuthFailures
+        expr: "sum by (cluster) (rate(brokertrio_auth_requests_total{result=\"refused\"}[2m])) > 1"
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.cluster }} refuses {{ $value | humanize }} requests a second for their accounts"
+          description: "Clients come without an account, with a wrong secret, or without the right."
+          next: "broker-trio account gaps"
+          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          dashboard: bt-security
+          runbook_url: https://runbooks.example/AuthFailures
