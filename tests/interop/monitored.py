@@ -226,6 +226,7 @@ class Tested:
     smaller: dict[str, str] = field(default_factory=dict)
     alertmanager: str = ""
     itself: bool = False
+    scrape: dict[str, Any] = field(default_factory=dict)  # further settings of each job
 
 
 def prometheus_command(
@@ -243,6 +244,7 @@ def prometheus_command(
         {
             "job_name": name,
             "honor_labels": True,
+            **tested.scrape,
             "file_sd_configs": [{"files": [f"{folder}/{name}.json"]}],
         }
         for name in jobs

@@ -1,0 +1,98 @@
+"""The published Java, Go and Node clients with the right, a wrong and no account, and with TLS.
+
+The Go client 2.1.2 and ali-ons have no TLS, so their cluster has the loopback in `plaintext_from`.
+"""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from broker_trio.ops.security.certificates import Authority
+from tests.interop import cache
+from tests.interop.go_programs import go_program
+from tests.interop.secured.site import CASES, HERE, TLS, java_program, outcomes, secured_site
+
+POMS = {"4.9": HERE / "java4.xml", "5.4": cache.HERE / "java" / "pom.xml"}
+
+
+@pytest.fixture(scope="module")
+def strict(tmp_path_factory):
+    with secured_site(tmp_path_factory.mktemp("strict")) as site:
+        yield site
+
+
+@pytest.fixture(scope="module")
+def exempting(tmp_path_factory):
+    with secured_site(tmp_path_factory.mktemp("exempting"), plaintext=True) as site:
+        yield site
+
+
+def trusting(ca_file):
+    checking = ("-Dtls.test.mode.enable=false", "-Dtls.client.authServer=true")
+    return TLS, *checking, f"-Dtls.client.trustCertPath={ca_file}"
+
+
+def java(version, site, topic, home, properties, cases):
+    site.run("topic", "create", topic, "--queues", 1)
+    patient = "-Dcom.rocketmq.remoting.client.connect.timeout=20000"
+    hasty = "-Drocketmq.client.rebalance.waitInterval=1000"
+    command = java_program("Access", POMS[version], home, patient, hasty, *properties)
+    return outcomes([*command, site.nameserver, topic, *cases])
+
+
+def check_cases(site, topic, found):
+    """Only the right account's message is stored, and each other one was refused for its cause."""
+    assert [one == "hello" for one in found] == [True, False, False, False], found
+    assert site.run("message", "peek", topic).stdout.count("hello") == 1
+    refused = {(gap["user"], gap["cause"]) for gap in site.gaps() if topic in gap["resource"]}
+    assert refused == {("", "account"), ("mistyped", "signature"), ("viewer", "right")}
+    assert site.gaps(user="shop") == []
+
+
+@pytest.mark.parametrize("version", POMS)
+def test_java_with_a_checked_chain(strict, version, topic, tmp_path):
+    """The exception for a missing right has the command that grants it."""
+    found = java(version, strict, topic, tmp_path, trusting(strict.files.admin["ca_file"]), CASES)
+    check_cases(strict, topic, found)
+    assert f"broker-trio account allow viewer Topic:{topic} Pub" in found[-1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("version", POMS)
+def test_java_with_binary_headers_and_without_tls(exempting, version, topic, tmp_path):
+    """The signature covers the same values in both serialisations."""
+    binary = ["-Drocketmq.serialize.type=ROCKETMQ"]
+    check_cases(exempting, topic, java(version, exempting, topic, tmp_path, binary, CASES))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("version", POMS)
+def test_java_needs_tls_and_refuses_another_ca(strict, version, topic, tmp_path):
+    """Without a CA of its own it takes any certificate."""
+    other = tmp_path / "other.pem"
+    other.write_text(Authority.make("another CA").certificate)
+    found = [
+        java(version, strict, topic, tmp_path, properties, CASES[:1])
+        for properties in ((), trusting(other), [TLS])
+    ]
+    assert [one == ["hello"] for one in found] == [False, False, True], found
+    assert "RemotingSendRequestException" in found[1][0]
+    assert strict.run("message", "peek", topic).stdout.count("hello") == 1
+
+
+@pytest.mark.parametrize("language", ["go", "node"])
+def test_clients_without_tls(exempting, language, topic, tmp_path):
+    """They sign at nameservers too."""
+    environment = {"HOME": str(tmp_path)}
+    if language == "go":
+        command = [go_program("access")]
+    else:
+        command = ["node", HERE / "access.js"]
+        environment["NODE_PATH"] = str(cache.node_modules() / "node_modules")
+    exempting.run("topic", "create", topic, "--queues", 1)
+
+    def attempt(case):
+        return outcomes([*command, exempting.nameserver, topic, case], **environment)[0]
+
+    with ThreadPoolExecutor(len(CASES)) as pool:
+        check_cases(exempting, topic, list(pool.map(attempt, CASES)))

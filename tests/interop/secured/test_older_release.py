@@ -1,0 +1,41 @@
+"""The last release without accounts, beside programs that are on their way to being secured."""
+
+import os
+import subprocess
+
+import pytest
+
+from broker_trio.cli.up.secure import SecureFiles
+from tests.interop.monitored import COMMAND
+from tests.interop.pairs import NAME, Probe, logs_agree
+from tests.interop.test_takeover import order, release  # noqa: F401 -- a fixture
+from tests.interop.waiting import wait_for
+
+
+@pytest.mark.slow
+def test_an_older_broker_and_client_work_with_permissive_programs(release, pair, tmp_path):  # noqa: F811
+    """The older broker is first the slave and then the master of a pair."""
+    older = {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1"}
+    files = SecureFiles(tmp_path / "secure")
+    files.make()
+    for program in (pair.nameserver, pair.a):
+        with (program.folder / "config.toml").open("a") as file:
+            file.write("\n".join(files.toml_lines()).replace("enforcing", "permissive"))
+    pair.b.environment |= older
+    for program in (pair.nameserver, pair.a, pair.b):
+        program.restart()
+    pair.wait_whole(pair.a)
+    wait_for(lambda: Probe(pair.a.address).once() == "0", "two copies")
+
+    def older_command(*words):
+        command = [*COMMAND, *words, "-n", pair.nameserver.address]
+        return subprocess.check_output(command, env=os.environ | older, text=True, timeout=120)
+
+    assert "whoami" not in older_command("--help", "topic")
+    older_command("topic", "create", "orders")
+    older_command("message", "send", "orders", "one")
+    assert older_command("consume", "orders", "--group=g", "--from-first", "--count=1") == "one\n"
+    order(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
+    pair.wait_whole(pair.b)
+    assert Probe(pair.b.address).once() == "0"
+    assert logs_agree(pair, pair.b)
