@@ -47,6 +47,7 @@ class MasterTables:
         self._versions: dict[int, object] = {}  # our versions then, to undo local changes
         self._changed: set[str] = set()  # offset keys that changed since the last round
         self._own: set[str] = set()  # those that a consumer changed, not the master
+        self._told_of_timers = False
         tables.offsets.watched.append(self._changed)
 
     async def facts(self) -> MasterFacts:
@@ -96,6 +97,10 @@ class MasterTables:
         _, end = ends_of(await self._runtime())
         if timers.code == ResponseCode.SUCCESS and self._tables.adopt_timers is not None:
             self._tables.adopt_timers(timers.body, end)
+        elif timers.code == ResponseCode.NO_PERMISSION and not self._told_of_timers:
+            self._told_of_timers = True
+            hint = "allow request 60, or a promotion repeats all timers in the commit log"
+            log.warning("classic.timer_progress_refused", remark=timers.remark, hint=hint)
         if delays and delays != self._bodies.get(RequestCode.GET_ALL_DELAY_OFFSET):
             positions = decode_delay_offsets_file(delays).offset_table
             if any(at < 0 for at in positions.values()):
