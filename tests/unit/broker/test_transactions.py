@@ -424,3 +424,16 @@ async def test_the_list_comes_in_pages(autojump_clock, monkeypatch):
         assert await page() == (["C", "B"], True, 1)
         assert await page(before=1) == (["A"], False, None)
         assert await page(producerGroup="Q") == ([], False, 1)
+
+
+async def test_a_slave_holds_retention_by_its_master_s_offset(autojump_clock):
+    """It has no table of its own, and must have the half message if it takes over."""
+    async with opened() as shop:
+        halves, parts = [await shop.half(key) for key in "KL"], shop.broker.parts
+        parts.transactions.is_master = lambda: False
+        parts.transactions.role_changed()
+        places = [half["commitLogOffset"] for half in halves]
+        for offset, place in enumerate((*places, parts.store.log.max_offset)):
+            parts.offsets.adopt(f"{HALVES}@{CHECKS_GROUP}", {0: offset}, 0)
+            await trio.sleep(1.5)
+            assert parts.transactions._hold() == place

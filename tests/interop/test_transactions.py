@@ -1,0 +1,235 @@
+"""Apache and our broker store, check and end transactions alike, and go on with each other's."""
+
+import subprocess
+import time
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from broker_trio import connect
+from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS
+from broker_trio.model.codes import RequestCode as Code
+from broker_trio.wire.records.record import decode_records
+from tests.interop import cache
+from tests.interop.clusters import Cluster, Place, start_broker, start_nameserver, take_port
+from tests.interop.differ import Side, create_topic, ext, pull, send
+from tests.interop.raw import ask
+
+COMMIT, ROLLBACK = 8, 12
+PATIENCE_S = 120
+MAKES = ("ours", "apache")
+
+
+def place(store, port, checks_max):
+    """Checks come each second."""
+    ours = {"TIMEOUT_MS": "2000", "CHECK_INTERVAL_MS": "1000", "CHECKS_MAX": str(checks_max)}
+    apache = (
+        "transactionTimeOut=2000", "transactionCheckInterval=1000",
+        "transactionOpBatchInterval=100", f"transactionCheckMax={checks_max}",
+    )  # fmt: skip
+    return Place(
+        port, store, {f"BROKER_TRIO__TRANSACTIONS__{k}": v for k, v in ours.items()}, apache
+    )
+
+
+@contextmanager
+def serving(make, folder, where, *, kill=True):
+    with ExitStack() as stack:
+        nameserver = start_nameserver("ours", folder / "nameserver")
+        stack.callback(nameserver.stop)
+        broker = start_broker(make, folder / make, nameserver.address, cache.apache(), place=where)
+        stack.callback(broker.stop, kill=kill)
+        connection = SimpleNamespace(ask=partial(ask, broker.address))  # an idle one is closed
+        cluster = Cluster(make, nameserver.address, broker.address, "broker-a")
+        yield Side(cluster, connection, connection, {"group": "readers"})
+
+
+@pytest.fixture(scope="module")
+def sides(tmp_path_factory):
+    with ExitStack() as stack:
+        folders = {make: tmp_path_factory.mktemp(make) for make in MAKES}
+        yield {
+            make: stack.enter_context(
+                serving(make, folder, place(folder / "store", take_port(), 4))
+            )
+            for make, folder in folders.items()
+        }
+
+
+def half(side, topic, key, **more):
+    """Send a half message, and return the fields of its decision."""
+    properties = {"UNIQ_KEY": key, "TRAN_MSG": "true", "PGROUP": "shop", "TAGS": "t", **more}
+    answer = send(side, topic, key.encode(), properties=properties, f=4, g=int(time.time() * 1_000))
+    assert (answer.code, answer.ext["queueId"], answer.ext["transactionId"]) == (0, "0", key)
+    return {
+        "producerGroup": "shop", "msgId": key, "tranStateTableOffset": answer.ext["queueOffset"],
+        "commitLogOffset": int(answer.ext["msgId"][16:], 16),
+    }  # fmt: skip
+
+
+def end(side, fields, decision, **changes):
+    return side.broker.ask(
+        Code.END_TRANSACTION, ext(**fields | changes, commitOrRollback=decision)
+    ).code
+
+
+def stored(side, topic, queues=1):
+    found = []
+    for queue_id in range(queues):
+        offset = 0
+        while (answer := pull(side, topic, offset, queueId=queue_id)).code == 0:
+            found += decode_records(answer.body)
+            offset = answer.ext["nextBeginOffset"]
+    return found
+
+
+def bodies(side, topic):
+    return sorted(one.body.decode() for one in stored(side, topic, 4))
+
+
+def until(look):
+    deadline = time.monotonic() + PATIENCE_S
+    while not (found := look()):
+        assert time.monotonic() < deadline
+        time.sleep(0.2)
+    return found
+
+
+def test_answers_and_records_are_equal(sides, topic):
+    """One transaction is committed after wrong decisions, and nobody answers for another."""
+
+    def shown(side, name, key):
+        return [
+            (
+                one.sys_flag,
+                one.prepared_transaction_offset > 0,
+                one.body,
+                one.properties | {"WAIT": ""},
+            )
+            for one in stored(side, name)
+            if one.uniq_key == key
+        ]
+
+    def observe(side):
+        create_topic(side, topic)
+        late = half(side, topic, "late", CHECK_IMMUNITY_TIME_IN_SECONDS="1")
+        half(side, topic, "silent")
+        yes = half(side, topic, "yes")
+        wrong = (
+            {"producerGroup": "x"},
+            {"tranStateTableOffset": 999},
+            {"commitLogOffset": 1 << 40},
+        )
+        codes = [end(side, yes, COMMIT, **changes) for changes in wrong]
+        codes += [end(side, yes, 5), end(side, yes, COMMIT)]
+        time.sleep(2.2)
+        codes.append(end(side, late, COMMIT))
+        given_up = until(lambda: shown(side, GIVEN_UP, "silent"))
+        closed = yes["tranStateTableOffset"].encode()
+        until(
+            lambda: any(
+                op.tags == "d" and closed in op.body.split(b",") for op in stored(side, OPS)
+            )
+        )
+        return codes, shown(side, topic, "yes"), shown(side, HALVES, "silent"), given_up
+
+    for ours, apache in zip(*(observe(sides[make]) for make in MAKES), strict=True):
+        assert ours == apache
+
+
+@pytest.mark.parametrize(
+    ("make", "codes", "delivered"),
+    [("ours", [0, 0, 0, 604, 1], ["a"]), ("apache", [0] * 5, ["a", "a", "b", "c"])],
+)
+def test_only_ours_keeps_the_first_decision(sides, topic, make, codes, delivered):
+    """A commit comes twice, after a rollback, and with the id of another message."""
+    side = sides[make]
+    create_topic(side, topic)
+    a, b, c = (half(side, topic, key) for key in "abc")
+    ends = ((a, COMMIT), (a, COMMIT), (b, ROLLBACK), (b, COMMIT), (c | {"msgId": "d"}, COMMIT))
+    assert [end(side, *one) for one in ends] == codes
+    until(lambda: bodies(side, topic) == delivered)
+
+
+@pytest.mark.parametrize("make", MAKES)
+def test_java_decides_answers_checks_and_resumes(sides, topic, make, tmp_path):
+    """The unmodified producer, and the admin client on which `mqadmin` is built."""
+    side = sides[make]
+    create_topic(side, topic)
+    java = [
+        "java",
+        "-XX:TieredStopAtLevel=1",
+        f"-Duser.home={tmp_path}",
+        "-cp",
+        cache.java_class_path(),
+    ]
+    with subprocess.Popen(
+        [*java, "Transactions", side.cluster.nameserver, topic], stdin=subprocess.PIPE, text=True
+    ) as producer:
+        try:
+            (given_up,) = until(
+                lambda: [one for one in stored(side, GIVEN_UP) if one.body == b"resumed"]
+            )
+            print(given_up.offset_message_id, file=producer.stdin, flush=True)
+            until(lambda: "resumed" in bodies(side, topic))
+        finally:
+            producer.kill()
+    assert set(bodies(side, topic)) == {"plain", "commit", "checked", "resumed"}
+
+
+async def answer(side, topic, wanted, work=None):
+    """Commit all but "no" at a check, until `wanted` is delivered and for two more rounds."""
+    asked = set()
+
+    async def check(message):
+        asked.add(message.body.decode())
+        return not message.body.startswith(b"no")
+
+    async with connect(side.cluster.nameserver) as mq:
+        mq.answer_checks(topic, check, group="shop")
+        if work is not None:
+            await work(mq)
+        await trio.to_thread.run_sync(until, lambda: wanted in bodies(side, topic))
+        await trio.sleep(2.5)
+    return asked
+
+
+def test_our_client_at_apache(sides, topic):
+    """It commits, rolls back, and leaves a cancelled block to a check."""
+
+    async def work(mq):
+        async with mq.transaction(topic, "commit") as sent:
+            pass
+        assert sent.confirmed
+        with pytest.raises(KeyError):
+            async with mq.transaction(topic, "no"):
+                raise KeyError
+        with trio.CancelScope() as scope:
+            async with mq.transaction(topic, "checked"):
+                scope.cancel()
+                await trio.sleep_forever()
+
+    trio.run(answer, sides["apache"], topic, "checked", work)
+    assert set(bodies(sides["apache"], topic)) == {"checked", "commit"}
+
+
+@pytest.mark.slow
+def test_open_transactions_move_with_their_store(tmp_path, topic):
+    """Ours is stopped and Apache is killed, each right after a commit."""
+    where = place(tmp_path / "store", take_port(), 1_000)
+    for turn, make in enumerate(("ours", "apache", "ours")):
+        with serving(make, tmp_path, where, kill=make == "apache") as side:
+            create_topic(side, topic)
+            if turn:
+                asked = trio.run(answer, side, topic, f"open{turn - 1}")
+                # Apache's late op records can lose its rollback and repeat its commit.
+                assert asked - {"no1"} == {f"open{turn - 1}"}
+                others = [body for body in bodies(side, topic) if body != "open0"]
+                assert others == (["yes0"] if turn == 1 else ["open1", "yes0", "yes1"])
+            half(side, topic, f"open{turn}")
+            assert end(side, half(side, topic, f"no{turn}"), ROLLBACK) == 0
+            time.sleep(4 * (turn < 2))  # so that the open one has copies
+            assert end(side, half(side, topic, f"yes{turn}"), COMMIT) == 0
