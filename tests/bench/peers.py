@@ -15,7 +15,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -147,13 +147,17 @@ def start_apache(folder: Path, java: str = "", **properties: object) -> Contende
     folder.mkdir(parents=True, exist_ok=True)
     began = time.monotonic()
     ns_port = free_port()
-    nameserver = begin([PEERS, "namesrv", ns_port, folder / "ns"], folder, env=env)
-    wait_port(ns_port, nameserver)
-    port = free_port()
-    extra = [f"{key}={value}" for key, value in properties.items()]
-    address = f"127.0.0.1:{ns_port}"
-    broker = begin([PEERS, "broker", port, address, folder / "broker", *extra], folder, env=env)
-    wait_port(port, broker)
+    with ExitStack() as failed:
+        nameserver = begin([PEERS, "namesrv", ns_port, folder / "ns"], folder, env=env)
+        failed.callback(nameserver.kill)
+        wait_port(ns_port, nameserver, 180)
+        port = free_port()
+        extra = [f"{key}={value}" for key, value in properties.items()]
+        address = f"127.0.0.1:{ns_port}"
+        broker = begin([PEERS, "broker", port, address, folder / "broker", *extra], folder, env=env)
+        failed.callback(broker.kill)
+        wait_port(port, broker, 180)
+        failed.pop_all()
     seconds = time.monotonic() - began
     return Contender(
         "apache", address, broker.pid, [broker, nameserver], seconds, folder, f"127.0.0.1:{port}"
