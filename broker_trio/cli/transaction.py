@@ -25,7 +25,7 @@ def transaction() -> None:
 @click.option("--group", help="Only those of this producer group.")
 @cluster_command
 def list_undecided(*, group: str | None, target: ClusterTarget, as_json: bool) -> None:
-    """List the transactions that are neither committed nor rolled back, the oldest first."""
+    """List the undecided transactions, the oldest first."""
 
     async def work(cluster: Cluster) -> None:
         asked = await cluster.admin.transactions.undecided(group)
@@ -62,7 +62,7 @@ def list_undecided(*, group: str | None, target: ClusterTarget, as_json: bool) -
 @click.option("--id", "message_id", help="Only the one with this message id.")
 @cluster_command
 def resume(*, group: str, message_id: str | None, target: ClusterTarget, as_json: bool) -> None:
-    """Let the brokers check the given-up transactions of a producer GROUP again."""
+    """Have the given-up transactions of a producer GROUP checked again."""
 
     async def work(cluster: Cluster) -> None:
         transactions, resumed = cluster.admin.transactions, list[str]()

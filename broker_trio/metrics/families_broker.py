@@ -136,7 +136,7 @@ BROKER_FAMILIES: Final = table(
         "processor reason",
         "send/flow_control pull/flow_control lite_pull/flow_control query_message/flow_control "
         "heartbeat/flow_control consumer_manager/flow_control admin/flow_control "
-        "transaction/flow_control unknown/unsupported"),
+        "transaction/flow_control reply/flow_control unknown/unsupported"),
     gauge("brokertrio_request_wait_seconds",
         "Age of the oldest send that waits: for a second copy (send), for the disk (async_put).",
         "processor", "send async_put"),

@@ -25,8 +25,11 @@ Labels and their values are those of Apache's broker 5.4.0, beside which `tests/
 
 SECTIONS = (
     ("Every program", catalogue.SHARED_FAMILIES),
+    ("Accounts", catalogue.ACCESS_FAMILIES),
+    ("TLS", catalogue.TLS_FAMILIES),
     ("Broker, RocketMQ's names", catalogue.NATIVE_FAMILIES),
     ("Broker, ours", catalogue.BROKER_FAMILIES),
+    ("Transactions", catalogue.TRANSACTION_FAMILIES),
     ("Pairs: records, replication, roles", catalogue.PAIR_FAMILIES),
     ("Nameserver", catalogue.NAMESERVER_FAMILIES),
     ("Process and Python", catalogue.LIBRARY_FAMILIES),
@@ -37,6 +40,8 @@ SECTIONS = (
 
 def page() -> str:
     """The whole document."""
+    listed = {family.name for _, families in SECTIONS for family in families}
+    assert listed == catalogue.CATALOGUE.keys(), "a table of the catalogue is missing in SECTIONS"
     parts = [HEAD.format(limit=catalogue.SERIES_MAX)]
     for title, families in SECTIONS:
         now = [family for family in families if family.status is FamilyStatus.NOW]

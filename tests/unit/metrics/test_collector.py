@@ -192,7 +192,7 @@ async def test_a_flood_of_label_sets_leaves_known_ones_their_place() -> None:
         (Sample("brokertrio_made_up_total", 1), "not in the catalogue"),
         (Sample("brokertrio_ns_topics", 1), "not in the catalogue of this program"),
         (Sample(IN, 1, ("only one",)), "labels"),
-        (Sample("rocketmq_half_messages", 1, ("t",)), "not in the catalogue"),
+        (Sample("rocketmq_pop_revive_lag_milliseconds", 1, ("t",)), "not in the catalogue"),
     ],
 )
 async def test_a_sample_outside_the_catalogue_is_an_assertion(wrong: Sample, message: str) -> None:
