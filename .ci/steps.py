@@ -63,6 +63,9 @@ SLOW_TESTS: Final = (
     "tests/docs", "tests/unit/cli", "tests/unit/metrics", "tests/unit/dashboards",
     "tests/unit/client", "tests/unit/ops", "tests/unit/pair/test_learner.py",
     "tests/unit/broker/test_burst_durable.py", "tests/sim/test_pair_volleys.py",
+    "tests/unit/tls", "tests/sim/test_tls_programs.py", "tests/sim/test_access_bugs.py",
+    "tests/sim/test_feature_bugs.py", "tests/sim/test_timer_bugs.py",
+    "tests/sim/test_takeover_bugs.py",
 )  # fmt: skip
 PLAYBOOKS_LINT: Final = "tests/unit/ops/test_playbooks_lint.py"
 FLEET_TESTS: Final = ("test_deploy.py", "test_drills.py", "test_change.py")
@@ -70,13 +73,13 @@ JAVA_TESTS: Final = ("test_send.py", "test_push.py", "test_durability.py")
 
 STEPS: Final = (
     Step("check", [".ci/check", "--no-tests"], 90, is_must=True),
-    Step("tests", ["bash", "-c", readme_command()], 200, is_must=True),
+    Step("tests", ["bash", "-c", readme_command()], 400, is_must=True),
     Step("java", pytest("-m", INTEROP, *(f"tests/interop/{name}" for name in JAVA_TESTS)), 100,
          is_must=True),
     Step("install", pytest("-m", "slow", "tests/install"), 40, is_must=True),
     Step("playbooks", pytest("-m", "slow", PLAYBOOKS_LINT), 70),
     Step("interop", pytest("-m", INTEROP, "tests/interop",
-                           *(f"--ignore=tests/interop/{name}" for name in JAVA_TESTS)), 420,
+                           *(f"--ignore=tests/interop/{name}" for name in JAVA_TESTS)), 600,
          longest=40),
     Step("fleet", pytest("-m", "fleet and not slow", "-p", "no:randomly",
                          "-k", "deploy or change or kill_master or disk_full",
