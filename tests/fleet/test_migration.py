@@ -38,8 +38,8 @@ def permit(fleet: Watched) -> None:
     ledger.must_be_whole("from open to permissive")
     for words in (f"would be refused Pub on 'Topic:{TOPIC}'", "uses no TLS", "h of 24 h"):
         assert words in said, said
-    clients = [line for line in said.split(", ") if " from " in line]
-    assert all(" from 10.86.0.1 " in line for line in clients), said  # and none of our programs
+    programs = [host.address for host in fleet.lab.plan.hosts if host.group != "monitors"]
+    assert [each for each in programs if f" from {each} " in said] == [], said
     fleet.wait_for_scrapes("https")
 
 

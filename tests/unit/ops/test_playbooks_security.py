@@ -120,6 +120,8 @@ def test_an_open_inventory_may_use_the_new_names_for_other_roles() -> None:
 def test_a_certificate_names_a_floating_address_as_long_as_it_is_in_use() -> None:
     cluster, names = Running(), ["a0", "10.0.0.3"]
     assert cluster.served() == ""
+    by_settings = Running(broker_settings={"replication": {"floating_address": FLOATING}}).served()
+    assert CA.renewal_cause(by_settings, [*names, FLOATING]) == ""
     served = Running(broker_address=FLOATING).served()
     assert CA.renewal_cause(served, [*names, FLOATING]) == ""
     cluster.facts["security"]["certificate"], cluster.program["floating"] = [served], FLOATING
@@ -160,7 +162,13 @@ def lockouts(cluster: Running, gaps: dict[str, Any], addresses: list[str]) -> li
 
 def test_enforcing_is_refused_with_those_whom_it_would_lock_out() -> None:
     cluster = Running("permissive", tls_plaintext_from=["10.30.4.0/24"])
-    gap = {"user": "shop", "action": "Pub", "resource": "Topic:t", "cause": "right", "address": "h"}
+    gap = {
+        "user": "shop",
+        "action": "Pub",
+        "resource": "Topic:t",
+        "cause": "right",
+        "address": "h:5",
+    }
     old = {"gaps": [gap | {"last_ms": 0}], "programs": [{"address": "a:1", "since_ms": 0}]}
     assert lockouts(cluster, old, ["10.30.4.1:5"]) == []
     assert lockouts(cluster, {"gaps": [gap | {"last_ms": NOW * 1000}]}, ["[fd00::1]:5"] * 2) == [
@@ -173,6 +181,13 @@ def test_enforcing_is_refused_with_those_whom_it_would_lock_out() -> None:
     assert "cannot be asked" in lockouts(cluster, {"problems": {"a:1": "no answer"}}, [])[0]
     assert "uses TLS" in lockouts(Running("permissive", **both("disabled")), {}, ["10.3.0.1:5"])[0]
     assert lockouts(Running(), young, ["10.3.0.1:5"]) == []
+
+
+def test_programs_without_accounts_are_not_taken_for_tls_clients() -> None:
+    cluster = Running("permissive", **both("disabled"))
+    cluster.hosts, cluster.program["auth"] = ["a0"], "disabled"
+    said = lockouts(cluster, {}, ["10.0.0.4:5", "10.3.0.1:5"])
+    assert said[:-1] == ["tls_mode: disabled: a client from 10.3.0.1 uses TLS"]
 
 
 def test_a_rotation_needs_every_program_and_room_for_the_new_key() -> None:

@@ -13,8 +13,18 @@ from typing import Any
 
 from rmq_secured import known_as
 
-from rmq_inventory.firewall import network_of
-from rmq_inventory.instances import NAMESERVER_UNIT, Facts, Groups, HostVars, all_instances
+from broker_trio.model.addresses import host_of
+from rmq_inventory.firewall import network_of, peers_of
+from rmq_inventory.instances import (
+    NAMESERVER_UNIT,
+    PROGRAMS,
+    Facts,
+    Groups,
+    HostVars,
+    address_of,
+    all_instances,
+    hosts_of,
+)
 from rmq_inventory.messages import per_mistake
 from rmq_inventory.releases import kept_release, knows_accounts
 from rmq_inventory.security.files import on_host
@@ -115,10 +125,19 @@ def lockout_questions(
         "tls disabled": [["client", "list", "--encrypted"]],
     }
     return [
-        {"step": step, "host": host, "words": words}
+        {"step": step, "host": host, "words": words, "ours": _unsigned(hostvars, groups, host)}
         for step, host in steps.items()
         for words in asked.get(step, [])
     ]
+
+
+def _unsigned(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
+    """The addresses of our programs, if they do not sign and so are listed among the clients."""
+    if all(each["auth"] != "disabled" for each in running(hostvars[host]).values()):
+        return []
+    peers = peers_of(hostvars, groups, host)
+    names = [address_of(hostvars[each]) for each in hosts_of(groups, PROGRAMS)]
+    return [found for name in names for found in peers.get(name, {}).get("addresses", [name])]
 
 
 def lockouts(
@@ -133,16 +152,15 @@ def lockouts(
             lines = [f"{command} failed: {result.get('stderr') or result.get('msg')}"]
         else:
             data = json.loads(result["stdout"])
-            lines = list(
-                dict.fromkeys(_locked(question["step"], data, variables, now or time.time()))
-            )
+            lines = list(dict.fromkeys(_locked(question, data, variables, now or time.time())))
         if len(lines) > NAMED_MAX:
             lines[NAMED_MAX:] = [f"and {len(lines) - NAMED_MAX} more: {command}"]
         found += [f"{question['step'].replace(' ', '_mode: ')}: {line}" for line in lines]
     return [*found, OVERRULE] if found else []
 
 
-def _locked(step: str, data: Facts, variables: Variables, now: float) -> Iterator[str]:
+def _locked(question: Facts, data: Facts, variables: Variables, now: float) -> Iterator[str]:
+    step = question["step"]
     gaps = data.get("gaps", []) if step == "auth enforcing" else []
     # Until the last program had restarted, our own programs left gaps too. Programs forget a gap
     # after a day, and a later start refuses the step anyway.
@@ -150,9 +168,11 @@ def _locked(step: str, data: Facts, variables: Variables, now: float) -> Iterato
     for gap in (each for each in gaps if each["last_ms"] > last_start):
         who = repr(gap["user"]) if gap["user"] else "a client without an account"
         what = f"{gap['action']} on {gap['resource']!r}" if gap["resource"] else "its requests"
-        yield f"{who} from {gap['address']} would be refused {what} (cause: {gap['cause']})"
+        yield f"{who} from {host_of(gap['address'])} would be refused {what} (cause: {gap['cause']})"
     for each in data.get("connections", []):
-        host = each["address"].rpartition(":")[0].strip("[]")
+        host = host_of(each["address"]).strip("[]")
+        if host in question["ours"] and not each["client_id"]:
+            continue
         who = f"{each['client_id']!r} from {host}" if each["client_id"] else f"a client from {host}"
         if step == "tls disabled":
             yield f"{who} uses TLS"

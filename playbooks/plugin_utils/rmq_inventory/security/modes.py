@@ -2,7 +2,7 @@
 
 import json
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from rmq_secured import CA_FILE, CERTIFICATE_FILE, CREDENTIALS, INNER_FILE, PAIR_KEY, SECRETS
@@ -63,8 +63,11 @@ def sections(hostvars: HostVars, groups: Groups, host: str) -> dict[str, Any]:
 
 def addresses_of(variables: Variables) -> list[str]:
     """A host's own address, and the floating addresses that it may hold."""
-    is_broker = "brokers" in variables.get("group_names", ())
-    floating = [each["floating"] for each in instances_of(variables)] if is_broker else []
+    if "brokers" not in variables.get("group_names", ()):
+        return [address_of(variables)]
+    floating = [each["floating"] for each in instances_of(variables)]
+    if isinstance(pair := option(variables, "broker_settings").get("replication"), Mapping):
+        floating.append(str(pair.get("floating_address", "")))
     return [address_of(variables), *filter(None, floating)]
 
 
