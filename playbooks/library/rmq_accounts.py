@@ -26,7 +26,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 lines:
-  description: A sentence for each change, and one that names the accounts that are not listed.
+  description: A sentence for each change, for the accounts that are not listed, and for programs that lack the changes.
   returned: success
   type: list
 """
@@ -42,6 +42,8 @@ def lines_of(data):
     ]
     if data["others"]:
         lines.append("not in the inventory, and kept: " + ", ".join(data["others"]))
+    if data["behind"]:
+        lines.append("not in effect yet at " + ", ".join(data["behind"]) + ": see health.yml")
     return lines or ["accounts are as the inventory lists them"]
 
 

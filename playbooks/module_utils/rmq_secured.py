@@ -112,7 +112,7 @@ def _get(
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.load_verify_locations(tls["ca_file"])
             context.load_cert_chain(tls["certificate_file"])
-            context.verify_flags |= NO_CHECK_TIME
+            context.verify_flags |= NO_CHECK_TIME | ssl.VERIFY_X509_PARTIAL_CHAIN  # as programs
             name = tls.get("names", {}).get(link.host, link.host)
             link.sock = context.wrap_socket(link.sock, server_hostname=name)
         headers = {}

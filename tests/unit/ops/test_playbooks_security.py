@@ -198,6 +198,10 @@ def test_a_rotation_needs_every_program_and_room_for_the_new_key() -> None:
     assert "secure the cluster first" in Running("disabled", **both("disabled")).rotation("pair")
     cluster.program["pair"] = ["11111111", "22222222"]
     assert "was interrupted" in cluster.rotation("pair")
+    cluster.facts["security"]["inner"].insert(0, "11111111")
+    assert cluster.rotation("inner") == ""
+    cluster.facts["security"]["inner"][1] = "22222222"
+    assert "was interrupted" in cluster.rotation("inner")
     cluster.facts["units"] = {}
     assert "broker-a-1 does not run" in cluster.rotation("inner")
     cluster.hosts = ["ns1", "ns2", "a0"]
@@ -228,6 +232,13 @@ def test_a_step_does_not_end_while_a_program_is_silent_or_signs_with_the_old_sec
     said = run("rmq_known", Played(answers, known=known, at_least=0, timeout=0))["msg"]
     assert f"{NS[0]} uses inner ['old', 'new']" in said
     assert f"{NS[1]}: no report" in said
+
+
+def test_a_run_names_programs_at_which_a_deleted_account_still_works() -> None:
+    deleted = {"account": "shop", "change": "deleted", "what": []}
+    data = {"changes": [deleted], "others": [], "behind": ["a:1"]}
+    lines = plugin("library/rmq_accounts.py").lines_of(data)
+    assert lines == ["shop deleted", "not in effect yet at a:1: see health.yml"]
 
 
 @pytest.fixture(scope="module")

@@ -65,11 +65,12 @@ def _problems(variables: Variables, what: str) -> Iterator[str]:
             yield f"{name} does not run, and would miss the rotation: start it"
         elif any(programs[name][each] != mode(variables, each) for each in KINDS):
             yield f"{name} has other modes than the inventory: run site.yml first"
-        elif what == "pair" and len(keys := programs[name]["pair"]) > 1:
-            new = known_as(str(variables["broker_pair_key"]))
-            # A pair has room for two keys, and each of its members may sign with another one.
-            if new not in keys:
-                yield "a rotation to another broker_pair_key was interrupted: finish that one first"
+        elif what in ROTATED:
+            # Programs may sign with either of two secrets, and a pair has no room for a third.
+            known = programs[name]["pair"] if what == "pair" else on_host(variables)["inner"]
+            new = map(known_as, rotated_secrets(variables, what).values())
+            if len(known) > 1 and set(known).isdisjoint(new):
+                yield f"a rotation to another {ROTATED[what]} was interrupted: finish that one first"
     if what != "ca":
         return
     if option(variables, "tls_certificate") or option(variables, "tls_trust"):
