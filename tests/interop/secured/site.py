@@ -16,6 +16,7 @@ from tests.interop.waiting import wait_for
 from tests.unit.cli.secured import Secured
 
 HERE: Final = Path(__file__).parent
+SOURCES: Final = os.environ.get("BROKER_TRIO_SOURCES", "")  # checkouts of what is not published
 SECRET: Final = "the-secret-of-all-accounts"
 CLUSTER: Final = "DefaultCluster"
 ACCOUNTS: Final = [

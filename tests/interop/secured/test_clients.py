@@ -4,13 +4,22 @@ The Go client 2.1.2 and ali-ons have no TLS, so their cluster has the loopback i
 """
 
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
 from broker_trio.ops.security.certificates import Authority
 from tests.interop import cache
 from tests.interop.go_programs import go_program
-from tests.interop.secured.site import CASES, HERE, TLS, java_program, outcomes, secured_site
+from tests.interop.secured.site import (
+    CASES,
+    HERE,
+    SOURCES,
+    TLS,
+    java_program,
+    outcomes,
+    secured_site,
+)
 
 POMS = {"4.9": HERE / "java4.xml", "5.4": cache.HERE / "java" / "pom.xml"}
 
@@ -47,6 +56,17 @@ def check_cases(site, topic, found):
     refused = {(gap["user"], gap["cause"]) for gap in site.gaps() if topic in gap["resource"]}
     assert refused == {("", "account"), ("mistyped", "signature"), ("viewer", "right")}
     assert site.gaps(user="shop") == []
+
+
+def check_client(site, topic, command, **environment):
+    """Runs a program that takes one case, for all cases side by side."""
+    site.run("topic", "create", topic, "--queues", 1)
+
+    def attempt(case):
+        return outcomes([*command, site.nameserver, topic, case], **environment)[0]
+
+    with ThreadPoolExecutor(len(CASES)) as pool:
+        check_cases(site, topic, list(pool.map(attempt, CASES)))
 
 
 @pytest.mark.parametrize("version", POMS)
@@ -89,10 +109,12 @@ def test_clients_without_tls(exempting, language, topic, tmp_path):
     else:
         command = ["node", HERE / "access.js"]
         environment["NODE_PATH"] = str(cache.node_modules() / "node_modules")
-    exempting.run("topic", "create", topic, "--queues", 1)
+    check_client(exempting, topic, command, **environment)
 
-    def attempt(case):
-        return outcomes([*command, exempting.nameserver, topic, case], **environment)[0]
 
-    with ThreadPoolExecutor(len(CASES)) as pool:
-        check_cases(exempting, topic, list(pool.map(attempt, CASES)))
+@pytest.mark.slow
+@pytest.mark.skipif(not SOURCES, reason="BROKER_TRIO_SOURCES is not set")
+def test_go_with_tls(strict, topic, tmp_path):
+    """The client has had TLS since its commit c9e197c, which came after release 2.1.2."""
+    program = go_program("access", Path(SOURCES, "rocketmq-client-go"))
+    check_client(strict, topic, [program], HOME=str(tmp_path))

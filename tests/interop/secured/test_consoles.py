@@ -5,7 +5,6 @@ Neither is published as a jar. BROKER_TRIO_SOURCES names a folder with their che
 """
 
 import json
-import os
 import re
 import time
 import urllib.request
@@ -17,10 +16,18 @@ import pytest
 from broker_trio.client import blocking
 from tests.interop import cache
 from tests.interop.clusters import Program, listens, take_port
-from tests.interop.secured.site import CLUSTER, JAVA, SECRET, TLS, jars_of, running, secured_site
+from tests.interop.secured.site import (
+    CLUSTER,
+    JAVA,
+    SECRET,
+    SOURCES,
+    TLS,
+    jars_of,
+    running,
+    secured_site,
+)
 from tests.interop.waiting import wait_for
 
-SOURCES = os.environ.get("BROKER_TRIO_SOURCES", "")
 MAIN = {"dashboard": "App", "exporter": "RocketMQExporterApplication"}
 COLLECTED = (
     "TopicOffset", "Producer", "ConsumerOffset", "BrokerStatsTopic", "BrokerStats",
