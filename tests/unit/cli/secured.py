@@ -39,12 +39,12 @@ class Secured:
 
 
 @contextmanager
-def secured(folder: Path, mode: str = "enforcing") -> Iterator[Secured]:
+def secured(folder: Path, mode: str = "enforcing", **tls_settings: str) -> Iterator[Secured]:
     """Accounts spread within 50 ms here, so that commands do not wait."""
     files = SecureFiles(folder)
     files.make()
     auth, tls = sections_of(read_toml("\n".join(files.toml_lines())))
-    sections = {"auth": replace(auth, mode=mode), "tls": replace(tls, mode=mode)}
+    sections = {"auth": replace(auth, mode=mode), "tls": replace(tls, mode=mode, **tls_settings)}
 
     class SecuredOptions(Options):
         def nameserver_config(self, *args):

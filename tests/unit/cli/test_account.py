@@ -264,3 +264,22 @@ def test_up_keeps_its_ca_and_secrets_and_prints_where_they_are(tmp_path, monkeyp
     monkeypatch.setitem(sys.modules, "broker_trio.ops.security.certificates", None)
     words = "up --secure --dir up --nameserver-port 0 --broker-port 0"
     assert "broker-trio[ops]" in invoke(*words.split(), code=1).output
+
+
+def test_a_cluster_that_requires_a_certificate_admits_only_those_of_its_ca(tmp_path):
+    """The option of the client and the key of a profile both send it."""
+    SecureFiles(tmp_path / "other").make()
+    with secured(tmp_path / "strict", client_certificates="require") as strict:
+
+        def send(certificate):
+            options = strict.files.admin | {"certificate_file": certificate}
+            with blocking.connect(strict.nameserver, **options) as mq:
+                mq.send("orders", "one")
+
+        send("strict/server.pem")
+        for refused in ("", "other/server.pem"):
+            with pytest.raises(TlsRefused, match="certificate_file"):
+                send(refused)
+        keys = strict.files.admin | {"certificate_file": "../strict/server.pem"}
+        profile("strict", nameservers=strict.nameserver, **keys)
+        assert "admin" in invoke("whoami", "--profile", "strict").stdout

@@ -13,7 +13,12 @@ from click.testing import CliRunner
 
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.cli.main import COMMANDS, cli
-from broker_trio.cli.programs.command import LOGGED_CHARS_MAX, bounded, lines_for_people
+from broker_trio.cli.programs.command import (
+    LOGGED_CHARS_MAX,
+    bounded,
+    lines_for_people,
+    log_to_stderr,
+)
 from broker_trio.model.settings.load import load
 from broker_trio.namesrv.config import NameserverConfig
 
@@ -160,3 +165,18 @@ def every_command(
             inner = command.get_command(context, name)
             assert inner is not None
             yield from every_command(inner, [*words, name])
+
+
+@pytest.mark.parametrize("as_json", [False, True])
+def test_a_logged_traceback_has_no_local_variables(as_json, capsys, monkeypatch):
+    """They may hold secrets and the bodies of messages."""
+    settings, secret = {}, "canary"
+    monkeypatch.setattr(structlog, "configure", settings.update)
+    log_to_stderr(as_json=as_json)
+    with pytest.raises(ZeroDivisionError) as raised:
+        divmod(len(secret), 0)
+    log = structlog.wrap_logger(settings["logger_factory"](), settings["processors"])
+    log.critical("process.crashed", exc_info=raised.value)
+    written = capsys.readouterr().err
+    assert "test_a_logged_traceback" in written
+    assert secret not in written
