@@ -20,7 +20,7 @@ from broker_trio.access.audit import AccessAudit, FailureCause, log_change
 from broker_trio.access.judge import RESOURCE_CHARS_MAX, ActiveAccount, RightsJudge, signed_with
 from broker_trio.access.table_file import AccountFile
 from broker_trio.model.access.account import ANONYMOUS, INNER, NAME_CHARS_MAX, Account
-from broker_trio.model.access.policy import Need
+from broker_trio.model.access.policy import Need, allows_anything
 from broker_trio.model.access.secret import Secret
 from broker_trio.model.addresses import host_of, is_loopback
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -128,9 +128,10 @@ class AccessGate:
             sender.is_enforced = is_enforced
             if sender.account is not None:
                 session.user = sender.account.name
-                self._failures.pop(session.id, None)
+                if sender.claimed:  # anybody could put an unsigned request between two guesses
+                    self._failures.pop(session.id, None)
             if self._file.met_day is None and is_enforced and sender.claimed != INNER:
-                raise Refused(ResponseCode.SYSTEM_BUSY, "no accounts yet")
+                raise Refused(ResponseCode.SYSTEM_BUSY, NOT_ALLOWED)
             if sender.account is None and is_enforced:
                 return self._turn_away(request, sender, rule)
             sender.needs = rule(command, self._cluster)
@@ -248,6 +249,8 @@ class AccessGate:
         """Give the sender its account, or the cause why it has none."""
         if active is None:
             return
+        if not sender.claimed and not allows_anything(active.account.entries, host_of(sender.peer)):
+            return
         if sender.claimed and sender.secret is None:
             sender.cause = "signature"
         elif active.account.type == "Super" and not (
@@ -260,6 +263,8 @@ class AccessGate:
     def _turn_away(self, request: Request, sender: RequestSender, rule: rights.Rule) -> Later:
         command, session = request.command, request.session
         command.body, command.remark = b"", None  # a stranger's body is neither decoded nor kept
+        # Only the first resource is noted, and a field may list very many.
+        command.ext = {name: str(text)[:RESOURCE_CHARS_MAX] for name, text in command.ext.items()}
         try:
             need = next(iter(rule(command, self._cluster)), None)
         except RemoteProtocolError:  # only the body names the resource

@@ -6,8 +6,15 @@ from msgspec.structs import replace
 
 from broker_trio.access.gate import sender_of
 from broker_trio.access.table import AccountTable
-from broker_trio.model.access.account import Account
-from broker_trio.model.access.policy import ACTIONS, Need, deciding, read_choice, read_resource
+from broker_trio.model.access.account import ANONYMOUS, Account
+from broker_trio.model.access.policy import (
+    ACTIONS,
+    Need,
+    allows_anything,
+    deciding,
+    read_choice,
+    read_resource,
+)
 from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
@@ -59,6 +66,8 @@ def _about(account: Account | None, need: Need | None, answer: AccessAnswer) -> 
     if need is None:
         return answer
     if account is None or account.status != "enable":
+        return replace(answer, allowed=False)
+    if account.name == ANONYMOUS and not allows_anything(account.entries, answer.address):
         return replace(answer, allowed=False)
     entry = deciding(account.entries, need, answer.address)
     if account.type == "Super" or entry is None:

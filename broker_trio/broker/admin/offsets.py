@@ -23,6 +23,7 @@ from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.slices import in_slices
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import UPDATE, on_topic
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.coding.in_parts import encode_in_parts
 from broker_trio.wire.bodies.offsets import (
@@ -223,14 +224,16 @@ class OffsetAdmin:
         )
         return min(max(found, low), high)
 
-    def clone(self, _request: Request, header: CloneGroupOffsetRequestHeader) -> Response:
+    def clone(self, request: Request, header: CloneGroupOffsetRequestHeader) -> Response:
         """CLONE_GROUP_OFFSET (314): copy a group's offsets to another, in one topic or all."""
         self._groups.require(header.dest_group)
         topics = [header.topic] if header.topic else self._offsets.topics_of(header.src_group)
+        topics = [topic for topic in topics if topic != names.retry_topic(header.src_group)]
+        if not header.topic:  # the gate has judged only the group
+            request.require(*[on_topic(UPDATE, topic) for topic in topics])
         for topic in topics:
-            if topic != names.retry_topic(header.src_group):
-                self._topics.require(topic)
-                self._offsets.clone(header.src_group, header.dest_group, topic)
+            self._topics.require(topic)
+            self._offsets.clone(header.src_group, header.dest_group, topic)
         return Response()
 
     def forget(self, _request: Request, header: ForgetConsumerOffsetRequestHeader) -> Response:

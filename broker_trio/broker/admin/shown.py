@@ -20,7 +20,7 @@ from broker_trio.store.queues.units import UNIT_BYTES
 Shown = dict[str, int | str | bool]
 
 FIXED: Final[Shown] = {
-    "aclEnable": False,
+    "aclEnable": False,  # the accounts of RocketMQ 4
     "brokerTopicEnable": True,
     "checkCRCOnRecover": True,
     "clusterTopicEnable": True,
@@ -45,7 +45,6 @@ FIXED: Final[Shown] = {
     "traceTopicEnable": True,
     "transientStorePoolEnable": False,
     "useServerSideResetOffset": True,
-    "useTLS": False,
 }
 """The values that no configuration changes."""
 
@@ -56,6 +55,8 @@ def shown_settings(
     """All shown settings, sorted by name; `settings` has the values that change at run time."""
     host, _, port = identity.address.rpartition(":")
     own: Shown = {
+        "authenticationEnabled": config.auth.is_on,
+        "authorizationEnabled": config.auth.is_on,
         "brokerClusterName": config.cluster_name,
         "brokerIP1": host.strip("[]"),
         "brokerIP2": host_of(identity.ha_address).strip("[]"),
@@ -77,6 +78,7 @@ def shown_settings(
         "transactionCheckInterval": config.transactions.check_interval_ms,
         "transactionCheckMax": config.transactions.checks_max,
         "transactionTimeOut": config.transactions.timeout_ms,
+        "useTLS": config.tls.is_on,
     }
     hot: Shown = {
         field.encode_name: getattr(settings, field.name)

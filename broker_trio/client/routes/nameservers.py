@@ -63,15 +63,21 @@ class Nameservers:
         For requests that only read: a change must go to every nameserver.
         """
         problems: list[ClientError] = []
+        busy: BrokerRefused | None = None
         for index, address in self._in_turn():
             try:
                 answer = await self._ask_one(address, code, header)
             except (Unreachable, NoAnswer) as error:
                 problems.append(error)
                 continue
+            except BrokerRefused as error:
+                if error.code != ResponseCode.SYSTEM_BUSY:
+                    raise
+                busy = error  # such as a new nameserver that waits for the accounts
+                continue
             self._first, self.answered = index, address
             return answer
-        raise self._silent(problems)
+        raise busy or self._silent(problems)
 
     async def _ask_one(self, address: str, code: RequestCode, header: Header | None) -> Command:
         return await self._calls.ask(address, code, header, within_s=self._timeout_s)

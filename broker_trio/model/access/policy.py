@@ -9,6 +9,7 @@ Without such an entry the request is refused. The words are those of Apache Rock
 
 import re
 from collections.abc import Iterable
+from functools import lru_cache
 from ipaddress import IPv6Address, ip_address, ip_network
 from typing import Final, Literal, NamedTuple, TypeVar, get_args
 
@@ -26,6 +27,7 @@ POLICY_TYPES: Final[tuple[PolicyType, ...]] = get_args(PolicyType)
 DECISIONS: Final[tuple[Decision, ...]] = get_args(Decision)
 RESOURCE_KINDS: Final = ("Cluster", "Namespace", "Topic", "Group")
 SOURCES_MAX: Final = 64  # addresses and networks of one entry
+ADDRESSES_CACHED_MAX: Final = 4_096
 _PATTERN: Final = re.compile(r"\*|[^*\s]{1,255}\*?")
 
 
@@ -113,6 +115,15 @@ def deciding(entries: Iterable[PolicyEntry], need: Need, host: str) -> PolicyEnt
     return max(counting, key=_rank, default=None)
 
 
+def allows_anything(entries: Iterable[PolicyEntry], host: str) -> bool:
+    """Whether an Allow entry counts at this address. Only there does `anonymous` exist.
+
+    Otherwise everybody could do what every account may, such as writing traces.
+    """
+    allowing = (entry.source_ips for entry in entries if entry.decision == "Allow")
+    return any(not networks or _is_among(host, networks) for networks in allowing)
+
+
 def _counts(entry: PolicyEntry, need: Need, host: str) -> bool:
     pattern, resource = entry.resource, need.resource
     return (
@@ -127,7 +138,8 @@ def _rank(entry: PolicyEntry) -> tuple[bool, bool, int, bool]:
     return entry.type == "Custom", is_name, len(entry.resource), entry.decision == "Deny"
 
 
-def _is_among(host: str, networks: Iterable[str]) -> bool:
+@lru_cache(ADDRESSES_CACHED_MAX)  # one request may name thousands of resources
+def _is_among(host: str, networks: tuple[str, ...]) -> bool:
     try:
         address = ip_address(host.strip("[]"))
     except ValueError:  # a peer without an IP address is in no network

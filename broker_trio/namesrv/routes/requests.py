@@ -29,6 +29,7 @@ from broker_trio.namesrv.stats import NameserverStats
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock
 from broker_trio.runtime.slices import Slices, in_one
+from broker_trio.wire.access.rights import UPDATE, on_cluster
 from broker_trio.wire.bodies import route as bodies
 from broker_trio.wire.bodies.coding import convert as shape
 from broker_trio.wire.bodies.register import read_register_body
@@ -162,6 +163,7 @@ class BrokerRequests:
         )
         prepared = yield from self._table.prepare(new, parts)
         yield
+        self._require_other_clusters(request, header.broker_name, header.cluster_name)
         registered = self._table.take(prepared, self._clock.monotonic())
         if registered.result == "new":
             log.info(
@@ -181,11 +183,18 @@ class BrokerRequests:
 
         def leave() -> Response:
             name, address = header.broker_name, header.broker_addr
+            self._require_other_clusters(request, name, header.cluster_name)
             if self._table.unregister(name, address):
                 log.info("broker.unregistered", broker=name, address=address)
             return Response()
 
         return self._turns.take(request, in_one(leave), long=False)
+
+    def _require_other_clusters(self, request: Request, broker_name: str, claimed: str) -> None:
+        """The gate has judged the cluster in the header, but the name may belong to another."""
+        for cluster in self._table.clusters_of(broker_name):
+            if cluster != claimed:
+                request.require(on_cluster(UPDATE, cluster))
 
     def query_data_version(
         self, request: Request, header: headers.QueryDataVersionRequestHeader

@@ -128,7 +128,7 @@ class RouteTable:
             count, most = len(addresses) + 1, registration.REPLICAS_MAX
             check_count(f"addresses of {new.broker_name}", "REPLICAS_MAX", count, most)
         if new.broker_name not in self.clusters.get(new.cluster, ()):
-            count, most = len(self._clusters_of(new.broker_name)) + 1, registration.CLUSTERS_MAX
+            count, most = len(self.clusters_of(new.broker_name)) + 1, registration.CLUSTERS_MAX
             check_count(f"clusters with {new.broker_name}", "CLUSTERS_MAX", count, most)
 
     def _check_room(self, entries: int, topics: int) -> None:
@@ -173,7 +173,7 @@ class RouteTable:
             self.unregister(before.broker_name, before.broker_addr)
 
     def _drop_live(self, broker_name: str, broker_addr: str) -> None:
-        for cluster in self._clusters_of(broker_name):
+        for cluster in self.clusters_of(broker_name):
             live = self.live.get(cluster, broker_addr)
             if live is not None and live.broker_name == broker_name:
                 self.live.drop(cluster, broker_addr)
@@ -207,13 +207,13 @@ class RouteTable:
 
     def _forget_name(self, name: str) -> None:
         self.topics.remove_broker(name)
-        for cluster in self._clusters_of(name):
+        for cluster in self.clusters_of(name):
             self.clusters[cluster].discard(name)
             if not self.clusters[cluster]:
                 del self.clusters[cluster]
         self.wiped.discard(name)
 
-    def _clusters_of(self, broker_name: str) -> list[str]:
+    def clusters_of(self, broker_name: str) -> list[str]:
         return [cluster for cluster, names in self.clusters.items() if broker_name in names]
 
     def _store_topics(self, prepared: Prepared, *, everything: bool) -> None:
@@ -381,7 +381,7 @@ class RouteTable:
         addresses = set()
         for name, data in self.brokers.items():
             assert data.broker_addrs, f"{name} without an address"
-            assert self._clusters_of(name), f"{name} in no cluster"
+            assert self.clusters_of(name), f"{name} in no cluster"
             addresses |= {(name, address) for address in data.broker_addrs.values()}
         assert addresses == live, f"registered or live, not both: {addresses ^ live}"
         assert len(addresses) == self._address_count

@@ -133,10 +133,10 @@ async def test_a_new_program_is_not_ready_until_it_has_the_table(world, name):
     app, whoami, sign = secured.app(name), Command(26_202), signer_of(account("u99"))
     readiness = app.readiness if name == "b1" else app._readiness
     assert readiness().reasons == ("no accounts yet",)
-    assert [(await secured.call(name, whoami, one)).code for one in (sign, secured.root(name))] == [
-        2,
-        0,
-    ]
+    for stranger in (sign, None):
+        answer = await secured.call(name, whoami, stranger)
+        assert (answer.code, answer.remark) == (2, "not allowed")
+    assert (await secured.call(name, whoami, secured.root(name))).code == 0
     world.network.heal_all()
     assert await until(lambda: readiness().ready, 3)
     assert (await secured.call(name, whoami, sign)).code == 0
