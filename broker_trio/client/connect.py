@@ -232,6 +232,7 @@ class Client:
           each send is awaited before the next one begins.
         - `delay`: deliver so much later: a `timedelta`, seconds, text such as "90m", or a
           `DelayLevel`. Except with a level, `receipt.recall()` cancels the message until then.
+          With an `ordering_key`, a delay that equals a level is that level.
         - `at`: the same for a `datetime` with a time zone, by the broker's clock.
         - `queue`: send to this queue instead of one that the client chooses.
         - `timeout_s`: the deadline of all attempts together; by default the option

@@ -300,11 +300,12 @@ class Send:
         """Rewrite a delayed message, or one that is sent to a retry topic."""
         if scanned.diverted_to and not (draft.reconsume_times or is_retry(draft.topic)):
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, NO_DELAYED_HALF)
-        scanned.diverted_to = ""  # a retry still has the properties of its first send
         if is_retry(draft.topic):
             draft = self._retry.redirect(
                 draft, parse_properties(draft.properties), header.max_reconsume_times
             )
+        if scanned.diverted_to == TRANS_HALF_TOPIC or is_dlq(draft.topic):
+            scanned.diverted_to = ""  # a retry still has the properties of its first send
         level = scanned.delay_level if not is_dlq(draft.topic) else 0
         return to_schedule(draft, level) if level else draft
 

@@ -71,7 +71,7 @@ class Producer:
     ) -> Receipt:
         """Store one message: see `Client.send`."""
         check_target(topic, queue)
-        later = timing(delay, at)
+        later = timing(delay, at, ordered=named.get("ordering_key") is not None)
         message_id = self._ids.next()
         with self._span(topic, message_id) as carried:
             message = self._outgoing(topic, body, message_id, {**carried, **later}, **named)

@@ -2,6 +2,7 @@
 
 A delay that equals one of the 18 levels is sent as both. Our broker takes the timer, which can be
 recalled. Other brokers take the level, so that such a delay also works where there are no timers.
+With an ordering key it is sent only as the level, because timers keep no order.
 """
 
 import math
@@ -28,7 +29,7 @@ DELAY_S_MAX: Final = 1e12  # brokers have far lower limits; this one keeps the s
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 
 
-def timing(delay: Delay | None, at: object) -> dict[str, str]:
+def timing(delay: Delay | None, at: object, *, ordered: bool = False) -> dict[str, str]:
     """The properties that make a broker deliver later. Raises `InvalidArgument`."""
     if at is not None:
         if delay is not None:
@@ -45,7 +46,8 @@ def timing(delay: Delay | None, at: object) -> dict[str, str]:
         raise UnsupportedDelay(f"delay of {seconds:g} s, allowed 0 to the broker's limit")
     found = {PROPERTY_TIMER_DELAY_MS: str(math.ceil(seconds * 1_000))}
     if seconds in DELAY_LEVELS_S:
-        found |= {PROPERTY_DELAY: str(level_of(seconds)), OUR_PREFER_TIMER: "true"}
+        level = {PROPERTY_DELAY: str(level_of(seconds))}
+        return level if ordered else {**found, **level, OUR_PREFER_TIMER: "true"}
     return found if seconds else {}
 
 

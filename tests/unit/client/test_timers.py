@@ -7,6 +7,7 @@ import anyio
 import pytest
 
 import broker_trio
+from broker_trio.broker.timers.moving import MovingRule
 from broker_trio.client.errors import BrokerRefused, ClientClosed, InvalidArgument
 from broker_trio.client.produce.message import DelayLevel
 from broker_trio.client.produce.receipt import Receipt
@@ -111,3 +112,25 @@ def test_timers_are_the_same_on_both_loops(rocketmq_threaded, backend):
     anyio.run(main, backend=backend)
     rocketmq_threaded.jump("3d")
     assert texts(rocketmq_threaded) == ["kept"]
+
+
+async def test_a_delay_holds_for_a_retry_topic_too(rocketmq_simulated):
+    """A level and any other time."""
+    await rocketmq_simulated.create_topic("%RETRY%g", queues=1)
+    async with rocketmq_simulated.connect() as mq:
+        for delay in (5, 7):
+            await mq.send("%RETRY%g", "x", delay=delay)
+    await anyio.sleep(4)
+    assert rocketmq_simulated.messages("%RETRY%g") == []
+    await anyio.sleep(5)
+    assert len(rocketmq_simulated.messages("%RETRY%g")) == 2
+
+
+async def test_an_ordering_key_keeps_its_order_in_a_level(rocketmq_simulated, monkeypatch):
+    """As a timer, the first message would be copied behind the second."""
+    async with rocketmq_simulated.connect() as mq:
+        for text in "ab":
+            await mq.send("t", text, delay=5, ordering_key="k")
+    monkeypatch.setattr(MovingRule, "moves", lambda _rule, offset, *_: offset == 0)
+    await anyio.sleep(7)
+    assert texts(rocketmq_simulated) == ["a", "b"]
