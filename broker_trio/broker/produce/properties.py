@@ -224,6 +224,7 @@ def _judge(found: Scanned, pairs: dict[str, str]) -> None:
         if found.diverted_to:
             found.refusal = Refused(ResponseCode.MESSAGE_ILLEGAL, NO_DELAYED_HALF)
         found.diverted_to = TRANS_HALF_TOPIC
+        pairs.pop("TRANSACTION_CHECK_TIMES", None)  # it would count as this transaction's checks
 
 
 def _delay(found: Scanned, pairs: dict[str, str]) -> None:

@@ -437,3 +437,17 @@ async def test_a_slave_holds_retention_by_its_master_s_offset(autojump_clock):
             parts.offsets.adopt(f"{HALVES}@{CHECKS_GROUP}", {0: offset}, 0)
             await trio.sleep(1.5)
             assert parts.transactions._hold() == place
+
+
+@pytest.mark.parametrize("born_ms", [-(2**63), 0, 2**63 - 1])
+async def test_a_sender_s_count_of_checks_does_not_count(autojump_clock, disk, born_ms):
+    """A consumer may send a message on in a new transaction, with all its properties."""
+    properties = HALF.format(key="K") + "TRANSACTION_CHECK_TIMES\x012\x02"
+    async with opened(disk) as shop:
+        await shop.ask(310, send_fields(f="4", g=str(born_ms), i=properties), b"x")
+    async with opened(disk) as shop:
+        await trio.sleep(3)
+        assert shop.broker.messages(GIVEN_UP) == []
+        await trio.sleep(5)
+        assert len(shop.broker.messages(GIVEN_UP)) == 1
+        assert (await shop.broker.ask_later(26301, {})).code == 0
