@@ -3,6 +3,7 @@
 import trio
 
 from broker_trio.model.codes import RequestCode
+from broker_trio.model.names import TIMER_TOPIC, TRACE_TOPIC
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.world import World
@@ -34,3 +35,18 @@ async def test_a_client_with_an_old_route_sends_and_recalls(world: World) -> Non
     for name in "ab":
         timers = pair.parts(name).timers
         assert (timers.delivered[TOPIC], timers.tracker.pending.messages) == (1, 0)
+
+
+@simulated(1)
+async def test_a_rolling_upgrade_brings_the_new_system_topics(world: World) -> None:
+    """The upgraded slave has copied the table of a master that has none of them."""
+    pair, new = await auto_pair(world), {TIMER_TOPIC, TRACE_TOPIC}
+    for topic in sorted(new):
+        pair.parts("a").topics.delete(topic)
+    pair.parts("a").topics.restore = lambda _queues: []
+    await trio.sleep(3)
+    assert new.isdisjoint(pair.parts("b").topics.table)
+    await pair.switch("a", "b")
+    await trio.sleep(3)
+    for name in "ab":
+        assert new <= pair.parts(name).topics.table.keys()

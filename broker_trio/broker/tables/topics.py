@@ -86,7 +86,7 @@ class BrokerTopics:
         self.topics_max, self.queues_max = topics_max, queues_max
         self._clock = clock
         self._settings = settings
-        self._system: set[str] = set()
+        self._system: dict[str, TopicConfig] = {}
 
     def load(self, *, log_is_empty: bool) -> None:
         """Read the file. Raises `StoreCorrupt` (see table_file.py)."""
@@ -105,8 +105,11 @@ class BrokerTopics:
     def create_system_topics(self, cluster: str, broker_name: str) -> None:
         """Create the missing system topics; existing ones keep their settings."""
         configs = system_topics(cluster, broker_name, self._settings)
-        self._system = {config.topic_name for config in configs}
-        self._put_all([config for config in configs if config.topic_name not in self.table])
+        self._system = {config.topic_name: config for config in configs}
+        self._complete_system_topics()
+
+    def _complete_system_topics(self) -> None:
+        self._put_all([config for name, config in self._system.items() if name not in self.table])
 
     def resize_template(self) -> None:
         """Apply `default_topic_queue_nums` to the template of new topics."""
@@ -122,6 +125,7 @@ class BrokerTopics:
         message. The number of queues is lost too, and producers keep sending to all that they know,
         so an ordinary topic gets at least the default. `topics_max` is ignored. Returns the names.
         """
+        self._complete_system_topics()  # the table may be a copy from a master of an older release
         missing = [
             self._restored(topic, nums)
             for topic, nums in sorted(queues.items())

@@ -41,6 +41,15 @@ def test_a_send_without_a_template_is_refused_with_17(topics, template):
     assert topics.get("T") is None
 
 
+def test_a_trace_topic_that_a_send_made_keeps_its_queues():
+    """Before 0.7.0 it was created like any other topic."""
+    topics, made = Tables().load().topics, TopicConfig("RMQ_SYS_TRACE_TOPIC", 4, 4)
+    topics.put(made)
+    topics.create_system_topics("C", "b")
+    topics.restore({})
+    assert topics.get(made.topic_name) == made
+
+
 def test_auto_create_can_be_switched_off_while_running():
     """TBW102 stays in the table, and is no template any more."""
     tables = Tables().load()
