@@ -5,7 +5,7 @@ DOCUMENTATION = r"""
 module: rmq_holdings
 short_description: Wait until a broker holds no message that is still needed
 description:
-  - Reads only. Asks the broker's master for messages that groups have not read, that no group reads, and that are delayed.
+  - Reads only. Asks the broker's master for messages that groups have not read, that no group reads, and that are delayed or undecided.
   - I(abandon) names topics whose messages may be lost, dead letters among them.
 author: [broker_trio]
 attributes:
@@ -48,8 +48,8 @@ POLL_S = 1.0
 def reasons_of(holdings, abandon):
     """Why the broker may not be removed, a line each."""
     kept = {
-        kind: [each for each in holdings[kind] if each["topic"] not in abandon]
-        for kind in ("unread", "unowned", "dead_letters")
+        kind: [each for each in holdings.get(kind, ()) if each["topic"] not in abandon]
+        for kind in ("unread", "unowned", "dead_letters", "undecided")  # the last one since 0.7.0
     }
     found = [
         "group %s has %d unread messages of %s" % (each["group"], each["messages"], each["topic"])
@@ -62,6 +62,10 @@ def reasons_of(holdings, abandon):
     found += [
         "%d dead letters of group %s (%s)" % (each["messages"], each["group"], each["topic"])
         for each in kept["dead_letters"]
+    ]
+    found += [
+        "group %(group)s has %(messages)d undecided transactions of %(topic)s" % each
+        for each in kept["undecided"]
     ]
     if holdings["delayed"]:
         found.append("%d messages wait for their delay" % holdings["delayed"])

@@ -20,8 +20,9 @@ if TYPE_CHECKING:
 def holdings(*, broker: str, target: ClusterTarget, as_json: bool) -> None:
     """Print what only BROKER still has.
 
-    Unread messages by group, messages that no group reads, dead letters, delayed messages; and
-    whether each nameserver lets producers write there. All empty: the pair can be taken away.
+    Unread messages by group, messages that no group reads, dead letters, delayed messages,
+    undecided transactions; and whether each nameserver lets producers write there. All empty: the
+    pair can be taken away.
     """
 
     async def work(cluster: Cluster) -> "Holdings":
@@ -41,6 +42,7 @@ def print_holdings(broker: str, found: "Holdings") -> None:
             ("unread", found.unread),
             ("no group reads", found.unowned),
             ("dead letters", found.dead_letters),
+            ("undecided", found.undecided),
         )
         for each in parts
     ]

@@ -369,6 +369,9 @@ def test_what_speaks_against_it_is_said_line_by_line() -> None:
         "3 messages wait for their delay",
     ]
     assert reasons(HELD, ["audit", "%DLQ%billing", "orders"]) == ["3 messages wait for their delay"]
+    held = {**HELD, "undecided": [{"group": "shop", "topic": "paid", "messages": 2}]}
+    assert "group shop has 2 undecided transactions of paid" in reasons(held, [])
+    assert reasons(held, ["paid"]) == reasons(HELD, [])
 
 
 # -- destroy -------------------------------------------------------------------------------------

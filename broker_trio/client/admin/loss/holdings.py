@@ -4,12 +4,14 @@
                                           ├─ dead letters of a group ─────────────────▶ dead letters
                                           └─ no group has ever read the topic ─────────▶ unowned
     delay levels, next to deliver < end ─────────────────────────────────────────────────▶ delayed
+    transactions that are open or given up ────────────────────────────────────────────▶ undecided
 
 A group reads a topic if it subscribes to it now or has an offset in it on any broker. Without an
 offset in a queue of this broker it has read nothing of that queue. Groups in broadcast mode keep
 their offsets at the clients and are not counted.
 """
 
+from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple, final
 
@@ -21,6 +23,7 @@ from broker_trio.client.admin.groups import readers_of
 from broker_trio.client.admin.offsets import Lag, Offsets, below
 from broker_trio.client.admin.statistics import Statistics
 from broker_trio.client.admin.topics import Topics
+from broker_trio.client.admin.transactions.undecided import undecided_at
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
@@ -51,7 +54,8 @@ class Holdings(msgspec.Struct, frozen=True, kw_only=True):
 
     `writable`: by nameserver, whether its routes let producers write to the broker; None if it did
     not answer or does not know the broker. `only_here`: users' topics that no other broker has,
-    with or without messages; their producers could not send any more.
+    with or without messages; their producers could not send any more. `undecided`: transactions
+    by producer group and topic, as far as the broker lists them.
     """
 
     broker: str
@@ -61,10 +65,11 @@ class Holdings(msgspec.Struct, frozen=True, kw_only=True):
     dead_letters: list[Unread]
     delayed: int
     only_here: list[str] = []
+    undecided: list[Unread] = []
 
     @property
     def is_empty(self) -> bool:
-        return not (self.unread or self.unowned or self.dead_letters or self.delayed)
+        return not any((self.unread, self.unowned, self.dead_letters, self.delayed, self.undecided))
 
 
 class HeldMessages(NamedTuple):
@@ -120,6 +125,7 @@ class AllHoldings:
         """The holdings of a broker name, from its master. Raises `NoSuchBroker`."""
         address = (await self._brokers.masters(broker=broker))[broker]
         info = await self._statistics.runtime(address)
+        undecided = await self._undecided(address)  # before the queues, into which commits go
         tables = (await self._topics.tables()).all()
         topics = [name for name in tables.get(broker, {}) if not is_system_topic(name)]
         queues = await self._bounds(address, topics)
@@ -136,7 +142,18 @@ class AllHoldings:
             dead_letters=parts.dead_letters,
             delayed=delayed(info),
             only_here=sorted(users.intersection(topics) - elsewhere),
+            undecided=undecided,
         )
+
+    async def _undecided(self, address: str) -> list[Unread]:
+        try:
+            listed = await undecided_at(self._calls, None, address)
+        except BrokerRefused as refusal:
+            if refusal.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED:
+                return []
+            raise
+        counts = Counter((one.producer_group, one.topic) for one in listed.transactions)
+        return [Unread(group, topic, count) for (group, topic), count in sorted(counts.items())]
 
     async def _readers(self, topics: set[str], lags: Mapping[str, Lag]) -> dict[str, list[str]]:
         """The groups of each topic: those that brokers list, and those that have offsets in it."""

@@ -28,21 +28,9 @@ class Transactions:
 
         Apache's brokers have no such list, and are among the problems.
         """
-        return await ask_each(await self._brokers.masters(), partial(self._pages, group))
-
-    async def _pages(self, group: str | None, address: str) -> UndecidedTransactions:
-        found: dict[tuple[str, str, str], UndecidedTransaction] = {}
-        before, is_cut = None, False
-        while True:
-            header = ListTransactionsRequestHeader(producer_group=group, before=before)
-            answer = await self._calls.ask(address, RequestCode.LIST_TRANSACTIONS, header)
-            page = decode_body(answer.body, answer.serialize, UndecidedTransactions)
-            for one in page.transactions:  # one that was given up twice comes twice
-                found.setdefault((one.message_id, one.topic, one.producer_group), one)
-            is_cut |= page.is_cut
-            if page.before is None or (before is not None and page.before >= before):
-                return UndecidedTransactions(list(found.values()), is_cut)
-            before = page.before
+        return await ask_each(
+            await self._brokers.masters(), partial(undecided_at, self._calls, group)
+        )
 
     async def resume(self, transaction: UndecidedTransaction) -> None:
         """Let its broker check a given-up transaction again. Raises `BrokerRefused` if decided."""
@@ -51,3 +39,19 @@ class Transactions:
         )
         address = await self._brokers.address_of(transaction.broker_name)
         await self._calls.ask(address, RequestCode.RESUME_CHECK_HALF_MESSAGE, header)
+
+
+async def undecided_at(calls: Calls, group: str | None, address: str) -> UndecidedTransactions:
+    """The list of the master at this address."""
+    found: dict[tuple[str, str, str], UndecidedTransaction] = {}
+    before, is_cut = None, False
+    while True:
+        header = ListTransactionsRequestHeader(producer_group=group, before=before)
+        answer = await calls.ask(address, RequestCode.LIST_TRANSACTIONS, header)
+        page = decode_body(answer.body, answer.serialize, UndecidedTransactions)
+        for one in page.transactions:  # one that was given up twice comes twice
+            found.setdefault((one.message_id, one.topic, one.producer_group), one)
+        is_cut |= page.is_cut
+        if page.before is None or (before is not None and page.before >= before):
+            return UndecidedTransactions(list(found.values()), is_cut)
+        before = page.before

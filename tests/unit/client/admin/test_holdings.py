@@ -1,10 +1,13 @@
 """Tests the count of unread messages, by group, that would be lost with a broker."""
 
+from enum import IntEnum
+
 import pytest
 
 from broker_trio.client.admin.loss.holdings import AllHoldings, Unread, delayed, parted
 from broker_trio.client.admin.offsets import Lag
 from broker_trio.client.admin.problems import NoSuchBroker
+from broker_trio.client.admin.transactions import undecided
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.route import MessageQueue
 from broker_trio.model.topic import TopicConfig
@@ -91,6 +94,18 @@ async def test_a_delayed_message_is_held(cluster: Running) -> None:
     await cluster.send("orders", b"later", DELAY="5")
     found = await AllHoldings(cluster.calls, cluster.nameservers).of("broker-a")
     assert (found.delayed, found.unowned) == (1, [])
+
+
+async def test_an_undecided_transaction_is_held(cluster: Running, monkeypatch) -> None:
+    """A broker that does not know the request, as Apache's, still shows its other holdings."""
+    holdings = AllHoldings(cluster.calls, cluster.nameservers)
+    await cluster.topic("orders")
+    await cluster.send("orders", b"paid", TRAN_MSG="true", PGROUP="shop")
+    found = await holdings.of("broker-a")
+    assert not found.is_empty
+    assert found.undecided == [Unread("shop", "orders", 1)]
+    monkeypatch.setattr(undecided, "RequestCode", IntEnum("Unknown", {"LIST_TRANSACTIONS": 26399}))
+    assert (await holdings.of("broker-a")).is_empty
 
 
 async def test_an_unknown_broker_is_named_with_those_that_exist(cluster: Running) -> None:
