@@ -129,6 +129,15 @@ async def master_disk_full(run: Unattended) -> None:
     await trio.sleep(3.0)
 
 
+async def clients_hindered(run: Unattended) -> None:
+    """The workload's clients lose their lines to a master that stays well."""
+    for strike in (partial(run.network.stall, seconds=0.5), run.network.reset, run.network.cut):
+        client = run.rng.choice((SENDER, RECEIVER))
+        run.fault("line", client, MASTER)
+        strike(client, MASTER)
+        await trio.sleep(run.rng.uniform(1.0, 4.0))
+
+
 async def in_pair(world: World, plant: Plant, workload: Workload) -> PassedRun:
     """Run the workload at an automatic pair. Seeds take each single fault, then random ones."""
 
@@ -144,5 +153,5 @@ async def in_pair(world: World, plant: Plant, workload: Workload) -> PassedRun:
 
         return Play(both, "D")
 
-    scripts = (*(play.script for play in PLAYS), master_disk_full, *[walk] * 5)
+    scripts = (*(play.script for play in PLAYS), master_disk_full, *[walk] * 4, clients_hindered)
     return await perform(world, plant, [beside(script) for script in scripts])
