@@ -7,7 +7,7 @@
 * A timer is done only after its message was appended. A refused append is tried again.
 * A batch and its progress go to the log in one write. Only a log that ends between the two, after a
   power loss or a takeover, repeats messages, and at most `BATCH_MAX`.
-* While timers are pending the task wakes every second, because the wall clock may step.
+* Once the log has a timer the task wakes every second, because the wall clock may step.
 """
 
 from collections import Counter, deque
