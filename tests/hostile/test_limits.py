@@ -11,7 +11,7 @@ from tests.hostile import asks
 from tests.hostile.programs import attacked
 from tests.simulated import simulated
 
-SYSTEM = 9  # topics that every broker has, and "good"
+SYSTEM = 12  # topics that every broker has, and "good"
 
 
 async def codes(peer, *commands):

@@ -108,6 +108,8 @@ async def test_other_protocols_on_the_port(tmp_path):
             for program in PROGRAMS:
                 peer = await real.dial(program)
                 await peer.send(data)
+                if data.startswith(b"\x16"):
+                    assert (await peer.answer()).remark == "this port speaks no TLS"
                 assert await peer.closed(), what
                 await peer.stream.aclose()
 

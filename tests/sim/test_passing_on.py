@@ -210,10 +210,10 @@ async def test_a_deposed_master_passes_nothing_on_from_its_old_connections(world
     await pair.order("b", "promote")
     await pair.writable("b")
     await trio.sleep(1)
-    await old.send(2)
-    assert await old.answers(2) == []
+    await old.send(1)
+    assert await old.answers(1) == []
     assert (await (await OldRoute.to(pair, "a", "new")).ask(send_of(2))).code == 0
-    assert pair.counts("a") == {"abandoned": 2, "passed_on": 1}
+    assert pair.counts("a") == {"abandoned": 1, "passed_on": 1}
 
 
 @simulated(3)
