@@ -1,5 +1,6 @@
 """`broker-trio message`: gets a message by id, finds some by key or time, sends and tracks one."""
 
+import shlex
 import sys
 from contextlib import suppress
 from functools import partial
@@ -23,8 +24,10 @@ from broker_trio.cli.common.output import (
 from broker_trio.cli.common.text_arguments import named_values
 from broker_trio.cli.common.times import When, time_text
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.errors import NoRoute
+from broker_trio.client.errors import NoRoute, NotAllowed
 from broker_trio.model.errors import BodyUnreadable, ClientError
+from broker_trio.model.message import PROPERTY_REAL_TOPIC
+from broker_trio.model.names import SCHEDULE_TOPIC, TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget, client_of, run
 from broker_trio.ops.errors import Failure
@@ -35,6 +38,8 @@ if TYPE_CHECKING:
 LATEST_MS: Final = (1 << 63) - 1
 PREVIEW_CHARS: Final = 120
 WIDE: Final = 110  # columns of a terminal that has room for two ids and a body
+WAITING_TOPICS: Final = frozenset({SCHEDULE_TOPIC, TIMER_TOPIC, TRANS_HALF_TOPIC})
+MAY_WAIT: Final = "it may be delayed, a pending timer or an undecided transaction"
 count_type = click.IntRange(1, 1_000)
 
 
@@ -148,9 +153,17 @@ def get(*, message_id: str, topic: str | None, target: ClusterTarget, as_json: b
 
 
 async def by_any_id(
-    cluster: Cluster, target: ClusterTarget, message_id: str, topic: str | None
+    cluster: Cluster,
+    target: ClusterTarget,
+    message_id: str,
+    topic: str | None,
+    *,
+    trace_problem: ClientError | None = None,
 ) -> "list[MessageExt]":
-    """The messages with that id: one, or several copies of one unique key. Raises `Failure`."""
+    """The messages with that id: one, or several copies of one unique key. Raises `Failure`.
+
+    `trace_problem` says why the trace, which would name the topic, could not be read.
+    """
     from broker_trio.client.admin.problems import (  # noqa: PLC0415
         ForeignMessageId,
         NoSuchMessage,
@@ -159,19 +172,31 @@ async def by_any_id(
     if topic is not None:
         found = await cluster.admin.messages.by_key(topic, message_id, unique=True)
         if not found:
+            by_key = shlex.join(["broker-trio", "message", "query", topic, message_id])
+            waiting = waiting_advice(target, topic, message_id)
             raise Failure(
-                f"no message with unique key {message_id} in topic {topic}",
-                next_command(f"broker-trio message query {topic} {message_id}", target),
+                f"no message with unique key {message_id} in topic {topic}; {MAY_WAIT}",
+                f"{waiting}\n   or: {next_command(by_key, target)}",
             )
         return found
     try:
         return [await cluster.admin.messages.by_id(message_id)]
     except ForeignMessageId as error:
-        advice = f"broker-trio message get --topic TOPIC {message_id}"
+        verb = click.get_current_context().info_name
+        advice = f"broker-trio message {verb} --topic TOPIC {shlex.quote(message_id)}"
         text = f"{error}; if it is a unique key (message_id): --topic TOPIC"
+        if isinstance(trace_problem, NotAllowed):
+            text = f"cannot read the trace that names the topic of {message_id}: {trace_problem}"
         raise Failure(text, next_command(advice, target)) from error
     except NoSuchMessage as error:
         raise Failure(str(error)) from error
+
+
+def waiting_advice(target: ClusterTarget, topic: str, message_id: str) -> str:
+    """The commands that list a message which has not reached its topic yet, a line each."""
+    timers = shlex.join(["broker-trio", "timer", "list", topic, "--key", message_id])
+    commands = (timers, "broker-trio transaction list")
+    return "\n   or: ".join(next_command(each, target) for each in commands)
 
 
 @message.command()
@@ -257,6 +282,7 @@ def peek(
 
 # -- following -----------------------------------------------------------------------------------
 
+WITHDRAWN: Final = frozenset({"recalled", "rolled back"})
 VERDICTS: Final = {
     "consumed": "ok",
     "waiting": "warn",
@@ -287,13 +313,20 @@ async def way_of(
     admin, groups = cluster.admin, []
     found: list[MessageExt] = []
     steps, problem = await steps_of(cluster, message_id)
+    unique_key, advice = message_id, None
     if not steps:
-        found = await by_any_id(cluster, target, message_id, topic)
-        if found[0].message_id != message_id:
-            steps, problem = await steps_of(cluster, found[0].message_id)
-    elif topic := topic or next((step["topic"] for step in steps if step["topic"]), None):
+        found = await by_any_id(cluster, target, message_id, topic, trace_problem=problem)
+        unique_key = found[0].message_id
+        if unique_key != message_id:
+            steps, problem = await steps_of(cluster, unique_key)
+        if found[0].topic in WAITING_TOPICS:  # groups get a copy, which has another offset id
+            topic, found = found[0].properties.get(PROPERTY_REAL_TOPIC), []
+    topic = topic or next((step["topic"] for step in steps if step["topic"]), None)
+    if topic and not found:
         with suppress(NoRoute):  # the topic may have been deleted since
-            found = await admin.messages.by_key(topic, message_id, unique=True)
+            found = await admin.messages.by_key(topic, unique_key, unique=True)
+            if not found and not any(step["event"] in WITHDRAWN for step in steps):
+                advice = waiting_advice(target, topic, unique_key)
     for first in found[:1]:
         tracks = await admin.connections.tracks(first, await admin.topics.groups_of(first.topic))
         place = {"queue_id": first.queue_id, "queue_offset": first.queue_offset}
@@ -303,17 +336,20 @@ async def way_of(
         "topic": found[0].topic if found else topic,
         "stored": bool(found),
         "steps": steps,
-        "steps_problem": problem,
+        "steps_problem": None if problem is None else str(problem),
         "groups": groups,
+        "advice": advice,
     }
 
 
-async def steps_of(cluster: Cluster, message_id: str) -> tuple[list[dict[str, Any]], str | None]:
+async def steps_of(
+    cluster: Cluster, message_id: str
+) -> tuple[list[dict[str, Any]], ClientError | None]:
     """The traced steps as JSON, or the reason for which they cannot be read."""
     try:
         steps = await cluster.admin.messages.trace(message_id)
     except ClientError as error:
-        return [], str(error)
+        return [], error
     return [
         {
             "at_ms": step.at_ms,
@@ -348,6 +384,8 @@ def print_way(way: dict[str, Any]) -> None:
     columns = ("group", Column("verdict", "whole"), "group is at", "message is at")
     click.echo()
     print_table("", columns, groups, empty=empty)
+    if way["advice"]:
+        click.echo(f"{MAY_WAIT}\n next: {way['advice']}")
 
 
 # -- sending -------------------------------------------------------------------------------------

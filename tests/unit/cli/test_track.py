@@ -1,5 +1,6 @@
 """`message track` with traces, and `consume --sql`, against a real broker."""
 
+import shlex
 from collections.abc import Iterator
 
 import pytest
@@ -46,8 +47,34 @@ def test_track_says_what_is_not_there(cluster: Live) -> None:
         mq.wait(receipt.recall)
     shown = cluster.run("message", "track", receipt.message_id).stdout
     assert shown.index("recalled") < shown.index("its topic does not have it")
+    assert "pending" not in shown
     plain = cluster.json("message", "send", "later", "y")["offset_message_id"]
     assert "no trace: clients write one" in cluster.run("message", "track", plain).stdout
+
+
+@pytest.mark.parametrize("traced", [False, True])
+def test_track_names_the_command_that_lists_a_pending_timer(cluster: Live, traced: bool) -> None:
+    """Either id leads to it."""
+    with blocking.connect(cluster.nameservers, message_traces=traced) as mq:
+        receipt = mq.send("later", "x", delay=1_000)
+    for given in ([receipt.offset_message_id], [receipt.message_id, "--topic", "later"]):
+        shown = cluster.run("message", "track", *given, code=None).output
+        assert "a pending timer" in shown
+        advised = shlex.split(shown.split("next: broker-trio")[1].splitlines()[0])
+        assert receipt.message_id in cluster.run(*advised).stdout
+
+
+def test_track_names_the_command_that_lists_a_transaction(cluster: Live) -> None:
+    """Its half message is not taken for one in the topic."""
+    ids: list[str] = []
+
+    async def leave_undecided(running):
+        async with running.rocketmq.connect() as mq:
+            await mq._sender().send_half("later", "x", "shop", ids.append)
+
+    cluster.do(leave_undecided)
+    shown = cluster.run("message", "track", ids[0], "--topic", "later", code=1).output
+    assert "broker-trio transaction list" in shown
 
 
 def test_consume_selects_by_sql(cluster: Live) -> None:
