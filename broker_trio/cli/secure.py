@@ -18,10 +18,15 @@ def secure(inventory: Path, *, next_ca: bool, as_json: bool) -> None:
     """Make the CA and the secrets that the folder INVENTORY lacks. Replaces nothing."""
     if importlib.util.find_spec("cryptography") is None:
         raise Failure("a CA needs the package cryptography", "pip install 'broker-trio[ops]'")
-    from broker_trio.ops.security.inventory import PUBLIC, secure_inventory  # noqa: PLC0415
+    from broker_trio.ops.security.inventory import secure_inventory, unencrypted  # noqa: PLC0415
 
     made = secure_inventory(inventory, next_ca=next_ca)
-    private = [str(path) for path in made if path.name != PUBLIC]
-    last = f" next: ansible-vault encrypt {shlex.join(private)}" if made else "nothing is missing"
+    private = [str(path) for path in unencrypted(inventory)]
+    lines = [f"made {path}" for path in made] or ["nothing is missing"]
+    if private:
+        lines += [
+            "secrets are not encrypted yet",
+            f" next: ansible-vault encrypt {shlex.join(private)}",
+        ]
     data = {"made": list(map(str, made)), "encrypt": private}
-    answer(data, *(f"made {path}" for path in made), last, as_json=as_json)
+    answer(data, *lines, as_json=as_json)

@@ -33,6 +33,13 @@ def secure_inventory(folder: Path, *, next_ca: bool = False) -> list[Path]:
     return list(files)
 
 
+def unencrypted(folder: Path) -> list[Path]:
+    """The CAs' keys and the vaults that Ansible has encrypted neither whole nor by value."""
+    names = ("tls/ca.key", "tls/next/ca.key", *(f"{VARIABLES}/{name}" for name in VAULTS))
+    paths = (folder / name for name in names)
+    return [path for path in paths if path.is_file() and b"$ANSIBLE_VAULT" not in path.read_bytes()]
+
+
 def _refuse_to_hide_variables(folder: Path) -> None:
     """Ansible no longer reads `group_vars/all.yml` once there is a folder `all` beside it."""
     for ending in ("", ".yml", ".yaml", ".json"):

@@ -33,11 +33,15 @@ def test_it_makes_private_files_once_and_says_how_to_encrypt_them(tmp_path: Path
     }  # fmt: skip
     secrets = yaml.safe_load(made["group_vars/all/vault_security.yml"]).values()
     assert len({each for each in secrets if each not in output}) == 3
-    assert secure(folder).output == "nothing is missing\n"
+    assert secure(folder).output.splitlines() == ["nothing is missing", *output.splitlines()[-2:]]
     assert files(folder) == made
     secure(folder, "--next-ca")
     added = dict(files(folder).items() - made.items())
     assert sorted(added) == ["tls/next/ca.key", "tls/next/ca.pem"]
+    for path in (*command[3:], folder / "tls/next/ca.key"):
+        assert str(path) in secure(folder).output
+        Path(path).write_text("$ANSIBLE_VAULT;1.1")
+    assert secure(folder).output == "nothing is missing\n"
 
 
 @pytest.mark.parametrize(
