@@ -39,14 +39,14 @@ class Options:
     secret: "str | Secret | Callable[[], str] | None" = field(default=None, repr=False)
     """The account's secret, or a function that returns it without blocking. The function is called
     at the start, and again when the cluster refuses the secret."""
-    secret_file: "str | Path" = ""
+    secret_file: "str | Path | None" = ""
     """A file whose first line is the secret. It is read again every 5 s and after a refusal."""
     tls: "bool | SSLContext | None" = None
     """Whether to speak TLS, or the context for it. None: if the URL begins with `rocketmqs://`, or
     one of the next three options is given."""
-    ca_file: "str | Path" = ""
+    ca_file: "str | Path | None" = ""
     """The CAs to trust, as PEM. By default those of the system."""
-    certificate_file: "str | Path" = ""
+    certificate_file: "str | Path | None" = ""
     """The client's key and certificate in one PEM file, for clusters that require one."""
     tls_names: "Mapping[str, str] | None" = field(default=None, hash=False)
     """The names in certificates that lack their host's address: {"10.0.0.7": "a.example.org"}."""
@@ -100,8 +100,7 @@ class Options:
     def __post_init__(self) -> None:
         check_fields(self)
         for name in ("secret_file", "ca_file", "certificate_file"):
-            if not isinstance(getattr(self, name), str | Path):
-                raise wrong(name, getattr(self, name), "a path")
+            object.__setattr__(self, name, _path_of(name, getattr(self, name)))
         self._check_account()
         self._check_tls()
         for each in fields(self):
@@ -151,6 +150,18 @@ class Options:
         return cls(nameservers=nameservers, **saved | named)
 
 
+def _path_of(name: str, value: object) -> str | Path:
+    """The path with the home folder in place of a leading `~`; empty for None."""
+    if value is None:
+        return ""
+    if not isinstance(value, str | Path):
+        raise wrong(name, value, "a path")
+    try:
+        return Path(value).expanduser() if str(value).startswith("~") else value
+    except RuntimeError as error:
+        raise InvalidArgument(f"{name} = {value}: that home folder is not known") from error
+
+
 class OptionNames(TypedDict, total=False):
     """The fields of `Options`, but for `nameservers`, as keyword arguments of `connect`."""
 
@@ -158,10 +169,10 @@ class OptionNames(TypedDict, total=False):
     instance_name: str
     user: str
     secret: "str | Secret | Callable[[], str] | None"
-    secret_file: "str | Path"
+    secret_file: "str | Path | None"
     tls: "bool | SSLContext | None"
-    ca_file: "str | Path"
-    certificate_file: "str | Path"
+    ca_file: "str | Path | None"
+    certificate_file: "str | Path | None"
     tls_names: "Mapping[str, str] | None"
     call_timeout_s: float
     nameserver_timeout_s: float

@@ -35,13 +35,12 @@ class Credentials:
     """The account of these options. Raises `InvalidArgument` if its secret cannot be read."""
 
     def __init__(self, options: "Options") -> None:
-        self._options = options
-        self._has_file = Path(options.secret_file).is_file()  # a pipe can be read only once
+        self._options, self._path = options, options.secret_file or ""
+        self._has_file = Path(self._path).is_file()  # a pipe can be read only once
         self._use(self._read())
 
     def __str__(self) -> str:
-        path = self._options.secret_file
-        return f"user={self._options.user}" + (f", secret_file={path}" if path else "")
+        return f"user={self._options.user}" + (f", secret_file={self._path}" if self._path else "")
 
     def renew(self) -> None:
         """Replace `sign` if the secret has changed. Raises `InvalidArgument`."""
@@ -67,7 +66,7 @@ class Credentials:
     def _read(self) -> Secret:
         given = self._options.secret
         if given is None:
-            return read_secret_file(self._options.secret_file)
+            return read_secret_file(self._path)
         try:
             found: object = given() if callable(given) else given
         except Exception as error:  # it would otherwise end the client from a background task

@@ -3,6 +3,8 @@
 import hmac
 from typing import Final, final
 
+from broker_trio.model.parse.text_files import decode_text
+
 SECRET_CHARS_MIN: Final = 8  # the examples of Apache have so few
 SECRET_CHARS_ADVISED: Final = 16
 SECRET_CHARS_MAX: Final = 256
@@ -49,9 +51,9 @@ def check_secret(secret: Secret) -> None:
 def read_secrets(content: bytes) -> tuple[Secret, ...]:
     """The secrets of a file, one on each line that is not blank. Raises `ValueError`."""
     try:
-        lines = content.decode("utf-8-sig").splitlines()
-    except UnicodeDecodeError:
-        raise ValueError("the file is not text in UTF-8") from None  # the cause holds the content
+        lines = decode_text(content).splitlines()
+    except ValueError:  # its text and its cause show some of the content
+        raise ValueError("the file cannot be read as text; save it as UTF-8") from None
     secrets = tuple(Secret(line.strip()) for line in lines if line.strip())
     if not secrets:
         raise ValueError("the file holds no secret")
