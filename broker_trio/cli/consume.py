@@ -6,6 +6,8 @@ queue ends at the offset that was its end at the beginning.
 """
 
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -18,6 +20,7 @@ from broker_trio.cli.common.output import print_json
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.errors import BodyUnreadable
 from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.errors import Failure
 
 if TYPE_CHECKING:
     from broker_trio.client.consume.group_calls import GroupCalls
@@ -25,6 +28,7 @@ if TYPE_CHECKING:
     from broker_trio.model.message import MessageExt
     from broker_trio.model.route import MessageQueue
 
+DEFAULT_GROUP: Final = "broker-trio-consume"
 HOLD_MS: Final = 15_000
 IDLE_S: Final = 1.0
 
@@ -59,7 +63,7 @@ class Printing:
 
 @click.command()
 @click.argument("topic", type=TopicName())
-@click.option("--group", type=GroupName(), default="broker-trio-consume", show_default=True)
+@click.option("--group", type=GroupName(), default=DEFAULT_GROUP, show_default=True)
 @click.option(
     "--tag", "--tags", "tags", default="*", show_default=True, help="One, or TagA || TagB."
 )
@@ -114,7 +118,8 @@ def consume(
                 nursery.start_soon(one, queue, address)
 
     try:
-        run(target, work)
+        with advising_a_group(target.identity.user):
+            run(target, work)
     except KeyboardInterrupt:  # the normal end of --follow; without it, the rest was not read
         click.echo(f"{printing.printed} messages", err=True)
         if not follow:
@@ -122,6 +127,18 @@ def consume(
         return
     if not as_json and sys.stderr.isatty():
         click.echo(f"{printing.printed} messages", err=True)
+
+
+@contextmanager
+def advising_a_group(user: str) -> Iterator[None]:
+    """The broker advises a right on the default group, where `--group` is what was forgotten."""
+    try:
+        yield
+    except Failure as error:
+        if f" Group:{DEFAULT_GROUP} " not in error.message:
+            raise
+        text = f"{user} may not consume as the default group {DEFAULT_GROUP}"
+        raise Failure(text, "--group GROUP, with a group on which it has the right Sub") from error
 
 
 class QueueReader:

@@ -25,6 +25,7 @@ ADVICE: Final = {
     206: "broker-trio client list",
 }
 """What to look at after a refusal with this code: no topic, no group, no consumer online."""
+CA_CAUSES: Final = ("speaks TLS only", "not in ca_file")
 
 
 async def no_route(
@@ -90,16 +91,22 @@ def failure_of(error: BaseException, target: "ClusterTarget", *, changes: bool) 
         kind = OutcomeUnknown if error.unknown else Failure
         return kind(str(error), "the same command again, which does the rest")
     if isinstance(error, ClientError | RemoteProtocolError):
-        return Failure(str(error), next_command(advice_of(error), target))
+        return Failure(str(error), next_command(advice_of(error, target.identity.user), target))
     return error
 
 
-def advice_of(error: "BrokerTrioError") -> str:
-    """A command that lists the existing names; empty where the message says enough."""
+def advice_of(error: "BrokerTrioError", user: str) -> str:
+    """An option that helps, or a command that lists names; empty where the message says enough."""
     from broker_trio.client.admin.accounts.accounts import NoSuchAccount  # noqa: PLC0415
     from broker_trio.client.admin.problems import NoSuchBroker, NoSuchGroup  # noqa: PLC0415
-    from broker_trio.client.errors import BrokerRefused, NotSignedIn  # noqa: PLC0415
+    from broker_trio.client.errors import BrokerRefused, NotSignedIn, TlsRefused  # noqa: PLC0415
+    from broker_trio.model.access.account import INNER  # noqa: PLC0415
 
+    if isinstance(error, TlsRefused) and any(cause in error.cause for cause in CA_CAUSES):
+        return "--ca-file FILE, with the cluster's CA (tls/ca.pem of its inventory)"
+    if isinstance(error, NotSignedIn) and user not in {"", INNER}:
+        renew = f"broker-trio account secret {shlex.quote(user)}"
+        return f"check the name and the file; an administrator replaces a lost secret: {renew}"
     if isinstance(error, NotSignedIn):
         return "--user NAME --secret-file FILE, or --profile NAME, or sudo on a host of the cluster"
     if isinstance(error, NoSuchAccount):
