@@ -25,6 +25,15 @@
       vars:
         rollback_known: "{{ ansible_play_hosts_all | map('extract', hostvars, ['rollback_now', 'facts', 'releases']) | flatten | unique }}"
 
+    - name: Refuse to leave timers and transactions to a release without them
+      rmq_pending:
+        nameservers: "{{ nameserver_addresses }}"
+        program: "{{ broker_program }}"
+      when:
+        - rollback_to is version('0.7', '<')
+        - rollback_now.facts.release | default('0', true) is version('0.7', '>=')
+        - not rollback_abandon | default(false) | bool
+
     - name: Let the deployment install it
       ansible.builtin.set_fact:
         runtime_release: "{{ rollback_to }}"

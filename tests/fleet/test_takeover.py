@@ -224,8 +224,12 @@ def test_an_old_release_is_upgraded_to_auto_and_rolled_back(
         ledger.must_be_whole("upgrade to automatic takeover")
         assert fleet.pair()["takeover"] == "auto"
         wait_for_holders(fleet, fleet.master())
+        lab.execute(
+            "ns1", "/usr/local/bin/broker-trio", "produce", TOPIC, "--delay", "3h", text="later\n"
+        )
+        assert "1 timers and 0 transactions" in fleet.play("rollback", good=False).said
         with fleet.load("rollback", *AGAIN) as ledger:
-            fleet.play("rollback")
+            fleet.play("rollback", rollback_abandon=True)
         ledger.must_be_whole("rollback from automatic takeover")
         assert fleet.pair()["takeover"] == "manual"
         assert all(is_removed(fleet, host) for host in NUMBERS)

@@ -10,6 +10,7 @@ import types
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -596,3 +597,15 @@ def test_options_of_a_page_exist(verb: str) -> None:
     named = {row for row in rows if row.startswith((f"{verb}_", "support_"))}
     assert len(named) >= 2
     assert named <= options_of(verb)
+
+
+def test_a_rollback_waits_for_timers_but_not_for_a_silent_cluster():
+    """The rollback may be what mends that cluster."""
+    refusal_of, warnings = plugin("library/rmq_pending.py").refusal_of, []
+    timers = Mock(code=0, data={"brokers": {"a": {"pending": {"t": 2}}}, "problems": {}})
+    undecided = Mock(code=0, data={"transactions": [{}], "problems": {}})
+    silent = Mock(code=4, problem="no answer")
+    cli = Mock(**{"ask.side_effect": [timers, undecided, silent, silent]})
+    assert refusal_of(cli, warnings.append).startswith("2 timers and 1 transactions")
+    assert refusal_of(cli, warnings.append) == ""
+    assert warnings[0] == "timers of the cluster are not counted: no answer"
