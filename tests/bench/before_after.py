@@ -1,6 +1,6 @@
 """Compares the broker's processor time for a message with that of an earlier commit.
 
-    uv run python -m tests.bench.before_after COMMIT [--pairs 10]
+    uv run python -m tests.bench.before_after COMMIT [--pairs 10] [--only LOAD]
 
 The Java client loads both brokers in turns, and each pair of runs gives one ratio. Every pair has
 new processes, because two processes of the same code differ by a few per cent.
@@ -25,7 +25,7 @@ LOADS = {
 }
 
 
-def measure(checkout):
+def measure(checkout, names):
     """Microseconds a message under each load. `python -m` finds the package in its folder."""
     with tempfile.TemporaryDirectory() as data, contextlib.chdir(checkout):
         broker = peers.start_ours(Path(data))
@@ -33,6 +33,7 @@ def measure(checkout):
             return {
                 name: peers.load(broker, kind, topic="Bench", **options)["broker_cpu_us"]
                 for name, (kind, options) in LOADS.items()
+                if name in names
             }
         finally:
             broker.stop()
@@ -42,14 +43,15 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("commit")
     parser.add_argument("--pairs", type=int, default=10)
+    parser.add_argument("--only", choices=list(LOADS)[:-1], action="append", help="such sends")
     options, say = parser.parse_args(), Console().print
-    ratios = {name: [] for name in LOADS}
+    ratios = {name: [] for name in options.only or LOADS}
     with tempfile.TemporaryDirectory() as before:
         tar = subprocess.check_output(["git", "archive", options.commit], cwd=peers.ROOT)
         subprocess.run(["tar", "-xC", before], input=tar, check=True)
         for number in range(options.pairs):
             order = (before, peers.ROOT) if number % 2 else (peers.ROOT, before)
-            found = {checkout: measure(checkout) for checkout in order}
+            found = {checkout: measure(checkout, ratios) for checkout in order}
             for name, each in ratios.items():
                 old, new = found[before][name], found[peers.ROOT][name]
                 each.append(new / old)
