@@ -63,7 +63,9 @@ class PortOpening:
             await _linger(plain)
             return b""  # an exception would keep the session until the next garbage collection
         connection.secured(stream)
-        return await stream.receive_some(HANDSHAKE_READ_BYTES)
+        requests = await stream.receive_some(HANDSHAKE_READ_BYTES)
+        async with self._turns.begun:  # clients that connect together also ask together
+            return requests
 
 
 async def _read_header(stream: trio.abc.Stream, data: bytes) -> Command | None:
