@@ -11,7 +11,7 @@ Neighbouring records mostly differ only in the last digits of their UNIQ_KEY:
 
 `Neighbour` remembers head and after of a record without other keys, with the hash of the head and
 that of its TAGS. If the next record has the same head and after, only eight digits are left to
-hash: 0.6 µs instead of 2.5.
+hash: 0.6 µs instead of 2.5. Timers and transactions also differ in later properties without keys.
 """
 
 from collections.abc import Sequence
@@ -54,10 +54,11 @@ class Rows(NamedTuple):
 class Neighbour:
     """The head, the after and the hashes of a record whose only key is a UNIQ_KEY."""
 
-    __slots__ = ("after", "end", "head", "middle", "shifted", "tags_hash", "topic")
+    __slots__ = ("after", "end", "head", "keyed", "middle", "shifted", "tags_hash", "topic")
 
     def __init__(self) -> None:
         self.topic, self.head, self.after = "", b"", b""
+        self.keyed = b""  # the beginning of `after`, up to the end of its last TAGS
         self.middle = self.end = self.shifted = 0
         self.tags_hash = NO_TAGS
 
@@ -79,6 +80,18 @@ class Neighbour:
             self.topic, self.middle, self.end = topic, end - TAIL, end
             self.head, self.after = properties[: self.middle], properties[end:]
             self.shifted, self.tags_hash = shifted_hash(topic, key[:-TAIL]), tags_hash
+            tags_at = max(self.after.rfind(b"TAGS\x01"), 0)
+            closed = self.after + b"\x02"
+            self.keyed = closed[: closed.find(b"\x02", tags_at) + 1]
+
+    def has_same_keys(self, properties: bytes) -> bool:
+        """Whether properties with this head and another after have these TAGS and no other key."""
+        rest = self.end + len(self.keyed)
+        return (
+            properties[self.end : rest] == self.keyed
+            and properties.find(b"KEY", rest) < 0
+            and properties.find(b"TAGS", rest) < 0
+        )
 
 
 def rows_of(entries: Sequence[Entry]) -> Rows:
@@ -90,8 +103,8 @@ def rows_of(entries: Sequence[Entry]) -> Rows:
         tail = properties[middle:end]
         if (
             properties[:middle] == head
-            and properties[end:] == after
             and topic == last
+            and (properties[end:] == after or known.has_same_keys(properties))
             and tail.isalnum()
             and sys_flag & ROLLBACK != ROLLBACK
         ):

@@ -53,3 +53,14 @@ def test_a_record_s_keys_are_indexed_in_apaches_order() -> None:
     rows = rows_of([Entry("T", 0, 0, 7, 100, 0, 9, 0, properties)])
     keys = ["T#u", "T#one", "T#two", "T#T#TagA"]
     assert rows == Rows([index_hash(key) for key in keys], [7] * 4, [9] * 4)
+
+
+def test_neighbours_may_differ_behind_their_keys():
+    """Timers and transactions do. A key or a tag there still counts."""
+    pairs = [b"", b"Q\x011\x02", b"TAGS\x01a\x02", b"TAGS\x01a", b"TAGS\x01\x02", b"KEYS\x01k\x02"]
+    pairs.append(b"UNIQ_KEY\x01u\x02")
+    key = b"UNIQ_KEY\x01" + b"A" * 32 + b"\x02"
+    entries = [Entry("T", 0, 0, 7, 100, 0, 9, 0, key + a + b) for a in pairs for b in pairs]
+    for one in entries:
+        for two in entries:
+            assert rows_of([one, two]).hashes == rows_of([one]).hashes + rows_of([two]).hashes
