@@ -35,6 +35,7 @@ from broker_trio.store.store import Draft, Store
 BATCH_MAX: Final = 32
 FLOOR_LAG_MAX: Final = 1_024  # finished timers that a start may read although none was delivered
 ADOPTED_MAX: Final = 16
+LINGER_S: Final = 0.01  # new timers wait for more, because a round for each socket read is costly
 IDLE_S: Final = 3_600.0
 
 log = structlog.get_logger()
@@ -74,6 +75,7 @@ class TimerService:
         self._adopted: deque[tuple[DoneBefore, int]] = deque(maxlen=ADOPTED_MAX)
         self._has_old_files = False
         self.is_stalled = False
+        self._pause = trio.CancelScope()
         self._working = trio.Lock()
         self._wake, self._round = trio.Event(), trio.Event()
         self._seen = self._read = (0, 0)  # the ends of both queues: visible, and in the index
@@ -93,7 +95,10 @@ class TimerService:
         timers = end(TIMER_TOPIC, TIMERS)
         if timers and (seen := (timers, end(TIMER_TOPIC, PROGRESS))) != self._seen:
             self._seen = seen
-            self._wake.set()
+            self._wake_within(LINGER_S)
+
+    def _wake_within(self, seconds: float) -> None:
+        self._pause.deadline = min(self._pause.deadline, trio.current_time() + seconds)
 
     # -- for other tasks --------------------------------------------------------------------------
 
@@ -151,14 +156,15 @@ class TimerService:
         self._has_old_files = self._apaches is None
         task_status.started()
         while True:
-            self._wake = trio.Event()
+            self._wake, self._pause = trio.Event(), trio.CancelScope()
             async with self._working:
                 more = await self._try_round()
             self._read = self.tracker.pending.end, self.tracker.progress_end
             self._round.set()
             self._round = trio.Event()
             if not more:
-                with trio.move_on_after(self._pause_s()):
+                self._wake_within(self._pause_s())
+                with self._pause:
                     await self._wake.wait()
 
     def _pause_s(self) -> float:
@@ -186,6 +192,7 @@ class TimerService:
             self._begin()
         self._close_seconds()
         await self._learn_from_apache()
+        visible_end = self._store.queues.max_offset(TIMER_TOPIC, TIMERS)
         await self.tracker.follow()
         self._close_seconds()
         worked = False
@@ -193,7 +200,7 @@ class TimerService:
             await trio.lowlevel.checkpoint()
             worked = await self._deliver() or await self._move()
             await self._settle()
-        return worked or self.tracker.behind > 0
+        return worked or self.tracker.pending.end < visible_end
 
     def _close_seconds(self) -> None:
         now_s, tracker = self._clock.wall_ms() // 1_000, self.tracker
