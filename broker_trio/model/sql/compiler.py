@@ -12,12 +12,10 @@ from math import isinf
 from typing import Final, NamedTuple, final
 
 from broker_trio.model.sql import terms
+from broker_trio.model.sql.matching import matcher
 from broker_trio.model.sql.terms import Term
 
 CHARACTERS_MAX: Final = 32_768
-SOUGHT_BYTES_MAX: Final = 300  # a longer pattern of names is slow to compile, so all are taken
-VERDICTS_MAX: Final = 256  # that one filter remembers
-VERDICT_BYTES_MAX: Final = 64  # of the properties for which it does
 SHOWN: Final = 24  # characters of the expression in an error
 
 _CONSTANTS: Final = {
@@ -74,38 +72,7 @@ def compile_sql(text: str) -> Selector:
         rest = text[parser.at : parser.at + SHOWN]
         place = f"character {parser.at + 1} ({rest!r})" if rest else f"its end ({text[-SHOWN:]!r})"
         raise ValueError(f"SQL92 filter, at {place}: {error}") from error
-    return Selector(_matcher(term.evaluate, parser.names), term.operators, text[parser.at :])
-
-
-def _matcher(evaluate: terms.Evaluate, names: set[bytes]) -> Callable[[bytes], bool]:
-    """Finds only the named properties, and remembers the verdicts for short values of them."""
-    sought = b"|".join(map(re.escape, sorted(names)))
-    lead, pattern = b"\x02", b"\x02((?:%b)\x01[^\x02]+)" % sought
-    if len(sought) > SOUGHT_BYTES_MAX:
-        pattern = b"\x02([^\x01\x02]++\x01[^\x02]+)"
-    elif len(names) == 1:  # a search that begins with the name is twice as fast
-        lead, pattern = b"", b"%b\x01(?<![^\x02]%b\x01)[^\x02]+" % (sought, sought)
-    find, join = re.compile(pattern).findall, b"\x02".join
-    verdicts: dict[bytes, bool] = {}
-
-    def matches(properties: bytes) -> bool:
-        pairs = find(lead + properties)
-        verdict = verdicts.get(key := join(pairs))
-        if verdict is not None:
-            return verdict
-        found = {}
-        for pair in pairs:
-            name, _, value = pair.partition(b"\x01")
-            found[name] = value
-        try:
-            verdict = evaluate(found) is True
-        except ValueError:  # by the language's rules, a property that does not fit is no match
-            verdict = False
-        if len(verdicts) < VERDICTS_MAX and len(key) <= VERDICT_BYTES_MAX:
-            verdicts[key] = verdict
-        return verdict
-
-    return matches
+    return Selector(matcher(term.evaluate, parser.names), term.operators, text[parser.at :])
 
 
 @final

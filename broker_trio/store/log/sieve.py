@@ -15,7 +15,7 @@ from broker_trio.model.message import SysFlag
 from broker_trio.model.sql.compiler import Selector
 from broker_trio.store.log.read_plan import ReadLimits
 from broker_trio.store.queues.units import PRE_BLANK_SIZE, UNIT
-from broker_trio.wire.records.record import RecordInfo, check_record, topic_field
+from broker_trio.wire.records.record import HEAD_SIZES, RecordInfo, check_record, topic_field
 
 WORK_MAX: Final = 1_000_000
 RECORD_WORK: Final = 100  # counted as further bytes of properties
@@ -23,11 +23,11 @@ READ_WORK: Final = 1_000  # for a read, and one more for each 8 bytes of it
 WINDOW_BYTES: Final = 64 << 10
 CLOSE_BYTES: Final = 8 << 10  # from record to record; beyond it, a read for each is cheaper
 
-_V6: Final = SysFlag.BORNHOST_V6 | SysFlag.STOREHOST_V6
-_FLAG_AT: Final = 39  # the lowest byte of sysFlag
-_LENGTH_AT: Final = tuple(84 + 12 * (flag & _V6).bit_count() for flag in range(256))
-_HEAD_BYTES_MAX: Final = 112
-_LENGTH: Final = Struct(">I")
+_V6: Final = int(SysFlag.BORNHOST_V6 | SysFlag.STOREHOST_V6)
+_HEAD_BYTES_MAX: Final = max(HEAD_SIZES)
+_HEAD: Final = Struct(">39xB44xI")  # the lowest byte of sysFlag, and bodyLength if hosts are IPv4
+_SHIFT: Final = tuple(12 * (flag & _V6).bit_count() for flag in range(256))  # by IPv6 hosts
+_PLACE: Final = Struct(">qi8x")  # a unit without its tags code
 
 
 def work_of(selector: Selector, properties_bytes: int) -> int:
@@ -66,19 +66,24 @@ class Sieve:
     def _test_window(self, units: memoryview, base: int, count_max: int) -> int:
         """Test the first record and those that came with it; return how many are dealt with."""
         data, filled, found = self.window, len(self.window), self.found
-        matches, length_of = self._selector.matches, _LENGTH.unpack_from
-        weight, lengths = self._selector.operators + 1, 4 + len(topic_field(self.topic)) + 2
+        matches, head_at = self._selector.matches, _HEAD.unpack_from
+        weight = self._selector.operators + 1
+        fixed = _HEAD.size + len(topic_field(self.topic)) + 2
         budget = left = max(WORK_MAX - self.work, 0) // weight  # as `work_of` counts
         count = 0
-        for position, size, _ in UNIT.iter_unpack(units):
+        for position, size in _PLACE.iter_unpack(units):
             at = position - base
-            begin = end = at + size
+            end = at + size
             if end <= filled and size > _HEAD_BYTES_MAX and at >= 0 and left >= 0:
-                begin = at + _LENGTH_AT[data[at + _FLAG_AT]]
-                begin += length_of(data, begin)[0] + lengths
+                flag, variable = head_at(data, at)
+                if flag and (shift := _SHIFT[flag]):
+                    variable = shift + head_at(data, at + shift)[1]
+                length = size - variable - fixed
             elif count:
                 break
-            if (length := end - begin) > 0 and data[begin - 1] == length & 0xFF:
+            else:
+                length = 0
+            if length > 0 and data[(begin := end - length) - 1] == length & 0xFF:
                 left -= length + RECORD_WORK
                 is_match = matches(data[begin:end])
             else:
