@@ -340,7 +340,9 @@ class BrokerParts:
         routes, gate = self._routes(*self.requests), None
         if self.access is not None:
             routes, gate = self.access.guarded(routes), self.access.gate
-        dispatcher = Dispatcher(routes, Bursts(self.send, gate).take, RequestCode.SEND_MESSAGE_V2)
+        bursts = Bursts(self.send, gate)
+        bursts.take_commits = self.transactions.requests.take_commits
+        dispatcher = Dispatcher(routes, bursts.take, RequestCode.SEND_MESSAGE_V2)
         dispatcher.reorder = self.transactions.reorder
         return dispatcher
 

@@ -192,6 +192,10 @@ class Connection:
 
     def _took(self, burst: Burst, now: float) -> None:
         """Queue the answers of frames that were handled together, now or as they come."""
+        if burst.oneway is not None:
+            seconds = trio.current_time() - now
+            self._stats.answered(burst.oneway, ResponseCode.SUCCESS, seconds, count=burst.frames)
+            return
         burst.received = now
         burst.deliver_to(self._answer_burst)
         if burst.waiting:

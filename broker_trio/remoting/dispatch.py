@@ -200,10 +200,11 @@ class Burst:
     The handler calls `answer` until each frame has an answer; the connection sends them.
     """
 
-    __slots__ = ("_deliver", "_early", "frames", "parked", "received", "size", "waiting")
+    __slots__ = ("_deliver", "_early", "frames", "oneway", "parked", "received", "size", "waiting")
 
-    def __init__(self, frames: int, size: int) -> None:
-        """`size`: the bytes of all frames."""
+    def __init__(self, frames: int, size: int, oneway: RequestCode | None = None) -> None:
+        """`size`: the bytes of all frames. `oneway`: their code, if they succeeded unanswered."""
+        self.oneway = oneway
         self.frames, self.size, self.waiting = frames, size, frames
         self.received, self.parked = 0.0, False
         self._early: list[tuple[int, list[bytes]]] = []

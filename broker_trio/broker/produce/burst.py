@@ -15,6 +15,7 @@ There are at most `FORMS_MAX` forms. One is learnt when a frame size has occurre
 After `MISSES_MAX` mismatches in a row, the form and its frame size are given up.
 """
 
+from collections.abc import Callable
 from typing import Final, final
 
 from broker_trio.access.gate import AccessGate
@@ -49,6 +50,7 @@ class Bursts:
         self._send, self._gate = send, gate
         self._forms: dict[bytes, Form | None] = {}  # by length and header length; None: given up
         self._seen: dict[bytes, int] = {}
+        self.take_commits: Callable[[bytes | bytearray, int, int], Burst | None] | None = None
         send.on_forget.append(self._forms.clear)
 
     def take(self, session: Session, data: bytes | bytearray, at: int) -> Burst | None:
@@ -63,7 +65,9 @@ class Bursts:
         if known is None:
             known = self._learn(head, data, at)
             if known is None:
-                return None
+                if self.take_commits is None or self._gate is not None:
+                    return None  # with accounts, each decision has its signature and rights checked
+                return self.take_commits(data, at, neighbour - at)
         cut = known.form.cut(data, at)
         if cut is None:
             known.misses += 1

@@ -13,6 +13,8 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 from zlib import crc32
 
+import msgspec
+
 from broker_trio.broker.produce.delays import copy_of
 from broker_trio.model import names
 from broker_trio.model.hashes import tags_code
@@ -35,7 +37,7 @@ OPEN_FROM: Final = "OPEN_FROM"
 DIGITS_MAX: Final = 18
 
 
-class TransactionKey(NamedTuple):
+class TransactionKey(msgspec.Struct, frozen=True, gc=False, cache_hash=True):
     """Names a transaction. A producer that repeats a send stores two half messages of one key."""
 
     uniq_key: str

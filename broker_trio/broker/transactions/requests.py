@@ -24,7 +24,9 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.hosts import decode_message_id
 from broker_trio.model.message import PROPERTY_REAL_TOPIC, MessageExt, SysFlag
 from broker_trio.remoting.dispatch import (
+    ONE_BY_ONE,
     PARKED,
+    Burst,
     Diverted,
     Parked,
     Request,
@@ -40,6 +42,7 @@ from broker_trio.wire.headers.transaction import (
     EndTransactionRequestHeader,
     ResumeCheckHalfMessageRequestHeader,
 )
+from broker_trio.wire.sends.decisions import similar_decisions
 
 WAITING_BYTES_MAX: Final = 32 << 20
 FIELD_BYTES: Final = 200  # the memory of a header's field besides its text
@@ -115,15 +118,8 @@ class TransactionRequests:
         if header.commit_or_rollback not in FATES:
             text = f"commitOrRollback is {header.commit_or_rollback}, allowed are 0, 8 and 12"
             raise Refused(ResponseCode.SYSTEM_ERROR, text)
-        one = self._writer.table.by_offset.get(header.tran_state_table_offset)
-        if (
-            one is None
-            or one.draft is None
-            or one.physical_offset != header.commit_log_offset
-            or one.physical_offset in self._awaited
-            or not self._writer.is_loaded
-            or self._store.log.refusal is not None
-        ):
+        one = self._ready(header)
+        if one is None or one.draft is None:
             return self._enqueue(
                 request, header.commit_log_offset, partial(self._end_stored, header)
             )
@@ -132,6 +128,43 @@ class TransactionRequests:
         check_sender(header, one.key)
         self._decide(header, one, one.draft)
         return self._answer(request)
+
+    def take_commits(self, data: bytes | bytearray, at: int, size: int) -> Burst | None:
+        """Store the one-way commits from `at` on together, as far as `_end` would store them now.
+
+        It checks no rights, and so serves only brokers without accounts. `Admission` checks the
+        role. A decision that is not stored here goes to `_end`, which finds the reason again.
+        """
+        drafts: dict[OpenTransaction, Draft] = {}
+        try:
+            for header in similar_decisions(data, at, size):
+                is_commit = header.commit_or_rollback == SysFlag.TRANSACTION_COMMIT
+                one = self._ready(header) if is_commit else None
+                if one is None or one.draft is None or one in drafts:
+                    break
+                check_sender(header, one.key)
+                self._check_immunity(header, one)
+                drafts[one] = one.draft
+            if not drafts:
+                return None
+            self._writer.commit_all(drafts)
+            count = len(drafts)
+        except Refused:
+            count = sum(not self._writer.table.is_open(one) for one in drafts)
+        return Burst(count, count * size, RequestCode.END_TRANSACTION) if count else ONE_BY_ONE
+
+    def _ready(self, header: EndTransactionRequestHeader) -> OpenTransaction | None:
+        """Return the open transaction that a decision names, unless the decision has to wait."""
+        one = self._writer.table.by_offset.get(header.tran_state_table_offset)
+        if (
+            one is None
+            or one.physical_offset != header.commit_log_offset
+            or one.physical_offset in self._awaited
+            or not self._writer.is_loaded
+            or self._store.log.refusal is not None
+        ):
+            return None
+        return one
 
     def _check_role(self) -> None:
         """Refuse as Apache's slave does, unless the request can be passed on to the master."""
@@ -144,9 +177,7 @@ class TransactionRequests:
                 raise
             raise Refused(ResponseCode.SLAVE_NOT_AVAILABLE, refusal.remark) from refusal
 
-    def _decide(
-        self, header: EndTransactionRequestHeader, one: OpenTransaction, draft: Draft
-    ) -> None:
+    def _check_immunity(self, header: EndTransactionRequestHeader, one: OpenTransaction) -> None:
         if (
             one.immune_s is not None
             and not header.from_transaction_check
@@ -156,6 +187,11 @@ class TransactionRequests:
                 ResponseCode.ILLEGAL_OPERATION,
                 f"CHECK_IMMUNITY_TIME_IN_SECONDS={one.immune_s} is over, so a check will decide",
             )
+
+    def _decide(
+        self, header: EndTransactionRequestHeader, one: OpenTransaction, draft: Draft
+    ) -> None:
+        self._check_immunity(header, one)
         if header.commit_or_rollback == SysFlag.TRANSACTION_COMMIT:
             self._writer.commit(one, draft, header.commit_log_offset)
         else:

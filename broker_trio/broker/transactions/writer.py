@@ -4,6 +4,7 @@ If a method raises `Refused`, its transaction is as before.
 """
 
 from collections.abc import Sequence
+from itertools import groupby
 from typing import Final, final
 from zlib import crc32
 
@@ -29,6 +30,7 @@ from broker_trio.store.store import Store
 from broker_trio.wire.records.properties import find_property
 
 OP_OFFSETS_MAX: Final = 512  # an op record is written once so many offsets wait for one
+RUN_MIN: Final = 3  # fewer commits are appended singly
 UNIQ_KEY_MAX: Final = 255
 REPEATS_MAX: Final = 32  # half messages of one key, besides the copies for its checks
 _IMMUNITY: Final = PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS.encode()
@@ -39,6 +41,15 @@ log = structlog.get_logger()
 def _may_keep(properties: bytes) -> bool:
     """Whether a commit can use these properties. Else `real_draft` drops the sender's REAL_*."""
     return b"REAL_" not in properties
+
+
+def _shape(commit: tuple[OpenTransaction, Draft]) -> tuple[object, ...]:
+    """Return what the messages of one `MessageRun` have in common."""
+    draft = commit[1]
+    return (
+        draft.topic, draft.flag, draft.sys_flag, draft.born_host, draft.tags_code,
+        draft.reconsume_times, len(draft.body), len(draft.properties),
+    )  # fmt: skip
 
 
 @final
@@ -157,6 +168,39 @@ class TransactionWriter:
         self.close(one)
         self.stats.decided(one, self._clock.wall_ms()).commits += 1
 
+    def commit_all(self, commits: dict[OpenTransaction, Draft]) -> None:
+        """Commit kept drafts in their order. After `Refused`, the earlier ones stay committed."""
+        for _, group in groupby(commits.items(), _shape):
+            alike = list(group)
+            if len(alike) >= RUN_MIN and not alike[0][1].reconsume_times:
+                self._commit_run(*zip(*alike, strict=True))
+            else:
+                for one, draft in alike:
+                    self.commit(one, draft, one.physical_offset)
+
+    def _commit_run(self, ones: Sequence[OpenTransaction], drafts: Sequence[Draft]) -> None:
+        if len(self.unmarked) >= OP_OFFSETS_MAX:
+            self.mark()
+        first = drafts[0]
+        run = MessageRun(
+            first.topic,
+            [draft.queue_id for draft in drafts],
+            first.flag,
+            first.sys_flag | SysFlag.TRANSACTION_COMMIT,
+            [draft.born_timestamp_ms for draft in drafts],
+            first.born_host,
+            [draft.body for draft in drafts],
+            [draft.properties for draft in drafts],
+            first.tags_code,
+            [one.physical_offset for one in ones],
+        )
+        self._admission.admit(None, len(ones), len(first.body), 0).append_run(run)
+        self._make_readable(run.topic, max(run.queue_ids))
+        now_ms = self._clock.wall_ms()
+        for one in ones:
+            self.close(one)
+            self.stats.decided(one, now_ms).commits += 1
+
     def roll_back(self, one: OpenTransaction) -> None:
         """Store the op record at once, because nothing else records this decision."""
         self.mark(one.queue_offsets())
@@ -192,10 +236,13 @@ class TransactionWriter:
 
     def _deliver(self, draft: Draft) -> None:
         self._append(draft)
+        self._make_readable(draft.topic, draft.queue_id)
+
+    def _make_readable(self, topic: str, queue_id: int) -> None:
         try:
-            self._topics.make_readable(draft.topic, draft.queue_id)
+            self._topics.make_readable(topic, queue_id)
         except Refused as refusal:
-            log.warning("transaction.no_topic", topic=draft.topic, reason=refusal.remark)
+            log.warning("transaction.no_topic", topic=topic, reason=refusal.remark)
 
     def _append(self, draft: Draft) -> Appended:
         checked(draft.properties)

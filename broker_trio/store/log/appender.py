@@ -66,7 +66,7 @@ class MessageRun(msgspec.Struct, gc=False):
     """Messages of a burst or batch with one topic, one size of body and one size of properties.
 
     Each sequence has one item for each message, and `properties` are in stored form. The messages
-    are neither delayed nor transactional.
+    are not delayed. Only commits have `prepared_transaction_offsets`.
     """
 
     topic: str
@@ -78,6 +78,7 @@ class MessageRun(msgspec.Struct, gc=False):
     bodies: Sequence[bytes]
     properties: Sequence[bytes]
     tags_code: int
+    prepared_transaction_offsets: Sequence[int] = ()
 
 
 class AppendedRun(NamedTuple):
@@ -170,6 +171,7 @@ class Appender:
         records = run_records(
             topic, run.queue_ids, queue_offsets, begin, run.flag, sys_flag, run.born_timestamps_ms,
             run.born_host, now, self._store_host, run.bodies, run.properties,
+            run.prepared_transaction_offsets,
         )  # fmt: skip
         self._log.stage(records, total)
         fields = zip(

@@ -47,10 +47,11 @@ def run_records(
     store_host: bytes,
     bodies: Sequence[bytes],
     properties: Sequence[bytes],
+    prepared_transaction_offsets: Sequence[int] = (),
 ) -> list[bytes]:
     """Encode one `bytes` for each record, in order. Bodies have one size, and so do properties.
 
-    As `record_parts`, with reconsumeTimes and preparedTransactionOffset 0.
+    As `record_parts`, with reconsumeTimes 0, and preparedTransactionOffset 0 unless it is given.
     """
     kind = (sys_flag >> 4) & 3
     assert len(born_host) == (20 if kind & 1 else 8), "bornHost disagrees with sysFlag 0x10"
@@ -75,7 +76,7 @@ def run_records(
             repeat(store_timestamp_ms),
             repeat(store_host),
             repeat(0),
-            repeat(0),
+            prepared_transaction_offsets or repeat(0),
             repeat(body_size),
             bodies,
             repeat(name),

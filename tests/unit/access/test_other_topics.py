@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from broker_trio.model import names
-from broker_trio.wire.frames.command import Command
+from broker_trio.wire.frames.command import Command, Serialize
 from tests.simulated import simulated
 from tests.unit.access.rig import AS_ADMIN, AS_APP, Line, position_of, send, started
 
@@ -90,3 +90,17 @@ async def test_a_check_goes_only_to_a_producer_that_may_send_to_the_topic(world)
         await line.ask(AS_ADMIN(send(topic, number, HALF)))
     await line.read(within_s=40)
     assert {command.ext["topic"] for command in line.asked} == {"t"}
+
+
+@simulated(6)
+async def test_one_way_commits_of_one_read_need_their_rights(world):
+    secured = await started(world)
+    line, ends = await Line.to(secured), []
+    for number in range(8):
+        end = commit(await line.ask(AS_ADMIN(send("payroll", number, HALF))), number=number)
+        ext = end.ext | {"transactionId": end.ext["msgId"]}
+        ends.append(Command(37, number, 2, ext, serialize=Serialize.ROCKETMQ))
+    for commands, count in ((ends, 0), (map(AS_APP, ends), 0), (map(AS_ADMIN, ends), 8)):
+        await line.write(*commands)
+        await trio.sleep(1)
+        assert counts(secured) == (0, count)

@@ -360,6 +360,70 @@ async def test_sends_between_decisions_go_in_a_burst(autojump_clock, serialize):
         assert (b"".join(shop.bodies()), producer.bursts()) == (b"abcdefghij" + read, 1)
 
 
+async def commit_twelve(odd, prepare=lambda _shop: None, *, bursts):
+    """Return the stored records and the counted results. The sixth decision has `odd` fields."""
+    async with opened() as shop:
+        await trio.sleep(0.1)
+        producer, halves = Producer(shop.broker), []
+        for n in range(22):
+            half = await shop.half(f"K{n}", b"longer" if n == 19 else b"%d" % n)
+            halves.append(ending(half, COMMIT) | {"transactionId": f"K{n}"})
+        halves[15] |= odd(halves)
+        prepare(shop)
+        if not bursts:
+            shop.broker.dispatcher.take_burst = None
+        producer.send(
+            b"".join(
+                encode(Command(37, n, ext.pop("flag", 2), ext, serialize=Serialize.ROCKETMQ))
+                for n, ext in enumerate(halves[10:])
+            )
+        )
+        await trio.sleep(0.2)
+        stored = [replace(one, store_timestamp_ms=0) for one in shop.broker.messages()]
+        return stored, {key: one.count for key, one in producer.stats.by_code.items()}
+
+
+@pytest.mark.parametrize(
+    ("odd", "count"),
+    [
+        (lambda _: {}, 12),
+        (lambda _: {"flag": 0}, 12),
+        (lambda _: {"producerGroup": "Q"}, 11),
+        (lambda _: {"msgId": "K99", "transactionId": "K99"}, 11),
+        (lambda _: {"commitOrRollback": 0}, 11),
+        (lambda _: {"tranStateTableOffset": "1x"}, 11),
+        (lambda halves: {"commitLogOffset": halves[14]["commitLogOffset"]}, 11),
+        (lambda halves: halves[14], 11),
+        (lambda halves: halves[17] | {"commitOrRollback": ROLLBACK}, 10),
+    ],
+)
+async def test_commits_in_a_burst_equal_single_ones(autojump_clock, odd, count):
+    """A wrong, a repeated and an overruled commit are not stored."""
+    together = await commit_twelve(odd, bursts=True)
+    assert together == await commit_twelve(odd, bursts=False)
+    assert len(together[0]) == count
+
+
+@pytest.mark.parametrize(("admitted", "count"), [(0, 0), (1, 9)])
+async def test_a_burst_of_commits_stops_with_the_role(autojump_clock, admitted, count):
+    """The first nine have one size, and so need one admission."""
+    asked = []
+
+    def check_role(messages, _refusals):
+        asked.append(messages)
+        if len(asked) > admitted:
+            raise Refused(ResponseCode.NO_PERMISSION, "a slave")
+
+    def prepare(shop):
+        shop.broker.parts.admission.check_role = check_role
+
+    stored, results = await commit_twelve(lambda _: {}, prepare, bursts=True)
+    assert (len(stored), results[37, ResponseCode.SLAVE_NOT_AVAILABLE, False]) == (
+        count,
+        12 - count,
+    )
+
+
 async def test_offsets_ahead_of_the_log_hide_no_transaction(autojump_clock, disk):
     """An asynchronous slave may have its master's table, and not the decision."""
     async with opened(disk) as shop:
