@@ -78,7 +78,7 @@ class ConsumeQueue:
     def put(self, queue_offset: int, physical_offset: int, size: int, tags_code: int) -> bool:
         """Add a unit; False if the queue has it already. Raises `StoreCorrupt` for a hole.
 
-        `ConsumeQueues.put_all` adds the next unit of a queue itself.
+        `add_next_units` adds the next unit of a queue without this method.
         """
         if physical_offset + size <= self.physical_end or queue_offset < self.max_offset:
             return False

@@ -4,9 +4,9 @@
     dispatched_offset                         the queues have the units of all records before it
     durable_offset                            these units are on disk for all records before it
 
-`put_all` adds units, for new messages as well as at recovery. It costs about 0.6 µs a message and
-writes no file. `write_out` writes once for each queue with new units; `flush` fsyncs only files
-that were written. So the cost of both does not depend on the number of queues.
+`put_all` adds units, for new messages as well as at recovery. It writes no file. `write_out` writes
+once for each queue with new units; `flush` fsyncs only files that were written.
+So the cost of both does not depend on the number of queues.
 
 A start calls `load` (reads names) → `recover` (finds the ends), dispatches the log from the offset
 that `recover` returned, and calls `correct_min`. `opening.py` explains these steps.
@@ -27,13 +27,12 @@ from broker_trio.store import snapshot
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
 from broker_trio.store.open_files import OPEN_FILES_MAX, OpenFiles
+from broker_trio.store.queues.adding import HIDDEN, add_next_units
 from broker_trio.store.queues.consume_queue import ConsumeQueue, UnitCheck
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH, Deleted
 from broker_trio.store.queues.opening import QueueStart, Trust
 from broker_trio.store.queues.table import QueueTable
-from broker_trio.store.queues.units import UNIT
 
-HIDDEN: Final = 0x4  # the bit of sysFlag that PREPARED and ROLLBACK share: no queue has them
 BUFFERED_UNITS_MAX: Final = 200_000  # 4 MB; only a start that dispatches a long log reaches it
 MARKS_EVERY: Final = 10
 """Flushes between two writes of the marks; older marks only make the next start slower."""
@@ -160,30 +159,17 @@ class ConsumeQueues:
         Records that the queues have already are ignored, so any part of the log may be dispatched
         again.
         """
-        topics, dirty, pack = self._table.topics, self._dirty, UNIT.pack
-        queues: dict[int, ConsumeQueue] = {}
-        ignored, last_topic = 0, None
-        for topic, queue_id, offset, position, size, code, _, sys_flag, _ in entries:
-            if sys_flag & HIDDEN:
-                continue
-            try:
-                if topic is not last_topic:
-                    queues, last_topic = topics[topic], topic
-                queue = queues[queue_id]
-            except KeyError:
-                queue = self._table.add(self._table.new(topic, queue_id))
-            if offset == queue.max_offset and position >= queue.physical_end:
-                queue.buffer += pack(position, size, code)
-                queue.max_offset = offset + 1
-                queue.physical_end = position + size
+        table, dirty, ignored, at = self._table, self._dirty, 0, 0
+        while (at := add_next_units(entries, at, table.topics, dirty)) < len(entries):
+            topic, queue_id, offset, position, size, code, *_ = entries[at]
+            queue = self.get(topic, queue_id) or table.add(table.new(topic, queue_id))
+            if offset < queue.max_offset and topic in table.deleted:
+                self._begin_anew(topic, position)
+            if queue.put(offset, position, size, code):
                 dirty[queue] = None
             else:
-                if offset < queue.max_offset and topic in self._table.deleted:
-                    self._begin_anew(topic, position)
-                if queue.put(offset, position, size, code):
-                    dirty[queue] = None
-                else:
-                    ignored += 1
+                ignored += 1
+            at += 1
         if entries:
             last = entries[-1]
             self.dispatched_offset = max(self.dispatched_offset, last.physical_offset + last.size)

@@ -1,0 +1,37 @@
+"""Adds the units of records that continue their consume queues, as nearly all records do."""
+
+from typing import Final
+
+from broker_trio.store.entry import Entry
+from broker_trio.store.queues.consume_queue import ConsumeQueue
+from broker_trio.store.queues.units import UNIT
+
+HIDDEN: Final = 0x4  # the bit of sysFlag that PREPARED and ROLLBACK share: no queue has them
+
+
+def add_next_units(
+    entries: list[Entry],
+    begin: int,
+    topics: dict[str, dict[int, ConsumeQueue]],
+    dirty: dict[ConsumeQueue, None],
+) -> int:
+    """Add units from `entries[begin]` on; returns the index of the first entry that is left.
+
+    An entry is left if its queue does not exist, or expects another one.
+    """
+    pack = UNIT.pack
+    for at in range(begin, len(entries)):
+        topic, queue_id, offset, position, size, code, _, sys_flag, _ = entries[at]
+        if sys_flag & HIDDEN:
+            continue
+        try:
+            queue = topics[topic][queue_id]
+        except KeyError:
+            return at
+        if offset != queue.max_offset or position < queue.physical_end:
+            return at
+        queue.buffer += pack(position, size, code)
+        queue.max_offset = offset + 1
+        queue.physical_end = position + size
+        dirty[queue] = None
+    return len(entries)
