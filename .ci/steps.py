@@ -76,7 +76,7 @@ STEPS: Final = (
     Step("tests", ["bash", "-c", readme_command()], 400, is_must=True),
     Step("java", pytest("-m", INTEROP, *(f"tests/interop/{name}" for name in JAVA_TESTS)), 100,
          is_must=True),
-    Step("install", pytest("-m", "slow", "tests/install"), 40, is_must=True),
+    Step("install", pytest("-m", "slow", "tests/install", "tests/native"), 90, is_must=True),
     Step("playbooks", pytest("-m", "slow", PLAYBOOKS_LINT), 70),
     Step("interop", pytest("-m", INTEROP, "tests/interop",
                            *(f"--ignore=tests/interop/{name}" for name in JAVA_TESTS)), 600,

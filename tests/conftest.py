@@ -6,6 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 import structlog
+from hypothesis import HealthCheck, settings
 
 LIMIT_S = 300.0
 LIMITS_S = {
@@ -13,6 +14,10 @@ LIMITS_S = {
     "fleet": 14_400.0, "soak": 14_400.0,
 }  # fmt: skip
 AGAIN_S = 10.0  # what cleans up after a test that did not end has so long for each step
+
+# On a busy machine a time limit for each example fails by chance.
+settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.load_profile("untimed")
 
 
 def pytest_configure() -> None:

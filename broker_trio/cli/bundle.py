@@ -9,6 +9,8 @@ is built on a host: a package without a wheel for the hosts' Python ends the com
 
 import compileall
 import io
+import os
+import platform
 import py_compile
 import shutil
 import subprocess
@@ -21,10 +23,15 @@ from typing import Final
 import click
 
 from broker_trio.cli.common.output import answer, json_option
+from broker_trio.native import SWITCH
 from broker_trio.ops.errors import Failure
 
 TOOL_TIMEOUT_S: Final = 600
 SHOWN_LINES: Final = 12  # of a tool's last words
+NOT_NATIVE: Final = (
+    "note: this bundle lacks the native module, so its brokers are slower. To include it, build on "
+    "Linux with the hosts' kind of processor, after: apt install gcc python3-dev"
+)
 
 
 @click.command()
@@ -87,13 +94,23 @@ def collect(source: Path, house: Path, python: str, platforms: tuple[str, ...]) 
     uv = shutil.which("uv")
     if uv is None:
         raise Failure("uv is not on the PATH, and it builds the wheel", "pip install uv")
-    call([uv, "build", "--quiet", "--wheel", "--out-dir", str(house), str(source)])
+    build = [uv, "build", "--quiet", "--wheel", "--out-dir", str(house), str(source)]
+    call(build, {} if all(map(is_like_here, platforms)) else {SWITCH: "0"})
     (ours,) = house.glob("*.whl")
+    our_tag = ours.stem.rpartition("-")[2]
+    if our_tag == "any":
+        click.echo(NOT_NATIVE, err=True)
     fetch = [uv, "tool", "run", "--quiet", "pip", "download", "--quiet", "--dest", str(house)]
     fetch += ["--disable-pip-version-check", "--only-binary", ":all:", "--python-version", python]
-    for platform in platforms:
-        fetch += ["--platform", platform]
-    call([*fetch, str(ours), "pip"])
+    for tag in platforms and (*platforms, our_tag):
+        fetch += ["--platform", tag]
+    call([*fetch, str(ours), "pip"], {})
+
+
+def is_like_here(tag: str) -> bool:
+    """Whether hosts with this wheel tag can load a module that is compiled on this machine."""
+    has_glibc = platform.libc_ver()[0] == "glibc"
+    return tag.endswith(f"_{platform.machine()}") and tag.startswith("musl") != has_glibc
 
 
 def bytecode(house: Path, folder: Path) -> bytes:
@@ -115,11 +132,16 @@ def bytecode(house: Path, folder: Path) -> bytes:
     return out.getvalue()
 
 
-def call(command: list[str]) -> None:
+def call(command: list[str], variables: dict[str, str]) -> None:
     """Run a tool. Raises `Failure` with its last lines."""
     try:
         done = subprocess.run(
-            command, capture_output=True, text=True, timeout=TOOL_TIMEOUT_S, check=False
+            command,
+            capture_output=True,
+            text=True,
+            timeout=TOOL_TIMEOUT_S,
+            env=os.environ | variables,
+            check=False,
         )
     except subprocess.TimeoutExpired as error:
         raise Failure(f"{' '.join(command)}: not done after {TOOL_TIMEOUT_S} s") from error

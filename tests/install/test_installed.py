@@ -78,11 +78,19 @@ def sends_and_reads(command: Path, folder: Path) -> None:
             assert up.wait(60) == 0
 
 
-def test_a_wheel_is_all_that_a_user_needs(source: Path, tmp_path: Path):
+@pytest.mark.parametrize(
+    ("compiler", "missing"), [("cc", ""), ("no-such-cc", "No module named '_broker_trio_native'")]
+)
+def test_a_wheel_is_all_that_a_user_needs(source: Path, tmp_path: Path, compiler, missing):
     """The one file that is handed on, without a checkout."""
-    run("uv", "build", "-q", "--wheel", "-o", tmp_path / "dist", cwd=source)
+    run(
+        "env", f"CC={compiler}", "uv", "build", "-q", "--wheel", "-o", tmp_path / "dist", cwd=source
+    )
     (wheel,) = (tmp_path / "dist").glob("*.whl")
-    sends_and_reads(installed(tmp_path, str(wheel)), tmp_path)
+    command = installed(tmp_path, str(wheel))
+    sends_and_reads(command, tmp_path)
+    asked = "from broker_trio import native; print(native.WHY_MISSING)"
+    assert run(command.with_name("python"), "-c", asked, cwd=tmp_path).strip() == missing
 
 
 def test_a_git_url_is_all_that_a_user_needs(tmp_path: Path):

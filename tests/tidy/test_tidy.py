@@ -11,7 +11,7 @@ import pytest
 ROOT = Path(__file__).parents[2]
 SOURCES = sorted((ROOT / "broker_trio").rglob("*.py"))
 DOCS = sorted([ROOT / "README.md", *(ROOT / "docs").rglob("*.md")])
-TEXTS = {".py", ".md", ".toml", ".xml", ".json", ".yml", ".java", ".js", ""}
+TEXTS = {".py", ".md", ".toml", ".xml", ".json", ".yml", ".java", ".js", ".c", ".h", ""}
 FILE_LINES_MAX = 700
 FUNCTION_LINES_MAX = 70
 FOLDER_FILES_MAX = 15
@@ -92,7 +92,7 @@ def test_every_channel_has_a_bound():
 
 def test_every_module_is_imported_by_someone():
     """A file that nothing imports is dead; entry points are named here."""
-    entry_points = {"broker_trio.__main__", "broker_trio.cli.main"}
+    entry_points = {"broker_trio.__main__", "broker_trio.cli.main", "broker_trio.native.build_hook"}
     imported = set()
     users = SOURCES + sorted((ROOT / "tests").rglob("*.py"))
     for path in users:

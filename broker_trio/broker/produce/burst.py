@@ -23,7 +23,7 @@ from broker_trio.broker.produce.send import Plain, Send
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import ONE_BY_ONE, Burst, Session
 from broker_trio.store.log.appender import MessageRun
-from broker_trio.wire.sends.burst import HEAD_BYTES, Cut, SendForm, form_of
+from broker_trio.wire.sends.burst import HEAD_BYTES, Cut, SendForm, cut_frames, form_of
 from broker_trio.wire.sends.burst_replies import RunReplies
 
 FORMS_MAX: Final = 256
@@ -68,7 +68,7 @@ class Bursts:
                 if self.take_commits is None or self._gate is not None:
                     return None  # with accounts, each decision has its signature and rights checked
                 return self.take_commits(data, at, neighbour - at)
-        cut = known.form.cut(data, at)
+        cut = cut_frames(known.form, data, at)
         if cut is None:
             known.misses += 1
             if known.misses > MISSES_MAX:

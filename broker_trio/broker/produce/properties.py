@@ -22,6 +22,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.message import DELAY_LEVELS_S, OUR_PREFER_TIMER, PROPERTIES_SIZE_MAX
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.runtime.seams import Entropy
+from broker_trio.wire.records.batch import around_keys
 from broker_trio.wire.records.properties import tags_code_of
 
 TRANSIENT_PREFIX: Final = "__RMQ.TRANSIENT."
@@ -112,27 +113,19 @@ class Scanner:
             return None
         return shape.before + key + shape.after, shape.tags_code
 
-    def plain_run(self, raws: Sequence[bytes]) -> tuple[list[bytes], list[bytes], int] | None:
-        """Return (stored properties, UNIQ_KEYs, tags code) if all have one cached shape, or None.
+    def plain_run(self, raws: Sequence[bytes]) -> tuple[list[bytes], int] | None:
+        """Return (stored properties, tags code) if all have one cached shape, or None.
 
         All must have the same length. This takes half the time of calling `plain` for each.
         """
         first = raws[0]
         at = first.find(_KEY_NAME) + len(_KEY_NAME)
         end = first.find(b"\x02", at)
-        before, after = first[:at], first[end:]
-        shape = self._shapes.get(before + after)
-        if shape is None or shape.diverted_to or len(first) > SHAPE_BYTES_MAX:
+        shape = self._shapes.get(first[:at] + first[end:])
+        if shape is None or shape.diverted_to or end <= at or len(first) > SHAPE_BYTES_MAX:
             return None
-        keys = [raw[at:end] for raw in raws]
-        if (
-            not b"".join(keys).isalnum()
-            or [raw[:at] for raw in raws].count(before) != len(raws)
-            or [raw[end:] for raw in raws].count(after) != len(raws)
-        ):
-            return None
-        before, after = shape.before, shape.after
-        return [before + key + after for key in keys], keys, shape.tags_code
+        stored = around_keys(raws, at, end, shape.before, shape.after)
+        return None if stored is None else (stored, shape.tags_code)
 
     def _remember(self, rest: bytes, found: Scanned) -> None:
         if len(rest) > SHAPE_BYTES_MAX:

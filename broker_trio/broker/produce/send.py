@@ -41,7 +41,7 @@ from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV
 from broker_trio.wire.records.batch import cut_batch, decode_batch
 from broker_trio.wire.records.properties import parse_properties
 from broker_trio.wire.records.record import record_size
-from broker_trio.wire.sends.burst_replies import RunReplies
+from broker_trio.wire.sends.burst_replies import RunReplies, message_ids
 from broker_trio.wire.sends.reply import SendReply, SendSuffix
 
 NOT_FLUSHED: Final = REMARKS[AckOutcome.NOT_FLUSHED]
@@ -361,15 +361,13 @@ class Send:
             (draft.born_timestamp_ms,) * count,
             draft.born_host,
             bodies,
-            plain[0],
-            plain[2],
+            *plain,
         )
         appended = appender.append_run(run)
         begin, size = appended.physical_offset, appended.size
         self._count(target, count, size * count)
-        prefix, end = self.id_prefix, appended.next_physical_offset
-        ids = ",".join([f"{prefix}{position:016X}" for position in range(begin, end, size)])
-        last = Appended(begin, appended.queue_offsets[0], size, 0, end)
+        ids = b",".join(message_ids(self.id_prefix.encode(), begin, size, count)).decode()
+        last = Appended(begin, appended.queue_offsets[0], size, 0, begin + size * count)
         return self._answer(request, draft.queue_id, last, ids, Scanned())
 
     def _items(self, target: SendTarget, body: bytes) -> tuple[list[BatchItem], bool]:

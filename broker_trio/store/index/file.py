@@ -17,16 +17,24 @@ with every batch. Slots and header are written only after a journal with them is
 """
 
 from array import array
-from collections.abc import Iterable
-from itertools import repeat
 from struct import Struct
 from typing import Final, NamedTuple, final
 
 import trio
 
+from broker_trio.native import compiled
 from broker_trio.runtime.seams import File
 from broker_trio.store.index.rows import Rows
-from broker_trio.store.index.slots import CHUNK, CHUNK_SHIFT, Changes, SlotChunk, patched
+from broker_trio.store.index.slots import (
+    CHANGE,
+    CHUNK,
+    CHUNK_SHIFT,
+    Changes,
+    SlotChunk,
+    chunk_of,
+    patched,
+    set_slot,
+)
 from broker_trio.store.open_files import OpenFiles
 
 INDEX_FOLDER: Final = "index"
@@ -66,6 +74,18 @@ def seconds_between(begin_ms: int, stored_ms: int) -> int:
     if begin_ms <= 0 or stored_ms <= begin_ms:
         return 0
     return min((stored_ms - begin_ms) // 1000, SECONDS_MAX)
+
+
+@compiled(SlotChunk)
+def link_rows(
+    chunks: list[SlotChunk | None], slots: int, rows: Rows, number: int, begin_ms: int
+) -> tuple[bytes, int]:
+    """Point slots at new items from `number` on; returns those, and the count of new buckets."""
+    hashes, positions, times = rows
+    previous = [set_slot(chunks, key_hash % slots, n) for n, key_hash in enumerate(hashes, number)]
+    seconds = {stored_ms: seconds_between(begin_ms, stored_ms) for stored_ms in set(times)}
+    items = map(ITEM.pack, hashes, positions, map(seconds.get, times), previous)
+    return b"".join(items), previous.count(0)
 
 
 def file_size(slots: int, items: int) -> int:
@@ -149,7 +169,7 @@ class IndexFile:
     def put(self, rows: Rows) -> None:
         """Add at most `room` keys, in log order. Raises `OSError`, and nothing changed then.
 
-        Takes about 0.6 µs a key; the items go to the page cache with one write.
+        The items go to the page cache with one write.
         """
         hashes, positions, times = rows
         assert 0 < len(hashes) <= self.room, "a full file"
@@ -158,24 +178,9 @@ class IndexFile:
         if number == 1:
             begin_physical, begin_ms = positions[0], times[0]
         position = self._item_at(number)
-        chunks, count = self._chunks, self._slots
-        assert chunks is not None, "the slots are not in memory"
-        previous: list[int] = []
-        for key_hash in hashes:
-            slot = key_hash % count
-            chunk = chunks[slot >> CHUNK_SHIFT]
-            if chunk is None:
-                chunk = chunks[slot >> CHUNK_SHIFT] = SlotChunk()
-            values, at = chunk.values, slot & CHUNK - 1
-            previous.append(values[at])
-            values[at] = chunk.changed[slot] = number
-            number += 1
-        used += previous.count(0)
-        if times.count(times[0]) == len(times):
-            seconds: Iterable[int] = repeat(seconds_between(begin_ms, times[0]))
-        else:
-            seconds = [seconds_between(begin_ms, stored_ms) for stored_ms in times]
-        data = b"".join(map(ITEM.pack, hashes, positions, seconds, previous))
+        assert self._chunks is not None, "the slots are not in memory"
+        data, begun = link_rows(self._chunks, self._slots, rows, number, begin_ms)
+        used, number = used + begun, number + len(hashes)
         self._files.open_to_write(self.path).write_at(position, data)
         self.header = IndexHeader(begin_ms, times[-1], begin_physical, positions[-1], used, number)
         self.changed_count += len(hashes)
@@ -190,10 +195,7 @@ class IndexFile:
 
     def _set(self, slot: int, value: int) -> None:
         assert self._chunks is not None, "the slots are not in memory"
-        chunk = self._chunks[slot >> CHUNK_SHIFT]
-        if chunk is None:
-            chunk = self._chunks[slot >> CHUNK_SHIFT] = SlotChunk()
-        chunk.values[slot & CHUNK - 1] = chunk.changed[slot] = value
+        set_slot(self._chunks, slot, value)
         self.changed_count += 1
 
     # -- journalling ------------------------------------------------------------------------------
@@ -206,14 +208,14 @@ class IndexFile:
     def give_back(self, changes: Changes) -> None:
         """Return changes that reached no journal, for the next one. Later changes win."""
         for changed in changes:
-            chunk = self._chunks and self._chunks[next(iter(changed)) >> CHUNK_SHIFT]
+            chunk = self._chunks and self._chunks[chunk_of(changed)]
             assert chunk, "changed slots are in memory"
-            chunk.changed = {**changed, **chunk.changed}
-            self.changed_count += len(changed)
+            chunk.changed = changed + chunk.changed
+            self.changed_count += len(changed) // CHANGE.size
 
     def set_slots(self, slots: "array[int]", values: "array[int]") -> None:
         """Set slots to the values in a journal. The next journal has them as well."""
-        for slot, value in zip(slots, values, strict=True):
+        for slot, value in dict(zip(slots, values, strict=True)).items():
             self._set(slot, value)
 
     def release(self) -> None:
@@ -236,9 +238,9 @@ class IndexFile:
             self.cut_items()
             self._is_stale = False
 
-    def _apply(self, file: File, changed: dict[int, int]) -> None:
+    def _apply(self, file: File, changed: bytearray) -> None:
         """Write the changed slots of one chunk: a few one by one, many with the whole chunk."""
-        first = next(iter(changed)) & -CHUNK
+        first = chunk_of(changed) * CHUNK
         chunk = self._chunks and self._chunks[first >> CHUNK_SHIFT]
         size = min(CHUNK, self._slots - first) * SLOT.size
         position = HEADER_BYTES + first * SLOT.size
@@ -248,11 +250,11 @@ class IndexFile:
             old = None
         if chunk:
             chunk.is_new = False
-        if old is None or (old and len(changed) < WHOLE_CHUNK_MIN):
-            for slot, value in changed.items():
+        if old is None or (old and len(changed) < WHOLE_CHUNK_MIN * CHANGE.size):
+            for slot, value in dict(CHANGE.iter_unpack(changed)).items():
                 file.write_at(HEADER_BYTES + slot * SLOT.size, SLOT.pack(value))
         else:
-            file.write_at(position, patched(old, changed, first)[:size])
+            file.write_at(position, patched(old, changed)[:size])
 
     # -- removing ---------------------------------------------------------------------------------
 

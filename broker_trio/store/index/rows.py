@@ -19,6 +19,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple, final
 
 from broker_trio.model.hashes import TAGS_CACHED_MAX, TAGS_KEPT_MAX
+from broker_trio.native import compiled
 from broker_trio.store.entry import Entry
 from broker_trio.store.index.key_hash import (
     MIN_INT,
@@ -94,6 +95,7 @@ class Neighbour:
         )
 
 
+@compiled(Rows, topic_key_hash)
 def rows_of(entries: Sequence[Entry]) -> Rows:
     """The rows of these records, in log order."""
     rows = hashes, positions, times = Rows([], [], [])

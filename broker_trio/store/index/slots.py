@@ -1,22 +1,26 @@
 """Holds the slots of the newest index file in memory, in chunks of 16,384 slots (64 KiB).
 
     values    the newest item of each bucket
-    changed   the slots that differ from the newest journal, with their values
+    changed   each change since the newest journal, in order: i32 slot, i32 value
     is_new    the file has only zeros there, so the chunk can be written without reading it first
 
 A chunk is created for its first key; a file of 5,000,000 slots has 306 of them.
 """
 
 from array import array
+from struct import Struct
 from sys import byteorder
 from typing import Final, final
+
+from broker_trio.native import compiled
 
 CHUNK_SHIFT: Final = 14
 CHUNK: Final = 1 << CHUNK_SHIFT
 SLOT_BYTES: Final = 4
+CHANGE: Final = Struct(">ii")
 
-Changes = list[dict[int, int]]
-"""Slot → value, one dict a chunk."""
+Changes = list[bytearray]
+"""The `changed` of several chunks."""
 
 
 @final
@@ -27,7 +31,7 @@ class SlotChunk:
 
     def __init__(self) -> None:
         self.values = array("i", bytes(CHUNK * SLOT_BYTES))
-        self.changed: dict[int, int] = {}
+        self.changed = bytearray()
         self.is_new = True
 
     @classmethod
@@ -40,27 +44,41 @@ class SlotChunk:
         chunk.values, chunk.is_new = values, False
         return chunk
 
-    def take(self) -> dict[int, int]:
+    def take(self) -> bytearray:
         """Return the changed slots, and begin to collect anew."""
-        taken, self.changed = self.changed, {}
+        taken, self.changed = self.changed, bytearray()
         return taken
 
 
-def patched(old: bytes, changed: dict[int, int], first: int) -> bytes:
-    """The bytes `old` of a chunk with changed slots; `first`: its first slot. Empty: all zero."""
+def set_slot(chunks: list[SlotChunk | None], slot: int, value: int) -> int:
+    """Change a slot, and return its former value."""
+    chunk = chunks[slot >> CHUNK_SHIFT]
+    if chunk is None:
+        chunk = chunks[slot >> CHUNK_SHIFT] = SlotChunk()
+    values, at = chunk.values, slot & CHUNK - 1
+    former, values[at] = values[at], value
+    chunk.changed += CHANGE.pack(slot, value)
+    return former
+
+
+def chunk_of(changed: bytearray) -> int:
+    """The number of the chunk that these changes belong to."""
+    return int(CHANGE.unpack_from(changed)[0]) >> CHUNK_SHIFT
+
+
+@compiled()
+def patched(old: bytes, changed: bytearray) -> bytes:
+    """The bytes `old` of a chunk with its changes. Missing bytes are zero."""
     values = swapped(array("i", old.ljust(CHUNK * SLOT_BYTES, b"\0")))
-    for slot, value in changed.items():
-        values[slot - first] = value
+    for slot, value in CHANGE.iter_unpack(changed):
+        values[slot & CHUNK - 1] = value
     return swapped(values).tobytes()
 
 
 def packed(changes: Changes) -> tuple[bytes, bytes]:
-    """Slots and values for a journal: big-endian i32, in the same order."""
-    slots, values = array("i"), array("i")
-    for changed in changes:
-        slots.extend(changed)
-        values.extend(changed.values())
-    return swapped(slots).tobytes(), swapped(values).tobytes()
+    """Slots and values for a journal: big-endian i32, in the same order. Later ones win."""
+    both = array("i", b"".join(changes))
+    return both[::2].tobytes(), both[1::2].tobytes()
 
 
 def unpacked(data: bytes) -> "array[int]":

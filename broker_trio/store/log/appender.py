@@ -11,7 +11,6 @@ tuples are made by `tuple.__new__`, which takes half the time of their own const
 """
 
 from collections.abc import Sequence
-from itertools import repeat
 from typing import Final, NamedTuple, final
 
 import msgspec
@@ -19,7 +18,7 @@ import msgspec
 from broker_trio.model.names import SCHEDULE_TOPIC
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.dispatcher import LogDispatcher
-from broker_trio.store.entry import Appended, Entry
+from broker_trio.store.entry import Appended, Entry, run_entries
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.stats import StoreStats
@@ -29,6 +28,7 @@ from broker_trio.wire.records.record import (
     dispatch_tags_code,
     record_parts,
     record_size,
+    topic_field,
 )
 
 UNQUEUED: Final = 0x4
@@ -155,10 +155,7 @@ class Appender:
         return appended
 
     def append_run(self, run: MessageRun) -> AppendedRun:
-        """Append all messages contiguously in one segment, or none. Raises like `append`.
-
-        The loops are inside `map`: 1.2 µs a message.
-        """
+        """Append all messages contiguously in one segment, or none. Raises like `append`."""
         topic, count = run.topic, len(run.bodies)
         sys_flag = run.sys_flag & ~STORE_HOST_V6 | self._host_flag
         assert not sys_flag & UNQUEUED
@@ -169,17 +166,15 @@ class Appender:
         now = self.newest_ms = max(self._clock.wall_ms(), self.newest_ms)
         queue_offsets = self._queues.assign(topic, run.queue_ids)
         records = run_records(
-            topic, run.queue_ids, queue_offsets, begin, run.flag, sys_flag, run.born_timestamps_ms,
-            run.born_host, now, self._store_host, run.bodies, run.properties,
-            run.prepared_transaction_offsets,
+            topic_field(topic), run.queue_ids, queue_offsets, begin, run.flag, sys_flag,
+            run.born_timestamps_ms, run.born_host, now, self._store_host, run.bodies,
+            run.properties, run.prepared_transaction_offsets,
         )  # fmt: skip
-        self._log.stage(records, total)
-        fields = zip(
-            repeat(topic), run.queue_ids, queue_offsets, range(begin, begin + total, size),
-            repeat(size), repeat(run.tags_code), repeat(now), repeat(sys_flag), run.properties,
-            strict=False,
+        self._log.stage((records,), total)
+        entries = run_entries(
+            topic, run.queue_ids, queue_offsets, begin, size, run.tags_code, now, sys_flag,
+            run.properties,
         )  # fmt: skip
-        entries: list[Entry] = list(map(_new, repeat(Entry), fields))
         self._log.newest = entries[-1]
         self._dispatcher.pending.extend(entries)
         self._stats.appended_count += count

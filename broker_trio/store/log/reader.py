@@ -35,6 +35,7 @@ from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.log.read_plan import GetStatus, ReadLimits, RecordRun, plan_reads
 from broker_trio.store.log.sieve import Sieve
 from broker_trio.store.log.verify import good_records
+from broker_trio.store.log.window import close_span, cut_records
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.queues.units import decode_unit
@@ -113,13 +114,15 @@ class StoreReader:
     ) -> GetResult:
         """Messages from `offset` on, from memory; `codes`: tags codes to select, None for all.
 
-        Takes about 15 µs for 32 records. Raises `trio.WouldBlock` if one of them is not in memory.
+        Raises `trio.WouldBlock` if one of them is not in memory.
         """
         queue = self._queues.get(topic, queue_id)
         if queue is None or not queue.min_offset <= offset < queue.max_offset:
             return outside(queue, offset)
         limits = self._page.asked(count_max, bytes_max)
         units = queue.units_nowait(offset, self._scan_count(limits, count_max, codes))
+        if codes is None and units and (whole := self._in_one_read(queue, offset, units, limits)):
+            return whole
         plan = plan_reads(units, offset, limits, codes, self._log.min_offset)
         result = self._result(queue, plan.status, plan.next_offset)
         for run in plan.runs:
@@ -151,6 +154,22 @@ class StoreReader:
                 data = await self._read(part.physical_offset, sum(part.sizes))
                 self._take(queue, part, data, result, trusted=False)
         return self._finished(queue, offset, result)
+
+    def _in_one_read(
+        self, queue: ConsumeQueue, offset: int, units: bytes, limits: ReadLimits
+    ) -> GetResult | None:
+        """The records of all these units, if they lie close together and need no check."""
+        base, span = close_span(units)
+        if not 0 < span <= limits.size or not self._is_trusted(base):
+            return None
+        records = cut_records(self._log.read_nowait(base, span), base, units)
+        if records is None:
+            return None
+        count = len(records)
+        return GetResult(
+            GetStatus.FOUND, offset + count, queue.min_offset, queue.max_offset, records, count,
+            sum(map(len, records)), base + span - len(records[-1]),
+        )  # fmt: skip
 
     def _scan_count(self, limits: ReadLimits, count_max: int, codes: frozenset[int] | None) -> int:
         """The number of units to read: with a filter as many as a pull may scan."""

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from broker_trio.native import compiled
 from broker_trio.store.entry import Entry
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.units import UNIT
@@ -9,6 +10,7 @@ from broker_trio.store.queues.units import UNIT
 HIDDEN: Final = 0x4  # the bit of sysFlag that PREPARED and ROLLBACK share: no queue has them
 
 
+@compiled()
 def add_next_units(
     entries: list[Entry],
     begin: int,

@@ -23,6 +23,7 @@ from typing import Final
 
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
+from broker_trio.native import compiled
 from broker_trio.wire.frames.command import RESPONSE, Command, Ext, ExtValue, Serialize
 
 _FIXED: Final = Struct(">hBhiii")
@@ -58,16 +59,7 @@ def decode(data: bytes | bytearray, at: int, end: int, body: bytes) -> Command:
     at += 4
     if not 0 <= ext_size <= end - at:
         raise RemoteProtocolError(f"header fields of {ext_size} bytes, {end - at} are there")
-    ext: Ext = {}
-    layout = _layouts.get(ext_size)
-    if layout is None or not layout.read(data, at, ext):
-        try:
-            _decode_ext(data, at, at + ext_size, ext, "strict")
-        except UnicodeDecodeError:
-            ext.clear()
-            _decode_ext(data, at, at + ext_size, ext, "replace")
-        else:
-            _learn(bytes(data[at : at + ext_size]), ext_size)
+    ext = decode_entries(data, at, at + ext_size)
     if code in _FROM_16_BITS and not flag & RESPONSE:
         code = _FROM_16_BITS[code]
     return Command(code, opaque, flag, ext, body, remark, language, version, Serialize.ROCKETMQ)
@@ -130,11 +122,12 @@ def _learn(entries: bytes, size: int) -> None:
     _tries[size] = tries + 1
 
 
-def _decode_ext(data: bytes | bytearray, at: int, end: int, ext: Ext, errors: str) -> None:
+def _decode_ext(data: bytes | bytearray, at: int, end: int, errors: str = "replace") -> Ext:
     """Decode the entries one by one.
 
     Slices stop at the end of the data, so the check after the loop finds every overrun.
     """
+    ext: Ext = {}
     while at < end:
         if end - at < _ENTRY_SIZE:
             raise RemoteProtocolError(f"{end - at} bytes left over after the header fields")
@@ -155,6 +148,22 @@ def _decode_ext(data: bytes | bytearray, at: int, end: int, ext: Ext, errors: st
             raise RemoteProtocolError(f"field {name!r}: a value of {value_size} bytes")
     if at != end:
         raise RemoteProtocolError(f"header fields run {at - end} bytes over")
+    return ext
+
+
+@compiled(_decode_ext)
+def decode_entries(data: bytes | bytearray, at: int, end: int) -> Ext:
+    """The fields whose entries are `data[at:end]`. Raises RemoteProtocolError."""
+    ext: Ext = {}
+    layout = _layouts.get(end - at)
+    if layout is not None and layout.read(data, at, ext):
+        return ext
+    try:
+        ext = _decode_ext(data, at, end, "strict")
+    except UnicodeDecodeError:
+        return _decode_ext(data, at, end)
+    _learn(bytes(data[at:end]), end - at)
+    return ext
 
 
 def text_of(value: ExtValue) -> str:
@@ -172,23 +181,32 @@ def _name_field(name: str) -> bytes:
 _kept_name_field: Final = lru_cache(_NAMES_CACHED_MAX)(_name_field)
 
 
+def _encode_ext(ext: Ext) -> bytes:
+    parts: list[bytes] = []
+    for name, value in ext.items():
+        text = value if type(value) is str else text_of(value)
+        raw = text.encode("utf-8", "replace")
+        if 0 < len(name) <= _NAME_KEPT_MAX:
+            name_field = _kept_name_field(name)
+        elif name:
+            name_field = _name_field(name)
+        else:
+            continue  # relayed from a peer: readers refuse an empty name
+        count = len(raw)
+        parts += name_field, _SIZES[count] if count < 256 else _INT.pack(count), raw
+    return b"".join(parts)
+
+
+@compiled(_encode_ext)
+def encode_entries(ext: Ext) -> bytes:
+    """The entries of these fields. Raises `struct.error` for a name that is too long."""
+    return _encode_ext(ext)
+
+
 def encode_header(command: Command) -> bytes:
     """The header's bytes. Raises LocalProtocolError for values that its fields cannot hold."""
-    parts: list[bytes] = []
-    size = 0
     try:
-        for name, value in command.ext.items():
-            text = value if type(value) is str else text_of(value)
-            raw = text.encode("utf-8", "replace")
-            if 0 < len(name) <= _NAME_KEPT_MAX:
-                name_field = _kept_name_field(name)
-            elif name:
-                name_field = _name_field(name)
-            else:
-                continue  # relayed from a peer: readers refuse an empty name
-            count = len(raw)
-            parts += name_field, _SIZES[count] if count < 256 else _INT.pack(count), raw
-            size += len(name_field) + 4 + count
+        entries = encode_entries(command.ext)
         remark = command.remark.encode("utf-8", "replace") if command.remark else b""
         fixed = _FIXED.pack(
             _to_16_bits(command.code),
@@ -200,7 +218,7 @@ def encode_header(command: Command) -> bytes:
         )
     except error as problem:
         raise LocalProtocolError(f"no ROCKETMQ header for {command!r}") from problem
-    return b"".join((fixed, remark, _INT.pack(size), *parts))
+    return b"".join((fixed, remark, _INT.pack(len(entries)), entries))
 
 
 def _to_16_bits(code: int) -> int:

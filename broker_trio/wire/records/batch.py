@@ -8,13 +8,14 @@ RocketMQ, readers use the two lengths and ignore the first three fields, which s
 zero.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from struct import Struct
 from typing import Final, NamedTuple
 
 from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
 from broker_trio.model.message import PROPERTIES_SIZE_MAX
+from broker_trio.native import compiled
 
 ITEM_OVERHEAD: Final = 22  # bytes around an item's body and properties
 ITEMS_MAX: Final = 65_536  # a larger batch is refused
@@ -59,7 +60,8 @@ def _layout(body_size: int, properties_size: int) -> Struct:
     return Struct(f">12xii{body_size}sh{properties_size}s")
 
 
-def cut_batch(body: bytes) -> tuple[int, tuple[bytes, ...], tuple[bytes, ...]] | None:
+@compiled(ITEMS_MAX)
+def cut_batch(body: bytes) -> tuple[int, Sequence[bytes], Sequence[bytes]] | None:
     """(flag, bodies, properties) where all items have one flag, one size of body and properties.
 
     None for any other batch and for an invalid one: `decode_batch` reads the first and says what is
@@ -85,6 +87,24 @@ def cut_batch(body: bytes) -> tuple[int, tuple[bytes, ...], tuple[bytes, ...]] |
     ):
         return None
     return flags[0], bodies, properties
+
+
+@compiled()
+def around_keys(
+    raws: Sequence[bytes], begin: int, end: int, before: bytes, after: bytes
+) -> list[bytes] | None:
+    """Put the key `raw[begin:end]` of each of these equally long properties between new bytes.
+
+    None unless all keys are alphanumeric, and all properties are equal but for their keys.
+    """
+    keys = [raw[begin:end] for raw in raws]
+    if (
+        not b"".join(keys).isalnum()
+        or [raw[:begin] for raw in raws].count(raws[0][:begin]) != len(raws)
+        or [raw[end:] for raw in raws].count(raws[0][end:]) != len(raws)
+    ):
+        return None
+    return [before + key + after for key in keys]
 
 
 def encode_batch(items: Iterable[BatchItem]) -> bytes:

@@ -16,6 +16,7 @@ from struct import Struct
 from typing import Final
 from zlib import crc32
 
+from broker_trio.native import compiled
 from broker_trio.wire.records.record import (
     CRC_MASK,
     HEAD_FORMATS,
@@ -23,7 +24,6 @@ from broker_trio.wire.records.record import (
     MAGIC_V1,
     MAGIC_V2,
     TOPIC_LENGTH_V1_MAX,
-    topic_field,
 )
 
 _LAYOUTS_MAX: Final = 256  # a Struct of this kind takes about a kilobyte
@@ -34,8 +34,9 @@ def _layout(kind: int, body_size: int, name_size: int, properties_size: int) -> 
     return Struct(f"{HEAD_FORMATS[kind]}{body_size}s{name_size}sh{properties_size}s")
 
 
+@compiled(crc32)
 def run_records(
-    topic: str,
+    name: bytes,
     queue_ids: Iterable[int],
     queue_offsets: Iterable[int],
     physical_offset: int,
@@ -47,20 +48,20 @@ def run_records(
     store_host: bytes,
     bodies: Sequence[bytes],
     properties: Sequence[bytes],
-    prepared_transaction_offsets: Sequence[int] = (),
-) -> list[bytes]:
-    """Encode one `bytes` for each record, in order. Bodies have one size, and so do properties.
+    prepared_transaction_offsets: Sequence[int],
+) -> bytes:
+    """Encode records whose `topic_field` is `name`. Bodies have one size, and so do properties.
 
     As `record_parts`, with reconsumeTimes 0, and preparedTransactionOffset 0 unless it is given.
     """
     kind = (sys_flag >> 4) & 3
     assert len(born_host) == (20 if kind & 1 else 8), "bornHost disagrees with sysFlag 0x10"
     assert len(store_host) == (20 if kind & 2 else 8), "storeHost disagrees with sysFlag 0x20"
-    name, body_size, properties_size = topic_field(topic), len(bodies[0]), len(properties[0])
+    body_size, properties_size = len(bodies[0]), len(properties[0])
     layout = _layout(kind, body_size, len(name), properties_size)
     size = layout.size
     assert size == HEAD_SIZES[kind] + 2 + len(name) + body_size + properties_size
-    return list(
+    return b"".join(
         map(
             layout.pack,
             repeat(size),

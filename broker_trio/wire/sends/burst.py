@@ -17,6 +17,7 @@ frame is one more hole.
 """
 
 from collections.abc import Callable, Sequence
+from enum import IntEnum
 from functools import lru_cache, partial
 from struct import Struct
 from typing import Final, NamedTuple, final
@@ -25,6 +26,7 @@ import msgspec
 
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.native import compiled
 from broker_trio.wire.access.signing import SIGNATURE, signed_names
 from broker_trio.wire.frames.binary_header import text_of
 from broker_trio.wire.frames.command import Command, ExtValue, Serialize
@@ -40,7 +42,8 @@ _HEAD: Final = Struct(">iBBH")  # a header of 64 KiB has no form
 _OTHER_BIT: Final = bytes(byte ^ 1 for byte in range(256))
 _OTHER_DIGIT: Final = bytes.maketrans(b"0123456789", b"1211111111")
 _OTHER_LETTER: Final = bytes(66 if byte == 65 else 65 for byte in range(256))
-_BASE64_SIGNS: Final = b"+/="
+_WITHOUT_SIGNS: Final = bytes.maketrans(b"+/=", b"000")
+_COLUMNS: Final = ("opaque", "e", "g", "key", "body", SIGNATURE)
 
 
 class NumberWidth(NamedTuple):
@@ -118,6 +121,12 @@ class Cut(NamedTuple):
     signatures: Sequence[bytes]  # empty if the frames have none
 
 
+class HoleKind(IntEnum):
+    """The bytes that a hole accepts."""
+
+    ANY, LETTERS, BASE64, DIGITS, BINARY = range(5)
+
+
 class Hole(NamedTuple):
     """A range in which the frames of a form differ. Only numbers have a `writing` (encoding)."""
 
@@ -126,6 +135,15 @@ class Hole(NamedTuple):
     end: int
     writing: NumberWidth | None
 
+    def row(self) -> tuple[int, int, int, HoleKind, bytes, bytes]:
+        """Describe it to the C module: column of `Cut`, range, kind, lowest and highest value."""
+        place, writing = (_COLUMNS.index(self.name), self.begin, self.end), self.writing
+        if writing is None:
+            kinds = {"key": HoleKind.LETTERS, SIGNATURE: HoleKind.BASE64, "body": HoleKind.ANY}
+            return *place, kinds[self.name], b"", b""
+        kind = HoleKind.DIGITS if writing.is_text else HoleKind.BINARY
+        return *place, kind, writing.low, writing.high
+
 
 @final
 class SendForm:
@@ -133,7 +151,7 @@ class SendForm:
 
     __slots__ = (
         "_born", "_columns", "_consts", "_cut", "_numbers", "_queue_id", "_signature", "_signed",
-        "_size", "after", "before", "command", "opaque",
+        "_size", "after", "before", "command", "opaque", "pattern",
     )  # fmt: skip
 
     def __init__(self, frame: bytes, command: Command, holes: dict[str, Hole]) -> None:
@@ -141,14 +159,16 @@ class SendForm:
         at, pattern = 0, [">"]
         consts: list[tuple[int, bytes]] = []
         named: dict[str, int] = {}
-        for hole in sorted(holes.values(), key=lambda hole: hole.begin):
+        in_order = sorted(holes.values(), key=lambda hole: hole.begin)
+        self.pattern = (frame, *map(Hole.row, in_order))
+        for hole in in_order:
             consts.append((len(pattern) - 1, frame[at : hole.begin]))
             named[hole.name] = len(pattern)
             pattern += [f"{hole.begin - at}s", f"{hole.end - hole.begin}s"]
             at = hole.end
         self._cut, self._size = Struct("".join(pattern)), len(frame)
         self._consts = tuple(consts)
-        self._columns = tuple(named[name] for name in ("opaque", "e", "g", "key", "body"))
+        self._columns = tuple(named[name] for name in _COLUMNS[:-1])
         self._numbers: dict[bytes, int] = {}
         self.command = command
         writings = [holes[name].writing for name in ("opaque", "e", "g")]
@@ -189,7 +209,7 @@ class SendForm:
             or not self._queue_id.fits(queue_ids)
             or not self._born.fits(born)
             or not b"".join(keys).isalnum()
-            or (signatures and not b"".join(signatures).translate(None, _BASE64_SIGNS).isalnum())
+            or (signatures and not b"".join(signatures).translate(_WITHOUT_SIGNS).isalnum())
         ):
             return None
         numbers = list(map(self._born.number, born))
@@ -207,6 +227,12 @@ class SendForm:
                 known.clear()
             known.update({raw: self._queue_id.number(raw) for raw in column})
         return [known[raw] for raw in column]
+
+
+@compiled(Cut, BURST_MAX)
+def cut_frames(form: SendForm, data: bytes | bytearray, at: int) -> Cut | None:
+    """As `SendForm.cut`."""
+    return form.cut(data, at)
 
 
 def equal_from_start(column: Sequence[bytes], const: bytes) -> int:

@@ -11,17 +11,21 @@ CPython 3.11).
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import repeat
 from struct import Struct
 from typing import Any, Final, final
 
+from broker_trio.native import compiled
 from broker_trio.wire.frames.command import RESPONSE, Command, Serialize
 from broker_trio.wire.frames.serialize import encode
 from broker_trio.wire.sends.burst import Cut, NumberWidth
 from broker_trio.wire.sends.reply import SendReply, SendSuffix
 
 _LAYOUTS_MAX: Final = 256
+
+Layout = tuple[Callable[..., bytes], tuple[bytes | int, ...]]
+LayoutOf = Callable[[tuple[int, ...]], Layout]
 
 
 @final
@@ -64,29 +68,17 @@ class RunReplies:
         """Encode the next `count` replies with SUCCESS."""
         at, end = self._at, self._at + count
         self._at = end
-        columns = [
+        columns: list[Sequence[Any]] = [
             self._opaques[at:end],
             self._ids(at, end),
-            [b"%d" % queue_id for queue_id in self._queue_ids[at:end]],
-            [b"%d" % offset for offset in self._offsets[at:end]],
+            self._queue_ids[at:end],
+            self._offsets[at:end],
             self._keys[at:end],
         ]
         if self._handles:
             columns.append(self._handles[at:end])
-        for texts in columns[2:4]:
-            if list(map(len, texts)).count(len(texts[0])) != count:
-                rows = zip(*columns, strict=True)
-                return [self._alike(suffix, [(one,) for one in row])[0] for row in rows]
-        return self._alike(suffix, columns)
-
-    def _alike(self, suffix: SendSuffix, columns: Sequence[Sequence[bytes]]) -> list[bytes]:
-        """Encode replies whose values have the same length within each column."""
-        sizes = tuple([len(column[0]) for column in columns])
-        pack, pieces = _layout(self._serialize, self._opaque.samples, suffix, sizes)
-        parts: list[Iterable[bytes]] = [
-            columns[piece] if isinstance(piece, int) else repeat(piece) for piece in pieces
-        ]
-        return list(map(pack, *parts))
+        layout_of = partial(_layout, self._serialize, self._opaque.samples, suffix)
+        return encode_replies(layout_of, columns)
 
     def doubted(self, suffix: SendSuffix, count: int, code: int, remark: str) -> list[bytes]:
         """Encode the next `count` replies with a code that means "stored, maybe not durable"."""
@@ -104,9 +96,34 @@ class RunReplies:
         return [_whole(self._serialize, suffix, row, code, remark) for row in rows]
 
     def _ids(self, at: int, end: int) -> list[bytes]:
-        begin, size, prefix = self._begin, self.size, self._prefix
-        positions = range(begin + at * size, begin + end * size, size)
-        return [b"%b%016X" % (prefix, position) for position in positions]
+        return message_ids(self._prefix, self._begin + at * self.size, self.size, end - at)
+
+
+@compiled()
+def message_ids(prefix: bytes, begin: int, size: int, count: int) -> list[bytes]:
+    """The ids of `count` records of one size, from the physical offset `begin` on."""
+    return [b"%b%016X" % (prefix, at) for at in range(begin, begin + count * size, size)]
+
+
+@compiled()
+def encode_replies(layout_of: LayoutOf, columns: list[Sequence[Any]]) -> list[bytes]:
+    """Encode a reply for each `Row` of these columns, whose opaques are encoded already."""
+    numbers = [[b"%d" % number for number in column] for column in columns[2:4]]
+    columns = [*columns[:2], *numbers, *columns[4:]]
+    for texts in numbers:
+        if list(map(len, texts)).count(len(texts[0])) != len(texts):
+            rows = zip(*columns, strict=True)
+            return [_alike(layout_of, [(one,) for one in row])[0] for row in rows]
+    return _alike(layout_of, columns)
+
+
+def _alike(layout_of: LayoutOf, columns: Sequence[Sequence[bytes]]) -> list[bytes]:
+    """Encode replies whose values have the same length within each column."""
+    pack, pieces = layout_of(tuple([len(column[0]) for column in columns]))
+    parts: list[Iterable[bytes]] = [
+        columns[piece] if isinstance(piece, int) else repeat(piece) for piece in pieces
+    ]
+    return list(map(pack, *parts))
 
 
 Row = tuple[int, bytes, int, int, bytes, bytes]
@@ -125,7 +142,7 @@ def _whole(
 @lru_cache(_LAYOUTS_MAX)
 def _layout(
     serialize: Serialize, opaques: tuple[int, int], suffix: SendSuffix, sizes: tuple[int, ...]
-) -> tuple[Callable[..., bytes], tuple[bytes | int, ...]]:
+) -> Layout:
     """Return a Struct's `pack` and its arguments, each constant bytes or the index of a column.
 
     The two `opaques` differ in every byte. `sizes` are the lengths of the five or six values.

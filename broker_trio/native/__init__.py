@@ -1,0 +1,52 @@
+"""Replaces the loops over the messages of a read by compiled ones, where those were built.
+
+A function marked `@compiled()` is the reference, and runs wherever the C module is missing. The C
+function of the same name gives the same result. It does no I/O and decides nothing: rights, limits
+and roles are checked by its callers. docs/internals/native.md says how it is built and tested.
+"""
+
+import importlib
+import os
+from collections.abc import Callable
+from functools import partial
+from types import ModuleType
+from typing import Any, Final, TypeVar, cast
+
+MODULE: Final = "_broker_trio_native"
+SWITCH: Final = "BROKER_TRIO_NATIVE"
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+def is_switched_off() -> bool:
+    """Whether the environment says that the module is neither built nor used."""
+    return os.environ.get(SWITCH, "").strip().lower() in {"0", "no", "off", "false"}
+
+
+def _load() -> tuple[ModuleType | None, str]:
+    if is_switched_off():
+        return None, f"{SWITCH} switches it off"
+    try:
+        return importlib.import_module(MODULE), ""
+    except ImportError as error:
+        return None, str(error)
+
+
+_module, WHY_MISSING = _load()  # the reason is empty if the module is in use
+REFERENCES: Final[dict[Callable[..., Any], Callable[..., Any]]] = {}
+"""The Python function behind each compiled one, for the tests that compare them."""
+
+
+def compiled(*needed: object) -> Callable[[F], F]:
+    """`needed`: classes and functions of Python, which the C function takes as first arguments."""
+
+    def replace(reference: F) -> F:
+        if _module is None:
+            return reference
+        function = getattr(_module, reference.__name__)
+        if needed:
+            function = partial(function, *needed)
+        REFERENCES[function] = reference
+        return cast(F, function)
+
+    return replace

@@ -1,0 +1,55 @@
+"""Compiles the C module into the wheel. If that fails, the wheel is made without it.
+
+Hatchling runs this file while it builds; the package never imports it.
+"""
+
+import contextlib
+import os
+import runpy
+import sys
+import sysconfig
+import tempfile
+from pathlib import Path
+from typing import Any
+
+from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+from setuptools import Distribution, Extension
+from setuptools.errors import BaseError, CCompilerError
+
+HERE = Path(__file__).parent
+
+
+def build(name: str, folder: str) -> Path:
+    """Compile for Python's stable ABI. Equal sources give equal bytes, wherever they lie."""
+    sources = sorted(path.name for path in HERE.glob("*.c"))
+    flags = ["-O2", "-g0", "-fwrapv", "-fvisibility=hidden", "-fstack-protector-strong"]
+    extension = Extension(name, sources, extra_compile_args=flags, py_limited_api=True)
+    # Python's own command may add a search path for libraries, which must not reach other hosts.
+    os.environ.setdefault("LDSHARED", f"{os.environ.get('CC', 'cc')} -shared")
+    command = Distribution({"ext_modules": [extension]}).get_command_obj("build_ext")
+    command.build_lib = command.build_temp = folder
+    command.ensure_finalized()
+    with contextlib.chdir(HERE):
+        command.run()
+    return Path(command.get_ext_fullpath(name))
+
+
+class NativeHook(BuildHookInterface):  # type: ignore[type-arg]  # they differ by version
+    """Adds the module beside the package, so that an editable installation gets it too."""
+
+    def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        self._folder = tempfile.TemporaryDirectory()
+        native = runpy.run_path(str(HERE / "__init__.py"))
+        if sys.platform != "linux" or native["is_switched_off"]():
+            return
+        try:
+            file = build(native["MODULE"], self._folder.name)
+        except (BaseError, CCompilerError, OSError) as error:
+            self.app.display_warning(f"built without the native module, so slower: {error}")
+            return
+        build_data["force_include"][str(file)] = file.name
+        build_data["pure_python"] = False
+        build_data["tag"] = "cp311-abi3-" + sysconfig.get_platform().replace("-", "_")
+
+    def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
+        self._folder.cleanup()

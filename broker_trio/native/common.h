@@ -1,0 +1,126 @@
+/* Helpers that all files of the module share.
+
+   Bytes of a peer or of a file are read only through a Span, after a comparison with its size.
+   A helper that fails sets a Python exception and returns an empty value, so that its caller may
+   ask PyErr_Occurred() once for several calls. */
+
+#define Py_LIMITED_API 0x030B0000
+#define PY_SSIZE_T_CLEAN
+#include <Python.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define FUNCTION(name) static PyObject *name(PyObject *Py_UNUSED(module), PyObject *args)
+#define EXPORT(name) {#name, name, METH_VARARGS, NULL}
+extern PyMethodDef header_functions[], send_functions[], record_functions[], index_functions[],
+    pull_functions[];
+
+/* A reference and a buffer that are released when their variable goes out of scope. */
+static inline void release(PyObject **object) { Py_XDECREF(*object); }
+#define Owned __attribute__((cleanup(release))) PyObject *
+#define Viewed __attribute__((cleanup(PyBuffer_Release))) Py_buffer
+
+typedef Py_ssize_t Size;
+typedef long long Number;
+typedef struct {
+    const uint8_t *at;
+    Size size;
+} Span;
+#define TEXT(literal) ((Span){(const uint8_t *)literal, sizeof literal - 1})
+
+/* The fields of store/entry.py's Entry. */
+enum { TOPIC, QUEUE_ID, QUEUE_OFFSET, POSITION, SIZE, TAGS_CODE, STORED_MS, SYS_FLAG, PROPERTIES };
+enum { UNIT_BYTES = 20 };
+
+/* For arguments that only a bug of the caller can bring. */
+static inline PyObject *misuse(const char *what) {
+    if (!PyErr_Occurred()) PyErr_SetString(PyExc_ValueError, what);
+    return NULL;
+}
+
+/* -- bytes -- */
+
+static inline Span part(Span whole, Size at, Size size) { return (Span){whole.at + at, size}; }
+
+static inline bool begins(Span whole, Span start) {
+    return whole.size >= start.size && !memcmp(whole.at, start.at, start.size);
+}
+
+/* Takes from `rest` the bytes before the next separator, and the separator. */
+static inline Span split(Span *rest, uint8_t separator) {
+    const uint8_t *end = memchr(rest->at, separator, rest->size);
+    Span first = {rest->at, end ? end - rest->at : rest->size};
+    Size taken = first.size + (end != NULL);
+    *rest = part(*rest, taken, rest->size - taken);
+    return first;
+}
+
+/* Numbers are big-endian. The two writers return the position behind what they wrote. */
+static inline uint64_t get(const uint8_t *at, Size width) {
+    uint64_t value = 0;
+    while (width--) value = value << 8 | *at++;
+    return value;
+}
+
+static inline uint8_t *put(uint8_t *to, Size width, uint64_t value) {
+    for (Size n = width; n--; value >>= 8) to[n] = value;
+    return to + width;
+}
+
+static inline uint8_t *copy(uint8_t *to, Span from) {
+    memcpy(to, from.at, from.size);
+    return to + from.size;
+}
+
+/* -- objects -- */
+
+static inline Span span_of(PyObject *bytes) {
+    Span span;
+    bool is_bytes = bytes && !PyBytes_AsStringAndSize(bytes, (char **)&span.at, &span.size);
+    return is_bytes ? span : TEXT("");
+}
+
+static inline Number number_of(PyObject *object) { return object ? PyLong_AsLongLong(object) : 0; }
+static inline Span span_at(PyObject *tuple, Size n) { return span_of(PyTuple_GetItem(tuple, n)); }
+static inline Number number_at(PyObject *tuple, Size n) {
+    return number_of(PyTuple_GetItem(tuple, n));
+}
+
+static inline PyObject *bytes_of(Span span) {
+    return PyBytes_FromStringAndSize((const char *)span.at, span.size);
+}
+
+/* New bytes, which the caller fills from `*to` on. */
+static inline PyObject *blank(Size size, uint8_t **to) {
+    PyObject *bytes = PyBytes_FromStringAndSize(NULL, size);
+    *to = bytes ? (uint8_t *)PyBytes_AsString(bytes) : NULL;
+    return bytes;
+}
+
+/* Lengthens a bytearray, and returns the position of its new bytes. */
+static inline uint8_t *extend(PyObject *array, Size more) {
+    if (!array || !PyByteArray_Check(array)) return (uint8_t *)misuse("no bytearray");
+    Size size = PyByteArray_Size(array);
+    if (PyByteArray_Resize(array, size + more)) return NULL;
+    return (uint8_t *)PyByteArray_AsString(array) + size;
+}
+
+/* These two take over the reference to their last argument, which may be NULL after a failure. */
+static inline bool append(PyObject *list, PyObject *new_item) {
+    Owned item = new_item;
+    return list && item && !PyList_Append(list, item);
+}
+
+static inline PyObject *named_tuple(PyObject *type, PyObject *new_fields) {
+    Owned fields = new_fields;
+    Owned args = fields ? PyTuple_Pack(1, fields) : NULL;
+    if (!args || !PyType_Check(type) || !PyType_IsSubtype((PyTypeObject *)type, &PyTuple_Type))
+        return misuse("no named tuple");
+    return ((newfunc)PyType_GetSlot(&PyTuple_Type, Py_tp_new))((PyTypeObject *)type, args, NULL);
+}
+
+/* The names of the attributes that the module uses. */
+enum { A_BUFFER, A_MAX_OFFSET, A_PHYSICAL_END, A_VALUES, A_CHANGED, A_PATTERN, ATTRIBUTES };
+extern PyObject *attributes[ATTRIBUTES];

@@ -1,0 +1,121 @@
+/* Builds the rows of the key index and links them into its slots: store/index/. */
+
+#include "common.h"
+
+enum { ROLLBACK = 0xC, CHUNK = 1 << 14, SLOT_BYTES = 4, CHANGE_BYTES = 8, ITEM_BYTES = 20 };
+
+/* The hash of `topic#`, a prefix and a key. Texts beyond ASCII go to the Python function. */
+static PyObject *hash_of(PyObject *topic_key_hash, PyObject *topic, Span prefix, Span key) {
+    Span texts[] = {{0}, TEXT("#"), prefix, key};
+    if (!(texts->at = (const uint8_t *)PyUnicode_AsUTF8AndSize(topic, &texts->size))) return NULL;
+    uint32_t hash = 0, bits = 0;
+    for (Span *text = texts; text < texts + 4; text++)
+        for (Size n = 0; n < text->size; n++) {
+            hash = hash * 31 + text->at[n];
+            bits |= text->at[n];
+        }
+    if (bits < 128) return PyLong_FromLong((hash >> 31 ? -hash : hash) & INT32_MAX);
+    uint8_t *to;
+    Owned whole = blank(prefix.size + key.size, &to);
+    if (!whole) return NULL;
+    copy(copy(to, prefix), key);
+    return PyObject_CallFunctionObjArgs(topic_key_hash, topic, whole, NULL);
+}
+
+static bool add_row(PyObject *rows, PyObject *function, PyObject *entry, Span prefix, Span key) {
+    if (!key.size) return true;
+    PyObject *hash = hash_of(function, PyTuple_GetItem(entry, TOPIC), prefix, key);
+    return append(PyTuple_GetItem(rows, 0), hash)
+        && !PyList_Append(PyTuple_GetItem(rows, 1), PyTuple_GetItem(entry, POSITION))
+        && !PyList_Append(PyTuple_GetItem(rows, 2), PyTuple_GetItem(entry, STORED_MS));
+}
+
+/* Of several pairs with one name, the last that has a value counts. */
+static void note(Span pair, Span label, Span *value) {
+    if (pair.size > label.size && begins(pair, label))
+        *value = part(pair, label.size, pair.size - label.size);
+}
+
+FUNCTION(rows_of) {
+    PyObject *type, *hash, *sequence;
+    if (!PyArg_ParseTuple(args, "OOO", &type, &hash, &sequence)) return NULL;
+    Owned entries = PySequence_Tuple(sequence);
+    Owned rows = Py_BuildValue("[][][]");
+    if (!entries || !rows) return NULL;
+    for (Size n = 0, count = PyTuple_Size(entries); n < count; n++) {
+        PyObject *entry = PyTuple_GetItem(entries, n);
+        Span rest = span_at(entry, PROPERTIES), unique = TEXT(""), keys = unique, tags = unique;
+        Number sys_flag = number_at(entry, SYS_FLAG);
+        if (PyErr_Occurred()) return NULL;
+        if ((sys_flag & ROLLBACK) == ROLLBACK) continue;
+        while (rest.size) {
+            Span pair = split(&rest, 2);
+            note(pair, TEXT("UNIQ_KEY\1"), &unique);
+            note(pair, TEXT("KEYS\1"), &keys);
+            note(pair, TEXT("TAGS\1"), &tags);
+        }
+        if (!add_row(rows, hash, entry, TEXT(""), unique)) return NULL;
+        while (keys.size)
+            if (!add_row(rows, hash, entry, TEXT(""), split(&keys, ' '))) return NULL;
+        if (!add_row(rows, hash, entry, TEXT("T#"), tags)) return NULL;
+    }
+    return named_tuple(type, Py_NewRef(rows));
+}
+
+/* As slots.set_slot: returns the slot's former value. */
+static int32_t set_slot(PyObject *type, PyObject *chunks, Number slot, int32_t value) {
+    PyObject *chunk = PyList_GetItem(chunks, slot / CHUNK);
+    if (chunk == Py_None && (chunk = PyObject_CallNoArgs(type))
+        && PyList_SetItem(chunks, slot / CHUNK, chunk))
+        return 0;
+    Owned values = chunk ? PyObject_GetAttr(chunk, attributes[A_VALUES]) : NULL;
+    Owned changed = values ? PyObject_GetAttr(chunk, attributes[A_CHANGED]) : NULL;
+    Viewed view = {0};
+    if (!changed || PyObject_GetBuffer(values, &view, PyBUF_WRITABLE)) return 0;
+    uint8_t *to = view.len == CHUNK * SLOT_BYTES ? extend(changed, CHANGE_BYTES) : NULL;
+    if (!to) return misuse("no chunk of slots"), 0;
+    put(put(to, 4, slot), 4, value);
+    int32_t *place = (int32_t *)view.buf + slot % CHUNK, former = *place;
+    *place = value;
+    return former;
+}
+
+FUNCTION(link_rows) {
+    PyObject *type, *chunks, *hashes, *positions, *times;
+    Number slots, begin_ms;
+    int number;
+    if (!PyArg_ParseTuple(args, "OO!L(O!OO)iL", &type, &PyList_Type, &chunks, &slots, &PyList_Type,
+                          &hashes, &positions, &times, &number, &begin_ms))
+        return NULL;
+    Size count = PyList_Size(hashes), begun = 0;
+    uint8_t *to;
+    Owned items = blank(count * ITEM_BYTES, &to);
+    for (Size n = 0; items && n < count; n++) {
+        Number hash = number_of(PyList_GetItem(hashes, n));
+        Number position = number_of(PyList_GetItem(positions, n));
+        Number stored_ms = number_of(PyList_GetItem(times, n));
+        if (PyErr_Occurred() || hash < 0 || slots <= 0) return misuse("no slot for a hash");
+        Number seconds = begin_ms <= 0 || stored_ms <= begin_ms ? 0 : (stored_ms - begin_ms) / 1000;
+        int32_t previous = set_slot(type, chunks, hash % slots, number++);
+        begun += !previous;
+        to = put(put(to, 4, hash), 8, position);
+        to = put(put(to, 4, seconds < INT32_MAX ? seconds : INT32_MAX), 4, previous);
+    }
+    return PyErr_Occurred() ? NULL : Py_BuildValue("On", items, begun);
+}
+
+FUNCTION(patched) {
+    Span old;
+    Viewed changed = {0};
+    if (!PyArg_ParseTuple(args, "y#y*", &old.at, &old.size, &changed)) return NULL;
+    if (old.size > CHUNK * SLOT_BYTES || changed.len % CHANGE_BYTES) return misuse("no chunk");
+    uint8_t *to, *change = changed.buf;
+    PyObject *chunk = blank(CHUNK * SLOT_BYTES, &to);
+    if (!chunk) return NULL;
+    memset(copy(to, old), 0, CHUNK * SLOT_BYTES - old.size);
+    for (Size at = 0; at < changed.len; at += CHANGE_BYTES)
+        memcpy(to + get(change + at, 4) % CHUNK * SLOT_BYTES, change + at + 4, SLOT_BYTES);
+    return chunk;
+}
+
+PyMethodDef index_functions[] = {EXPORT(rows_of), EXPORT(link_rows), EXPORT(patched), {0}};

@@ -1,0 +1,21 @@
+/* Joins the functions of the other files into one Python module. */
+
+#include "common.h"
+
+PyObject *attributes[ATTRIBUTES];
+
+static PyModuleDef definition = {
+    PyModuleDef_HEAD_INIT, .m_name = "_broker_trio_native", .m_size = -1};
+
+PyMODINIT_FUNC PyInit__broker_trio_native(void) {
+    const char *names[ATTRIBUTES] = {
+        "buffer", "max_offset", "physical_end", "values", "changed", "pattern"};
+    for (int n = 0; n < ATTRIBUTES; n++)
+        if (!(attributes[n] = PyUnicode_InternFromString(names[n]))) return NULL;
+    PyMethodDef *files[] = {
+        header_functions, send_functions, record_functions, index_functions, pull_functions, NULL};
+    Owned module = PyModule_Create(&definition);
+    for (PyMethodDef **functions = files; module && *functions; functions++)
+        if (PyModule_AddFunctions(module, *functions)) return NULL;
+    return Py_XNewRef(module);
+}

@@ -1,0 +1,81 @@
+"""Cuts the records of one queue out of a *window*: one read of the commit log, from `base` on.
+
+Where the records of a queue lie close together, one read brings many of them, along with those of
+other queues in between. That is much cheaper than a system call for each.
+"""
+
+from collections.abc import Callable
+from struct import Struct
+from typing import Final
+
+from broker_trio.native import compiled
+from broker_trio.wire.records.record import HEAD_SIZES
+
+CLOSE_BYTES: Final = 8 << 10  # from record to record; beyond it, a read for each is cheaper
+RECORD_WORK: Final = 100  # of testing one record, besides one for each byte of its properties
+
+_PLACE: Final = Struct(">qi8x")  # a unit without its tags code
+_LENGTH: Final = Struct(">I")
+_FLAG_AT: Final = 39  # the lowest byte of sysFlag
+
+Selected = tuple[int, int, bytes]  # queue offset, physical offset, record
+
+
+def close_span(units: bytes | memoryview) -> tuple[int, int]:
+    """The position of the first record, and the bytes up to the end of the last; 0 if far apart."""
+    last = len(units) - _PLACE.size
+    position = _PLACE.unpack_from(units)[0]
+    span = sum(_PLACE.unpack_from(units, last)) - position
+    return position, span if 0 < span <= len(units) // _PLACE.size * CLOSE_BYTES else 0
+
+
+@compiled()
+def cut_records(window: bytes, base: int, units: bytes) -> list[bytes] | None:
+    """The record of each unit; None if one is not in the window, or states another size."""
+    records = []
+    for position, size in _PLACE.iter_unpack(units):
+        at = position - base
+        if (
+            at < 0
+            or not 4 <= size <= len(window) - at
+            or _LENGTH.unpack_from(window, at)[0] != size
+        ):
+            return None
+        records.append(window[at : at + size])
+    return records
+
+
+@compiled()
+def select_records(
+    window: bytes,
+    base: int,
+    units: memoryview,
+    queue_offset: int,
+    name_size: int,
+    matches: Callable[[bytes], bool],
+    work_max: int,
+    count_max: int,
+) -> tuple[list[Selected], int, int]:
+    """Return the records whose properties match, the number of those tested, and the work.
+
+    Stops before a record that is not in the window, is tiny, has no properties or looks damaged.
+    `name_size` is that of the records' `topic_field`.
+    """
+    found: list[Selected] = []
+    count = work = 0
+    for position, size in _PLACE.iter_unpack(units):
+        at = position - base
+        end = at + size
+        if at < 0 or end > len(window) or size <= HEAD_SIZES[-1] or work > work_max:
+            break
+        begin = at + HEAD_SIZES[window[at + _FLAG_AT] >> 4 & 3]
+        begin += _LENGTH.unpack_from(window, begin - 4)[0] + name_size + 2
+        if begin >= end or window[begin - 1] != (end - begin) & 0xFF:
+            break
+        work += end - begin + RECORD_WORK
+        count += 1
+        if matches(window[begin:end]):
+            found.append((queue_offset + count - 1, position, window[at:end]))
+            if len(found) == count_max:
+                break
+    return found, count, work

@@ -1,0 +1,241 @@
+"""Each C function gives the result of its Python reference, for good and for damaged input."""
+
+import os
+import re
+import struct
+from functools import partial
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from broker_trio import native
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.sql.matching import matcher, verdict_of
+from broker_trio.store.entry import Entry, run_entries
+from broker_trio.store.index.file import link_rows
+from broker_trio.store.index.rows import Rows, rows_of
+from broker_trio.store.index.slots import CHANGE, CHUNK, patched
+from broker_trio.store.log.window import cut_records, select_records
+from broker_trio.store.queues.adding import add_next_units
+from broker_trio.store.queues.consume_queue import ConsumeQueue
+from broker_trio.store.queues.units import UNIT
+from broker_trio.wire.frames.binary_header import decode_entries, encode_entries
+from broker_trio.wire.frames.command import Command, Serialize
+from broker_trio.wire.frames.serialize import encode
+from broker_trio.wire.records.batch import around_keys, cut_batch, encode_batch
+from broker_trio.wire.records.burst_records import run_records
+from broker_trio.wire.records.record import record_parts, topic_field
+from broker_trio.wire.sends.burst import BURST_MAX, cut_frames, form_of
+from broker_trio.wire.sends.burst_replies import _layout, encode_replies, message_ids
+from broker_trio.wire.sends.reply import SendSuffix
+
+pytestmark = pytest.mark.skipif(
+    bool(native.WHY_MISSING) and "BROKER_TRIO_CI" not in os.environ, reason=native.WHY_MISSING
+)
+
+I32, OFFSET = st.integers(-(2**31), 2**31 - 1), st.integers(0, 2**62)
+SMALL = st.integers(0, 2)
+TOPIC = st.sampled_from(("T", "orders", "Bücher", "T" * 127, "T" * 128))
+SYS_FLAG = st.sampled_from((0, 0, 0, 0x4, 0x8, 0xC, 0x10, 0x20, 0x731))
+NAME = st.sampled_from((b"UNIQ_KEY", b"KEYS", b"TAGS", b"XKEYS", b"a", b""))
+VALUE = st.binary(max_size=6) | st.sampled_from((b"A" * 32, b"A" * 31 + b"B", b" a  b", b"\x01"))
+PAIR = st.tuples(NAME, VALUE).map(b"\x01".join)
+PROPERTIES = st.lists(PAIR | NAME, max_size=5).map(b"\x02".join)
+EDGES = b"\x00\x01\x17\x18\x7f\x80\xff/09:@AZ[`az{+="
+
+
+def plain(value):
+    """A column may be a list on one side and a tuple on the other."""
+    if not isinstance(value, list | tuple):
+        return type(value), value
+    return getattr(value, "_fields", ()), [plain(one) for one in value]
+
+
+def same(function, *arguments):
+    """Compare results or errors, and return the result."""
+    outcomes = []
+    for one in (function, native.REFERENCES[function]):
+        try:
+            outcomes.append(one(*arguments))
+        except (RemoteProtocolError, struct.error) as error:
+            outcomes.append(repr(error))
+    assert plain(outcomes[0]) == plain(outcomes[1])
+    return outcomes[0]
+
+
+def damaged(data, begin=0):
+    """The data cut at each position, and with each byte replaced by each of `EDGES`."""
+    for at in range(begin, len(data)):
+        yield data[:at]
+        for byte in EDGES:
+            yield data[:at] + bytes([byte]) + data[at + 1 :]
+
+
+def test_every_function_is_compared():
+    sources = "".join(path.read_text() for path in Path(native.__file__).parent.glob("*.c"))
+    assert set(re.findall(r"EXPORT\((\w+)", sources)) - globals().keys() == set()
+    assert not native.WHY_MISSING
+
+
+TEXT = st.text(max_size=5) | st.sampled_from(("\ud800", "x" * 2_041, "x" * 40_000))
+
+
+@given(st.dictionaries(TEXT, TEXT | st.booleans() | I32, max_size=4))
+def test_header_fields(ext):
+    entries = same(encode_entries, ext)
+    if isinstance(entries, bytes):
+        same(decode_entries, bytearray(b"x" + entries + b"y"), 1, 1 + len(entries))
+
+
+def test_damaged_header_fields():
+    for data in damaged(encode_entries({"a": "1", "topic": "Bücher", "e": "", "z": "last"})):
+        same(decode_entries, data, 0, len(data))
+
+
+def send(serialize, opaque, queue_id=12, born_ms=1_795_406_085_767):
+    number = int if serialize is Serialize.CBOR else str
+    ext = {"b": "T", "e": number(queue_id), "g": number(born_ms), "Signature": "a+/0="}
+    ext["i"] = "UNIQ_KEY\x01AB12\x02"
+    return encode(Command(310, opaque, 0, ext, b"body", serialize=serialize))
+
+
+@given(
+    st.sampled_from(Serialize), I32, st.integers(0, 70_000), OFFSET, st.sampled_from((1, 5, 300))
+)
+def test_bursts(serialize, opaque, queue_id, born_ms, count):
+    frame = send(serialize, opaque, queue_id, born_ms)
+    if form := form_of(frame, 0):
+        cut = same(cut_frames, form, bytearray(b"x" + frame * count + frame[:-1]), 1)
+        assert cut.born_timestamps_ms == [born_ms] * min(count, BURST_MAX)
+
+
+@pytest.mark.parametrize("serialize", Serialize)
+def test_damaged_bursts(serialize):
+    first = send(serialize, 300)
+    form, both = form_of(first, 0), first + send(serialize, 301)
+    cuts = [same(cut_frames, form, data, 0) for data in damaged(both, len(first))]
+    assert {cut and len(cut.bodies) for cut in cuts} == {None, 1, 2}
+
+
+def test_damaged_batches():
+    batch = encode_batch([(-7, b"one", b"K\x01Ab1\x02"), (-7, b"two", b"K\x01Ab2\x02")])
+    cuts = [same(cut_batch, data) for data in damaged(batch)]
+    stored = [same(around_keys, cut[2], 2, 5, b"<", b">") for cut in cuts if cut]
+    assert [b"<Ab1>", b"<Ab2>"] in stored
+    assert None in stored
+
+
+@given(
+    st.sampled_from(Serialize),
+    st.lists(st.tuples(st.integers(0, 12), OFFSET), min_size=1, max_size=6),
+    OFFSET,
+    st.booleans(),
+)
+def test_replies(serialize, places, begin, has_handles):
+    frames = b"".join(send(serialize, 300 + n) for n in range(len(places)))
+    form = form_of(frames, 0)
+    cut, ids = form.cut(frames, 0), same(message_ids, b"7F00", begin, 333, len(places))
+    columns = [cut.opaques, ids, *zip(*places, strict=True), cut.uniq_keys, *[ids] * has_handles]
+    suffix = SendSuffix("R", "true", "disk")
+    same(encode_replies, partial(_layout, serialize, form.opaque.samples, suffix), columns)
+
+
+THREE = st.binary(min_size=3, max_size=3)
+MESSAGES = st.lists(st.tuples(I32, OFFSET, OFFSET, THREE, THREE, OFFSET), min_size=1, max_size=4)
+
+
+def hosts(sys_flag):
+    return [bytes([bit]) * (20 if sys_flag & bit else 8) for bit in (0x10, 0x20)]
+
+
+@given(TOPIC, MESSAGES, OFFSET, I32, SYS_FLAG, OFFSET)
+def test_records_and_entries(topic, messages, begin, flag, sys_flag, now):
+    queue_ids, offsets, born_ms, bodies, properties, prepared = zip(*messages, strict=True)
+    born, store = hosts(sys_flag)
+    same(
+        run_records, topic_field(topic), queue_ids, offsets, begin, flag, sys_flag, born_ms, born,
+        now, store, bodies, properties, prepared if sys_flag & 0x8 else (),
+    )  # fmt: skip
+    same(run_entries, topic, queue_ids, offsets, begin, 99, flag, now, sys_flag, properties)
+
+
+@given(st.lists(st.tuples(st.sampled_from("TTTU"), SMALL, SMALL, SMALL, I32, SYS_FLAG), min_size=9))
+def test_units(rows):
+    entries = [
+        Entry(topic, queue_id, offset, 2 * n + shift, 2, code, 0, sys_flag, b"")
+        for n, (topic, queue_id, offset, shift, code, sys_flag) in enumerate(rows)
+    ]
+
+    def added(add):
+        queues, dirty, stops = {n: ConsumeQueue(None, 10, "T", n) for n in range(2)}, {}, [-1]
+        while stops[-1] < len(entries):
+            stops.append(add(entries, stops[-1] + 1, {"T": queues}, dirty))
+        return stops, [
+            (one.queue_id, one.buffer, one.max_offset, one.physical_end) for one in dirty
+        ]
+
+    assert added(add_next_units) == added(native.REFERENCES[add_next_units])
+
+
+@given(st.lists(st.tuples(TOPIC, OFFSET, OFFSET, SYS_FLAG, PROPERTIES), max_size=6))
+def test_index_rows(rows):
+    same(rows_of, [Entry(topic, 0, 0, at, 9, 0, *rest) for topic, at, *rest in rows])
+
+
+@given(
+    st.lists(st.tuples(st.integers(0, 2**31 - 1), OFFSET, OFFSET), min_size=1),
+    st.sampled_from((1, 7, 3 * CHUNK)),
+    OFFSET,
+)
+def test_index_items(rows, slots, begin_ms):
+    def linked(link):
+        chunks = [None] * 3
+        items = link(chunks, slots, Rows(*map(list, zip(*rows, strict=True))), 5, begin_ms)
+        return items, [one and (one.values, one.changed) for one in chunks]
+
+    assert linked(link_rows) == linked(native.REFERENCES[link_rows])
+
+
+@given(st.binary(), st.lists(st.builds(CHANGE.pack, SMALL | I32, I32)))
+def test_index_slots(old, changes):
+    same(patched, old, bytearray().join(changes))
+
+
+def stored(messages):
+    """A window of the commit log from 1,000 on, and its units."""
+    window = units = b""
+    for sys_flag, properties in messages:
+        born, store = hosts(sys_flag)
+        head = ("T", 0, 0, 0, 0, sys_flag, 0, born, 0, store, 0, 0)
+        record = b"".join(record_parts(*head, bytes(19), properties))
+        units += UNIT.pack(1_000 + len(window), len(record), 0)
+        window += record + b"gap"
+    return window, units
+
+
+def pulled(window, units, work_max=1_000, count_max=2):
+    matches = lambda properties: b"KEY" in properties  # noqa: E731
+    same(select_records, window, 1_000, memoryview(units), 7, 2, matches, work_max, count_max)
+    return same(cut_records, window, 1_000, units)
+
+
+@given(st.lists(st.tuples(SYS_FLAG, PROPERTIES), max_size=6), st.integers(0, 700), SMALL)
+def test_pulls(messages, work_max, more):
+    assert len(pulled(*stored(messages), work_max, 1 + more)) == len(messages)
+
+
+def test_damaged_pulls():
+    window, units = stored([(0x10, b"KEYS\x01k")])
+    assert None in [pulled(data, units) for data in damaged(window)]
+    assert None in [pulled(window, data) for data in damaged(units) if len(data) == len(units)]
+
+
+@given(st.sets(NAME | st.just(b"x" * 300), max_size=3), PROPERTIES)
+def test_sought_properties(names, properties):
+    class Echo(dict):
+        def __missing__(self, pairs):
+            return pairs
+
+    same(verdict_of, *matcher(bool, names).args[:2], Echo(), properties)

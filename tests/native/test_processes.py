@@ -1,0 +1,68 @@
+"""Runs programs with the C module, without it, and with checks of its memory accesses."""
+
+import os
+import shutil
+import subprocess
+import sys
+import sysconfig
+from pathlib import Path
+
+import pytest
+
+from broker_trio import native
+from tests.native.test_equal import pytestmark as pytestmark  # noqa: PLC0414
+
+WRITTEN = """
+import hashlib, sys
+from broker_trio import native
+from broker_trio.sim.file import SimFile
+from broker_trio.sim.scenarios.catalogue import run
+from broker_trio.sim.stream import SimStream
+
+digest = hashlib.sha256()
+
+def watch(owner, name):
+    method = getattr(owner, name)
+    def watched(self, *arguments):
+        data = arguments[-1]
+        digest.update(b"".join(data) if isinstance(data, list) else data)
+        return method(self, *arguments)
+    setattr(owner, name, watched)
+
+watch(SimFile, "write_at")
+watch(SimFile, "write_parts_at")
+watch(SimStream, "send_all")
+print(bool(native.REFERENCES), run(sys.argv[1], 3).trace, digest.hexdigest())
+"""
+
+
+def python(*words, **environment):
+    done = subprocess.run(
+        [sys.executable, *words], env=os.environ | environment, capture_output=True, text=True,
+        check=False,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scenario", ["power_loss", "pair_kill", "sql_filters", "timers"])
+def test_a_simulated_cluster_writes_and_sends_the_same_bytes(scenario):
+    with_it, without = [python("-c", WRITTEN, scenario, BROKER_TRIO_NATIVE=on) for on in "10"]
+    assert with_it.startswith("True")
+    assert without == with_it.replace("True", "False")
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not shutil.which("gcc"), reason="needs the sanitizers of gcc")
+def test_no_warning_and_no_access_out_of_bounds(tmp_path):
+    flags = "-shared -fPIC -O1 -g -fwrapv -Wall -Wextra -Werror"
+    flags += " -fsanitize=address,undefined -fno-sanitize-recover"
+    files = [*Path(native.__file__).parent.glob("*.c"), "-o", tmp_path / f"{native.MODULE}.so"]
+    subprocess.run(["gcc", *flags.split(), "-I", sysconfig.get_path("include"), *files], check=True)
+    library = subprocess.check_output(["gcc", "-print-file-name=libasan.so"], text=True).strip()
+    python(
+        "-m", "pytest", "-sq", "-p", "no:cacheprovider", Path(__file__).with_name("test_equal.py"),
+        PYTHONPATH=str(tmp_path), LD_PRELOAD=library, PYTHONMALLOC="malloc",
+        ASAN_OPTIONS="detect_leaks=0:malloc_context_size=0", BROKER_TRIO_CI="1",
+    )  # fmt: skip
