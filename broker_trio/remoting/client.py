@@ -3,34 +3,40 @@
     call(address, command)   connects if necessary, queues the frame, waits for its answer
     writer task              one for each connection: sends all queued frames together
     reader task              one for each connection: passes answers to callers, requests to a hook
+    deadline task            one for each connection: wakes the callers whose time is up
 
 A queued frame is always sent as a whole, even if its caller is cancelled meanwhile: half a frame
 would break the connection for all callers.
 
 When a connection breaks, all calls that wait on it raise `Unreachable`, and the next call connects
-again. Callers set their own timeouts, by `fail_after`; a cancelled call leaves the connection
-usable. The Python client, the command line and the brokers' registrations use this module, so it
-runs on Trio and asyncio.
+again. A call that times out or is cancelled leaves the connection usable. The Python client, the
+command line and the brokers' registrations use this module, so it runs on Trio and asyncio.
 """
 
 from collections.abc import Awaitable, Callable
+from heapq import heapify, heappop, heappush
+from math import inf
 from types import TracebackType
 from typing import Final, Protocol, Self, final
 
 import anyio
 import anyio.abc
+import anyio.lowlevel
 
 from broker_trio.model.errors import ClientError, RemoteProtocolError
+from broker_trio.remoting.waiters import RunningLoop, Waiter, running_loop
 from broker_trio.runtime.host import system_text
 from broker_trio.runtime.tls.seam import TlsError
 from broker_trio.wire.frames.command import ONEWAY, RESPONSE, Command, Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
-from broker_trio.wire.frames.serialize import encode_parts
+from broker_trio.wire.frames.serialize import encode
 
 READ_BYTES: Final = 256 << 10
 CONNECTIONS_MAX: Final = 1_024
 CALLS_MAX: Final = 65_536  # calls that wait for an answer on one connection
 UNSENT_MAX: Final = 1 << 20  # bytes queued for one connection before callers wait
+STALE_MAX: Final = 256  # deadlines of ended calls that are kept, beyond one for each waiting call
+WAKE_LEAST: Final = 32  # callers whose next requests are worth a write of their own
 PROBE: Final = 26_000  # a request that does nothing: any answer to it shows that CBOR was read
 TLS_ONLY: Final = "this port speaks TLS only: useTLS=true, or rocketmqs:// in broker-trio"
 
@@ -99,26 +105,73 @@ def reason(error: OSError) -> str:
 class _Link:
     """One connection, with its queued frames and waiting calls."""
 
-    def __init__(self, address: str, stream: ByteStream) -> None:
+    def __init__(self, address: str, stream: ByteStream, loop: RunningLoop) -> None:
         self.address, self.stream = address, stream
         self.frames = FrameBuffer()
-        self.waiting: dict[int, tuple[anyio.Event, list[Command]]] = {}
+        self.waiting: dict[int, Waiter] = {}  # by opaque; each caller removes its own
+        self.answers: dict[int, Command] = {}  # of waiting calls only
+        self.deadlines: list[tuple[float, int]] = []  # a heap, with opaques
+        self.alarm = anyio.CancelScope()  # the deadline task sleeps in it
+        self.alarm_at = inf
         self.outbox: list[bytes] = []
         self.unsent = 0  # bytes in the outbox and in the current send
         self.queued = self.begun = self.sent = 0  # frames so far
-        self.work, self.moved = anyio.Event(), anyio.Event()
+        self.writer, self.moved = loop.waiter(), anyio.Event()
         self.reading, self.writing = anyio.CancelScope(), anyio.CancelScope()
         self.broken: str | None = None
         self.is_refused = False  # for the reason in `broken`, before the peer read any request
-        self.heard = anyio.current_time()  # when its last bytes came
+        self.heard = loop.now()  # when its last bytes came
 
     def queue(self, frame: bytes) -> int:
         """Queue a frame for the writer task; returns its number on this connection."""
+        if not self.outbox:
+            self.writer.wake()
         self.outbox.append(frame)
         self.unsent += len(frame)
         self.queued += 1
-        self.work.set()
         return self.queued
+
+    async def room(self) -> None:
+        """Wait until a frame may be queued. Raises `Unreachable`."""
+        while self.unsent > UNSENT_MAX and self.broken is None:
+            await self.moved.wait()
+        if self.broken is not None:
+            raise self.error(sent=False)
+
+    def wake_at(self, deadline: float, opaque: int) -> None:
+        """Wake this call at its deadline, which costs far less than a cancel scope of its own."""
+        if len(self.deadlines) > 2 * len(self.waiting) + STALE_MAX:
+            self.deadlines = [each for each in self.deadlines if each[1] in self.waiting]
+            heapify(self.deadlines)
+        heappush(self.deadlines, (deadline, opaque))
+        if deadline < self.alarm_at:
+            self.alarm.deadline = self.alarm_at = deadline
+
+    def wake_overdue(self, now: float) -> None:
+        """Wake the calls whose time is up, and make the alarm for the next one."""
+        deadlines = self.deadlines
+        while deadlines and (deadlines[0][0] <= now or deadlines[0][1] not in self.waiting):
+            if waiter := self.waiting.get(heappop(deadlines)[1]):
+                waiter.wake()
+        self.alarm_at = deadlines[0][0] if deadlines else inf
+        self.alarm = anyio.CancelScope(deadline=self.alarm_at)
+
+    def wake(self, opaques: list[int]) -> None:
+        for opaque in opaques:
+            if waiter := self.waiting.get(opaque):
+                waiter.wake()
+
+    async def wake_in_halves(self, opaques: list[int]) -> None:
+        """Wake callers in two halves if there are many, so that both peers work at the same time.
+
+        Woken together, they would send their next requests in one write, and then all wait.
+        """
+        half = max(len(self.waiting) // 2, WAKE_LEAST)
+        self.wake(opaques[:half])
+        if len(opaques) > half:
+            await anyio.lowlevel.checkpoint()  # the first half queues its requests
+            await anyio.lowlevel.checkpoint()  # the writer sends them
+            self.wake(opaques[half:])
 
     def progress(self) -> None:
         """Wake the callers that wait for frames to be sent: some were, or the connection broke."""
@@ -135,11 +188,12 @@ class _Link:
     def fail(self, cause: str) -> None:
         """End all waiting calls; the reader task then closes the stream."""
         self.broken = self.broken or cause
-        for event, _ in self.waiting.values():
-            event.set()
+        for waiter in self.waiting.values():
+            waiter.wake()
         self.progress()
         self.reading.cancel()
         self.writing.cancel()
+        self.alarm.cancel()
 
 
 @final
@@ -168,6 +222,8 @@ class RemotingClient:
         self._speaks: dict[str, Serialize] = {}
         self._probing: dict[str, anyio.Lock] = {}
         self._opaque = 0
+        self._loop = running_loop()
+        self.now = self._loop.now  # a cheaper `anyio.current_time`
         self._group: anyio.abc.TaskGroup = anyio.create_task_group()
 
     async def __aenter__(self) -> Self:
@@ -183,29 +239,43 @@ class RemotingClient:
         self._group.cancel_scope.cancel()
         return await self._group.__aexit__(kind, error, trace)
 
-    async def call(self, address: str, command: Command) -> Command:
-        """Send a request and return the answer, whatever its code. Raises `Unreachable`."""
-        link = await self._link(address)
+    async def call(self, address: str, command: Command, deadline: float = inf) -> Command:
+        """Send a request and return the answer, whatever its code.
+
+        Raises `Unreachable`, or `TimeoutError` when `now()` reaches the deadline.
+        """
+        link = self._links.get(address)
+        if link is None or link.broken is not None:
+            with anyio.fail_after(deadline - self.now()):
+                link = await self._link(address)
         if len(link.waiting) >= CALLS_MAX:
             raise Unreachable(address, f"{CALLS_MAX} calls wait already", sent=False)
         opaque = command.opaque = self._take_opaque()
         command.flag &= ~(RESPONSE | ONEWAY)
-        event, box = link.waiting[opaque] = (anyio.Event(), [])
+        waiter = link.waiting[opaque] = self._loop.waiter()
         try:
-            number = await self._send(link, command)
-            await event.wait()
+            if link.unsent > UNSENT_MAX or link.broken is not None:
+                with anyio.fail_after(deadline - self.now()):
+                    await link.room()
+            number = link.queue(self._frame(command))
+            link.wake_at(deadline, opaque)
+            await waiter.wait()
         finally:
-            link.waiting.pop(opaque, None)
-        if not box:
-            raise link.error(sent=number <= link.begun)
-        return box[0]
+            del link.waiting[opaque]
+            answer = link.answers.pop(opaque, None)
+        if answer is not None:
+            return answer
+        if link.broken is None or self.now() >= deadline:
+            raise TimeoutError
+        raise link.error(sent=number <= link.begun)
 
     async def send_oneway(self, address: str, command: Command) -> None:
         """Send a one-way request; returns when it was sent. Raises `Unreachable`."""
         link = await self._link(address)
         command.opaque = self._take_opaque()
         command.flag = ONEWAY
-        number = await self._send(link, command)
+        await link.room()
+        number = link.queue(self._frame(command))
         while link.sent < number:
             if link.broken is not None:
                 raise link.error(sent=number <= link.begun)
@@ -286,29 +356,30 @@ class RemotingClient:
                 raise TlsRefused(address, str(error)) from error
             except OSError as error:
                 raise Unreachable(address, reason(error), sent=False) from error
-            link = self._links[address] = _Link(address, stream)
+            link = self._links[address] = _Link(address, stream, self._loop)
             self._group.start_soon(self._read, link)
             self._group.start_soon(self._write, link)
+            self._group.start_soon(self._keep_deadlines, link)
             if self._on_connect is not None and address not in self._probing:
                 self._on_connect(address)
             return link
 
-    async def _send(self, link: _Link, command: Command) -> int:
-        """Queue a frame as soon as there is room; returns its number. Raises `Unreachable`."""
-        while link.unsent > UNSENT_MAX and link.broken is None:
-            await link.moved.wait()
-        if link.broken is not None:
-            raise link.error(sent=False)
-        if self._sign is not None and not command.flag & RESPONSE and command.code != PROBE:
-            command = self._sign(command)
-        return link.queue(b"".join(encode_parts(command, command.body)))
+    def _frame(self, request: Command) -> bytes:
+        if self._sign is not None and request.code != PROBE:
+            request = self._sign(request)
+        return encode(request)
+
+    async def _keep_deadlines(self, link: _Link) -> None:
+        while link.broken is None:
+            link.wake_overdue(self.now())
+            with link.alarm:
+                await anyio.sleep_forever()
 
     async def _write(self, link: _Link) -> None:
         with link.writing:
             while link.broken is None:
                 if not link.outbox:
-                    link.work = anyio.Event()
-                    await link.work.wait()
+                    await link.writer.wait()
                 data = b"".join(link.outbox)
                 link.outbox, link.begun = [], link.queued
                 try:
@@ -341,29 +412,35 @@ class RemotingClient:
         while link.broken is None:
             try:
                 link.frames.receive_data(await link.stream.receive(READ_BYTES))
-                link.heard = anyio.current_time()
-                while (command := link.frames.next_command()) is not None:
-                    await self._arrived(link, command)
+                link.heard = self.now()
+                await self._take_frames(link)
             except TlsError as error:
                 link.is_refused = True
                 return str(error)
             except anyio.EndOfStream:
                 return "closed by the peer"
-            except (anyio.BrokenResourceError, anyio.ClosedResourceError, OSError):
+            except (anyio.BrokenResourceError, anyio.ClosedResourceError, OSError, Unreachable):
                 return "connection broken"
             except RemoteProtocolError as error:
                 return f"the peer breaks the protocol: {error}"
         return link.broken
 
-    async def _arrived(self, link: _Link, command: Command) -> None:
-        if command.flag & RESPONSE:
-            if command.remark == TLS_ONLY:
+    async def _take_frames(self, link: _Link) -> None:
+        """If this raises, `link.fail` wakes the callers, and those with an answer still get it."""
+        answered: list[int] = []
+        while (command := link.frames.next_command()) is not None:
+            if not command.flag & RESPONSE:
+                link.wake(answered)  # now, because answering may have to wait for room
+                answered.clear()
+                await self._answer(link, command)
+            elif command.remark == TLS_ONLY:
                 raise TlsError(f"it speaks TLS only: rocketmqs://{link.address}")
-            waiting = link.waiting.get(command.opaque)
-            if waiting is not None:
-                waiting[1].append(command)
-                waiting[0].set()
-            return
+            elif command.opaque in link.waiting:
+                link.answers.setdefault(command.opaque, command)
+                answered.append(command.opaque)
+        await link.wake_in_halves(answered)
+
+    async def _answer(self, link: _Link, command: Command) -> None:
         answer = self._on_request(link.address, command) if self._on_request else None
         if answer is not None and not command.is_oneway:
             answer.opaque, answer.flag, answer.serialize = (
@@ -371,4 +448,5 @@ class RemotingClient:
                 RESPONSE,
                 command.serialize,
             )
-            await self._send(link, answer)
+            await link.room()
+            link.queue(encode(answer))

@@ -71,11 +71,11 @@ def receipts_of(
     ids = first.offset_message_id.split(",")
     if len(ids) != len(piece):  # a broker that stored the piece as one unit
         ids = [first.offset_message_id] * len(piece)
+    status, _, _, topic, broker, queue_id, begin, durability, _, epoch = first
     return [
-        first._replace(
-            message_id=message.message_id,
-            offset_message_id=offset_id,
-            queue_offset=first.queue_offset + index,
+        Receipt(
+            status, message.message_id, offset_id, topic, broker, queue_id, offset, durability,
+            attempt, epoch,
         )
-        for index, (message, offset_id) in enumerate(zip(piece, ids, strict=True))
-    ]
+        for offset, (message, offset_id) in enumerate(zip(piece, ids, strict=True), begin)
+    ]  # fmt: skip

@@ -11,10 +11,11 @@ At the deadline the last failure is raised, or one whose outcome is unknown if t
 failures of the other attempts are its notes.
 """
 
-from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, final
+from collections.abc import Awaitable, Callable, Collection
+from typing import TYPE_CHECKING, Final, TypeVar, final
 
 import anyio
+import msgspec
 
 from broker_trio.client.errors import (
     DEPOSED,
@@ -51,7 +52,7 @@ SHARES: Final = 5  # without send_attempts_max an attempt may take a fifth of th
 HASTY_S: Final = 0.05  # no attempt begins with less time left: it would fail in any case
 
 
-class _Target(NamedTuple):
+class _Target(msgspec.Struct, gc=False):
     """The arguments of a send that decide on its queue."""
 
     topic: str
@@ -59,15 +60,14 @@ class _Target(NamedTuple):
     queue: MessageQueue | None
 
 
-class _Failed:
+class _Failed(msgspec.Struct):
     """The failed attempts of one send."""
 
-    def __init__(self) -> None:
-        self.errors: list[ClientError] = []  # the newest, without equal neighbours
-        self.count = 0
-        self.brokers: set[str] = set()
-        self.at_broker = False  # whether the last attempt reached a broker
-        self.route: KnownRoute | None = None  # by which the last attempt chose its queue
+    errors: list[ClientError] = []  # the newest, without equal neighbours
+    count: int = 0
+    brokers: frozenset[str] = frozenset()
+    at_broker: bool = False  # whether the last attempt reached a broker
+    route: KnownRoute | None = None  # by which the last attempt chose its queue
 
     def add(self, error: ClientError) -> None:
         """Keep the failure. Those of unknown outcome go last, because one of them is raised."""
@@ -83,7 +83,7 @@ class _Failed:
         self.count += 1
         self.at_broker = broker_name is not None
         if broker_name is not None:
-            self.brokers.add(broker_name)
+            self.brokers |= {broker_name}
 
 
 def _is_away(error: ClientError) -> bool:
@@ -102,6 +102,7 @@ class Deliveries:
         self.windows = FaultWindows(options.fault_window_s, options.fault_window_max_s)
         self._session, self._routes = session, session.routes
         self.masters = MasterSearch(session)
+        self._now = session.remoting.now
         self._turns: dict[str, int] = {}
 
     async def deliver(
@@ -120,7 +121,7 @@ class Deliveries:
 
         Raises a `ClientError` within `timeout_s`. Cancelled: the outcome is unknown.
         """
-        deadline = anyio.current_time() + timeout_s
+        deadline = self._now() + timeout_s
         attempts_max = self._session.options.send_attempts_max
         target = _Target(topic, ordering_key, queue)
         failed = _Failed()
@@ -128,9 +129,15 @@ class Deliveries:
         while attempts_max is None or attempt <= attempts_max:
             broker_name = None
             try:
-                address, chosen = await self._next_target(target, failed, deadline)
+                routed = self._routes.kept_for_send(topic)
+                if failed.count or routed is None or not routed.queues:
+                    routed, chosen = await self._wait_for_queue(target, failed, deadline)
+                else:
+                    failed.route = routed
+                    chosen = self._choose(target, routed, ())
                 broker_name = chosen.broker_name
-                left_s = deadline - anyio.current_time()
+                address = routed.masters[broker_name]
+                left_s = deadline - self._now()
                 if left_s <= 0:
                     break
                 more = SHARES if attempts_max is None else attempts_max - attempt + 1
@@ -140,42 +147,37 @@ class Deliveries:
                 result = await carry(address, chosen, within_s, attempt)
             except ClientError as error:
                 failed.add(error)
-                if failed.route is not None and failed.route.has_slave and _is_away(error):
-                    self.masters.search(topic)  # also for later sends, if this one gives up
-                if not self._again(error) or anyio.current_time() >= deadline:
-                    if isinstance(
-                        error, NoAnswer | Unreachable
-                    ):  # no time is left to refresh it here
-                        self._routes.suspect()
+                if self._gives_up(topic, failed.route, error, deadline):
                     break
                 await self._learn(topic, broker_name, error, deadline)
                 failed.at(broker_name)
                 if attempts_max == 1 or not self._unknown(topic, error):
                     attempt += 1
             else:
-                self._trust(chosen.broker_name)
+                if self.windows.faults and self.windows.succeeded(broker_name):
+                    self._session.events.emit(BrokerTrusted(broker_name))
                 return result
         raise self._outcome(topic, failed.errors, timeout_s)
 
-    async def _next_target(
+    async def _wait_for_queue(
         self, target: _Target, failed: _Failed, deadline: float
-    ) -> tuple[str, MessageQueue]:
-        """The next attempt's address and queue, after a pause if that broker failed before."""
+    ) -> tuple[KnownRoute, MessageQueue]:
+        """The next attempt's route and queue, after a pause if that broker failed before."""
         before = failed.route
         if not failed.count or failed.at_broker:
             routed = failed.route = await self._route(target.topic, deadline)
             chosen = self._choose(target, routed, failed.brokers)
             if chosen.broker_name not in failed.brokers:
-                return routed.masters[chosen.broker_name], chosen
-        left_s = max(deadline - anyio.current_time(), 0)
+                return routed, chosen
+        left_s = max(deadline - self._now(), 0)
         wait_s = min(pause_s(failed.count, self._session.entropy.random()), left_s / 2)
         with self.masters.until_moved(target.topic, before):
             await anyio.sleep(wait_s if left_s - wait_s >= HASTY_S else left_s)
-        if anyio.current_time() >= deadline:
+        if self._now() >= deadline:
             raise failed.errors[-1]  # no time is left for another attempt
         routed = failed.route = await self._route(target.topic, deadline)
         chosen = self._choose(target, routed, failed.brokers)
-        return routed.masters[chosen.broker_name], chosen
+        return routed, chosen
 
     async def _reconnect(
         self, topic: str, routed: KnownRoute | None, address: str, within_s: float
@@ -186,16 +188,16 @@ class Deliveries:
         """
         if routed is None or not routed.has_slave:
             return within_s
-        deadline = anyio.current_time() + within_s
+        deadline = self._now() + within_s
         with self.masters.until_moved(topic, routed, address) as waiting:
             await self._session.calls.reach(address, within_s)
         if waiting.cancelled_caught:
             raise Unreachable(address, "no answer before the route had a new master", sent=False)
-        return deadline - anyio.current_time()
+        return deadline - self._now()
 
-    def _choose(self, target: _Target, routed: KnownRoute, tried: set[str]) -> MessageQueue:
+    def _choose(self, target: _Target, routed: KnownRoute, tried: Collection[str]) -> MessageQueue:
         queues = routed.queues
-        now = anyio.current_time() if self.windows else 0.0
+        now = self._now() if self.windows.faults else 0.0
         if target.queue is not None:
             chosen = target.queue
             if tried and (brokers := unwritable(routed.route, chosen.broker_name)):
@@ -210,7 +212,7 @@ class Deliveries:
             chosen = queue_of_key(queues, target.ordering_key)
         else:
             chosen = next_queue(queues, self._turn(target.topic), self.windows, tried, now)
-        if self.windows:
+        if self.windows.faults:
             self.windows.probe(chosen.broker_name, now)
         return chosen
 
@@ -227,7 +229,7 @@ class Deliveries:
         routed = self._routes.kept_for_send(topic)
         if routed is not None and routed.queues:
             return routed
-        left_s = max(deadline - anyio.current_time(), 0)
+        left_s = max(deadline - self._now(), 0)
         try:
             with anyio.fail_after(left_s):
                 return await self._routes.refresh(topic, for_send=True)
@@ -236,10 +238,18 @@ class Deliveries:
             why = f"{names} did not within {left_s:.3g} s"
             raise Unreachable("no nameserver answers", why, sent=False) from error
 
-    def _again(self, error: ClientError) -> bool:
-        if error.unknown:
-            return self._session.options.resend_unknown
-        return error.retriable
+    def _gives_up(
+        self, topic: str, routed: KnownRoute | None, error: ClientError, deadline: float
+    ) -> bool:
+        """Whether this failure ends the send. Later sends get a fresh route even then."""
+        if routed is not None and routed.has_slave and _is_away(error):
+            self.masters.search(topic)
+        again = self._session.options.resend_unknown if error.unknown else error.retriable
+        if again and self._now() < deadline:
+            return False
+        if isinstance(error, NoAnswer | Unreachable):
+            self._routes.suspect()
+        return True
 
     def _unknown(self, topic: str, error: ClientError) -> bool:
         """Whether no nameserver knows the topic. Such an attempt does not count, so that the send
@@ -247,23 +257,19 @@ class Deliveries:
         """
         return isinstance(error, NoRoute) and self._routes.kept_for_send(topic) is None
 
-    def _trust(self, broker_name: str) -> None:
-        if self.windows and self.windows.succeeded(broker_name):
-            self._session.events.emit(BrokerTrusted(broker_name))
-
     async def _learn(
         self, topic: str, broker_name: str | None, error: ClientError, deadline: float
     ) -> None:
         """Avoid the broker for a while, and refresh the route if it may be outdated."""
         moved = isinstance(error, BrokerRefused) and error.code in MOVED
         if broker_name is not None and not moved:  # a moved topic is no broker's fault
-            now = anyio.current_time()
+            now = self._now()
             known = self.windows.until(broker_name, now)
             window_s = self.windows.failed(broker_name, now)
             if not known:
                 self._session.events.emit(BrokerSuspected(broker_name, window_s, str(error)))
         if moved or not isinstance(error, BrokerRefused) or error.code in DEPOSED:
-            with anyio.move_on_after(max(deadline - anyio.current_time(), 0) / 2):
+            with anyio.move_on_after(max(deadline - self._now(), 0) / 2):
                 await self.masters.refresh(topic)
 
     def _outcome(self, topic: str, failures: list[ClientError], timeout_s: float) -> ClientError:

@@ -16,7 +16,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from enum import IntEnum
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final, NamedTuple, TypedDict, final
+from typing import TYPE_CHECKING, Final, TypedDict, final
+
+import msgspec
 
 from broker_trio.client.arguments import check_properties, check_text, texts_of
 from broker_trio.client.errors import InvalidName, MessageIllegal, UnsupportedDelay
@@ -48,6 +50,8 @@ RESERVED: Final = frozenset(
 
 RESENT_FLAGS: Final = SysFlag.COMPRESSED | SysFlag.COMPRESSION_MASK | SysFlag.MULTI_TAGS
 """The flags that a stored message keeps when a client sends it again."""
+
+_HEX: Final = tuple(f"{byte:02X}" for byte in range(256))
 
 
 class DelayLevel(IntEnum):
@@ -133,7 +137,7 @@ class Message:
     properties: Mapping[str, str] = field(default_factory=dict[str, str])
 
 
-class OutgoingMessage(NamedTuple):
+class OutgoingMessage(msgspec.Struct, frozen=True, gc=False):
     """A checked message, with its body and properties encoded."""
 
     topic: str
@@ -156,7 +160,6 @@ def check_sendable(topic: str) -> None:
 
 def checked_properties(
     message_id: str,
-    *,
     tag: str = "",
     keys: Iterable[str] = (),
     properties: Mapping[str, str] | None = None,
@@ -164,31 +167,35 @@ def checked_properties(
     carried: Mapping[str, str] | None = None,
 ) -> str:
     """All properties as one string. `carried` has those that the client adds itself."""
-    found = dict(carried) if carried else {}
     if properties:
         check_properties(properties)
-        found.update(_unreserved(properties))
-    found[PROPERTY_UNIQ_KEY] = message_id
-    check_text("tag", tag)
-    if "|" in tag:
-        raise MessageIllegal(f"tag {tag!r}: no consumer can ask for a tag with a |")
-    if tag:
-        found[PROPERTY_TAGS] = tag
-    joined = _joined(keys)
-    if joined:
-        found[PROPERTY_KEYS] = joined
+        carried = {**(carried or {}), **_unreserved(properties)}
+    text = f"{_formatted(carried) if carried else ''}{PROPERTY_UNIQ_KEY}\x01{message_id}\x02"
+    if tag != "":
+        check_text("tag", tag)
+        text += _tag_property(tag)
+    if keys != ():
+        text += _formatted({PROPERTY_KEYS: _joined(keys)})
     if ordering_key is not None:
         check_text("ordering_key", ordering_key)
-    if ordering_key:
-        found[PROPERTY_SHARDING_KEY] = ordering_key
+        text += _formatted({PROPERTY_SHARDING_KEY: ordering_key})
+    size, size_max = len(text.encode()), PROPERTIES_SIZE_MAX - BROKER_ADDS
+    if size > size_max:
+        raise MessageIllegal(f"{size} bytes of properties, tag and keys; limit {size_max}")
+    return text
+
+
+def _tag_property(tag: str) -> str:
+    if "|" in tag:
+        raise MessageIllegal(f"tag {tag!r}: no consumer can ask for a tag with a |")
+    return _formatted({PROPERTY_TAGS: tag})
+
+
+def _formatted(properties: Mapping[str, str]) -> str:
     try:
-        raw = format_properties(found)
+        return format_properties(properties).decode()
     except LocalProtocolError as error:
         raise MessageIllegal(f"{error} (the characters 1 and 2 are separators)") from error
-    size_max = PROPERTIES_SIZE_MAX - BROKER_ADDS
-    if len(raw) > size_max:
-        raise MessageIllegal(f"{len(raw)} bytes of properties, tag and keys; limit {size_max}")
-    return raw.decode()
 
 
 def _unreserved(properties: Mapping[str, str]) -> Mapping[str, str]:
@@ -202,11 +209,9 @@ def _unreserved(properties: Mapping[str, str]) -> Mapping[str, str]:
 
 
 def _joined(keys: Iterable[str]) -> str:
-    if keys == ():
-        return ""
     found = []
     for key in texts_of("keys", keys):
-        if not key or any(character.isspace() for character in key):
+        if key.split() != [key]:
             raise MessageIllegal(f"key {key!r} is empty or has a space; keys are parted by spaces")
         found.append(key)
     return " ".join(found)
@@ -214,17 +219,8 @@ def _joined(keys: Iterable[str]) -> str:
 
 def checked_body(body: object, size_max: int) -> bytes:
     """The body as bytes, of at most `size_max`. Raises `MessageIllegal`."""
-    if isinstance(body, str):
-        try:
-            body = body.encode()
-        except UnicodeEncodeError as error:
-            raise MessageIllegal(f"a body that is no text: {error}") from error
-    elif isinstance(body, bytearray | memoryview):
-        body = bytes(body)
     if not isinstance(body, bytes):
-        raise MessageIllegal(
-            f"a body of type {type(body).__name__}: give bytes or text, or a codec with it"
-        )
+        body = _as_bytes(body)
     if not body:
         raise MessageIllegal("an empty body: RocketMQ's clients refuse those")
     if len(body) > size_max:
@@ -233,6 +229,19 @@ def checked_body(body: object, size_max: int) -> bytes:
             "own is message_size_max)"
         )
     return body
+
+
+def _as_bytes(body: object) -> bytes:
+    if isinstance(body, str):
+        try:
+            return body.encode()
+        except UnicodeEncodeError as error:
+            raise MessageIllegal(f"a body that is no text: {error}") from error
+    if isinstance(body, bytearray | memoryview):
+        return bytes(body)
+    raise MessageIllegal(
+        f"a body of type {type(body).__name__}: give bytes or text, or a codec with it"
+    )
 
 
 def packed(body: bytes, above: int | None) -> tuple[bytes, int]:
@@ -254,14 +263,18 @@ class MessageIds:
         self._count = entropy.getrandbits(16)
         self._begin = self._end = 0
         self._prefix = ""
+        self._stem = ""  # all digits before the counter, for the millisecond `_stem_ms`
+        self._stem_ms: int | None = None
 
     def next(self) -> str:
         now = self._wall_ms()
-        if not self._begin <= now < self._end:
-            self._begin, self._end = month_of(now)
-            self._prefix = f"7F000001{self._entropy.getrandbits(48):012X}"
-        self._count = self._count + 1 & 0xFFFF
-        return f"{self._prefix}{now - self._begin:08X}{self._count:04X}"
+        if now != self._stem_ms:
+            if not self._begin <= now < self._end:
+                self._begin, self._end = month_of(now)
+                self._prefix = f"7F000001{self._entropy.getrandbits(48):012X}"
+            self._stem_ms, self._stem = now, f"{self._prefix}{now - self._begin:08X}"
+        count = self._count = self._count + 1 & 0xFFFF
+        return f"{self._stem}{_HEX[count >> 8]}{_HEX[count & 0xFF]}"
 
 
 def month_of(wall_ms: int) -> tuple[int, int]:

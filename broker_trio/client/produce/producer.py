@@ -7,12 +7,13 @@ attempt carries the same message id, by which a consumer can recognise a repeate
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final, Unpack, final
 
 import anyio
+from msgspec.structs import replace
 
 from broker_trio.client.arguments import check_number, check_target, wrong
 from broker_trio.client.errors import BatchFailed, BrokerRefused, ClientError, InvalidArgument
@@ -31,19 +32,20 @@ from broker_trio.client.produce.message import (
 )
 from broker_trio.client.produce.receipt import STORED, Receipt, TimerReceipt
 from broker_trio.client.produce.timers import recall, timing
-from broker_trio.client.produce.tracing import tracing_of
+from broker_trio.client.produce.tracing import NO_SPAN, tracing_of
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.message import PROPERTY_PGROUP, PROPERTY_TRAN_MSG
 from broker_trio.model.names import TBW102
 from broker_trio.model.route import MessageQueue
+from broker_trio.wire.frames.command import Ext
 from broker_trio.wire.headers.reply import NOT_PUSHED
-from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
 from broker_trio.wire.sends.passed import PASSED_ON
 
 if TYPE_CHECKING:
     from broker_trio.client.routes.session import ClientSession
 
 NEW_TOPIC_QUEUES: Final = 4  # of a topic that the send creates
+_SEND: Final = RequestCode.SEND_MESSAGE_V2  # looking up a member of an enum is slow
 
 
 @final
@@ -55,7 +57,7 @@ class Producer:
         self._recall = recall
         self._session, self._options = session, session.options
         self._deliveries = Deliveries(session)
-        self._ids = MessageIds(session.entropy, session.wall_ms)
+        self._ids = MessageIds(session.entropy, session.options.wall_ms)
         self._tracing = tracing_of(session.client_id, wanted=session.options.tracing)
 
     async def send(
@@ -67,19 +69,25 @@ class Producer:
         at: datetime | None = None,
         queue: MessageQueue | None = None,
         timeout_s: float | None = None,
-        **named: Unpack[PropertyNames],
+        tag: str = "",
+        keys: Iterable[str] = (),
+        properties: Mapping[str, str] | None = None,
+        ordering_key: str | None = None,
     ) -> Receipt:
         """Store one message: see `Client.send`."""
         check_target(topic, queue)
-        later = timing(delay, at, ordered=named.get("ordering_key") is not None)
+        later = timing(delay, at, ordered=ordering_key is not None)
         message_id = self._ids.next()
         with self._span(topic, message_id) as carried:
-            message = self._outgoing(topic, body, message_id, {**carried, **later}, **named)
+            marks = {**carried, **later} if later else carried
+            message = self._outgoing(
+                topic, body, message_id, marks, tag, keys, properties, ordering_key
+            )
             return await self._deliveries.deliver(
                 topic,
                 partial(self._send_one, message),
-                timeout_s=self._timeout_s(timeout_s),
-                ordering_key=named.get("ordering_key"),
+                timeout_s=timeout_of(timeout_s, self._options.send_timeout_s),
+                ordering_key=ordering_key,
                 queue=queue,
             )
 
@@ -94,7 +102,7 @@ class Producer:
         header = self._header(queue, message.properties, message.sys_flag)
         answer = await self._session.calls.ask(
             address,
-            RequestCode.SEND_MESSAGE_V2,
+            _SEND,
             header,
             message.body,
             accept=STORED,
@@ -104,7 +112,7 @@ class Producer:
             self._deliveries.masters.search(message.topic)
         receipt = receipt_of(answer, message, queue, attempt)
         if self._session.traces is not None:
-            self._session.traces.sent(message, receipt, address, answer, header.born_timestamp)
+            self._session.traces.sent(message, receipt, address, answer, int(header["g"]))
         if handle := answer.ext.get("recallHandle"):
             return TimerReceipt(*receipt).bound(str(handle), self._recall)
         return receipt
@@ -136,7 +144,7 @@ class Producer:
             ) -> None:
                 await self._session.calls.tell(
                     address,
-                    RequestCode.SEND_MESSAGE_V2,
+                    _SEND,
                     self._header(queue, message.properties, message.sys_flag),
                     message.body,
                     within_s=within_s,
@@ -177,7 +185,7 @@ class Producer:
                 message_id = self._ids.next()
                 sending(message_id)
                 properties = first.properties.replace(first.message_id, message_id)
-                message = first._replace(message_id=message_id, properties=properties)
+                message = replace(first, message_id=message_id, properties=properties)
                 return await self._send_one(message, address, queue, within_s, attempt)
 
             return await self._deliveries.deliver(
@@ -259,7 +267,7 @@ class Producer:
             receipts = receipts_of(answer, piece, queue, attempt)
             if (traces := self._session.traces) is not None:
                 for message, receipt in zip(piece, receipts, strict=True):
-                    traces.sent(message, receipt, address, answer, header.born_timestamp)
+                    traces.sent(message, receipt, address, answer, int(header["g"]))
             return receipts
 
         return await self._deliveries.deliver(
@@ -331,12 +339,15 @@ class Producer:
         body: bytes | str,
         message_id: str,
         carried: Mapping[str, str],
+        tag: str = "",
+        keys: Iterable[str] = (),
+        properties: Mapping[str, str] | None = None,
+        ordering_key: str | None = None,
         *,
         batched: bool = False,
-        **named: Unpack[PropertyNames],
     ) -> OutgoingMessage:
         check_sendable(topic)
-        text = checked_properties(message_id, carried=carried, **named)
+        text = checked_properties(message_id, tag, keys, properties, ordering_key, carried)
         raw = checked_body(body, self._options.body_bytes_max)
         # All messages of a batch share its flags, so that none of them is compressed.
         above = None if batched else self._options.compress_above_bytes
@@ -346,26 +357,31 @@ class Producer:
 
     def _header(
         self, queue: MessageQueue, properties: str, sys_flag: int, *, batch: bool = False
-    ) -> SendMessageRequestHeader:
-        return SendMessageV2RequestHeader(
-            producer_group=self._options.group,
-            topic=queue.topic,
-            default_topic=TBW102,
-            default_topic_queue_nums=NEW_TOPIC_QUEUES,
-            queue_id=queue.queue_id,
-            sys_flag=sys_flag,
-            born_timestamp=self._session.wall_ms(),
-            flag=0,
-            properties=properties or None,
-            batch=batch,
-            bname=queue.broker_name,
-        )
+    ) -> Ext:
+        """The fields of a `SendMessageV2RequestHeader`, without the cost of converting one."""
+        header: Ext = {
+            "a": self._options.group,
+            "b": queue.topic,
+            "c": TBW102,
+            "d": NEW_TOPIC_QUEUES,
+            "e": queue.queue_id,
+            "f": int(sys_flag),
+            "g": self._options.wall_ms(),
+            "h": 0,  # flag
+            "i": properties,
+            "k": False,  # unit mode
+            "m": batch,
+            "n": queue.broker_name,
+        }
+        if not properties:
+            del header["i"]
+        return header
 
     def _span(
         self, topic: str, message_id: str | None, count: int = 1
     ) -> AbstractContextManager[Mapping[str, str]]:
         if self._tracing is None:
-            return nullcontext({})
+            return NO_SPAN
         return self._tracing.sending(topic, message_id, count)
 
     def _timeout_s(self, timeout_s: float | None) -> float:

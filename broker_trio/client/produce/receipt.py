@@ -42,10 +42,10 @@ class Durability(StrEnum):
     @classmethod
     def of(cls, value: object) -> "Durability":
         """The member for a broker's value; `NOT_TOLD` for a missing or unknown one."""
-        try:
-            return cls(str(value))
-        except ValueError:
-            return cls.NOT_TOLD
+        return _DURABILITIES.get(str(value)) or cls.NOT_TOLD
+
+
+_DURABILITIES: Final = {each.value: each for each in Durability}
 
 
 class Receipt(NamedTuple):
@@ -73,7 +73,7 @@ class Receipt(NamedTuple):
     @property
     def complete(self) -> bool:
         """Whether the broker reached the durability that it is configured for."""
-        return self.status == ResponseCode.SUCCESS.name
+        return self.status == "SUCCESS"
 
     @property
     def recall_handle(self) -> str | None:

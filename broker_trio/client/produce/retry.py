@@ -41,21 +41,18 @@ class FaultWindows:
 
     def __init__(self, first_s: float, max_s: float) -> None:
         self._first_s, self._max_s = first_s, max_s
-        self._faults: dict[str, _Fault] = {}
-
-    def __bool__(self) -> bool:
-        return bool(self._faults)
+        self.faults: dict[str, _Fault] = {}
 
     def failed(self, broker_name: str, now: float) -> float:
         """Suspect the broker; returns for how many seconds.
 
         Failures within one window count once, because they have the same cause.
         """
-        fault = self._faults.get(broker_name)
+        fault = self.faults.get(broker_name)
         if fault is None:
-            if len(self._faults) >= SUSPECTS_MAX:
-                del self._faults[next(iter(self._faults))]
-            fault = self._faults[broker_name] = _Fault()
+            if len(self.faults) >= SUSPECTS_MAX:
+                del self.faults[next(iter(self.faults))]
+            fault = self.faults[broker_name] = _Fault()
         if now >= fault.until or fault.count == 0:
             fault.count += 1
             fault.until = now + self._window_s(fault.count)
@@ -66,16 +63,16 @@ class FaultWindows:
 
     def succeeded(self, broker_name: str) -> bool:
         """Trust the broker again; returns whether it was suspected."""
-        return self._faults.pop(broker_name, None) is not None
+        return self.faults.pop(broker_name, None) is not None
 
     def until(self, broker_name: str, now: float) -> float:
         """The end of the broker's window; 0 if it is not suspected now."""
-        fault = self._faults.get(broker_name)
+        fault = self.faults.get(broker_name)
         return fault.until if fault is not None and fault.until > now else 0.0
 
     def probe(self, broker_name: str, now: float) -> None:
         """Note that a send goes to this broker. After its window others wait for the result."""
-        fault = self._faults.get(broker_name)
+        fault = self.faults.get(broker_name)
         if fault is not None and fault.until <= now:
             fault.until = now + self._first_s
             fault.count = max(fault.count, 1)
@@ -90,7 +87,7 @@ def next_queue(
 ) -> MessageQueue:
     """The next queue in turn among those of the best brokers. `queues` is not empty."""
     count = len(queues)
-    if not windows and not tried:
+    if not windows.faults and not tried:
         return queues[turn % count]
 
     def rank(step: int) -> tuple[bool, float, int]:
@@ -125,7 +122,9 @@ def _mixed(value: int) -> int:
 
 def attempt_s(left_s: float, attempts_left: int) -> float:
     """How long this attempt may take, so that time is left for those after it."""
-    return min(left_s, max(left_s / attempts_left, ATTEMPT_LEAST_S))
+    if left_s <= ATTEMPT_LEAST_S:
+        return left_s
+    return max(left_s / attempts_left, ATTEMPT_LEAST_S)
 
 
 def pause_s(failures: int, jitter: float) -> float:

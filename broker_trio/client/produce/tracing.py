@@ -15,7 +15,7 @@ from typing import Any, Final, final
 
 SCOPE: Final = "broker_trio"
 TRACEPARENT: Final = "traceparent"
-NOTHING: Final[Mapping[str, str]] = {}
+NO_SPAN: Final[AbstractContextManager[Mapping[str, str]]] = nullcontext({})
 
 
 @final
@@ -32,7 +32,7 @@ class Tracing:
     ) -> AbstractContextManager[Mapping[str, str]]:
         """The span of a send, current inside the block; yields the properties that carry it."""
         if self._unexported():
-            return nullcontext(NOTHING)
+            return NO_SPAN
         return self._sending(topic, message_id, count)
 
     def processing(
@@ -47,6 +47,9 @@ class Tracing:
         """Whether there is no surrounding span and no SDK that would export a new one."""
         if self._context.get_current():
             return False
+        # Without a provider the public function searches the environment each time, which is slow.
+        if getattr(self._trace, "_TRACER_PROVIDER", "unknown") is None:
+            return True
         return isinstance(self._trace.get_tracer_provider(), self._trace.ProxyTracerProvider)
 
     @contextmanager

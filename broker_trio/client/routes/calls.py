@@ -20,19 +20,23 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.runtime.ambient import process_id
+from broker_trio.wire.frames.binary_header import text_of
 from broker_trio.wire.frames.command import Command, Ext, Serialize
 from broker_trio.wire.headers.base import Header, from_ext, to_ext
 
 TIMEOUT_S: Final = 5.0
 SUCCESS: Final = (ResponseCode.SUCCESS,)
+_CBOR: Final = Serialize.CBOR  # looking up a member of an enum is slow
 
 BodyOf = Callable[[Serialize], bytes]
 H = TypeVar("H", bound=Header)
 
 
-def ext_of(header: Header, serialize: Serialize) -> Ext:
+def ext_of(header: Header | Ext, serialize: Serialize) -> Ext:
     """The header's fields in this serialisation, without those that are None."""
-    if serialize is not Serialize.CBOR:
+    if isinstance(header, dict):
+        return header if serialize is _CBOR else {name: text_of(header[name]) for name in header}
+    if serialize is not _CBOR:
         return to_ext(header)
     fields: dict[str, Any] = msgspec.to_builtins(header)  # under their wire names, in C
     return {name: value for name, value in fields.items() if value is not None}
@@ -62,7 +66,7 @@ class Calls:
         self,
         address: str,
         code: RequestCode,
-        header: Header | None = None,
+        header: Header | Ext | None = None,
         body: bytes | BodyOf = b"",
         *,
         accept: Collection[int] = SUCCESS,
@@ -78,21 +82,30 @@ class Calls:
         """
         self.check_process()
         within_s = self.timeout_s if within_s is None else within_s
-        began = anyio.current_time()
+        began = self._client.now()
         serialize = self._client.spoken(address)
         if serialize is None:
             serialize = await self._find_out(address, began, within_s)
         command = request(code, header, body, serialize)
-        if self.credentials is None:
-            answer = await self._call(address, command, began, within_s + longer_s)
-        else:
-            sign = self.credentials.sign
-            answer = await self._call(address, sign(command), began, within_s + longer_s)
-            if answer.code not in accept and is_sign_in_refused(answer):
-                self.credentials.renew()
-                if self.credentials.sign is not sign:  # a refused request was not carried out
-                    command = self.credentials.sign(command)
-                    answer = await self._call(address, command, began, within_s + longer_s)
+        deadline = began + within_s + longer_s
+        try:
+            if self.credentials is None:
+                answer = await self._client.call(address, command, deadline)
+            else:
+                sign = self.credentials.sign
+                answer = await self._client.call(address, sign(command), deadline)
+                if answer.code not in accept and is_sign_in_refused(answer):
+                    self.credentials.renew()
+                    if self.credentials.sign is not sign:  # a refused request was not carried out
+                        command = self.credentials.sign(command)
+                        answer = await self._client.call(address, command, deadline)
+        except Unreachable as error:
+            if error.sent:
+                raise NoAnswer(address, error.cause) from error
+            raise
+        except TimeoutError:
+            self._client.drop_silent(address, began)
+            raise NoAnswer(address, f"no answer within {within_s + longer_s:.3g} s") from None
         if answer.code not in accept:
             raise refusal_of(address, answer, str(self.credentials or ""))
         return answer
@@ -101,7 +114,7 @@ class Calls:
         self,
         address: str,
         code: RequestCode,
-        header: Header | None = None,
+        header: Header | Ext | None = None,
         body: bytes | BodyOf = b"",
         *,
         within_s: float | None = None,
@@ -109,7 +122,7 @@ class Calls:
         """Send a one-way request. Raises `Unreachable`; its `sent`: the request may have left."""
         self.check_process()
         within_s = self.timeout_s if within_s is None else within_s
-        began = anyio.current_time()
+        began = self._client.now()
         serialize = self._client.spoken(address)
         if serialize is None:
             serialize = await self._find_out(address, began, within_s)
@@ -128,7 +141,7 @@ class Calls:
     async def reach(self, address: str, within_s: float) -> None:
         """Connect, unless connected; cancelling leaves nothing unknown. Raises `Unreachable`."""
         self.check_process()
-        await self._find_out(address, anyio.current_time(), within_s)
+        await self._find_out(address, self._client.now(), within_s)
 
     async def _find_out(self, address: str, began: float, within_s: float) -> Serialize:
         """The serialisation that the peer reads, found out once a connection."""
@@ -139,17 +152,6 @@ class Calls:
             self._client.drop_silent(address, began)
             why = f"no answer within {within_s:.3g} s"
             raise Unreachable(address, why, sent=False) from error
-
-    async def _call(self, address: str, command: Command, began: float, within_s: float) -> Command:
-        try:  # a bare scope costs a third of `fail_after`, which counts with 10,000 calls a second
-            with anyio.CancelScope(deadline=began + within_s):
-                return await self._client.call(address, command)
-        except Unreachable as error:
-            if error.sent:
-                raise NoAnswer(address, error.cause) from error
-            raise
-        self._client.drop_silent(address, began)
-        raise NoAnswer(address, f"no answer within {within_s:.3g} s")
 
 
 def answered(answer: Command, header_type: type[H]) -> H:
@@ -170,7 +172,7 @@ def number_of(answer: Command, name: str, default: int) -> int:
 
 
 def request(
-    code: RequestCode, header: Header | None, body: bytes | BodyOf, serialize: Serialize
+    code: RequestCode, header: Header | Ext | None, body: bytes | BodyOf, serialize: Serialize
 ) -> Command:
     """The request's frame in the serialisation that the peer reads."""
     return Command(

@@ -22,8 +22,9 @@ FLAG: Final = 4
 REMARK: Final = 5
 EXT: Final = 6
 
-_I32_MAX: Final = 2**31 - 1
-_I64_MAX: Final = 2**63 - 1
+# Looking up a member of an enum is slow.
+_PYTHON: Final = int(LanguageCode.PYTHON)
+_CBOR: Final = Serialize.CBOR
 
 
 def decode(data: bytes | bytearray, at: int, end: int, body: bytes) -> Command:
@@ -31,22 +32,24 @@ def decode(data: bytes | bytearray, at: int, end: int, body: bytes) -> Command:
     header = cbor.loads(bytes(data[at:end]))
     if type(header) is not dict:
         raise RemoteProtocolError("a CBOR header that is no map")
-    numbers = [
-        header.get(CODE, 0),
-        header.get(OPAQUE, 0),
-        header.get(FLAG, 0),
-        header.get(LANGUAGE, LanguageCode.PYTHON),
-        header.get(VERSION, 0),
-    ]
-    for number in numbers:
-        if not isinstance(number, int) or not -_I32_MAX - 1 <= number <= _I32_MAX:
-            raise RemoteProtocolError(f"CBOR header: {type(number).__name__} is no 32-bit integer")
+    code, opaque, flag = header.get(CODE, 0), header.get(OPAQUE, 0), header.get(FLAG, 0)
+    language, version = header.get(LANGUAGE, _PYTHON), header.get(VERSION, 0)
+    if (
+        not type(code) is type(opaque) is type(flag) is type(language) is type(version) is int
+        or (code | opaque | flag | language | version) >> 31
+    ):
+        code, opaque, flag, language, version = map(_int32, (code, opaque, flag, language, version))
     remark = header.get(REMARK)
     if remark is not None and type(remark) is not str:
         raise RemoteProtocolError(f"CBOR header: remark is {type(remark).__name__}")
-    code, opaque, flag, language, version = map(int, numbers)
     ext = _ext(header.get(EXT))
-    return Command(code, opaque, flag, ext, body, remark, language, version, Serialize.CBOR)
+    return Command(code, opaque, flag, ext, body, remark, language, version, _CBOR)
+
+
+def _int32(number: object) -> int:
+    if not isinstance(number, int) or not -(2**31) <= number < 2**31:
+        raise RemoteProtocolError(f"CBOR header: {type(number).__name__} is no 32-bit integer")
+    return int(number)
 
 
 def _ext(value: object) -> Ext:
@@ -59,7 +62,7 @@ def _ext(value: object) -> Ext:
         if type(name) is not str:
             raise RemoteProtocolError(f"CBOR header: a field name is {type(name).__name__}")
         kind = type(field)
-        if kind is str or kind is bool or (kind is int and -_I64_MAX - 1 <= field <= _I64_MAX):
+        if kind is str or kind is bool or (kind is int and -(2**63) <= field < 2**63):
             continue
         if field is not None:
             raise RemoteProtocolError(f"CBOR header: field {name!r} is {kind.__name__}")

@@ -23,8 +23,11 @@ from broker_trio.client.events import BrokerSuspected, BrokerTrusted, Event
 from broker_trio.client.produce.codecs import JSON, Json
 from broker_trio.client.produce.message import DelayLevel, Message
 from broker_trio.client.produce.receipt import Durability
+from broker_trio.client.routes.calls import ext_of
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.route import MessageQueue
+from broker_trio.wire.headers.base import from_ext
+from broker_trio.wire.headers.send import SendMessageV2RequestHeader
 from tests.unit.client.fake_net import CLOSING, DARK, DOWN, SILENT, FakeNet
 
 SEND = RequestCode.SEND_MESSAGE_V2
@@ -537,3 +540,17 @@ async def test_a_pairs_receipt_names_its_epoch(net: FakeNet):
         receipts += await mq.send_batch("t", [b"x", b"y"])
     assert {(one.broker_name, one.epoch) for one in receipts} <= {("b0", 7), ("b1", None)}
     assert {one.epoch for one in receipts} == {7, None}
+
+
+@pytest.mark.parametrize("apache", [False, True])
+async def test_a_send_has_the_fields_of_the_typed_header(net: FakeNet, apache: bool):
+    """The producer writes them by hand: names, order and types must be the same."""
+    seen, answer = {}, net.answer
+    net.answer = lambda address, sent: seen.update({sent.code: sent}) or answer(address, sent)
+    net.apache = set(net.brokers.values()) if apache else set()
+    async with net.client() as mq:
+        await mq.send("t", bytes(100_000))
+        await mq.send_batch("t", [b"x"])
+    for sent in (seen[SEND], seen[RequestCode.SEND_BATCH_MESSAGE]):
+        typed = from_ext(sent.ext, SendMessageV2RequestHeader)
+        assert [*ext_of(typed, sent.serialize).items()] == [*sent.ext.items()]

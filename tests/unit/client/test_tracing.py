@@ -6,7 +6,7 @@ import pytest
 from opentelemetry import trace
 from opentelemetry.trace import NonRecordingSpan, SpanContext, TraceFlags
 
-from broker_trio.client.produce.tracing import tracing_of
+from broker_trio.client.produce.tracing import NO_SPAN, tracing_of
 from broker_trio.testing import RocketMQ
 from tests.unit.client.fake_net import FakeNet
 
@@ -74,3 +74,11 @@ def test_without_opentelemetry_there_is_none(monkeypatch: pytest.MonkeyPatch):
 
     monkeypatch.setattr(importlib, "import_module", missing)
     assert tracing_of("client", wanted=True) is None
+
+
+def test_a_provider_that_is_set_later_gets_spans(monkeypatch: pytest.MonkeyPatch):
+    tracing = tracing_of("client", wanted=True)
+    assert tracing is not None
+    assert tracing.sending("t", "id") is NO_SPAN
+    monkeypatch.setattr(trace, "_TRACER_PROVIDER", trace.NoOpTracerProvider())
+    assert tracing.sending("t", "id") is not NO_SPAN

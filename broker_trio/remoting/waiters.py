@@ -1,0 +1,80 @@
+"""Suspends and wakes one task with the event loop's own means, on Trio or asyncio.
+
+AnyIO looks up the running loop for every event and every reading of the clock, and wraps the loop's
+objects in its own. A request is too short for that, so the loop is looked up once for each client.
+"""
+
+from collections.abc import Awaitable, Callable
+from functools import cache
+from typing import NamedTuple, Protocol
+
+import anyio
+
+
+class Waiter(Protocol):
+    """Lets one task wait until another one wakes it. It may be used again afterwards."""
+
+    def wait(self) -> Awaitable[object]:
+        """Await the result at once. It can be cancelled as any other wait."""
+
+    def wake(self) -> None:
+        """Does nothing unless the task waits now."""
+
+
+class RunningLoop(NamedTuple):
+    """`now()` equals `anyio.current_time()`."""
+
+    now: Callable[[], float]
+    waiter: Callable[[], Waiter]
+
+
+def running_loop() -> RunningLoop:
+    """Imports only the library that runs, so that no program loads both."""
+    if anyio.get_cancelled_exc_class().__module__.startswith("asyncio"):
+        return _asyncio_loop()
+    import trio  # noqa: PLC0415
+
+    return RunningLoop(trio.lowlevel.current_clock().current_time, _trio_waiter())
+
+
+def _asyncio_loop() -> RunningLoop:
+    import asyncio  # noqa: PLC0415, TID251
+
+    loop = asyncio.get_running_loop()
+
+    class AsyncioWaiter:
+        _future: asyncio.Future[None] | None = None
+
+        def wait(self) -> Awaitable[object]:
+            self._future = loop.create_future()
+            return self._future
+
+        def wake(self) -> None:
+            if self._future is not None and not self._future.done():
+                self._future.set_result(None)
+
+    return RunningLoop(loop.time, AsyncioWaiter)
+
+
+@cache
+def _trio_waiter() -> Callable[[], Waiter]:
+    from trio import lowlevel  # noqa: PLC0415
+
+    class TrioWaiter:
+        _task: lowlevel.Task | None = None
+
+        def wait(self) -> Awaitable[object]:
+            self._task = lowlevel.current_task()
+            return lowlevel.wait_task_rescheduled(self._abort)  # noqa: ASYNC105 -- by the caller
+
+        def _abort(self, _raise_cancel: object) -> lowlevel.Abort:
+            self._task = None
+            return lowlevel.Abort.SUCCEEDED
+
+        @lowlevel.enable_ki_protection
+        def wake(self) -> None:
+            task, self._task = self._task, None
+            if task is not None:
+                lowlevel.reschedule(task)
+
+    return TrioWaiter
