@@ -1,167 +1,114 @@
-"""The rows of the budget table, ours against Apache 5.4.0, alternating in one run.
+"""Measures ours beside Apache RocketMQ, NATS and Redis, and writes docs/benchmarks/README.md.
 
-    uv run python -m tests.bench.compare [--rounds 3] [--quick] [--out docs/benchmarks/NAME.json]
-    uv run python -m tests.bench.compare --secured …     what TLS and accounts do to the ratios
+    uv run python -m tests.bench.compare [--only GROUP] [--rounds 3] [--scale 1]
 
-A row is measured `rounds` times on each side, ours first in odd rounds, Apache first in even ones;
-the ratio is that of the medians. Both brokers are up all the time and idle while the other is
-measured, so both share the machine's neighbours. Everything runs on the same cores.
+Page and data are saved after each group. The exit code is 1 if a load failed, but not if it only
+missed its goal.
 """
 
 import argparse
-import json
+import os
 import platform
-import statistics
+import shutil
 import sys
 import tempfile
+import time
+import traceback
+from functools import partial
 from pathlib import Path
 
-from rich.console import Console
-from rich.table import Table
+import msgspec
 
-from tests.bench import peers, secured
-from tests.bench.lifecycle import recovery_row, start_row
+from broker_trio.native import WHY_MISSING
+from tests.bench import features, java_load, lifecycle, light, peers
+from tests.bench.compare_page import Group, table, with_table
+from tests.bench.turns import Effort
 
-ROOT = Path(__file__).parents[2]
-
-
-class Row:
-    """One line of the table: what is run, which figure counts, and what ours must reach."""
-
-    def __init__(self, name, kind, figure, must, *, lower_is_better=False, **options):
-        self.name, self.kind, self.figure, self.must = name, kind, figure, must
-        self.lower_is_better, self.options = lower_is_better, options
-
-
-ROWS = [
-    Row("sync send, 64 threads, 128 B", "produce", "per_second", 1.5, threads=64, count=200_000),
-    Row(
-        "batch of 32, 4 threads", "produce", "per_second", 1.3, threads=4, batch=32, count=1_600_000
-    ),
-    Row("one thread, one at a time", "produce", "per_second", 1.1, threads=1, count=20_000),
-    Row("catch-up consume", "consume", "per_second", 1.0, count=1_000_000),
-]
+FOLDER = peers.ROOT / "docs" / "benchmarks"
+GROUPS = {
+    "open": java_load.rows,
+    "secured": partial(java_load.rows, secure=True),
+    "start": lifecycle.rows,
+    "features": features.rows,
+    "light": light.rows,
+}
 
 
-def measure(row, contender, attempt, scale):
-    """One run of a row on one side."""
-    options = dict(row.options)
-    options["count"] = max(2_000, int(options["count"] * scale))
-    if row.kind == "produce":
-        topic = f"Bench{abs(hash(row.name)) % 1000}"
-        options.setdefault("warmup", max(1_000, int(20_000 * scale)))
-    else:
-        topic = "Catch"
-        options["group"] = f"catch_{contender.name}_{attempt}"
-    return peers.load(contender, row.kind, topic=topic, **options)
+def missing(name: str) -> str | None:
+    """Why that group cannot be measured here, or None."""
+    if name != "light":
+        return peers.missing()
+    absent = [program for program in light.PROGRAMS if shutil.which(program) is None]
+    return f"not on the PATH: {', '.join(absent)}" if absent else None
 
 
-def prepare_catch_up(contenders, scale):
-    """The messages that the consume row reads back."""
-    row = next(row for row in ROWS if row.kind == "consume")
-    count = max(2_000, int(row.options["count"] * scale))
-    for contender in contenders:
-        peers.load(contender, "produce", topic="Catch", threads=4, batch=32, count=count, warmup=0)
+def machine() -> str:
+    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / (1 << 30)
+    return (
+        f"{len(os.sched_getaffinity(0))} cores ({platform.machine()}), {memory:.0f} GiB, "
+        f"Linux {platform.release().partition('-')[0]}, Python {platform.python_version()} "
+        f"{'without' if WHY_MISSING else 'with'} the C module"
+    )
 
 
-def run_rows(ours, apache, rounds, scale, say, rows=ROWS):
-    """All rows, `rounds` times each side, alternating."""
-    results = []
-    for row in rows:
-        runs = {"ours": [], "apache": []}
-        for attempt in range(rounds):
-            pair = (ours, apache) if attempt % 2 == 0 else (apache, ours)
-            for contender in pair:
-                figures = measure(row, contender, attempt, scale)
-                runs[contender.name].append(figures)
-                say(f"{row.name}: {contender.name} {figures['per_second']:,.0f}/s")
-        results.append(summarise(row, runs))
-    return results
+def busy_cores() -> float:
+    """How many cores other programs use during the next second."""
+
+    def used_s() -> float:
+        user_nice_system = Path("/proc/stat").read_text().split()[1:4]
+        return sum(map(int, user_nice_system)) / os.sysconf("SC_CLK_TCK")
+
+    before = used_s()
+    time.sleep(1)
+    return round(used_s() - before, 2)
 
 
-def open_rows(folder, rounds, scale, say):
-    """The whole budget table."""
-    with peers.both(folder / "up") as (ours, apache):
-        prepare_catch_up((ours, apache), scale)
-        results = run_rows(ours, apache, rounds, scale, say)
-        results.append(memory_row(ours, apache))
-    megabytes = 1024 if scale == 1 else 32
-    return [*results, start_row(folder, rounds, say), recovery_row(folder, say, megabytes)]
+def measure(name: str, effort: Effort) -> Group:
+    before = busy_cores()
+    with tempfile.TemporaryDirectory(prefix="broker-trio-bench-") as folder:
+        rows = GROUPS[name](Path(folder), effort)
+        return Group(machine(), effort.rounds, max(before, busy_cores()), rows)
 
 
-def secured_rows(folder, rounds, scale, say):
-    """Rows without and then with TLS and accounts at both; a ratio may fall by 0.1."""
-    rows, tables = [row for row in ROWS if "batch" not in row.options], []
-    for name, both in (("open", peers.both), ("secured", secured.both)):
-        with both(folder / name) as contenders:
-            prepare_catch_up(contenders, scale)
-            tables.append(run_rows(*contenders, rounds, scale, say, rows))
-    for plain, row in zip(*tables, strict=True):
-        must = round(plain["ratio"] - 0.1, 2)
-        row.update(row=f"{row['row']}, secured", must=must, reached=row["ratio"] >= must)
-    return [*tables[0], *tables[1]]
+def save(measured: dict[str, Group]) -> None:
+    """Replace these groups in the data and on the page, and keep the others."""
+    data, page = FOLDER / "compare.json", FOLDER / "README.md"
+    known = msgspec.json.decode(data.read_bytes(), type=dict[str, Group]) if data.exists() else {}
+    known |= measured
+    groups = {name: known[name] for name in GROUPS if name in known}
+    data.write_bytes(msgspec.json.format(msgspec.json.encode(groups), indent=1) + b"\n")
+    page.write_text(with_table(page.read_text(), groups))
 
 
-def summarise(row, runs):
-    """Medians, their ratio, and the runs themselves."""
-    ours = statistics.median(one[row.figure] for one in runs["ours"])
-    apache = statistics.median(one[row.figure] for one in runs["apache"])
-    ratio = apache / ours if row.lower_is_better else ours / apache
-    return {
-        "row": row.name, "figure": row.figure, "ours": ours, "apache": apache,
-        "ratio": round(ratio, 2), "must": row.must, "reached": ratio >= row.must, "runs": runs,
-    }  # fmt: skip
-
-
-def memory_row(ours, apache):
-    """Anonymous memory of both brokers after everything above."""
-    mine, theirs = ours.memory() / 1e6, apache.memory() / 1e6
-    return {
-        "row": "anonymous memory after the load, MB", "figure": "MB", "ours": round(mine, 1),
-        "apache": round(theirs, 1), "ratio": round(theirs / mine, 1), "must": "≤ 100 MB",
-        "reached": mine <= 100,
-    }  # fmt: skip
-
-
-def table(results):
-    """What a person reads."""
-    shown = Table(title="broker_trio beside Apache RocketMQ 5.4.0, same run, same machine")
-    for name in ("what", "ours", "apache", "ratio", "must"):
-        shown.add_column(name, justify="left" if name == "what" else "right")
-    for one in results:
-        colour = "green" if one["reached"] else "red"
-        shown.add_row(
-            one["row"], f"{one['ours']:,}", f"{one['apache']:,}",
-            f"[{colour}]{one['ratio']}[/]", str(one["must"]),
-        )  # fmt: skip
-    return shown
-
-
-def main(arguments=None):
+def main(arguments: list[str] | None = None) -> dict[str, Group]:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--only", choices=GROUPS, action="append", help="keep the other groups")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument(
-        "--quick", action="store_true", help="a twentieth of the messages, one round"
+        "--scale", type=float, default=1.0, help="of the messages; below 1 nothing is saved"
     )
-    parser.add_argument("--secured", action="store_true", help="without and with TLS and accounts")
-    parser.add_argument("--out", type=Path)
     options = parser.parse_args(arguments)
-    reason = peers.missing()
-    if reason:
-        sys.exit(reason)
-    console = Console(width=110)
-    scale, rounds = (0.05, 1) if options.quick else (1.0, options.rounds)
-    with tempfile.TemporaryDirectory(prefix="broker-trio-bench-") as name:
-        rows = secured_rows if options.secured else open_rows
-        results = rows(Path(name), rounds, scale, console.print)
-    console.print(table(results))
-    document = {
-        "machine": {"python": platform.python_version(), "kernel": platform.release()},
-        "rounds": rounds, "scale": scale, "results": results,
-    }  # fmt: skip
-    if options.out:
-        options.out.write_text(json.dumps(document, indent=1) + "\n")
-    return document
+    if options.rounds < 1 or options.scale <= 0:
+        parser.error("--rounds and --scale must be above 0")
+    names = options.only or list(GROUPS)
+    for name in names:
+        if reason := missing(name):
+            sys.exit(f"{name}: {reason}. See docs/benchmarks/README.md, or choose with --only.")
+    groups, failures = {}, []
+    for name in names:
+        try:
+            groups[name] = measure(name, Effort(options.rounds, options.scale))
+        except Exception:  # noqa: BLE001 -- it is reported, and the other groups still run
+            failures.append(f"--only {name} was not measured: see the traceback above")
+            traceback.print_exc()
+            continue
+        failures += [f"{row.what}: {why}" for row in groups[name].rows for why in row.failures()]
+        if options.scale >= 1:
+            save(groups)
+    sys.stdout.write(table(groups))
+    if failures:
+        sys.exit("\n".join(failures))
+    return groups
 
 
 if __name__ == "__main__":

@@ -1,87 +1,65 @@
-"""Rows about starting: an empty store to its first accepted send, and a start after kill −9.
+"""Measures the time to the first accepted send: with an empty store, and after kill −9.
 
 Both are the broker's own: its nameserver runs already, and a probe of a few bytes asks the broker's
-port until a message is accepted. `broker-trio up` takes longer, because it starts a nameserver and
-itself as well; that is said beside.
+port until a message is accepted.
 """
 
-import os
-import shutil
-import signal
-import statistics
 import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
 
 from tests.bench import peers
 from tests.bench.probe import wait_accepts
+from tests.bench.turns import APACHE, OURS, Effort, Row, Run, in_turns
+
+RECORD_BYTES = 1_200  # about what a body of 1 KiB takes in the log
 
 
-def ended(process, number=signal.SIGTERM):
-    """End a process by its id, and wait."""
-    if process.poll() is None:
-        os.kill(process.pid, number)
-    process.wait(60)
-
-
-def seconds_to_first_send(name, nameserver, folder):
-    """Start a broker on `folder`; (seconds until it took a message, its process)."""
+@contextmanager
+def serving(name: str, nameserver: str, folder: Path) -> Iterator[peers.Contender]:
+    """A broker that has accepted a message. It ends by kill −9."""
     began = time.monotonic()
     address, process = peers.start_broker(name, nameserver, folder)
-    try:
-        wait_accepts(address)
-    except TimeoutError:
-        ended(process)
-        raise
-    return time.monotonic() - began, process
-
-
-def start_row(folder, rounds, say):
-    """An empty store to the first accepted send."""
-    seconds = {"ours": [], "apache": []}
-    for name, values in seconds.items():
-        place = folder / f"start-{name}"
-        nameserver, process = peers.start_nameserver(name, place / "ns")
+    with process:
         try:
-            for attempt in range(rounds + 1):
-                taken, broker = seconds_to_first_send(name, nameserver, place / str(attempt))
-                ended(broker)
-                if attempt:  # the first one reads the program from the disk
-                    values.append(taken)
-                    say(f"start: {name} {taken:.2f} s")
+            wait_accepts(address)
+            yield peers.Contender(name, nameserver, process.pid, started_s=time.monotonic() - began)
         finally:
-            ended(process)
-            shutil.rmtree(place)
-    ours, apache = (round(statistics.median(seconds[name]), 2) for name in ("ours", "apache"))
-    return {
-        "row": "start, empty store, to first accepted send, s", "figure": "seconds", "ours": ours,
-        "apache": apache, "ratio": round(apache / ours, 1), "must": "≤ 1 s", "reached": ours <= 1.0,
-        "runs": seconds,
-    }  # fmt: skip
+            process.kill()
 
 
-def recovery_row(folder, say, megabytes):
-    """kill −9 with that much log, then start on the same folder until a send is accepted."""
-    seconds = {}
-    for name in ("ours", "apache"):
-        place = folder / f"recover-{name}"
-        nameserver, process = peers.start_nameserver(name, place / "ns")
-        try:
-            _, broker = seconds_to_first_send(name, nameserver, place / "b")
-            contender = peers.Contender(name, nameserver, broker.pid)
-            peers.wait_route(contender)
-            count = megabytes * (1 << 20) // 1_200
-            peers.load(
-                contender, "produce", topic="Big", threads=8, batch=32, size=1024, count=count
-            )
-            ended(broker, signal.SIGKILL)
-            seconds[name], broker = seconds_to_first_send(name, nameserver, place / "b")
-            ended(broker)
-        finally:
-            ended(process)
-            shutil.rmtree(place)
-        say(f"recovery of {megabytes} MiB: {name} {seconds[name]:.2f} s")
-    ours, apache = round(seconds["ours"], 2), round(seconds["apache"], 2)
-    return {
-        "row": f"start after kill −9 with {megabytes} MiB, s", "figure": "seconds", "ours": ours,
-        "apache": apache, "ratio": round(apache / ours, 1), "must": "not slower",
-        "reached": ours <= apache,
-    }  # fmt: skip
+def start(name: str, nameserver: str, folder: Path, turn: int) -> Run:
+    with serving(name, nameserver, folder / str(turn)) as broker:
+        return Run(round(broker.started_s, 3))
+
+
+def recover(name: str, nameserver: str, folder: Path, count: int, turn: int) -> Run:
+    with serving(name, nameserver, folder / str(turn)) as broker:
+        peers.wait_route(broker)
+        # In a cold JVM, further threads would time out while the first one connects.
+        options = {"threads": 1, "batch": 200, "size": 1024, "count": count, "warmup": 0}
+        peers.checked(peers.load(broker, "produce", topic="Big", **options))
+    return start(name, nameserver, folder, turn)
+
+
+def rows(folder: Path, effort: Effort) -> list[Row]:
+    empty = "start with an empty store"
+    killed = f"start after `kill -9` with {effort.scale:g} GiB of log, one round"
+    count = effort.count((1 << 30) // RECORD_BYTES)
+    starts, recoveries = {}, {}
+    with ExitStack() as stack:
+        for side, name in ((OURS, "ours"), (APACHE, "apache")):
+            nameserver, process = peers.start_nameserver(name, folder / name)
+            stack.enter_context(process)
+            stack.callback(process.kill)
+            starts[side] = partial(start, name, nameserver, folder / name / "empty")
+            recoveries[side] = partial(recover, name, nameserver, folder / name / "killed", count)
+        # The recovery also reads both programs from the disk, so the starts need no warm-up.
+        runs = in_turns({killed: recoveries}, 1, warm=0)
+        runs |= in_turns({empty: starts}, effort.rounds, warm=0)
+    return [
+        Row(empty, APACHE, *runs[empty].values(), unit=" s", ours_max=1),
+        Row(killed, APACHE, *runs[killed].values(), unit=" s", ratio_min=1.0),
+    ]

@@ -21,10 +21,22 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PEERS = Path(os.environ.get("BROKER_TRIO_PEERS", ROOT.parent / "shared" / "peers")) / "peers"
-
-
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+HOME = Path(os.environ.get("PEERS_HOME", CACHE / "broker-trio-peers")).absolute()
 BYTECODE = Path(tempfile.gettempdir()) / f"broker-trio-bytecode-{sys.version_info[1]}"
 OURS = [sys.executable, "-m", "broker_trio"]
+WARM_UP = 20_000  # messages that a producer sends before it starts its clock
+SLOW_CONNECT = "-Dcom.rocketmq.remoting.client.connect.timeout=30000"  # for a cold JVM
+# With its defaults Apache refuses the sends that wait during a short stall, which fails a row.
+PATIENT = {
+    "waitTimeMillsInSendQueue": 30_000,
+    "waitTimeMillsInTransactionQueue": 30_000,
+    "osPageCacheBusyTimeOutMills": 30_000,
+}
+
+
+class LoadError(RuntimeError):
+    """A message of a load was not acknowledged or not delivered."""
 
 
 def missing() -> str | None:
@@ -69,6 +81,12 @@ def free_port() -> int:
     raise RuntimeError("no free port")
 
 
+def cpu_s(pid: int) -> float:
+    """Processor seconds of a process so far, user and system."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
 @dataclass
 class Contender:
     """A running nameserver and broker. `pids` are the broker's and the nameserver's."""
@@ -89,9 +107,7 @@ class Contender:
         return int(re.search(r"^Anonymous:\s+(\d+) kB", text, re.MULTILINE)[1]) << 10
 
     def cpu_s(self) -> float:
-        """Processor seconds of the broker so far, user and system."""
-        fields = Path(f"/proc/{self.broker_pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        return cpu_s(self.broker_pid)
 
     def kill(self) -> None:
         """kill −9 of the broker alone."""
@@ -126,6 +142,7 @@ def wait_port(port: int, process: subprocess.Popen[bytes], seconds: float = 60.0
 
 def load(contender: Contender, kind: str, **options: object) -> dict[str, object]:
     """One run of the Java load generator; its JSON line, with the broker's CPU time beside it."""
+    warm_up = int(options.setdefault("warmup", WARM_UP)) if kind == "produce" else 0
     arguments = [f"{key}={value}" for key, value in options.items()]
     before = contender.cpu_s()
     done = subprocess.run(
@@ -137,7 +154,15 @@ def load(contender: Contender, kind: str, **options: object) -> dict[str, object
     if not lines:
         raise RuntimeError(f"load said nothing: {done.stderr[-2000:]}")
     figures = json.loads(lines[-1])
-    figures["broker_cpu_us"] = 1e6 * (contender.cpu_s() - before) / max(1, figures["messages"])
+    messages = max(1, figures["messages"] + warm_up)
+    figures["broker_cpu_us"] = 1e6 * (contender.cpu_s() - before) / messages
+    return figures
+
+
+def checked(figures: dict[str, object]) -> dict[str, object]:
+    """The figures of the Java load generator, if every send was SEND_OK or every message came."""
+    if figures.get("failed") or figures.get("not_ok") or not figures.get("complete", True):
+        raise LoadError(f"messages failed or are missing: {figures}")
     return figures
 
 
@@ -218,6 +243,7 @@ def start_broker(name: str, nameserver: str, folder: Path) -> tuple[str, subproc
     address = f"127.0.0.1:{port}"
     if name == "apache":
         command: list[object] = [PEERS, "broker", str(port), nameserver, folder / "broker"]
+        command += [f"{key}={value}" for key, value in PATIENT.items()]
     else:
         (folder / "broker.toml").write_text(
             f'listen = "{address}"\ndata = "{folder}/broker"\nnameservers = ["{nameserver}"]\n'
@@ -233,7 +259,7 @@ def both(folder: Path) -> Iterator[tuple[Contender, Contender]]:
     contenders: list[Contender] = []
     try:
         contenders.append(start_ours(folder / "ours"))
-        contenders.append(start_apache(folder / "apache"))
+        contenders.append(start_apache(folder / "apache", **PATIENT))
         wait_route(contenders[0])
         wait_route(contenders[1])
         yield contenders[0], contenders[1]
@@ -242,7 +268,7 @@ def both(folder: Path) -> Iterator[tuple[Contender, Contender]]:
             contender.stop()
 
 
-def wait_route(contender: Contender, seconds: float = 60.0) -> None:
+def wait_route(contender: Contender, seconds: float = 180.0) -> None:
     """Until a first message is accepted: the broker is registered and serves."""
     end = time.monotonic() + seconds
     figures: dict[str, object] = {}

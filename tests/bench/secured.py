@@ -3,7 +3,6 @@
 The load signs as a normal account, because neither broker looks up the rights of an administrator.
 """
 
-import os
 import re
 import subprocess
 from collections.abc import Iterator
@@ -73,6 +72,7 @@ class Access:
                 f"{AUTH}.authorization.provider.LocalAuthorizationMetadataProvider"
             ),
             initAuthenticationUser=f'{{"username":"admin","password":"{self.admin_secret}"}}',
+            **peers.PATIENT,
         )
 
 
@@ -81,14 +81,13 @@ def signing_load(home: Path) -> dict[str, str]:
     source = (peers.PEERS.parent / "Load.java").read_text()
     source, count = re.subn(r"(= new DefaultMQ\w+\(.*)\);", rf"\1, {HOOK});", source)
     assert count == 2, "Load.java no longer makes one producer and one consumer"
-    cache = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "broker-trio-peers"
     home.mkdir()
     (home / "Load.java").write_text(source)
-    (home / "lib").symlink_to(Path(os.environ.get("PEERS_HOME", cache)).absolute() / "lib")
+    (home / "lib").symlink_to(peers.HOME / "lib")
     command = ["javac", "-nowarn", "-cp", "lib/*", "-d", "classes", "Load.java"]
     subprocess.run(command, cwd=home, check=True, timeout=300)
     (home / "ready").touch()
-    return {"PEERS_HOME": str(home), "JDK_JAVA_OPTIONS": "-Dtls.enable=true"}
+    return {"PEERS_HOME": str(home), "JDK_JAVA_OPTIONS": f"-Dtls.enable=true {peers.SLOW_CONNECT}"}
 
 
 @contextmanager

@@ -1,28 +1,43 @@
 """The comparison runs and every message of it arrives; its speed is judged elsewhere."""
 
+from contextlib import ExitStack
+from dataclasses import replace
+
 import pytest
 
-from tests.bench import compare, compare_clients, peers
+from tests.bench import compare, compare_clients, light, peers
 from tests.interop.cache import give_up
 
 pytestmark = pytest.mark.bench
 
 
-def test_the_comparison_runs_and_loses_nothing(tmp_path):
-    """A twentieth of the load: nothing fails on either side, and every row has both figures."""
-    if reason := peers.missing():
+@pytest.mark.parametrize("group", compare.GROUPS)
+def test_the_comparison_runs_and_loses_nothing(group):
+    """A hundredth of the load: nothing fails on either side, and every row has both figures."""
+    if reason := compare.missing(group):
         give_up(reason)
-    out = tmp_path / "bench.json"
-    document = compare.main(["--quick", "--out", str(out)])
-    assert out.stat().st_size > 0
-    for result in document["results"]:
-        assert result["ours"] > 0
-        assert result["apache"] > 0
-        for one in result.get("runs", {}).get("ours", []):
-            if isinstance(one, dict) and one["mode"] == "produce":
-                assert (one["failed"], one["not_ok"]) == (0, 0)
-            elif isinstance(one, dict):
-                assert one["complete"] is True
+    rows = compare.main(["--only", group, "--rounds", "1", "--scale", "0.01"])[group].rows
+    assert min(row.ratio() for row in rows) > 0
+
+
+@pytest.mark.parametrize("name", ["ours", "nats", "redis"])
+def test_the_light_loader_notices_wrong_answers(tmp_path, name):
+    """An unexpected position, another body and a refusal each fail the load."""
+    if reason := compare.missing("light"):
+        give_up(reason)
+    load = light.Load("Checked", 64, in_flight=2, batch=32)
+    with ExitStack() as stack:
+        server = light.start(name, tmp_path / name, stack)
+        light.run(server, load, 0)
+        with pytest.raises(peers.LoadError, match="position 64"):
+            light.run(server, load, 0)
+        with pytest.raises(peers.LoadError, match="this body was not sent"):
+            light.run(server, replace(load, consume=True, size=127), 0)
+        if name == "redis":
+            host, port = server.broker.split(":")
+            light.output("redis-cli", "-h", host, "-p", port, "SET", "Bad/0", "no stream")
+        with pytest.raises(peers.LoadError, match="refused"):
+            light.run(server, replace(load, stream="Bad/"), 0)
 
 
 def test_clients_are_compared_and_lose_nothing(tmp_path):

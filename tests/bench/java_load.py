@@ -1,0 +1,99 @@
+"""Measures sends and catch-up consuming beside Apache with its Java client, open or secured.
+
+One JVM loads both brokers in all rounds, because a new one spends a short run on compiling itself.
+"""
+
+import json
+import subprocess
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+
+from tests.bench import peers, secured
+from tests.bench.turns import APACHE, OURS, Effort, Row, Run, in_turns, timed
+
+CATCH_UP = 1_000_000
+# The lowest ratio, the messages of a run, and the arguments of the load generator.
+LOADS = {
+    "64 threads, 128 B": (1.5, 120_000, "produce topic=Small threads=64"),
+    "64 threads, 1 KiB": (1.3, 100_000, "produce topic=Large threads=64 size=1024"),
+    "batches of 32, 4 threads": (1.2, 640_000, "produce topic=Batches threads=4 batch=32"),
+    "one thread": (1.1, 12_000, "produce topic=Single threads=1"),
+    "catch-up consuming": (1.2, CATCH_UP, "consume topic=Catch"),
+}
+SECURED = ", TLS and accounts"
+WARM_ROUNDS = 2
+
+
+class JavaClient:
+    """A JVM that runs one load for each line that it reads, and ends its answer with "@…"."""
+
+    def __init__(self, stack: ExitStack, home: Path, *arguments: str) -> None:
+        command = [
+            "java", "-Xms512m", "-Xmx512m", "-XX:+UseG1GC", f"-Duser.home={home}",
+            peers.SLOW_CONNECT, "-Drocketmq.serialize.type=ROCKETMQ", *arguments,
+        ]  # fmt: skip
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+        self.process = stack.enter_context(subprocess.Popen(command, **pipes))
+        stack.callback(self.process.kill)
+        self.ended = False
+
+    def ask(self, request: str) -> list[str]:
+        lines = []
+        if not self.ended:
+            print(request, file=self.process.stdin, flush=True)
+            for line in self.process.stdout:
+                lines.append(line)
+                if line.startswith("@"):
+                    return lines
+        self.ended = True
+        raise peers.LoadError(f"the Java client ended without an answer to '{request}'")
+
+    def cpu_s(self) -> float:
+        return peers.cpu_s(self.process.pid)
+
+
+def start_client(stack: ExitStack, folder: Path, environment: dict[str, str]) -> JavaClient:
+    """The load generator that `peers.load` would run in that environment."""
+    home = environment.get("PEERS_HOME", peers.HOME)
+    path = f"{folder}:{home}/classes:{home}/lib/*"
+    source = Path(__file__).with_name("WarmLoad.java")
+    subprocess.run(["javac", "-cp", path, "-d", folder, source], check=True, timeout=300)
+    options = environment.get("JDK_JAVA_OPTIONS", "").split()
+    return JavaClient(stack, folder, *options, "-cp", path, "WarmLoad")
+
+
+def run(client: JavaClient, broker: peers.Contender, load: str, count: int, _turn: int = 0) -> Run:
+    def rate() -> float:
+        # The generator's own warm-up is off, because it forgets the sends that fail there.
+        lines = client.ask(f"{load} namesrv={broker.nameserver} count={count} warmup=0")
+        figures = json.loads(next(line for line in lines if line.startswith("{")))
+        return peers.checked(figures)["per_second"]
+
+    return timed(broker, count, rate, client.cpu_s)
+
+
+def rows(folder: Path, effort: Effort, *, secure: bool = False) -> list[Row]:
+    with ExitStack() as stack:
+        ours, apache = stack.enter_context((secured.both if secure else peers.both)(folder))
+        client = start_client(stack, folder, ours.load_environment)
+        brokers = {OURS: ours, APACHE: apache}
+        for broker in brokers.values():
+            # A cold JVM may time out on its first connection, so these sends are not checked.
+            client.ask(f"produce topic=Warm threads=1 namesrv={broker.nameserver} count=9 warmup=0")
+            run(client, broker, "produce topic=Catch threads=4 batch=32", effort.count(CATCH_UP))
+        loads = {
+            what: {
+                side: partial(run, client, broker, load, effort.count(count))
+                for side, broker in brokers.items()
+            }
+            for what, (_, count, load) in LOADS.items()
+        }
+        runs = in_turns(loads, effort.rounds, WARM_ROUNDS)
+        memory = [[Run(round(broker.memory() / 1e6, 1))] for broker in (ours, apache)]
+    if secure:
+        return [Row(what + SECURED, APACHE, *runs[what].values(), ratio_min=1.0) for what in runs]
+    return [
+        *(Row(what, APACHE, *runs[what].values(), ratio_min=LOADS[what][0]) for what in runs),
+        Row("anonymous memory after these loads", APACHE, *memory, unit=" MB", ours_max=100),
+    ]

@@ -1,0 +1,3 @@
+module light_load
+
+go 1.22

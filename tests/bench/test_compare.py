@@ -1,0 +1,95 @@
+"""The comparison takes turns, judges its goals, hides no failure and keeps earlier groups."""
+
+import subprocess
+from functools import partial
+
+import pytest
+
+from tests.bench import compare, light, peers
+from tests.bench.compare_page import BEGIN, END, Group, cells, goals, table
+from tests.bench.java_load import SECURED
+from tests.bench.turns import Row, Run, in_turns
+
+
+def row(ours, theirs, what="sends", **options):
+    return Row(what, "peer", [Run(ours, 1, 2)], [Run(theirs, 3, 4)], **options)
+
+
+def test_sides_take_turns_and_the_warm_up_does_not_count():
+    order = []
+
+    def run(side, turn):
+        order.append(side)
+        return Run(turn)
+
+    runs = in_turns({"sends": {side: partial(run, side) for side in "ab"}}, 2, warm=1)
+    assert "".join(order) == "abbaab"
+    assert runs["sends"]["a"] == [Run(1), Run(2)]
+
+
+@pytest.mark.parametrize("figures", [{"failed": 1}, {"not_ok": 1}, {"complete": False}])
+def test_one_failed_message_fails_the_row_even_in_the_warm_up(figures):
+    def run(turn):
+        peers.checked({} if turn else figures)
+        return Run(9)
+
+    runs = in_turns({"sends": {"a": run, "b": lambda _: Run(1)}}, 3, warm=1)
+    failed = Row("sends", "peer", *runs["sends"].values())
+    assert cells(failed, [])[2:6] == ["failed", "1/s", "–", "**failed**"]
+
+
+def test_goals_are_judged_before_rounding_and_in_the_direction_of_their_unit():
+    assert goals(row(1499, 1000, ratio_min=1.5), []) == "1.5 **missed**"
+    assert goals(row(1, 2, unit=" s", ratio_min=1.0), []) == "1.0 reached"
+    assert goals(row(101, 900, unit=" MB", ours_max=100), []) == "≤ 100 MB **missed**"
+
+
+def test_a_secured_row_is_held_against_its_open_row():
+    secured = row(130, 100, "sends" + SECURED, ratio_min=1.0)
+    assert goals(secured, [row(135, 100)]) == "1.0 reached, open − 0.1 reached"
+    assert goals(secured, [row(145, 100)]) == "1.0 reached, open − 0.1 **missed**"
+
+
+@pytest.mark.parametrize(("go", "own"), [(2, 4), (4, 2)])
+def test_redis_counts_with_its_better_loader(go, own):
+    runs = {"ours": [Run(1)], "redis": [Run(go)], "redis-benchmark": [Run(own)]}
+    assert light.redis_row("sends", "Redis", runs).ratio() == 0.25
+
+
+def test_a_busy_machine_is_named():
+    assert "busy" in table({"open": Group("two cores", 3, 0.9, [])})
+    assert "busy" not in table({"open": Group("two cores", 3, 0.0, [])})
+
+
+def test_only_the_groups_that_were_measured_in_full_are_replaced(tmp_path, monkeypatch):
+    def broken(*_):
+        raise RuntimeError("no start")
+
+    rates = iter([100, 200, 300, 400])
+    working = dict.fromkeys("ab", lambda *_: [row(next(rates), 100)])
+    monkeypatch.setattr(compare, "GROUPS", {"broken": broken, **working})
+    monkeypatch.setattr(compare, "FOLDER", tmp_path)
+    monkeypatch.setattr(compare, "missing", lambda _: None)
+    monkeypatch.setattr(compare, "busy_cores", lambda: 0.0)
+    (tmp_path / "README.md").write_text(f"before\n{BEGIN}{END}after\n")
+    with pytest.raises(SystemExit, match="broken was not measured"):
+        compare.main([])
+    compare.main(["--only", "a"])
+    compare.main(["--only", "b", "--scale", "0.1"])
+    lines = (tmp_path / "README.md").read_text().splitlines()
+    assert (lines[0], lines[-1]) == ("before", "after")
+    assert [line for line in lines if "sends" in line] == [
+        "| sends | peer | 300/s | 100/s | 3.00 | – | 1.0 / 3.0 | 2.0 / 4.0 | `--only a` |",
+        "| sends | peer | 200/s | 100/s | 2.00 | – | 1.0 / 3.0 | 2.0 / 4.0 | `--only b` |",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("kind", "options", "expected"),
+    [("produce", {}, 40), ("produce", {"warmup": 5_000}, 100), ("consume", {}, 200)],
+)
+def test_processor_time_is_divided_by_the_warm_up_too(monkeypatch, kind, options, expected):
+    seconds, done = iter([0, 1]), subprocess.CompletedProcess([], 0, '{"messages": 5000}')
+    monkeypatch.setattr(peers, "cpu_s", lambda _: next(seconds))
+    monkeypatch.setattr(subprocess, "run", lambda *_, **__: done)
+    assert peers.load(peers.Contender("ours", "", 0), kind, **options)["broker_cpu_us"] == expected
