@@ -24,12 +24,14 @@ Linux marks the pages clean, and a second fsync would succeed without having wri
 import errno
 import fcntl
 import os
+import threading
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, final
 
 import trio
 
+from broker_trio.runtime.host import can_sync_file_system, sync_file_system
 from broker_trio.runtime.paths import ancestors, check_folder, check_path, parent_of
 from broker_trio.runtime.real_file import RealFile, Threads, write_parts
 from broker_trio.runtime.seams import Buffer, File, Stat, Usage
@@ -37,6 +39,7 @@ from broker_trio.runtime.seams import Buffer, File, Stat, Usage
 FILE_MODE: Final = 0o640
 PRIVATE_MODE: Final = 0o600
 FOLDER_MODE: Final = 0o750
+LARGE_FILE_BYTES: Final = 16 << 20
 LOCK_NAME: Final = "lock"
 BOOT_ID_PATH: Final = "/proc/sys/kernel/random/boot_id"
 LOCK_CONTENT: Final = b"lock"
@@ -99,6 +102,7 @@ class RealDisk:
         # process that was killed before it synced it. Bounded by the number of the store's folders.
         self._durable_folders: set[str] = set()
         self._threads = Threads()
+        self._freeing: list[threading.Thread] = []
         self._replacing = trio.Lock()  # one temporary name per path; the last caller's data wins
         if not os.path.isdir(self._root):
             os.makedirs(self._root, mode=FOLDER_MODE, exist_ok=True)
@@ -211,21 +215,58 @@ class RealDisk:
     def unlink(self, path: str) -> None:
         full = self._full(path)
         try:
-            os.unlink(full)
+            if os.lstat(full).st_size < LARGE_FILE_BYTES:
+                os.unlink(full)
+            else:
+                self._unlink_large(full)
         except (IsADirectoryError, PermissionError):  # macOS answers EPERM for a folder
             os.rmdir(full)
             self._durable_folders.discard(path)
 
+    def _unlink_large(self, full: str) -> None:
+        """Remove the name now, and let a thread free the file's pages and blocks.
+
+        The kernel does that in the call that closes the last descriptor, however long it takes.
+        """
+        descriptor = os.open(full, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            os.unlink(full)
+        finally:
+            thread = threading.Thread(
+                target=os.close, args=(descriptor,), name=os.path.dirname(full)
+            )
+            thread.start()
+            self._freeing = [one for one in (*self._freeing, thread) if one.is_alive()]
+
     async def sync_folder(self, folder: str) -> None:
-        """Make the folder's entries durable, and the folders on the way to it as well."""
+        """Make the folder's entries durable, and the folders on the way to it as well.
+
+        The space of the files that were deleted in it is free afterwards.
+        """
         sync = self._folders_to_sync(folder)
+        freeing = [one for one in self._freeing if one.name == sync[folder]]
 
         def work() -> None:
+            for thread in freeing:
+                thread.join()
             for path in sync.values():
                 _fsync_folder(path)
 
         await trio.to_thread.run_sync(work, limiter=self._threads.metadata)
         self._durable_folders.update(ancestors(folder))
+
+    async def sync_all(self, folder: str) -> bool:
+        """Make all files and names below a folder durable in one call; False where that cannot be.
+
+        It syncs the whole file system, so it pays only in place of thousands of fsyncs.
+        """
+        lock, full = self._lock_descriptor, self._folder(folder)  # open since before any write
+        if lock is None or os.fstat(lock).st_dev != os.stat(full).st_dev:
+            return False
+        if not can_sync_file_system(lock):
+            return False
+        await trio.to_thread.run_sync(sync_file_system, lock, full, limiter=self._threads.flush)
+        return True
 
     def _folders_to_sync(self, folder: str) -> dict[str, str]:
         """The folder and the parents that hold entries not surely durable yet, innermost first.

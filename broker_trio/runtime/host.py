@@ -7,6 +7,7 @@ connections first and then fails to begin a new segment, so operators watch thei
 import errno
 import gc
 import os
+import re
 import resource
 from typing import NamedTuple
 
@@ -21,6 +22,24 @@ class DescriptorUse(NamedTuple):
     limit: int
 
 
+class ProcessUse(NamedTuple):
+    """The memory (-1: unknown) and the processor time of this process."""
+
+    virtual_bytes: int
+    resident_bytes: int
+    processor_s: float
+
+
+def process_use() -> ProcessUse:
+    times = os.times()
+    try:
+        pages = read_file("/proc/self/statm").split()[:2]
+        virtual, resident = (int(count) * resource.getpagesize() for count in pages)
+    except OSError:  # no descriptor is left
+        virtual = resident = -1
+    return ProcessUse(virtual, resident, times.user + times.system)
+
+
 def system_text(number: int) -> str:
     """The system's text for an error number: 111 is "Connection refused"."""
     return os.strerror(number)
@@ -30,10 +49,19 @@ def open_files() -> DescriptorUse:
     """The file descriptors of this process."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
-        used = len(os.listdir(DESCRIPTORS)) - 1  # without the one that the listing itself uses
+        # Since Linux 6.2 the size is their number. A listing uses one descriptor itself.
+        used = os.stat(DESCRIPTORS).st_size or len(os.listdir(DESCRIPTORS)) - 1
     except OSError:
         used = -1
     return DescriptorUse(used, -1 if soft == resource.RLIM_INFINITY else soft)
+
+
+def raise_open_files() -> int:
+    """Raise the soft limit of descriptors, often 1,024, to the hard one; return it (-1: none)."""
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if hard != resource.RLIM_INFINITY:  # macOS reports that, and refuses it as a soft limit
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    return open_files().limit
 
 
 def read_file(path: str) -> bytes:
@@ -54,6 +82,31 @@ def release_memory() -> None:
     gc.collect()  # it also empties Python's free lists, whose few objects keep whole arenas in use
     if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
         trim(0)
+
+
+def can_sync_file_system(descriptor: int) -> bool:
+    """Whether syncfs is as good as an fsync of every file on this descriptor's file system.
+
+    It reports failed writes only since Linux 5.8, and FUSE may not pass it on at all.
+    """
+    if [int(part) for part in re.findall(r"\d+", os.uname().release)[:2]] < [5, 8]:
+        return False
+    try:
+        mounts = read_file("/proc/self/mountinfo").decode(errors="replace")
+    except OSError:
+        return False
+    device = os.fstat(descriptor).st_dev
+    line = rf"(?m)^\d+ \d+ {os.major(device)}:{os.minor(device)} .* - (ext4|xfs) "
+    return re.search(line, mounts) is not None
+
+
+def sync_file_system(descriptor: int, path: str) -> None:
+    """Call syncfs. Raises `OSError` for writes that failed since the descriptor was opened."""
+    import ctypes  # noqa: PLC0415 -- most processes never need it
+
+    if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), path)
+    os.fsync(descriptor)  # empties the device's cache, also where ext4 has no journal
 
 
 def processors() -> int:

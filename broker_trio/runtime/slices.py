@@ -14,7 +14,7 @@ there is still true when the caller uses it. Slices are cut by count, never by t
 simulated run is the same each time.
 """
 
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import TypeVar
 
 import trio
@@ -29,6 +29,14 @@ async def in_slices(work: Slices[T]) -> T:
     for _ in _slices(work, result):
         await trio.lowlevel.checkpoint()
     return result[0]
+
+
+def for_each(items: Iterable[T], call: Callable[[T], object], per_slice: int) -> Slices[None]:
+    """Call a function with each of the items that there are when the work begins."""
+    for count, item in enumerate(list(items)):
+        if count and not count % per_slice:
+            yield
+        call(item)
 
 
 def in_one(call: Callable[[], T]) -> Slices[T]:

@@ -13,6 +13,7 @@ Paths of written and created files are collected, so that `flush_touched` only s
 that fails or is cancelled returns its paths for the next one.
 """
 
+from collections.abc import Awaitable, Callable
 from typing import Final, final
 
 import trio
@@ -21,6 +22,7 @@ from broker_trio.runtime.seams import Disk, File
 
 OPEN_FILES_MAX: Final = 512
 """Half of the usual soft limit on descriptors; the other half is for the log and connections."""
+FLUSHED_SINGLY_MAX: Final = 1_000  # more files are synced with their whole file system
 FLUSHES_AT_ONCE: Final = 4  # half of the disk's flush threads, so that the log need not wait
 
 
@@ -41,8 +43,8 @@ class OpenFiles:
     def __init__(self, disk: Disk, files_max: int = OPEN_FILES_MAX) -> None:
         self.disk, self._files_max = disk, files_max
         self._held: dict[str, _Held] = {}
-        self._written: set[str] = set()
-        self._folders: set[str] = set()
+        self._written: dict[str, None] = {}  # ordered: a seed replays its flushes
+        self._folders: dict[str, None] = {}
 
     def __len__(self) -> int:
         return len(self._held)
@@ -52,21 +54,25 @@ class OpenFiles:
         """Whether anything was written or created since the last flush."""
         return bool(self._written or self._folders)
 
+    @property
+    def written_count(self) -> int:
+        return len(self._written)
+
     def open(self, path: str) -> File:
         """The file, for use before the next await. Raises `FileNotFoundError`."""
         return self._get(path).file
 
     def open_to_write(self, path: str) -> File:
         """As `open`, for a write that the next flush makes durable."""
-        self._written.add(path)
+        self._written[path] = None
         return self._get(path).file
 
     def create(self, folder: str, path: str, size: int) -> File:
         """Create a sparse file of zeros with this length. Raises `OSError`."""
         file = self._get(path, create=True).file
         file.truncate(size)
-        self._written.add(path)
-        self._folders.add(folder)
+        self._written[path] = None
+        self._folders[folder] = None
         return file
 
     def _get(self, path: str, *, create: bool = False) -> _Held:
@@ -105,19 +111,27 @@ class OpenFiles:
 
     async def flush_touched(self) -> None:
         """Make everything written and created before this call durable. Raises `OSError`."""
-        written, self._written = self._written, set()
-        folders, self._folders = self._folders, set()
+        written, self._written = self._written, {}
+        folders, self._folders = self._folders, {}
         finished = False
         try:
-            await self._flush_all(sorted(written))
-            for folder in sorted(folders):
-                if folder in self._folders or self.disk.exists(folder):
-                    await self.disk.sync_folder(folder)
+            if not await self._flush_together(written):
+                await self._flush_all(list(written))
+                for folder in folders:
+                    if folder in self._folders or self.disk.exists(folder):
+                        await self.disk.sync_folder(folder)
             finished = True
         finally:
             if not finished:
                 self._written |= written
                 self._folders |= folders
+
+    async def _flush_together(self, paths: dict[str, None]) -> bool:
+        """Use `RealDisk.sync_all` for many files; they all have the same top folder."""
+        sync_all: Callable[[str], Awaitable[bool]] | None = getattr(self.disk, "sync_all", None)
+        if sync_all is None or len(paths) <= FLUSHED_SINGLY_MAX:
+            return False
+        return await sync_all(next(iter(paths)).partition("/")[0])
 
     async def _flush_all(self, paths: list[str]) -> None:
         """Flush `FLUSHES_AT_ONCE` files at a time. Raises the first error."""
@@ -150,20 +164,20 @@ class OpenFiles:
     def unlink(self, folder: str, path: str) -> None:
         """Delete a file; running reads can finish. Raises `OSError`."""
         self._drop(path)
-        self._written.discard(path)
-        self._folders.add(folder)
+        self._written.pop(path, None)
+        self._folders[folder] = None
         self.disk.unlink(path)
 
     def touch_folder(self, folder: str) -> None:
         """Let the next flush sync this folder, because names in it may not be durable."""
-        self._folders.add(folder)
+        self._folders[folder] = None
 
     def remove_folder(self, parent: str, folder: str) -> None:
         """Delete a folder if it exists and is empty. Raises `OSError`."""
-        self._folders.discard(folder)
+        self._folders.pop(folder, None)
         if self.disk.exists(folder) and not self.disk.list(folder):
             self.disk.unlink(folder)
-            self._folders.add(parent)
+            self._folders[parent] = None
 
     def _drop(self, path: str) -> None:
         held = self._held.pop(path, None)

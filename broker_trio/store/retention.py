@@ -148,7 +148,6 @@ class Retention:
             count = await self._delete_expired(used)
             count += await self._delete_for_space()
             if self._log.min_offset != before:
-                await self._disk.sync_folder(COMMIT_LOG_FOLDER)
                 await self._queues.delete_expired(self._log.min_offset)
                 await self._index.delete_expired(self._log.min_offset)
         except OSError as error:
@@ -190,4 +189,5 @@ class Retention:
         dropped = self._log.drop_first()
         used = round(self.used_ratio, 4)
         log.info("retention.deleted", path=dropped.path, cause=cause, used=used)
+        await self._disk.sync_folder(COMMIT_LOG_FOLDER)  # the next check sees the freed space
         await trio.sleep(DELETE_PAUSE_S)

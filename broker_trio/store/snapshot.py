@@ -24,9 +24,9 @@ T = TypeVar("T")
 log = structlog.get_logger()
 
 
-def encode(value: msgspec.Struct) -> bytes:
-    """The file's content; equal values give equal bytes."""
-    payload = cbor2.dumps(msgspec.to_builtins(value, builtin_types=(bytes,)), canonical=True)
+def encode(value: msgspec.Struct, *, canonical: bool = True) -> bytes:
+    """The file's content. `canonical`: equal values give equal bytes, but large maps take long."""
+    payload = cbor2.dumps(msgspec.to_builtins(value, builtin_types=(bytes,)), canonical=canonical)
     return cbor2.dumps([crc32(payload), payload])
 
 

@@ -8,15 +8,16 @@
 `queues` has the offsets that each queue had on disk when all units of records below `physical_end`
 were. After a clean stop these are its final offsets, so that a store with ten thousand queues opens
 without opening their files. After a crash they show which queues lost units: files that end before
-the mark, or that are missing.
+the mark, or that are missing. The rows are collected in slices. If records were dispatched
+meanwhile, some rows are older than others, and `physical_end` is one byte before the end of the
+last record: no log ends there, so no start takes such rows for final.
 
 `deleted` has the next offset of each queue whose topic was deleted. A new topic of the same name
 continues there (in Apache's broker at 0), so that an offset that a consumer still has never refers
 to another message. An entry is kept as long as the log has messages stored before the deletion,
 which is the physical offset in `deleted_ends`.
 
-The rows are packed because the loop encodes them: 10,000 queues take some milliseconds. The file is
-optional: without it a start searches the end of each queue.
+The file is optional: without it a start searches the end of each queue.
 """
 
 from collections.abc import Iterable
@@ -58,11 +59,6 @@ class QueueMarks(msgspec.Struct, frozen=True, kw_only=True):
     deleted_ends: dict[str, int] = {}
 
 
-def pack_marks(marks: dict[int, QueueMark]) -> bytes:
-    """Rows of one topic by queue id."""
-    return b"".join(_ROW.pack(queue_id, *marks[queue_id]) for queue_id in sorted(marks))
-
-
 def unpack_marks(data: bytes) -> dict[int, QueueMark]:
     """The rows of one topic, without invalid ones: the ends of their queues are searched."""
     whole = len(data) - len(data) % _ROW.size
@@ -76,12 +72,8 @@ def unpack_marks(data: bytes) -> dict[int, QueueMark]:
 
 def marks_of(queues: Iterable[ConsumeQueue]) -> bytes:
     """The rows of one topic's queues as they are now."""
-    return pack_marks(
-        {
-            queue.queue_id: QueueMark(queue.min_offset, queue.max_offset, queue.physical_end)
-            for queue in queues
-        }
-    )
+    rows = [_ROW.pack(q.queue_id, q.min_offset, q.max_offset, q.physical_end) for q in queues]
+    return b"".join(sorted(rows))
 
 
 def pack_deleted(next_offsets: dict[int, int]) -> bytes:

@@ -18,22 +18,27 @@ those offsets any more.
 
 import errno
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
 from typing import Final, final
 
+import msgspec
 import trio
 
 from broker_trio.runtime.seams import Disk
+from broker_trio.runtime.slices import Slices, for_each, in_slices
 from broker_trio.store import snapshot
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
 from broker_trio.store.open_files import OPEN_FILES_MAX, OpenFiles
 from broker_trio.store.queues.adding import HIDDEN, add_next_units
 from broker_trio.store.queues.consume_queue import ConsumeQueue, UnitCheck
-from broker_trio.store.queues.marks import QUEUE_MARKS_PATH, Deleted
+from broker_trio.store.queues.marks import QUEUE_MARKS_PATH, Deleted, QueueMarks
 from broker_trio.store.queues.opening import QueueStart, Trust
 from broker_trio.store.queues.table import QueueTable
+from broker_trio.store.queues.units import UNIT_BYTES
 
-BUFFERED_UNITS_MAX: Final = 200_000  # 4 MB; only a start that dispatches a long log reaches it
+BUFFERED_UNITS_MAX: Final = 200_000  # 4 MB; beyond it the queues that waited longest are written
+WRITTEN_A_SLICE: Final = 8  # queues; a new one needs a file and up to two folders
 MARKS_EVERY: Final = 10
 """Flushes between two writes of the marks; older marks only make the next start slower."""
 
@@ -63,6 +68,7 @@ class ConsumeQueues:
         self._flushes_since_marks = 0
         self.dispatched_offset = self.durable_offset = 0
         self.min_physical = 0
+        self.cuts = 0  # calls of `truncate` and `hide`
         self.ignored_count = 0
         self.expired_files = 0
 
@@ -80,8 +86,11 @@ class ConsumeQueues:
 
     def topics(self) -> list[str]:
         """Topics that have queues, without deleted ones."""
-        deleted, dirty = self._table.deleted, {queue.topic for queue in self._dirty}
-        return [topic for topic in self._table.topics if topic not in deleted or topic in dirty]
+        return [
+            topic
+            for topic, queues in self._table.topics.items()
+            if topic not in self._table.deleted or any(q in self._dirty for q in queues.values())
+        ]
 
     def queues_of(self, topic: str) -> list[ConsumeQueue]:
         """The topic's queues by id."""
@@ -107,6 +116,11 @@ class ConsumeQueues:
     def buffered_count(self) -> int:
         """About the number of units that are only in memory."""
         return self._buffered_units
+
+    @property
+    def unflushed_count(self) -> int:
+        """About the number of files that a flush would sync now."""
+        return max(len(self._dirty), self._files.written_count)
 
     @property
     def open_file_count(self) -> int:
@@ -175,8 +189,9 @@ class ConsumeQueues:
             self.dispatched_offset = max(self.dispatched_offset, last.physical_offset + last.size)
         self.ignored_count += ignored
         self._buffered_units += len(entries) - ignored
-        if self._buffered_units > self._buffered_units_max:
-            self.write_out()
+        while dirty and self._buffered_units > self._buffered_units_max:
+            for oldest in list(islice(dirty, WRITTEN_A_SLICE)):
+                self._write(oldest)
 
     def _begin_anew(self, topic: str, position: int) -> None:
         """Let a deleted topic begin at 0 again if a replicated record says so.
@@ -191,13 +206,17 @@ class ConsumeQueues:
 
     def write_out(self) -> None:
         """Write all buffered units to the page cache. Raises `OSError`."""
-        dirty = self._dirty
-        for queue in dirty:
-            queue.write_out()
-            if self._table.deleted:
-                self._table.deleted.pop(queue.topic, None)  # the topic has a message again
-        dirty.clear()
-        self._buffered_units = 0
+        for queue in list(self._dirty):
+            self._write(queue)
+
+    def _write(self, queue: ConsumeQueue) -> None:
+        if queue not in self._dirty:
+            return
+        units = len(queue.buffer) // UNIT_BYTES
+        queue.write_out()
+        del self._dirty[queue]
+        self._table.deleted.pop(queue.topic, None)  # the topic has a message again
+        self._buffered_units = self._buffered_units - units if self._dirty else 0
 
     # -- flushing ---------------------------------------------------------------------------------
 
@@ -211,23 +230,37 @@ class ConsumeQueues:
 
     async def _flush(self, *, marks: bool, without: Sequence[str] = ()) -> None:
         """`without`: deleted topics to leave out of the marks."""
-        self.write_out()
-        end, table = self.dispatched_offset, self._table
+        table = self._table
         self._flushes_since_marks += 1
-        due = self._files.is_touched and self._flushes_since_marks >= MARKS_EVERY
-        now = None
-        if marks or due or table.is_changed:
-            now = table.marks(end, self.min_physical, self._deleting, without)
+        due = self._flushes_since_marks >= MARKS_EVERY
+        marks = marks or table.is_changed or (due and (bool(self._dirty) or self._files.is_touched))
         table.is_changed, finished = False, False
         try:
+            end, now = await in_slices(self._write_all(marks=marks, without=without))
             await self._files.flush_touched()
             self.durable_offset = max(self.durable_offset, end)
             if now is not None:
-                await snapshot.save(self._disk, QUEUE_MARKS_PATH, now)
+                await self._disk.replace(QUEUE_MARKS_PATH, snapshot.encode(now, canonical=False))
                 self._flushes_since_marks = 0
             finished = True
         finally:
-            table.is_changed |= not finished and now is not None
+            table.is_changed |= not finished and marks
+
+    def _write_all(
+        self, *, marks: bool, without: Sequence[str]
+    ) -> Slices[tuple[int, QueueMarks | None]]:
+        """Write the buffers; returns the offset that the files reach, and marks that they reach."""
+        while True:
+            cuts, end, now = self.cuts, self.dispatched_offset, None
+            yield from for_each(self._dirty, self._write, WRITTEN_A_SLICE)
+            if marks:
+                now = yield from self._table.marks(end, self.min_physical, self._deleting, without)
+                if self.dispatched_offset != end:
+                    end = self.dispatched_offset
+                    now = msgspec.structs.replace(now, physical_end=end - 1)  # see `marks.py`
+                    yield from for_each(self._dirty, self._write, WRITTEN_A_SLICE)
+            if cuts == self.cuts:  # a cut drops buffered units
+                return end, now
 
     # -- starting ---------------------------------------------------------------------------------
 
@@ -291,6 +324,7 @@ class ConsumeQueues:
         self._put_to(physical_end)
 
     def _put_to(self, physical_end: int) -> None:
+        self.cuts += 1
         self._next.clear()
         self.dispatched_offset = min(self.dispatched_offset, physical_end)
         self.durable_offset = min(self.durable_offset, physical_end)
@@ -351,7 +385,8 @@ class ConsumeQueues:
         interrupted deletion. After a cancellation or an `OSError` before that the topic is intact.
         """
         async with self._flushing:
-            self.write_out()  # takes topics that have messages again out of `deleted`
+            for queue in self.queues_of(topic):
+                self._write(queue)  # takes a topic that has messages again out of `deleted`
             if topic not in self._table.topics or topic in self._table.deleted:
                 return
             end = self.dispatched_offset if log_end is None else log_end
@@ -373,6 +408,7 @@ class ConsumeQueues:
         offsets = self._next_offsets(topic)
         for queue in self.queues_of(topic):
             self._dirty.pop(queue, None)
+            self._buffered_units -= len(queue.buffer) // UNIT_BYTES
         self._table.remove(topic)
         self._table.keep_deleted(topic, Deleted(offsets, log_end))
         self._next.pop(topic, None)

@@ -10,12 +10,14 @@ are kept; the oldest is forgotten first.
 from collections.abc import Collection, Iterator
 from typing import Final, final
 
+from broker_trio.runtime.slices import Slices
 from broker_trio.store.open_files import OpenFiles
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.files import CONSUME_QUEUE_FOLDER
 from broker_trio.store.queues.marks import Deleted, QueueMarks, marks_of, pack_deleted
 
 DELETED_TOPICS_MAX: Final = 10_000
+MARKS_A_SLICE: Final = 500  # queues
 
 
 @final
@@ -84,23 +86,22 @@ class QueueTable:
         min_physical: int,
         deleting: dict[str, Deleted],
         without: Collection[str] = (),
-    ) -> QueueMarks:
-        """The marks of all queues now; topics in `deleting` count as deleted already.
+    ) -> Slices[QueueMarks]:
+        """The marks of all queues; topics in `deleting` count as deleted already.
 
         `without`: deleted topics to leave out.
         """
         gone = self.deleted | deleting
-        queues = {
-            topic: marks_of(by_id.values())
-            for topic, by_id in self.topics.items()
-            if topic not in gone
-        }
-        for topic in without:
-            del gone[topic]
-        return QueueMarks(
-            physical_end=physical_end,
-            min_physical=min_physical,
-            queues=queues,
-            deleted={topic: pack_deleted(one.next_offsets) for topic, one in gone.items()},
-            deleted_ends={topic: one.log_end for topic, one in gone.items()},
-        )
+        marks, count = QueueMarks(physical_end=physical_end, min_physical=min_physical), 0
+        left_out = set(without)
+        for topic, by_id in self.topics.copy().items():
+            if topic not in gone:
+                marks.queues[topic] = marks_of(by_id.values())
+            elif topic not in left_out:
+                marks.deleted[topic] = pack_deleted(gone[topic].next_offsets)
+                marks.deleted_ends[topic] = gone[topic].log_end
+            count += len(by_id)
+            if count >= MARKS_A_SLICE:
+                count = 0
+                yield
+        return marks

@@ -12,7 +12,7 @@ store opened, the first flush completes the recovery.
 
 import errno
 from collections.abc import Awaitable, Callable
-from typing import final
+from typing import Final, final
 
 import msgspec
 import trio
@@ -27,6 +27,11 @@ from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.recovery import checkpoint as checkpoints
 from broker_trio.store.recovery import watermarks as watermarks_file
 from broker_trio.store.recovery.watermarks import Anchor, Watermarks
+
+FILES_A_ROUND: Final = 250
+ROUNDS_SKIPPED_MAX: Final = 20
+"""A file costs a flush as much as many sends. So the more queues have new units, the more rounds
+pass between flushes. The log has the messages: a start after a crash only reads more of it."""
 
 Rest = Callable[[int], Awaitable[Watermarks]]
 """The part of a recovery that needs space: `Recovery.finish`."""
@@ -90,11 +95,17 @@ class DerivedFlush:
         flush_s = self._config.queue_flush_interval_ms / 1000
         checkpoint_s = self._config.checkpoint_interval_ms / 1000
         flush_at = checkpoint_at = trio.current_time()
-        rounds = 0
+        rounds = skipped = 0
         while True:
             now = trio.current_time()
             if now >= flush_at:
-                await self.flush(index=rounds % self._config.index_flush_rounds == 0)
+                wanted = min(self._queues.unflushed_count // FILES_A_ROUND, ROUNDS_SKIPPED_MAX)
+                if skipped < wanted and not self._dispatcher.stalled:
+                    skipped += 1
+                else:
+                    every = self._config.index_flush_rounds
+                    await self.flush(index=rounds % every <= skipped)
+                    skipped = 0
                 flush_at = now + flush_s
                 rounds += 1
             if now >= checkpoint_at:
@@ -111,10 +122,7 @@ class DerivedFlush:
         async with self._turn:
             try:
                 await self._finish_recovery()
-                queues_to = self._dispatcher.dispatched_offset
-                queues_ms = self._dispatcher.newest_ms
-                await self._queues.flush(marks=closing)
-                self._queues_durable, self._queues_ms = queues_to, queues_ms
+                queues_ms = await self._flush_queues(closing=closing)
                 if index:
                     await self._index.flush(settle=True)
                     self._index_ms = max(queues_ms, self._index.settled_ms)
@@ -125,6 +133,16 @@ class DerivedFlush:
             self._dispatcher.resume()
             self._dispatch()
             return True
+
+    async def _flush_queues(self, *, closing: bool) -> int:
+        """Move the watermark of the queues; returns the store time that it has reached."""
+        while True:
+            cuts, end = self._queues.cuts, self._dispatcher.dispatched_offset
+            end_ms = self._dispatcher.newest_ms
+            await self._queues.flush(marks=closing)
+            if cuts == self._queues.cuts:  # a cut drops units that were still to be written
+                self._queues_durable, self._queues_ms = end, end_ms
+                return end_ms
 
     async def _finish_recovery(self) -> None:
         if self._rest is not None:

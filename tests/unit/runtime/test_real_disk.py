@@ -11,7 +11,9 @@ import pytest
 import trio
 
 from broker_trio.runtime.disk import RealDisk
+from broker_trio.runtime.host import open_files, sync_file_system
 from broker_trio.runtime.real_file import HOT_WINDOW_BYTES
+from broker_trio.store.open_files import OpenFiles
 
 
 @pytest.fixture
@@ -165,3 +167,36 @@ def test_a_disk_is_as_full_as_df_says(disk: RealDisk, tmp_path: Path) -> None:
     """Blocks reserved for others count neither as used nor as free; 1 % of slack: it moves."""
     ours, known = disk.usage(), shutil.disk_usage(tmp_path)
     assert abs(1 - ours.free / ours.total - known.used / (known.used + known.free)) < 0.01
+
+
+async def test_a_large_file_loses_its_name_at_once_and_its_descriptor_by_the_sync(tmp_path):
+    disk = RealDisk(str(tmp_path))
+    file = disk.open("log/large", create=True)
+    file.truncate(1 << 30)
+    file.close()
+    before = open_files().used
+    disk.unlink("log/large")
+    assert disk.list("log") == []
+    await disk.sync_folder("log")
+    assert open_files().used <= before
+
+
+async def test_many_files_share_one_sync_and_stay_unflushed_if_it_fails(tmp_path, monkeypatch):
+    monkeypatch.setattr("broker_trio.store.open_files.FLUSHED_SINGLY_MAX", 1)
+    monkeypatch.setattr("broker_trio.runtime.disk.can_sync_file_system", lambda _: True)
+    monkeypatch.setattr(
+        "broker_trio.runtime.disk.sync_file_system", lambda _, path: sync_file_system(-1, path)
+    )
+    disk = RealDisk(str(tmp_path))
+    disk.lock()
+    files = OpenFiles(disk)
+    for name in "ab":
+        files.create("queues", f"queues/{name}", 20)
+    with pytest.raises(OSError, match=r"Bad file descriptor.*queues"):
+        await files.flush_touched()
+    assert files.written_count == 2
+    monkeypatch.setattr("broker_trio.runtime.disk.can_sync_file_system", lambda _: False)
+    await files.flush_touched()
+    assert not files.is_touched
+    files.close()
+    disk.close()

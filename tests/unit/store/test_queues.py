@@ -408,3 +408,33 @@ def test_foreign_folder_refused(disk: SimDisk) -> None:
     disk.open(f"consumequeue/T/x1/{0:020d}", create=True)
     with pytest.raises(StoreCorrupt, match="consumequeue/T/x1"):
         ConsumeQueues(disk, TINY).load()
+
+
+@pytest.mark.parametrize("hides", [False, True])
+@pytest.mark.parametrize("turns", range(1, 16))
+async def test_changes_between_the_slices_of_a_flush(
+    disk: SimDisk, monkeypatch: pytest.MonkeyPatch, turns: int, hides: bool
+) -> None:
+    """Whenever they come, a start that trusts the flush and its marks finds every message."""
+    monkeypatch.setattr("broker_trio.store.queues.queues.WRITTEN_A_SLICE", 1)
+    monkeypatch.setattr("broker_trio.store.queues.table.MARKS_A_SLICE", 1)
+    queues, log, topics = ConsumeQueues(disk, TINY), Log(), "ABCD"
+    queues.put_all(log.many(8, topics))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(queues.flush)
+        for _ in range(turns):
+            await trio.lowlevel.checkpoint()
+        if hides:
+            queues.hide(4 * SIZE)
+        else:
+            queues.put_all(log.many(4, topics))
+    durable = queues.durable_offset
+    again = started(disk, log, durable, clean=durable == log.end)
+    for topic in topics:
+        assert content(again, topic) == [e.physical_offset for e in log.entries if e.topic == topic]
+
+
+def test_full_buffers_are_written_a_few_queues_at_a_time(disk: SimDisk) -> None:
+    queues, log = ConsumeQueues(disk, TINY, buffered_units_max=100), Log()
+    queues.put_all([log.append("T", queue_id) for queue_id in range(101)])
+    assert 90 < queues.buffered_count == sum(bool(queue.buffer) for queue in queues) <= 100

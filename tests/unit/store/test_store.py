@@ -383,3 +383,19 @@ async def test_recovery_tells_how_far_it_is(disk: SimDisk) -> None:
         nursery.cancel_scope.cancel()
     assert len({done for phase, done in seen if phase == "scanning"}) >= 3
     assert {"writing the tail again", "syncing"} <= {phase for phase, _ in seen}
+
+
+async def test_many_queues_are_flushed_less_often(
+    disk: SimDisk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("broker_trio.store.recovery.durability.FILES_A_ROUND", 1)
+    round_s = ASYNC.queue_flush_interval_ms / 1_000
+    async with running(disk, ASYNC) as store:
+        await trio.sleep(1)
+        for n in range(8):
+            store.appender.append(draft(f"m{n:031d}", queue_id=n))
+        store.write_out()
+        await trio.sleep(7 * round_s)
+        assert store.queues.durable_offset == 0
+        await trio.sleep(3 * round_s + 1)
+        assert store.queues.durable_offset == store.log.max_offset
