@@ -37,6 +37,7 @@ from broker_trio.model.access.account import Account
 from broker_trio.model.addresses import VIP_OFFSET, neighbour
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.hosts import encode_host
+from broker_trio.native import WHY_MISSING
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.server import RemotingServer
@@ -263,7 +264,7 @@ class BrokerApp:
         self._not_ready = "stopping"
         assert self._server is not None
         await parts.registrar.unregister()
-        parts.held.wake_all()
+        await parts.held.answer_all()
         parts.announcer.stop()
         self._server.stop()
         await self._listeners_closed.wait()
@@ -334,6 +335,7 @@ class BrokerApp:
             address=self.address,
             http=self.http_address,
             data=self._disk.root,
+            native=WHY_MISSING or "yes",
             flush=config.store.flush_disk_type,
             durability="disk" if config.store.flush_disk_type == "SYNC_FLUSH" else "memory",
         )

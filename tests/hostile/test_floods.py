@@ -381,3 +381,38 @@ async def test_a_header_that_only_the_tolerant_reader_takes_is_short(world):
             header = b"{code:26,opaque:1,extFields:{%s}}" % fields.encode()
             await peer.send(frame(Serialize.JSON, header))
             assert (await peer.answer() is None) == closed
+
+
+@pytest.mark.parametrize("end", ["message", "deadline", "close"])
+@simulated(1)
+async def test_more_held_pulls_than_a_step_takes_all_end(world, end):
+    async with attacked(world) as target:
+        peer, other, count = await target.peer(), await target.peer(), 600
+        await peer.ask(asks.send())
+        await peer.send(*[asks.pull(opaque=n, offset=1, hold_ms=20_000) for n in range(count)])
+        await peer.ask(asks.commit("hostile", "hostile", 0, opaque=count))
+        assert target.parts.held.count == count
+        if end == "message":
+            await other.ask(asks.send())
+        if end == "close":
+            await peer.stream.aclose()
+            await trio.sleep(1)
+        else:
+            with trio.fail_after(10 if end == "message" else 30):
+                found = [(one.opaque, one.code) for one in await answers(peer, count)]
+            assert sorted(found) == [(n, 0 if end == "message" else 19) for n in range(count)]
+        assert target.parts.held.count == 0
+
+
+@simulated(1)
+async def test_every_member_of_a_large_group_hears_that_one_left(world):
+    async with attacked(world) as target:
+        peers = [await target.peer() for _ in range(70)]
+        for _ in range(2):  # the second answer comes behind the notifications of the first round
+            for number, peer in enumerate(peers):
+                await peer.ask(asks.heartbeat("large", client=f"c{number}"))
+            await trio.sleep(2)
+        await peers.pop().stream.aclose()
+        with trio.fail_after(2):
+            for peer in peers:
+                assert (await peer.next()).code == RequestCode.NOTIFY_CONSUMER_IDS_CHANGED

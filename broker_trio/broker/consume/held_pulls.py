@@ -7,11 +7,14 @@
 A pull reads and is held in one synchronous step, so no message can arrive in between (the lost
 wake-up of RocketMQ #7358). A woken pull runs once more and is not held again. One task watches a
 heap of the deadlines. A pull whose connection closes is dropped.
+
+Thousands of pulls may be due at once. A step answers `ANSWERED_A_STEP`, and that task the others.
 """
 
 import heapq
 from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import islice
 from typing import Final, final
 
 import trio
@@ -27,10 +30,13 @@ from broker_trio.remoting.dispatch import (
     settle,
 )
 from broker_trio.runtime.seams import Clock
+from broker_trio.runtime.slices import for_each, in_slices
 from broker_trio.store.entry import Entry
 
 CODES_MAX: Final = 2_000_000  # tag codes of all held pulls together
 CODE_BYTES: Final = 70  # the memory of one; an SQL92 expression counts by its length
+ANSWERED_A_STEP: Final = 16
+DROPPED_A_STEP: Final = 500  # pulls of a closed connection, or deadlines
 
 Rerun = Callable[[], Response | Parked | Later]
 
@@ -48,7 +54,7 @@ class HeldPull:
     rerun: Rerun
     may_match: Callable[[bytes], bool] | None = None  # of an SQL92 filter; takes the properties
     sql_length: int = 0
-    gone: bool = False
+    number: int = 0  # given by `hold`
 
 
 @final
@@ -60,9 +66,11 @@ class HeldPulls:
         self.count = self.codes = 0
         self.woken = 0
         self._clock = clock
-        self._by_queue: dict[tuple[str, int], list[HeldPull]] = {}
-        self._by_session: dict[int, set[HeldPull]] = {}
-        self._deadlines: list[tuple[float, int, HeldPull]] = []
+        self._all: dict[int, HeldPull] = {}  # by number, like the next three
+        self._due: dict[int, HeldPull] = {}
+        self._by_queue: dict[tuple[str, int], dict[int, HeldPull]] = {}
+        self._by_session: dict[int, dict[int, HeldPull]] = {}
+        self._deadlines: list[tuple[float, int]] = []  # numbers, so that answered pulls are freed
         self._sequence = 0
         self._sooner = trio.Event()
         self._cold: list[tuple[Request, Later]] = []
@@ -76,12 +84,13 @@ class HeldPulls:
         """Hold a pull until a message arrives, its deadline passes or its connection closes."""
         self.count += 1
         self.codes += len(held.codes or ()) + held.sql_length // CODE_BYTES
-        self._by_queue.setdefault((held.topic, held.queue_id), []).append(held)
-        self._by_session.setdefault(held.request.session.id, set()).add(held)
-        self._sequence += 1
+        number = held.number = self._sequence = self._sequence + 1
+        self._all[number] = held
+        self._by_queue.setdefault((held.topic, held.queue_id), {})[number] = held
+        self._by_session.setdefault(held.request.session.id, {})[number] = held
         if not self._deadlines or held.deadline < self._deadlines[0][0]:
             self._sooner.set()
-        heapq.heappush(self._deadlines, (held.deadline, self._sequence, held))
+        heapq.heappush(self._deadlines, (held.deadline, number))
 
     def arrived(self, entries: list[Entry]) -> None:
         """Wake the pulls that want these messages; an unwanted one costs one dict look-up."""
@@ -92,37 +101,59 @@ class HeldPulls:
             waiting = table.get((entry.topic, entry.queue_id))
             if waiting is None:
                 continue
-            for held in [h for h in waiting if wants(h, entry)]:
+            for number in [number for number, held in waiting.items() if wants(held, entry)]:
                 self.woken += 1
-                self._release(held)
+                self._due[number] = waiting.pop(number)
+        if self._due:
+            self._answer_some()
 
     def wake_all(self) -> None:
-        """Answer every held pull now, for example because the broker stops."""
-        for waiting in list(self._by_queue.values()):
-            for held in list(waiting):
-                self._release(held)
+        """Answer every held pull soon, for example because its slave has a master again."""
+        self._due.update(self._all)
+        self._answer_some()
+
+    async def answer_all(self) -> None:
+        """Answer the pulls that are held now, because the broker stops."""
+        await in_slices(for_each(self._all.values(), self._release, ANSWERED_A_STEP))
 
     def session_closed(self, session: Session) -> None:
         """Drop the pulls of a connection that has ended."""
-        for held in list(self._by_session.get(session.id, ())):
+        mine = self._by_session.get(session.id, {})
+        for held in list(islice(mine.values(), DROPPED_A_STEP)):
             self._remove(held)
+        if mine:
+            self._due.update(mine)
+            self._sooner.set()
+
+    def _answer_some(self) -> None:
+        for held in list(islice(self._due.values(), ANSWERED_A_STEP)):
+            self._release(held)
+        if self._due:
+            self._sooner.set()
+        else:
+            self._due.clear()  # a dict keeps the slots of removed keys, and iterating passes them
 
     def _remove(self, held: HeldPull) -> None:
-        held.gone = True
+        del self._all[held.number]
+        self._due.pop(held.number, None)
         self.count -= 1
         self.codes -= len(held.codes or ()) + held.sql_length // CODE_BYTES
         key = (held.topic, held.queue_id)
-        waiting = self._by_queue[key]
-        waiting.remove(held)
-        if not waiting:
-            del self._by_queue[key]
+        if (waiting := self._by_queue.get(key)) is not None:
+            waiting.pop(held.number, None)
+            if not waiting:
+                del self._by_queue[key]
         mine = self._by_session[held.request.session.id]
-        mine.discard(held)
+        del mine[held.number]
         if not mine:
             del self._by_session[held.request.session.id]
 
     def _release(self, held: HeldPull) -> None:
+        if held.number not in self._all:
+            return
         self._remove(held)
+        if held.request.session.closed:
+            return
         try:
             held.request.require()  # its account may have lost the right meanwhile
             result = held.rerun()
@@ -146,12 +177,14 @@ class HeldPulls:
         while True:
             heap = self._deadlines
             now = self._clock.monotonic()
-            while heap and (heap[0][2].gone or heap[0][0] <= now):
-                held = heapq.heappop(heap)[2]
-                if not held.gone:
-                    self._release(held)
+            for _ in range(DROPPED_A_STEP):
+                if not heap or (heap[0][0] > now and heap[0][1] in self._all):
+                    break
+                if (held := self._all.get(heapq.heappop(heap)[1])) is not None:
+                    self._due[held.number] = held
             self._sooner = trio.Event()
-            wait = heap[0][0] - now if heap else 3600.0
+            self._answer_some()
+            wait = max(0.0, heap[0][0] - now) if heap else 3600.0
             with trio.move_on_after(wait):
                 await self._sooner.wait()
 

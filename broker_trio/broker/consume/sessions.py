@@ -12,11 +12,11 @@ an open connection and a heartbeat within 120 s.
 
 When members or subscriptions change, NOTIFY_CONSUMER_IDS_CHANGED (40) makes all members rebalance
 now instead of within 20 s. After 16 changes in a second a group is notified once a second, or a
-thousand members that start together would cause half a million notifications. No handler waits;
-`run` expires silent clients and sends the postponed notifications.
+thousand members that start together would cause half a million notifications. So is every group of
+more than 64 members, in slices. No handler waits; `run` expires silent clients and sends the
+postponed notifications.
 """
 
-from collections.abc import Iterator
 from typing import Any, Final, final
 
 import msgspec
@@ -30,6 +30,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.subscription import SubscriptionData
 from broker_trio.remoting.dispatch import Caller, Request, Response, Route, Session
 from broker_trio.runtime.seams import Clock
+from broker_trio.runtime.slices import Slices, at_once, for_each, in_slices
 from broker_trio.wire.access.rights import SUB, on_group, on_topic
 from broker_trio.wire.bodies.client import encode_consumer_list
 from broker_trio.wire.bodies.heartbeat import ConsumerData, decode_heartbeat
@@ -53,6 +54,8 @@ SUBSCRIPTIONS_MAX: Final = 2_000  # topics of one group
 SUBSCRIPTION_BYTES_MAX: Final = 256 << 20  # of all groups together, as `weight` estimates it
 TOLD_AT_ONCE_MAX: Final = 16  # notifications of one group in `TELL_S`; more are postponed
 TELL_S: Final = 1.0
+TOLD_A_SLICE: Final = 64  # members
+SCANNED_A_SLICE: Final = 1_000  # members
 CLIENT_ID_MAX: Final = 255  # characters
 PRODUCER_GROUP_MAX: Final = 255  # characters; producers' groups are not checked otherwise
 
@@ -343,7 +346,7 @@ class Sessions:
         """Remove a member if `session` is still its connection, or is None."""
         consumer, name, client_id = key
         group = self.consumers.get(name) if consumer else None
-        channels = group.channels if group else {} if consumer else self.producers.get(name, {})
+        channels = self._channels(consumer, name)
         channel = channels.get(client_id)
         if channel is None or (session is not None and channel.session.id != session.id):
             return
@@ -385,40 +388,46 @@ class Sessions:
         if now - group.told_since >= TELL_S:
             group.told, group.told_since = 0, now
         group.told += 1
-        if group.told <= TOLD_AT_ONCE_MAX:
-            _tell(group)
+        if group.told <= TOLD_AT_ONCE_MAX and len(group.channels) <= TOLD_A_SLICE:
+            at_once(_tell(group))
         else:
             self._behind[group.name] = None
 
-    def tell_behind(self) -> None:
+    def tell_behind(self) -> Slices[None]:
         """Send the postponed notifications."""
         behind, self._behind = self._behind, {}
         for name in behind:
             group = self.consumers.get(name)
             if group is not None:
-                _tell(group)
+                yield from _tell(group)
+                yield
 
     # -- expiry --------------------------------------------------------------------------------
 
-    def expire(self, now: float) -> int:
+    def expire(self, now: float) -> Slices[int]:
         """Remove and count the members that were silent for 120 s. `now` is monotonic."""
-        silent = [
-            (consumer, name, channel.client_id)
-            for consumer, name, channel in self._all()
-            if now - channel.last_seen > EXPIRE_S
-        ]
-        for key in silent:
-            log.info("client.expired", group=key[1], client_id=key[2], silent_s=EXPIRE_S)
-            self._leave(key, None)
-        return len(silent)
+        scanned = expired = 0
+        for consumer, names in ((True, self.consumers), (False, self.producers)):
+            for name in list(names):
+                channels = self._channels(consumer, name)
+                for client_id in list(channels):
+                    scanned += 1
+                    if not scanned % SCANNED_A_SLICE:
+                        yield
+                    channel = channels.get(client_id)
+                    if channel is not None and now - channel.last_seen > EXPIRE_S:
+                        log.info(
+                            "client.expired", group=name, client_id=client_id, silent_s=EXPIRE_S
+                        )
+                        self._leave((consumer, name, client_id), None)
+                        expired += 1
+                        yield
+        return expired
 
-    def _all(self) -> Iterator[tuple[bool, str, Channel]]:
-        for name, group in self.consumers.items():
-            for channel in group.channels.values():
-                yield True, name, channel
-        for name, channels in self.producers.items():
-            for channel in channels.values():
-                yield False, name, channel
+    def _channels(self, consumer: bool, name: str) -> Channels:
+        if not consumer:
+            return self.producers.get(name, {})
+        return self.consumers[name].channels if name in self.consumers else {}
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Send postponed notifications, and expire silent clients every 10 s, until cancelled."""
@@ -426,11 +435,11 @@ class Sessions:
         scanned = self._clock.monotonic()
         while True:
             await trio.sleep(TELL_S)
-            self.tell_behind()
+            await in_slices(self.tell_behind())
             now = self._clock.monotonic()
             if now - scanned >= SCAN_S:
                 scanned = now
-                self.expire(now)
+                await in_slices(self.expire(now))
 
 
 def _permitted(
@@ -455,12 +464,14 @@ def _permitted(
     return permitted, first
 
 
-def _tell(group: OnlineGroup) -> None:
+def _tell(group: OnlineGroup) -> Slices[None]:
     """Notify each connection once. A client whose send queue is full rebalances within 20 s."""
     ext = to_ext(NotifyConsumerIdsChangedRequestHeader(consumer_group=group.name))
     sessions = {channel.session.id: channel.session for channel in group.channels.values()}
-    for session in sessions.values():
-        session.send_oneway(Command(RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, ext=ext))
+    code = RequestCode.NOTIFY_CONSUMER_IDS_CHANGED
+    return for_each(
+        sessions.values(), lambda one: one.send_oneway(Command(code, ext=ext)), TOLD_A_SLICE
+    )
 
 
 def weight_of(data: ConsumerData) -> int:

@@ -6,12 +6,13 @@
 
 Totals only rise while the process lives, so a rate needs two samples, and a missed tick only makes
 it coarser. A window keeps a sample every 10 s for 10 minutes and one every 10 minutes for a day: 66
-+ 145 pairs. A counter gets its window once it is above 0.
++ 145 pairs of 16 bytes. Of equal totals in a row it keeps the first and the last, so that an idle
+topic takes little memory. A counter gets its window once it is above 0.
 """
 
-from bisect import bisect_left
-from collections import deque
-from collections.abc import Sequence
+from array import array
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, final
 
 import msgspec
@@ -20,9 +21,13 @@ import trio
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.histogram import MESSAGE_BYTES
 from broker_trio.runtime.seams import Clock
+from broker_trio.runtime.slices import Slices, in_slices
 from broker_trio.store.stats import PUT_TIME_MS
 
 TICK_S: Final = 10.0
+SAMPLED_A_SLICE: Final = 200
+TOPIC_COUNTERS: Final = ("TOPIC_PUT_NUMS", "TOPIC_PUT_SIZE")
+GROUP_COUNTERS: Final = ("GROUP_GET_NUMS", "GROUP_GET_SIZE", "SNDBCK_PUT_NUMS")
 FINE_SPAN_S: Final = 600.0
 COARSE_STEP_S: Final = 600.0
 DAY_S: Final = 86_400.0
@@ -51,31 +56,34 @@ class RateWindow:
     __slots__ = ("_coarse", "_fine")
 
     def __init__(self, now: float, value: int = 0) -> None:
-        self._fine: deque[tuple[float, int]] = deque([(now, value)])
-        self._coarse: deque[tuple[float, int]] = deque([(now, value)])
+        self._fine = array("d", (now, value))  # time, total, time, total, …
+        self._coarse = array("d", (now, value))
 
     def sample(self, now: float, value: int) -> None:
         """Note the total at `now` (monotonic seconds)."""
-        self._fine.append((now, value))
-        while len(self._fine) > 2 and now - self._fine[1][0] >= FINE_SPAN_S:
-            self._fine.popleft()
-        if now - self._coarse[-1][0] >= COARSE_STEP_S:
-            self._coarse.append((now, value))
-            while len(self._coarse) > 2 and now - self._coarse[1][0] >= DAY_S:
-                self._coarse.popleft()
+        _add_sample(self._fine, now, value, FINE_SPAN_S)
+        if now - self._coarse[-2] >= COARSE_STEP_S:
+            _add_sample(self._coarse, now, value, DAY_S)
 
     def span(self, seconds: float) -> Span:
         """The sum and rate of about the last `seconds`, or of all history if that is shorter."""
-        end, total = self._fine[-1]
+        end, total = self._fine[-2:]
         samples = self._fine if seconds <= FINE_SPAN_S else self._coarse
-        since = end - seconds
-        start, before = samples[0]
-        for at, value in samples:
-            if at > since:
-                break
-            start, before = at, value
-        elapsed = end - start
-        return Span(total - before, (total - before) / elapsed) if elapsed > 0 else NOTHING
+        times, totals = samples[::2], samples[1::2]
+        at = max(0, bisect_right(times, end - seconds) - 1)
+        elapsed, more = end - times[at], int(total - totals[at])
+        if at + 1 < len(totals) and totals[at + 1] == totals[at]:
+            elapsed = min(elapsed, seconds)
+        return Span(more, more / elapsed) if elapsed > 0 else NOTHING
+
+
+def _add_sample(samples: "array[float]", now: float, value: int, keep_s: float) -> None:
+    if len(samples) >= 4 and samples[-3] == samples[-1] == value:
+        samples[-2] = now
+    else:
+        samples.extend((now, value))
+    while len(samples) > 4 and now - samples[2] >= keep_s:
+        del samples[:2]
 
 
 class TopicStats(msgspec.Struct):
@@ -229,6 +237,8 @@ class BrokerStats:
         gone = self.topics.pop(topic, None)
         if gone is not None:
             self.other_topics.add(gone)
+        for name in TOPIC_COUNTERS:
+            self._windows.pop((name, topic), None)
         self._forget_groups([key for key in self.groups if key.rpartition("@")[0] == topic])
 
     def forget_group(self, group: str) -> None:
@@ -238,39 +248,36 @@ class BrokerStats:
     def _forget_groups(self, keys: list[str]) -> None:
         for key in keys:
             self.other_groups.add(self.groups.pop(key))
-        live = self.topics.keys() | self.groups.keys() | {""}
-        for name, key in [pair for pair in self._windows if pair[1] not in live]:
-            del self._windows[name, key]
+            for name in GROUP_COUNTERS:
+                self._windows.pop((name, key), None)
 
     # -- windows -------------------------------------------------------------------------------
 
-    def _values(self) -> list[tuple[str, str, int]]:
-        """List (name, key, total) of the counters, named as in VIEW_BROKER_STATS_DATA (315)."""
-        values: list[tuple[str, str, int]] = []
-        for topic, stats in self.topics.items():
-            values.append(("TOPIC_PUT_NUMS", topic, stats.puts))
-            values.append(("TOPIC_PUT_SIZE", topic, stats.put_bytes))
-        for key, group in self.groups.items():
-            values.append(("GROUP_GET_NUMS", key, group.gets))
-            values.append(("GROUP_GET_SIZE", key, group.get_bytes))
-            values.append(("SNDBCK_PUT_NUMS", key, group.send_backs))
-        totals = self.totals
-        values.append(("BROKER_PUT_NUMS", "", totals.puts))
-        values.append(("BROKER_GET_NUMS", "", totals.gets))
-        values.append(("PULL_FOUND", "", totals.get_found))
-        values.append(("PULL_MISS", "", totals.get_misses))
-        values += [(PUT_TIME[number], "", count) for number, count in enumerate(self.put_times)]
-        return values
+    def _values(self) -> Iterator[tuple[str, Sequence[str], Sequence[int]]]:
+        """Yield (key, names, totals) of the counters, named as in VIEW_BROKER_STATS_DATA (315)."""
+        ours = self.totals
+        yield "", ("BROKER_PUT_NUMS", "BROKER_GET_NUMS"), (ours.puts, ours.gets)
+        yield "", ("PULL_FOUND", "PULL_MISS"), (ours.get_found, ours.get_misses)
+        yield "", PUT_TIME[: len(self.put_times)], self.put_times
+        for key in list(self.topics):
+            if (topic := self.topics.get(key)) is not None:
+                yield key, TOPIC_COUNTERS, (topic.puts, topic.put_bytes)
+        for key in list(self.groups):
+            if (group := self.groups.get(key)) is not None:
+                yield key, GROUP_COUNTERS, (group.gets, group.get_bytes, group.send_backs)
 
-    def tick(self, now: float) -> None:
+    def tick(self, now: float) -> Slices[None]:
         """Sample every counter that is above 0. `now` is in monotonic seconds."""
-        for name, key, value in self._values():
-            window = self._windows.get((name, key))
-            if window is None:
-                if value == 0:
-                    continue
-                window = self._windows[name, key] = RateWindow(max(self.started, now - TICK_S))
-            window.sample(now, value)
+        for count, (key, names, values) in enumerate(self._values(), 1):
+            for name, value in zip(names, values, strict=True):
+                window = self._windows.get((name, key))
+                if window is None:
+                    if value == 0:
+                        continue
+                    window = self._windows[name, key] = RateWindow(max(self.started, now - TICK_S))
+                window.sample(now, value)
+            if not count % SAMPLED_A_SLICE:
+                yield
         today = self._today()
         if today != self._day:
             self._day = today
@@ -292,4 +299,4 @@ class BrokerStats:
         task_status.started()
         while True:
             await trio.sleep(TICK_S)
-            self.tick(self._clock.monotonic())
+            await in_slices(self.tick(self._clock.monotonic()))

@@ -14,7 +14,8 @@ from typing import Final, Generic, TypeVar, final
 from broker_trio.runtime.slices import Slices
 
 T = TypeVar("T")
-SLICE: Final = 200  # entries; a topic takes 15 µs
+SLICE: Final = 100  # entries; a topic takes 15 µs
+ROUNDS: Final = 4  # each prints the entries that changed during the one before
 BLOCK: Final = 1_000  # entries that are joined in one step
 PIECES_MAX: Final = 500  # a text of more pieces is joined again
 
@@ -34,9 +35,10 @@ class Printed(Generic[T]):
         """Print and join the changed entries. Those that change meanwhile are left to `text`."""
         if self._append():
             return
-        for _ in range(len(self.changed) // SLICE):
-            self._print(SLICE)
-            yield
+        for _ in range(ROUNDS):
+            for _ in range(len(self.changed) // SLICE):
+                self._print(SLICE)
+                yield
         self._print(len(self.changed))
         if not self._pieces:
             yield from self._join()

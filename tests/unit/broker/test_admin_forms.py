@@ -7,6 +7,7 @@ from broker_trio.broker.admin.runtime import BLACK_LISTED, HOT, parse_properties
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.model.errors import Refused
 from broker_trio.runtime.seams import Usage
+from broker_trio.runtime.slices import at_once
 from broker_trio.sim.clock import ManualClock
 from broker_trio.store.stats import StoreStats
 
@@ -44,11 +45,11 @@ def test_put_times_are_of_the_last_minute_and_the_maximum_of_all():
     store.put(9, 1.0)
     for _ in range(7):
         clock.advance(10)
-        stats.tick(clock.monotonic())
+        at_once(stats.tick(clock.monotonic()))
     for count, seconds in ((3, 0.0004), (5, 0.002), (2, 0.01), (1, 0.6), (4, 99.0)):
         store.put(count, seconds)
     clock.advance(10)
-    stats.tick(clock.monotonic())
+    at_once(stats.tick(clock.monotonic()))
     table = runtime_table.traffic(stats, store.put_ms_max)
     assert table["putMessageEntireTimeMax"] == "99000"
     text = table["putMessageDistributeTime"]

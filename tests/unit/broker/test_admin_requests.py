@@ -11,6 +11,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.hosts import encode_host, message_id
 from broker_trio.model.topic import TopicConfig
+from broker_trio.runtime.slices import at_once
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.records.record import decode_record
 
@@ -297,7 +298,7 @@ async def test_counters_by_name(autojump_clock, broker):
     stats = broker.parts.stats
     stats.topic("T").puts, stats.topic("T").put_bytes = 30, 300
     stats.totals.puts = 30
-    stats.tick(stats.started + 10)
+    at_once(stats.tick(stats.started + 10))
     body = broker.ask(315, {"statsName": "TOPIC_PUT_SIZE", "statsKey": "T"}).body
     minute = json.loads(body)["statsMinute"]
     assert minute == {"sum": 300, "tps": 30.0, "avgpt": 10.0}

@@ -10,6 +10,7 @@ from broker_trio.broker.consume.sessions import EXPIRE_S
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import Dispatcher
+from broker_trio.runtime.slices import at_once
 
 NOTIFY = RequestCode.NOTIFY_CONSUMER_IDS_CHANGED
 
@@ -162,8 +163,8 @@ def test_silent_clients_expire(kit):
     kit.heartbeat(silent, "a", producers=("P",))
     kit.tables.clock.advance(60)
     kit.heartbeat(alive, "b")
-    assert kit.sessions.expire(EXPIRE_S) == 0
-    assert kit.sessions.expire(EXPIRE_S + 1) == 2
+    assert at_once(kit.sessions.expire(EXPIRE_S)) == 0
+    assert at_once(kit.sessions.expire(EXPIRE_S + 1)) == 2
     assert kit.members() == ["b"]
     assert alive.codes()[-1] == NOTIFY
     assert kit.sessions.producers == {}

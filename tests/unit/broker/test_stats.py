@@ -3,6 +3,7 @@
 import pytest
 
 from broker_trio.broker.metrics.counters import BrokerStats, RateWindow
+from broker_trio.runtime.slices import at_once
 from broker_trio.sim.clock import ManualClock
 
 
@@ -29,8 +30,8 @@ def test_a_day_is_kept_in_bounded_memory():
     window = RateWindow(0.0)
     for tick in range(1, 7 * 8640):
         window.sample(tick * 10.0, tick)
-    assert len(window._fine) <= 62
-    assert len(window._coarse) <= 146
+    assert len(window._fine) <= 2 * 62
+    assert len(window._coarse) <= 2 * 146
     assert window.span(86_400.0).sum == pytest.approx(8640, rel=0.01)
 
 
@@ -41,7 +42,7 @@ def test_counters_get_a_window_when_they_move():
     stats.topic("idle")
     stats.topic("T").puts += 30
     clock.advance(10)
-    stats.tick(clock.monotonic())
+    at_once(stats.tick(clock.monotonic()))
     assert not stats.has("TOPIC_PUT_NUMS", "idle")
     assert stats.span("TOPIC_PUT_NUMS", "T", 60.0) == (30, 3.0)
 
@@ -53,7 +54,7 @@ def test_what_is_deleted_stays_in_the_sum():
     stats.topic("T").puts += 5
     stats.group_topic("G", "T").gets += 3
     stats.group_topic("G", "U").gets += 4
-    stats.tick(10.0)
+    at_once(stats.tick(10.0))
     stats.forget_topic("T")
     assert (stats.other_topics.puts, stats.other_groups.gets) == (5, 3)
     stats.forget_group("G")
@@ -76,12 +77,21 @@ def test_the_day_changes_at_midnight():
     clock = ManualClock(start_ms=86_400_000 * 20_000 + 86_390_000)
     stats = BrokerStats(clock)
     stats.totals.puts = 7
-    stats.tick(clock.monotonic())
+    at_once(stats.tick(clock.monotonic()))
     assert stats.morning.puts == 0
     clock.advance(20)
-    stats.tick(clock.monotonic())
+    at_once(stats.tick(clock.monotonic()))
     stats.totals.puts = 9
     assert (stats.morning.puts, stats.yesterday.puts) == (7, 0)
     clock.advance(86_400)
-    stats.tick(clock.monotonic())
+    at_once(stats.tick(clock.monotonic()))
     assert (stats.morning.puts, stats.yesterday.puts) == (9, 7)
+
+
+def test_an_idle_counter_keeps_two_samples_and_its_next_rate_is_right():
+    window = RateWindow(0.0)
+    for tick in range(1, 1_000):
+        window.sample(tick * 10.0, 5)
+    assert len(window._fine) == 2 * 2
+    window.sample(10_000.0, 125)
+    assert window.span(60.0) == (120, 2.0)
