@@ -23,14 +23,14 @@ from typing import Final, NamedTuple
 import msgspec
 from prometheus_client.core import Metric
 from prometheus_client.gc_collector import GCCollector
-from prometheus_client.process_collector import ProcessCollector
 from prometheus_client.registry import Collector, CollectorRegistry
 
 from broker_trio.metrics.catalogue import SERIES_MAX, by_name, exposed
 from broker_trio.metrics.families import IDENTITY, Family, MetricKind
+from broker_trio.metrics.process import ProcessMetrics
 from broker_trio.model.histogram import Histogram
 
-STEP_LINES: Final = 500
+STEP_LINES: Final = 250
 """Samples or lines of one step, which blocks the event loop for a few milliseconds."""
 
 
@@ -198,7 +198,7 @@ class MetricsCollector(Collector):
         self._dropped: dict[Key, None] = {}
         library = CollectorRegistry(auto_describe=False)
         self._library: tuple[Collector, ...] = (
-            ProcessCollector(registry=library),
+            ProcessMetrics(),
             GCCollector(registry=library),
         )
 

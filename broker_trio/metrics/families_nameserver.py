@@ -34,6 +34,9 @@ _SHARED_NOW: Final = table(
         "Bytes of the remoting connections.", "direction", "in out"),
     histogram("brokertrio_event_loop_lag_seconds",
         "How late timers of the event loop fire.", buckets=LOOP_LAG_SECONDS),
+    gauge("brokertrio_event_loop_longest_step_seconds",
+        "Processor time of the longest step in the last one to two minutes, for the five tasks "
+        "that held the event loop longest; up to 1 ms too high.", "task"),
     gauge("brokertrio_metrics_series", "Series that the previous scrape exposed."),
     counter("brokertrio_metrics_dropped_series_total",
         "Series left out because the limit of series was reached."),

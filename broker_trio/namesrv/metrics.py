@@ -15,6 +15,7 @@ from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.namesrv.stats import NameserverStats
 from broker_trio.remoting.stats import RemotingStats
 from broker_trio.runtime.loop_lag import LoopLag
+from broker_trio.runtime.pauses.steps import longest_steps
 from broker_trio.runtime.seams import Clock
 
 
@@ -65,6 +66,8 @@ class NameserverSource:
         yield sample("brokertrio_network_bytes_total", stats.bytes_in, "in")
         yield sample("brokertrio_network_bytes_total", stats.bytes_out, "out")
         yield sample("brokertrio_event_loop_lag_seconds", self._loop_lag.delays)
+        for task, seconds in longest_steps():
+            yield sample("brokertrio_event_loop_longest_step_seconds", seconds, task)
 
     def _routes(self) -> Iterator[Sample]:
         table, stats = self._table, self._stats

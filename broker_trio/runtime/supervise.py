@@ -23,9 +23,9 @@ An exception of any service cancels all others and ends the process with a code 
          (the unit has RestartPreventExitStatus=74; EX_IOERR of sysexits)
 """
 
-import gc
 import os
 import signal
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, Protocol
 
@@ -34,6 +34,8 @@ import trio
 
 from broker_trio.model.errors import ConfigError, StoreFailed
 from broker_trio.runtime.notify import Notifier
+from broker_trio.runtime.pauses.garbage import GarbageSchedule
+from broker_trio.runtime.pauses.steps import StepWatch
 
 EXIT_OK: Final = 0
 EXIT_CRASHED: Final = 1
@@ -192,14 +194,13 @@ async def supervise(
 
 
 def run_role(name: str, role: Role, *, grace_s: float) -> int:
-    """Run a program as the whole process; return its exit code.
-
-    `gc.freeze`: the 50,000 objects of a ready program live until it ends. The garbage collector
-    would visit them again and again, and block the event loop for 20 ms each time.
-    """
+    """Run a program as the whole process; return its exit code."""
     notifier = Notifier(os.environ)
 
+    def on_ready() -> None:
+        StepWatch(GarbageSchedule(time.monotonic()).collect).install()
+
     async def main() -> int:
-        return await supervise(name, role, grace_s=grace_s, notifier=notifier, on_ready=gc.freeze)
+        return await supervise(name, role, grace_s=grace_s, notifier=notifier, on_ready=on_ready)
 
     return trio.run(main)

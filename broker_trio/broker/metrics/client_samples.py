@@ -22,7 +22,7 @@ PROTOCOL: Final = "remoting"
 
 
 def client_samples(sessions: Sessions) -> Iterator[Sample]:
-    """Count producers and consumers, with pauses: 20,000 of them take forty steps."""
+    """Count producers and consumers, with pauses in which other tasks run."""
     producers: dict[tuple[str, str], int] = {}
     seen = 0
     for channels in list(sessions.producers.values()):

@@ -31,6 +31,7 @@ from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.metrics.collector import PAUSE, Distribution, Sample, sample
 from broker_trio.model.names import is_dlq, is_retry, is_system_group
 from broker_trio.runtime.loop_lag import LoopLag
+from broker_trio.runtime.pauses.steps import longest_steps
 from broker_trio.runtime.seams import Usage
 from broker_trio.store.log.scan import RecoveryProgress
 from broker_trio.store.store import Store
@@ -72,6 +73,8 @@ def process_samples(
     broker_id = 0 if role == MASTER else config.replication.replica_id
     yield sample("brokertrio_broker_info", 1.0, str(broker_id), role, address)
     yield sample("brokertrio_insecure", float(config.allow_insecure_listen))
+    for task, seconds in longest_steps():
+        yield sample("brokertrio_event_loop_longest_step_seconds", seconds, task)
 
 
 def recovery_samples(progress: RecoveryProgress) -> Iterator[Sample]:
@@ -109,7 +112,7 @@ def _is_system(topics: BrokerTopics, topic: str, group: str) -> str:
 
 def _traffic(parts: Observable) -> Iterator[Sample]:
     stats, topics = parts.stats, parts.topics
-    for topic, counted in [*stats.topics.items(), (OTHER_TOPICS, stats.other_topics)]:
+    for topic, counted in (stats.topics | {OTHER_TOPICS: stats.other_topics}).items():
         if is_retry(topic) or is_dlq(topic):
             continue  # like RocketMQ, count only the messages of producers
         system = _flag(topics.is_system(topic))

@@ -328,6 +328,7 @@ BROKERS = (
         affected="All clients of this process; leases run out at seconds.",
         steps=[
             "*CPU* at one core: too much load for one broker; add a broker name.",
+            "*Longest step* names the task that held the loop, if one did.",
             "CPU low: the host is overcommitted or swaps, look at `vmstat 1`.",
         ],
         checked_at="6m",

@@ -222,3 +222,15 @@ def _process(board: Dashboard) -> None:
         ],
         width=4,
     )  # fmt: skip
+    board.graph(
+        "Longest step",
+        "Processor time for which one task held the event loop: the longest of the last minute or two.",
+        q('max by (task) (brokertrio_event_loop_longest_step_seconds{[n],node_type="broker"})', "{{task}}"),
+        unit="s", width=16,
+    )  # fmt: skip
+    board.graph(
+        "Connections refused",
+        "Connections a second beyond a limit of the section remoting.",
+        q(f'sum by (reason) (rate(brokertrio_connections_refused_total{{[n],node_type="broker"}}{RATE}))', "{{reason}}"),
+        width=8,
+    )  # fmt: skip

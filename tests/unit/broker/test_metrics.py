@@ -206,7 +206,7 @@ async def test_clients_are_counted_by_what_they_are(parts: BrokerParts) -> None:
         channel = Channel(FakeSession(), "c", language, version, 0.0, 0)
         parts.sessions.consumers[way].channels["c"] = channel
     shown = list(client_samples(parts.sessions))
-    assert [one for one in shown if one is PAUSE] == [PAUSE] * 3
+    assert [one for one in shown if one is PAUSE] == [PAUSE] * 6
     assert {one.labels: one.value for one in shown if one is not PAUSE} == {
         ("CONSUME_PASSIVELY", "python", "v5_4_0", "push", "remoting", "false"): 1_600,
         ("CONSUME_ACTIVELY", "java", "v3", "pull", "remoting", "false"): 1,

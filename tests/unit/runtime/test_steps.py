@@ -1,0 +1,81 @@
+"""The longest steps of the event loop, and the schedule of the garbage collector."""
+
+import subprocess
+import sys
+import time
+
+import pytest
+import trio
+
+from broker_trio.runtime.pauses.garbage import FULL_EVERY_S, URGENT_BLOCKS, is_full_due
+from broker_trio.runtime.pauses.steps import (
+    COLLECTOR,
+    WINDOW_S,
+    LongestSteps,
+    StepWatch,
+    longest_steps,
+)
+
+OLD_CYCLE = """
+import weakref
+from broker_trio.runtime.pauses.garbage import FULL_EVERY_S, GarbageSchedule
+schedule = GarbageSchedule(0)
+def cycle(): pass
+cycle.itself, seen = cycle, weakref.ref(cycle)
+schedule.collect(1)
+del cycle
+growth = [[] for _ in range(500_000)]
+schedule.collect(10)
+assert seen() is not None
+schedule.collect(FULL_EVERY_S)
+assert seen() is None
+"""
+
+
+def work(seconds):
+    end = time.thread_time() + seconds
+    while time.thread_time() < end:
+        pass
+
+
+async def test_a_long_step_is_charged_to_its_task_and_a_collection_to_the_collector():
+    async def busy():
+        work(0.04)
+
+    assert longest_steps() == []
+    StepWatch(lambda _now: work(0.01)).install()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(busy, name="broker_trio.store.Busy.run")
+    found = dict(longest_steps())
+    assert found["store.Busy.run"] >= 0.04
+    assert found[COLLECTOR] >= 0.01
+
+
+def test_a_step_is_shown_for_one_to_two_windows():
+    steps = LongestSteps()
+    steps.note("a", 0.5, WINDOW_S - 1)
+    steps.note("a", 0.1, WINDOW_S + 1)
+    assert steps.longest(2 * WINDOW_S - 1) == [("a", 0.5)]
+    assert steps.longest(2 * WINDOW_S) == [("a", 0.1)]
+    assert steps.longest(3 * WINDOW_S) == []
+
+
+def test_labels_are_few_and_name_no_object():
+    steps = LongestSteps()
+    for number in range(1, 50):
+        steps.note(f"t{number}", number, 0)
+        steps.note(f"<Service at {number:#x}>", 100 + number, 0)
+    assert [task for task, _ in steps.longest(0)] == ["(other)", "t49", "t48", "t47", "t46"]
+
+
+@pytest.mark.parametrize(
+    ("blocks", "waited_s", "due"),
+    [(140, 1e9, False), (160, 1, False), (160, FULL_EVERY_S, True), (2 * URGENT_BLOCKS, 1, True)],
+)
+def test_a_full_collection_needs_growth(blocks, waited_s, due):
+    assert is_full_due(blocks, 100, waited_s) == due
+
+
+@pytest.mark.skipif(sys.version_info >= (3, 14), reason="its collector may be incremental")
+def test_an_old_cycle_is_freed_by_the_schedule_and_not_while_the_heap_grows():
+    subprocess.run([sys.executable, "-c", OLD_CYCLE], check=True)
