@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 MIB: Final = 1 << 20
+SPARE_DESCRIPTORS: Final = 2_048  # for the store, HTTP, peers and refused connections
 
 
 class RemotingLimits(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -16,8 +17,8 @@ class RemotingLimits(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     frame_bytes_max: int = 16 * MIB  # as in RocketMQ: Java clients fail at larger answers
     header_bytes_max: int = 256 << 10  # 32 KiB of properties may take four times that in JSON
     read_bytes: int = 128 << 10  # of one socket read: tens of small frames; more cost an mmap
-    connections_max: int = 4_096
-    connections_per_address_max: int = 1_024
+    connections_max: int = 16_384  # lowered at the start if the process may open too few files
+    connections_per_address_max: int = 8_192  # a whole cluster may be behind one address
     buffered_bytes_max: int = 256 * MIB  # unfinished frames of all connections together
     outbound_bytes_max: int = 32 * MIB  # queued answers of one connection; beyond it reading stops
     outbound_total_bytes_max: int = 512 * MIB  # of all connections; beyond it the largest is closed
@@ -29,3 +30,13 @@ class RemotingLimits(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     idle_s: float = 120.0  # without a byte in either direction (serverChannelMaxIdleTimeSeconds)
     write_stall_s: float = 30.0  # in which a peer accepts none of its queued answers
     stop_grace_s: float = 5.0  # from the order to stop until open connections are closed
+
+    def within(self, descriptors: int) -> "RemotingLimits":
+        """These limits for a process that may open so many files (-1: any number).
+
+        A broker ends if it cannot open a file of its store, so connections must leave some.
+        """
+        room = max(descriptors - SPARE_DESCRIPTORS, descriptors // 8)
+        if descriptors < 0 or room >= self.connections_max:
+            return self
+        return msgspec.structs.replace(self, connections_max=room)

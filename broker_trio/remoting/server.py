@@ -15,13 +15,17 @@ from broker_trio.model.addresses import host_of
 from broker_trio.remoting.connection import Connection
 from broker_trio.remoting.dispatch import Dispatcher
 from broker_trio.remoting.limits import RemotingLimits
+from broker_trio.remoting.refusals import ConnectionRefusals
 from broker_trio.remoting.stats import RemotingStats
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.remoting.tls.opening import PortOpening
 from broker_trio.runtime.seams import Listener, Network
+from broker_trio.runtime.slices import Slices, for_each, in_slices
 
 log = structlog.get_logger("remoting")
 SWEEP_S: Final = 1.0
+CHECKED_A_SLICE: Final = 1_000
+CLOSED_A_SLICE: Final = 16
 
 
 def _nothing() -> None:
@@ -54,6 +58,7 @@ class RemotingServer:
         self._batch_done, self._batch_sent = batch_done, batch_sent
         self._on_close = on_close
         self._read_first = PortOpening(network).open if isinstance(network, TlsNetwork) else None
+        self._refusals = ConnectionRefusals(limits, self._read_first)
         self._next_id = 0
         self._per_host: dict[str, int] = {}
         self._doors: list[trio.CancelScope] = []
@@ -73,28 +78,27 @@ class RemotingServer:
         async with trio.open_nursery() as connections:
             async with trio.open_nursery() as doors:
                 self._doors.append(doors.cancel_scope)
-                doors.start_soon(self._sweep)
+                if len(self._doors) == 1:  # one sweep covers the connections of all listeners
+                    doors.start_soon(self._sweep)
                 task_status.started(listener.address)
                 await trio.serve_listeners(self._serve_one, [listener], handler_nursery=connections)
             connections.cancel_scope.deadline = trio.current_time() + self._limits.stop_grace_s
-            self._cut_idle()
+            await in_slices(for_each(self.connections.values(), _close_if_idle, CLOSED_A_SLICE))
 
     def stop(self) -> None:
         """Accept no further connection; open ones have `stop_grace_s` to receive their answers."""
         for scope in self._doors:
             scope.cancel()
 
-    def _cut_idle(self) -> None:
-        """Close the connections that have no answers to send."""
-        for connection in list(self.connections.values()):
-            if connection.send_began is None:
-                connection.scope.cancel()
-
     async def _serve_one(self, stream: trio.abc.Stream) -> None:
         peer: str = getattr(stream, "peer_address", "unknown")
         host = host_of(peer)
-        if not self._admit(host, peer):
-            await trio.aclose_forcefully(stream)
+        if reason := self._limit_reached(host):
+            self.stats.refuse(reason)
+            try:
+                await self._refusals.refuse(stream, peer, f"{reason}_max")
+            finally:
+                await trio.aclose_forcefully(stream)
             return
         self._next_id += 1
         connection = Connection(
@@ -118,19 +122,15 @@ class RemotingServer:
             self._forget(connection, host)
             await trio.aclose_forcefully(stream)
 
-    def _admit(self, host: str, peer: str) -> bool:
-        limits = self._limits
-        if len(self.connections) >= limits.connections_max:
-            reason, limit = "connections", limits.connections_max
-        elif self._per_host.get(host, 0) >= limits.connections_per_address_max:
-            reason, limit = "connections_per_address", limits.connections_per_address_max
-        else:
-            return True
-        self.stats.refuse(reason)
-        log.warning("connection.refused", peer=peer, limit=limit, setting=f"remoting.{reason}_max")
-        return False
+    def _limit_reached(self, host: str) -> str | None:
+        if len(self.connections) >= self._limits.connections_max:
+            return "connections"
+        if self._per_host.get(host, 0) >= self._limits.connections_per_address_max:
+            return "connections_per_address"
+        return None
 
     def _forget(self, connection: Connection, host: str) -> None:
+        connection.give_up()  # a traceback may refer to it until the next full garbage collection
         del self.connections[connection.id]
         self.stats.connections -= 1
         left = self._per_host[host] - 1
@@ -167,13 +167,25 @@ class RemotingServer:
     async def _sweep(self) -> None:
         while True:
             await trio.sleep(SWEEP_S)
-            now = trio.current_time()
-            for connection in list(self.connections.values()):
-                cause = overdue(connection, now, self._limits)
-                if cause is not None:
-                    self.stats.count_error(cause)
-                    log.info("connection.timeout", peer=connection.peer_address, cause=cause)
-                    connection.scope.cancel()
+            await in_slices(self._close_overdue(trio.current_time()))
+
+    def _close_overdue(self, now: float) -> Slices[None]:
+        closed = 0
+        for count, connection in enumerate(list(self.connections.values()), 1):
+            cause = overdue(connection, now, self._limits)
+            if cause is not None and not connection.closed:
+                self.stats.count_error(cause)
+                log.info("connection.timeout", peer=connection.peer_address, cause=cause)
+                connection.scope.cancel()
+                closed += 1
+            if closed == CLOSED_A_SLICE or not count % CHECKED_A_SLICE:
+                closed = 0
+                yield
+
+
+def _close_if_idle(connection: Connection) -> None:
+    if connection.send_began is None:
+        connection.scope.cancel()
 
 
 def overdue(connection: Connection, now: float, limits: RemotingLimits) -> str | None:

@@ -150,18 +150,19 @@ async def test_connections_past_the_limits_are_closed_and_others_served(world, p
 
 
 async def alive(peer, program):
-    """Whether the program answers on this connection."""
+    """Whether the program serves this connection."""
     try:
         await peer.send(QUESTION[program])
     except trio.BrokenResourceError:
         return False
-    return await peer.answer() is not None
+    answer = await peer.answer()
+    return answer is not None and "one too many" not in (answer.remark or "")
 
 
 @pytest.mark.slow
 @simulated(1)
 async def test_five_thousand_connections(world):
-    """With the default limits: 1024 of one address are kept, the rest closed, all within bounds."""
+    """With the default limits: all of them are kept, although they have one address."""
 
     async def add(target, peers):
         peers.append(await target.peer())
@@ -174,7 +175,7 @@ async def test_five_thousand_connections(world):
                 for _ in range(100):
                     nursery.start_soon(add, target, peers)
         await target.good.works()
-        assert target.server("broker").stats.refused["connections_per_address"] == 5_000 - 1_024
+        assert target.server("broker").stats.refused == {}
 
 
 @simulated(1)

@@ -136,7 +136,8 @@ async def test_more_connections_than_allowed(tmp_path):
         for peer in peers:
             try:
                 await peer.send(asks.ask(26))
-                closed += await peer.answer() is None
+                answer = await peer.answer()
+                closed += answer is None or "one too many" in (answer.remark or "")
             except trio.BrokenResourceError:
                 closed += 1
         assert len(peers) - closed == LIMITS.connections_per_address_max - 1

@@ -1,8 +1,11 @@
-"""Sends that both makes of broker refuse."""
+"""Sends that brokers refuse."""
+
+from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
-from tests.interop.clusters import Cluster
+from tests.interop.clusters import Cluster, Place, start_broker, start_nameserver, take_port
 from tests.interop.driver import ClientError, Driver
 
 
@@ -13,3 +16,17 @@ def test_topics_of_the_broker_itself_take_no_message_from_clients(
     """The client itself refuses some of them, the broker all: code 16 or no route to them."""
     with pytest.raises(ClientError):
         driver.ask(cluster, "send", "sync", name, 1)
+
+
+def test_java_is_told_which_limit_its_connection_passed(driver: Driver, tmp_path: Path) -> None:
+    full = {"BROKER_TRIO__REMOTING__CONNECTIONS_PER_ADDRESS_MAX": "0"}
+    with ExitStack() as stack:
+        nameserver = start_nameserver("ours", tmp_path / "nameserver")
+        stack.callback(nameserver.stop)
+        place = Place(take_port(), tmp_path / "data", full)
+        broker = start_broker("ours", tmp_path / "broker", nameserver.address, place=place)
+        stack.callback(broker.stop)
+        cluster = Cluster("full", nameserver.address, broker.address, "broker-a")
+        with pytest.raises(ClientError) as caught:
+            driver.ask(cluster, "send", "sync", "orders", 1)
+    assert "limit 0 (remoting.connections_per_address_max)" in caught.value.text

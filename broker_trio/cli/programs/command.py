@@ -96,7 +96,26 @@ def configured(path: Path, kind: type[C], check: Callable[[C], list[str]], *, on
         click.get_current_context().exit()
     log_to_stderr(as_json=config.log_json)
     make_folder(config.data)
-    return config
+    return within_open_files(config)
+
+
+def within_open_files(config: C) -> C:
+    """Take all descriptors that the system allows, and admit no more connections than fit them."""
+    import msgspec  # noqa: PLC0415
+    import structlog  # noqa: PLC0415
+
+    from broker_trio.runtime.host import raise_open_files  # noqa: PLC0415
+
+    descriptors = raise_open_files()
+    limits = config.remoting.within(descriptors)
+    if limits != config.remoting:
+        structlog.get_logger().info(
+            "connections.limit_lowered",
+            connections_max=limits.connections_max,
+            open_files=descriptors,
+            advice="raise LimitNOFILE of the unit, or ulimit -Hn",
+        )
+    return msgspec.structs.replace(config, remoting=limits)
 
 
 @click.command()

@@ -323,12 +323,14 @@ async def test_a_peer_that_takes_no_answers_is_not_read_from(bench):
 
 @pytest.mark.parametrize("bench", [RemotingLimits(connections_per_address_max=2)], indirect=True)
 async def test_connections_are_limited_in_all_and_for_each_address(bench):
-    """One past the limit is closed at once; a place is free again when one leaves."""
+    """One past the limit is told why and closed; a place is free again when one leaves."""
     first, second = await bench.peer(host=1), await bench.peer(host=1)
     for peer in (first, second):
         await peer.send(ask(1))
         await peer.next()
     third = await bench.peer(host=1)
+    await third.send(ask(3))
+    assert "limit 2 (remoting.connections_per_address_max)" in (await third.next()).remark
     assert await third.next() is None
     assert bench.server.stats.refused == {"connections_per_address": 1}
     await first.stream.aclose()

@@ -1,0 +1,83 @@
+"""Tells a client whose connection is beyond a limit which limit that is, before it is closed.
+
+The protocol has no greeting, so the reason can only be the answer to a request. A client that is
+just disconnected cannot tell a full server from a broken one, nor whether its message was stored.
+"""
+
+from functools import partial
+from typing import Final, final
+
+import msgspec
+import structlog
+import trio
+
+from broker_trio.model.codes import ResponseCode
+from broker_trio.remoting.connection import Connection, ReadFirst
+from broker_trio.remoting.dispatch import Dispatcher, Request, Response
+from broker_trio.remoting.limits import MIB, RemotingLimits
+from broker_trio.remoting.stats import RemotingStats
+
+log = structlog.get_logger("remoting")
+ANSWERED_MAX: Final = 256  # refused connections that are open; further ones are closed at once
+FIRST_REQUEST_S: Final = 3.0  # as long as Java's clients wait for an answer
+NEXT_REQUESTS_S: Final = 0.5  # the first request may be a probe, whose answer no user sees
+LOG_EVERY_S: Final = 1.0
+
+
+@final
+class _Refusing(Dispatcher):
+    """Answers every request of one connection with the same refusal."""
+
+    def __init__(self, remark: str, scope: trio.CancelScope) -> None:
+        super().__init__(())
+        self._remark, self._scope = remark, scope
+
+    def dispatch(self, request: Request) -> Response:
+        self._scope.deadline = min(self._scope.deadline, request.received + NEXT_REQUESTS_S)
+        request.command.code = 0  # answers are counted by code, and a peer may send any
+        return Response(ResponseCode.SYSTEM_BUSY, self._remark)
+
+
+@final
+class ConnectionRefusals:
+    """The refused connections of one server. Their buffers have small limits of their own."""
+
+    def __init__(self, limits: RemotingLimits, read_first: ReadFirst | None) -> None:
+        self._limits = msgspec.structs.replace(
+            limits, buffered_bytes_max=16 * MIB, outbound_total_bytes_max=MIB
+        )
+        self._read_first, self._stats = read_first, RemotingStats()
+        self._open: dict[int, Connection] = {}
+        self._total = 0
+        self._logged = float("-inf")
+
+    async def refuse(self, stream: trio.abc.Stream, peer: str, setting: str) -> None:
+        """Log the refusal and answer requests with it for a moment; the caller closes `stream`."""
+        limit, setting = getattr(self._limits, setting), f"remoting.{setting}"
+        self._total += 1
+        if trio.current_time() - self._logged >= LOG_EVERY_S:
+            self._logged = trio.current_time()
+            log.warning(
+                "connection.refused", peer=peer, limit=limit, setting=setting, total=self._total
+            )
+        if len(self._open) >= ANSWERED_MAX:
+            return
+        remark = (
+            f"[OVERLOAD]the connection from {peer} is one too many, limit {limit} ({setting}): "
+            "close unused clients, or raise that setting of the server"
+        )
+
+        scope = trio.move_on_at(trio.current_time() + FIRST_REQUEST_S)
+        number = self._total
+        connection = self._open[number] = Connection(
+            number, stream, peer, _Refusing(remark, scope), self._limits, self._stats,
+            lambda: None, lambda: None, partial(self._give_up, number),
+        )  # fmt: skip
+        try:
+            with scope:
+                await connection.run(self._read_first)
+        finally:
+            self._open.pop(number).give_up()
+
+    def _give_up(self, number: int) -> None:
+        self._open[number].give_up()
