@@ -5,10 +5,12 @@
 A step is what a task does between two awaits: nobody else is served meanwhile. It is measured in
 processor time of the loop's thread, with what the collector of garbage took of it, so that other
 users of the machine do not count. SIGUSR1 writes the longest since the last time, and the processor
-time of the whole process so far, as JSON into the file that BROKER_TRIO_STEPS names.
+time of the whole process so far, as JSON into the file that BROKER_TRIO_STEPS names. SIGURG
+times a full garbage collection first. A pass is all steps between two looks at the sockets.
 """
 
 import functools
+import gc
 import json
 import os
 import signal
@@ -18,6 +20,7 @@ from pathlib import Path
 import trio
 
 from broker_trio.cli.main import main as command_line
+from broker_trio.runtime.pauses.steps import COLLECTOR
 
 
 class Steps(trio.abc.Instrument):
@@ -25,7 +28,23 @@ class Steps(trio.abc.Instrument):
 
     def __init__(self):
         self.seconds, self.task = 0.0, ""
-        self._began = 0.0
+        self._began = self._collecting = self._pass_began = self._pass_s = 0.0
+
+    def before_io_wait(self, _timeout):
+        now = time.thread_time()
+        self._pass_s, self._pass_began = max(self._pass_s, now - self._pass_began), now
+
+    def collecting(self, phase, _info):
+        """Collections between steps, and in other threads, stop the loop too."""
+        if phase == "start":
+            self._collecting = time.thread_time()
+        elif (taken := time.thread_time() - self._collecting) > self.seconds:
+            self.seconds, self.task = taken, COLLECTOR
+
+    def collect(self, path):
+        began = time.thread_time()
+        freed = gc.collect()
+        self.write(path, collection_s=time.thread_time() - began, freed=freed)
 
     def before_task_step(self, _task):
         self._began = time.thread_time()
@@ -35,18 +54,22 @@ class Steps(trio.abc.Instrument):
         if taken > self.seconds:
             self.seconds, self.task = taken, task.name
 
-    def write(self, path):
+    def write(self, path, **more):
         """What was counted, and begin anew."""
         told = {"longest_s": self.seconds, "task": self.task, "cpu_s": time.process_time()}
-        self.seconds, self.task = 0.0, ""
+        told |= {"pass_s": max(self._pass_s, self.seconds), **more}
+        self.seconds, self.task, self._pass_s = 0.0, "", 0.0
         beside = path.with_suffix(".tmp")
         beside.write_text(json.dumps(told))
         beside.rename(path)
+        self._began = self._pass_began = time.thread_time()
 
 
 def run():
     steps, path = Steps(), Path(os.environ["BROKER_TRIO_STEPS"])
     signal.signal(signal.SIGUSR1, lambda *_: steps.write(path))
+    signal.signal(signal.SIGURG, lambda *_: steps.collect(path))
+    gc.callbacks.append(steps.collecting)
     trio.run = functools.partial(trio.run, instruments=[steps])
     command_line()
 

@@ -53,10 +53,11 @@ WHOLE_BROKER = (
 class Cluster:
     """The processes, each counting its steps."""
 
-    def __init__(self, folder, *, pair):
+    def __init__(self, folder, *, pair, brokers=1):
         entropy = random.Random()
         self.plan = make_plan(
-            folder, pairs=1, nameservers=1, nameserver_port=0, broker_port=0, single=not pair,
+            folder, pairs=brokers, nameservers=1, nameserver_port=0, broker_port=0,
+            single=not pair,
             free_block=lambda offsets, taken: free_block(offsets, taken, entropy),
         )  # fmt: skip
         self.processes = {}
@@ -80,15 +81,16 @@ class Cluster:
         ]  # fmt: skip
         os.environ["BROKER_TRIO_STEPS"] = str(process.folder / "steps.json")
         running = self.processes[process.instance] = begin(command, process.folder)
-        wait_port(process.port, running)
+        for port in (process.port, int(process.http.rpartition(":")[2])):
+            wait_port(port, running, 600)
 
-    def end(self, instance):
+    def end(self, instance, *, kill=False):
         process = self.processes.pop(instance)
-        process.terminate()
-        process.wait(60)
+        process.send_signal(signal.SIGKILL if kill else signal.SIGTERM)
+        return process.wait(60)
 
-    def steps(self):
-        """What each process counted since the last time."""
+    def steps(self, *, collect=False):
+        """What each process counted since the last time; `collect`: after a full collection."""
         found = {}
         for each in self.plan.processes:
             running = self.processes.get(each.instance)
@@ -96,16 +98,16 @@ class Cluster:
                 continue
             path = each.folder / "steps.json"
             path.unlink(missing_ok=True)
-            running.send_signal(signal.SIGUSR1)
+            running.send_signal(signal.SIGURG if collect else signal.SIGUSR1)
             while not path.exists():
                 assert running.poll() is None, f"{each.instance} ended"
                 time.sleep(0.01)
             found[each.instance] = json.loads(path.read_text())
         return found
 
-    def stop(self):
+    def stop(self, *, kill=False):
         for instance in list(self.processes)[::-1]:
-            self.end(instance)
+            self.end(instance, kill=kill)
 
 
 class Run:

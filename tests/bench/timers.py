@@ -73,7 +73,7 @@ class Measured:
             after["longest_s"] * 1e3,
             memory_mb,
         )
-        sys.stderr.write(f"{name}: the longest step was of {after['task']}\n")
+        sys.stderr.write(f"{name}: {self.rows[name]}, the longest step was of {after['task']}\n")
 
     def send(self, count, properties):
         """`properties` returns the further properties of a message."""
@@ -102,7 +102,7 @@ class Measured:
             table = json.loads(answer.body)["table"]
             return (table["timerCongestNum"], table["timerOffsetBehind"]) == (str(count), "0")
 
-        wait_for(holds, f"{count} pending", 300)
+        wait_for(holds, f"{count} pending", 1_800)
 
 
 def measure(broker, count):

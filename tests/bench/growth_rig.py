@@ -1,0 +1,148 @@
+"""The clients and meters of `growth.py`. Clients block, and do little but copy bytes."""
+
+import json
+import re
+import socket
+import sys
+import time
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+from broker_trio.model.codes import RequestCode
+from broker_trio.store import snapshot
+from broker_trio.store.recovery.watermarks import WATERMARKS_PATH, Watermarks
+from broker_trio.wire.frames.command import RESPONSE, Serialize
+from broker_trio.wire.frames.serialize import encode
+from tests.bench.tables import cpu_s, scrape
+from tests.interop import raw
+from tests.interop.waiting import wait_for
+
+PATIENCE_S = 600
+IN_FLIGHT = 32
+
+
+def framed(command, **fields):
+    """A request with the binary header, whose answer `Client` can read."""
+    command.ext, command.serialize = {**command.ext, **fields}, Serialize.ROCKETMQ
+    return encode(command)
+
+
+class Client:
+    """One connection."""
+
+    def __init__(self, port):
+        self._socket = socket.create_connection(("127.0.0.1", port), PATIENCE_S)
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._file = self._socket.makefile("rb")
+        self.send = self._socket.sendall
+
+    def answers(self, count, codes=(0,)):
+        """Wait for answers with one of these codes, pass over requests, and return the codes."""
+        found = []
+        while len(found) < count:
+            frame = self._file.read(int.from_bytes(self._file.read(4)))
+            assert frame, "the server closed the connection"
+            if frame[0] == Serialize.ROCKETMQ and frame[16] & RESPONSE:
+                found.append(int.from_bytes(frame[4:6]))
+                assert found[-1] in codes, frame[:300]
+        return found
+
+    def ask(self, frames, in_flight=IN_FLIGHT):
+        for at in range(0, len(frames), in_flight):
+            some = frames[at : at + in_flight]
+            self.send(b"".join(some))
+            self.answers(len(some))
+
+    def close(self):
+        self._file.close()
+        self._socket.close()
+
+
+def ask_all(clients, frames, answers=1):
+    """All clients ask at once."""
+    for client, frame in zip(clients, frames, strict=True):
+        client.send(frame)
+    for client in clients:
+        client.answers(answers)
+
+
+class Meter:
+    """Collects the figures of a cluster at one size."""
+
+    def __init__(self, cluster, idle_s):
+        self.cluster, self.broker, self.idle_s = cluster, cluster.plan.brokers[0], idle_s
+        self.figures, self.steps = {}, {}
+
+    def client(self):
+        return closing(Client(self.broker.port))
+
+    def _folder(self, process):
+        return Path(f"/proc/{self.cluster.processes[process.instance].pid}")
+
+    @contextmanager
+    def phase(self, name, unit=None, count=1):
+        """Note the longest step; with a unit also the processor time for one of `count`."""
+        before, began = self.cluster.steps(), time.monotonic()
+        yield
+        after = self.cluster.steps()
+        if unit:
+            scale = {"ms": 1e3, "µs": 1e6}[unit]
+            self.figures[f"{name}, {unit}"] = scale * (cpu_s(after) - cpu_s(before)) / count
+        worst = max(after.values(), key=lambda one: one["longest_s"])
+        pass_s = max(one["pass_s"] for one in after.values())
+        self.steps[name] = (1e3 * worst["longest_s"], worst["task"], 1e3 * pass_s)
+        sys.stderr.write(
+            f"  {name}: {time.monotonic() - began:.1f} s, {cpu_s(after) - cpu_s(before):.1f} s of "
+            f"processor time, a step of {self.steps[name][0]:.1f} ms in {worst['task']}\n"
+        )
+
+    def at_rest(self):
+        with self.phase("an idle second", "ms", self.idle_s):
+            time.sleep(self.idle_s)
+        with self.phase("a scrape", "ms"):
+            for process in self.cluster.plan.processes:
+                scrape(process.http)
+        self.memory()
+        collected = self.cluster.steps(collect=True)[self.broker.instance]
+        self.figures["a full garbage collection, ms"] = 1e3 * collected["collection_s"]
+        self.figures["objects that it freed"] = collected["freed"]
+
+    def memory(self):
+        status = (self._folder(self.broker) / "status").read_text()
+        kilobytes = int(re.search(r"RssAnon:\s*(\d+)", status)[1])
+        self.figures["memory of a broker, MB"] = kilobytes * 1_024 / 1e6
+
+    def close(self, clients):
+        """Close all connections at once, and wait until the servers have done so too."""
+
+        def descriptors():
+            folders = (self._folder(each) / "fd" for each in self.cluster.plan.processes)
+            return sum(len(list(folder.iterdir())) for folder in folders)
+
+        left = descriptors() - len(clients) + 4  # a flush opens files for a moment
+        for client in clients:
+            client.close()
+        wait_for(lambda: descriptors() <= left, "closed connections", PATIENCE_S)
+
+    def until_flushed(self):
+        """Wait until the consume queues are on disk, which is part of the cost of a send."""
+        facts = raw.ask(self.broker.address, RequestCode.GET_BROKER_RUNTIME_INFO)
+        end = int(json.loads(facts.body)["table"]["commitLogMaxOffset"])
+        path = self.broker.store / WATERMARKS_PATH
+
+        def is_flushed():
+            marks = snapshot.decode(path.read_bytes(), Watermarks)
+            return marks.queues_durable >= end
+
+        wait_for(is_flushed, "flushed queues", PATIENCE_S)
+
+    def restart(self, *, kill):
+        """Note the time until the broker is ready again."""
+        name = "start after kill -9" if kill else "start"
+        code = self.cluster.end(self.broker.instance, kill=kill)
+        if not kill:
+            assert code == 0, f"the stop ended with {code}"
+        began = time.monotonic()
+        self.cluster.start(self.broker)
+        self.figures[f"{name}, s by the clock"] = time.monotonic() - began
+        self.figures[f"{name}, s"] = self.cluster.steps()[self.broker.instance]["cpu_s"]
