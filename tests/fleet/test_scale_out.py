@@ -76,7 +76,7 @@ def test_what_was_cut_short_is_ended_by_the_next_run(grown: Growth, small: Small
     small.lab.add("ns3", "nameservers")
     part = small.play("scale_out", "--limit", "ns3", good=False)
     assert "--limit leaves out broker-a0" in part.said
-    with small.beside("scale_out", "TASK [Write what they run with"):
+    with small.beside("scale_out", "TASK [broker : Render configuration and unit]"):
         pass
     assert shown(small)[2] != []
     with small.beside("scale_out", "TASK [Go on only when it is really back]"):
