@@ -33,6 +33,8 @@ typedef struct {
 /* The fields of store/entry.py's Entry. */
 enum { TOPIC, QUEUE_ID, QUEUE_OFFSET, POSITION, SIZE, TAGS_CODE, STORED_MS, SYS_FLAG, PROPERTIES };
 enum { UNIT_BYTES = 20 };
+#define MAGIC_V1 0xDAA320A7
+#define MAGIC_V2 0xDAA320AB
 
 /* For arguments that only a bug of the caller can bring. */
 static inline PyObject *misuse(const char *what) {
@@ -55,6 +57,12 @@ static inline Span split(Span *rest, uint8_t separator) {
     Size taken = first.size + (end != NULL);
     *rest = part(*rest, taken, rest->size - taken);
     return first;
+}
+
+/* Of several properties with one name, the last that has a value counts. */
+static inline void note_value(Span pair, Span name, Span *value) {
+    if (pair.size > name.size + 1 && pair.at[name.size] == 1 && begins(pair, name))
+        *value = part(pair, name.size + 1, pair.size - name.size - 1);
 }
 
 /* Numbers are big-endian. The two writers return the position behind what they wrote. */

@@ -30,12 +30,6 @@ static bool add_row(PyObject *rows, PyObject *function, PyObject *entry, Span pr
         && !PyList_Append(PyTuple_GetItem(rows, 2), PyTuple_GetItem(entry, STORED_MS));
 }
 
-/* Of several pairs with one name, the last that has a value counts. */
-static void note(Span pair, Span label, Span *value) {
-    if (pair.size > label.size && begins(pair, label))
-        *value = part(pair, label.size, pair.size - label.size);
-}
-
 FUNCTION(rows_of) {
     PyObject *type, *hash, *sequence;
     if (!PyArg_ParseTuple(args, "OOO", &type, &hash, &sequence)) return NULL;
@@ -50,9 +44,9 @@ FUNCTION(rows_of) {
         if ((sys_flag & ROLLBACK) == ROLLBACK) continue;
         while (rest.size) {
             Span pair = split(&rest, 2);
-            note(pair, TEXT("UNIQ_KEY\1"), &unique);
-            note(pair, TEXT("KEYS\1"), &keys);
-            note(pair, TEXT("TAGS\1"), &tags);
+            note_value(pair, TEXT("UNIQ_KEY"), &unique);
+            note_value(pair, TEXT("KEYS"), &keys);
+            note_value(pair, TEXT("TAGS"), &tags);
         }
         if (!add_row(rows, hash, entry, TEXT(""), unique)) return NULL;
         while (keys.size)

@@ -1,9 +1,18 @@
-/* Cuts the records of a pull out of one read of the commit log, and applies filters to them:
-   store/log/window.py and model/sql/matching.py. */
+/* Cuts records out of a read of the commit log, checks them, and applies filters to them:
+   store/log/window.py, wire/records/ and model/sql/matching.py. */
 
 #include "common.h"
 
 enum { HEAD_BYTES = 88, HEAD_BYTES_MAX = 112, V6_BYTES = 12, FLAG_AT = 39, RECORD_WORK = 100 };
+
+static Size head_size(Span record) {
+    return HEAD_BYTES + V6_BYTES * __builtin_popcount(record.at[FLAG_AT] & 0x30);
+}
+
+static PyObject *call_with(PyObject *function, Span span) {
+    Owned bytes = bytes_of(span);
+    return bytes ? PyObject_CallFunctionObjArgs(function, bytes, NULL) : NULL;
+}
 
 /* The record that a unit names; empty unless the window, which begins at `base`, has all of it. */
 static Span record_of(const uint8_t *unit, Span window, Number base) {
@@ -42,13 +51,12 @@ FUNCTION(select_records) {
     for (; count < units.len / UNIT_BYTES && work <= work_max && count_max; count++) {
         Span record = record_of((uint8_t *)units.buf + count * UNIT_BYTES, window, base);
         if (record.size <= HEAD_BYTES_MAX) break;
-        Size body_at = HEAD_BYTES + V6_BYTES * __builtin_popcount(record.at[FLAG_AT] & 0x30);
+        Size body_at = head_size(record);
         Number begin = body_at + get(record.at + body_at - 4, 4) + name_size + 2;
         Number length = record.size - begin;
         if (length <= 0 || record.at[begin - 1] != (length & 0xFF)) break;
         work += length + RECORD_WORK;
-        Owned properties = bytes_of(part(record, begin, length));
-        Owned verdict = properties ? PyObject_CallFunctionObjArgs(matches, properties, NULL) : NULL;
+        Owned verdict = call_with(matches, part(record, begin, length));
         if (!verdict) return NULL;
         if (verdict != Py_True) continue;
         Number position = base + (record.at - window.at);
@@ -57,6 +65,66 @@ FUNCTION(select_records) {
         count_max--;
     }
     return Py_BuildValue("OnL", found, count, work);
+}
+
+typedef struct {
+    Span body, topic, properties;
+} Parts;
+
+/* Whether `rest` begins with a record of version 1 whose lengths add up. */
+static bool locate(Span rest, Parts *parts) {
+    if (rest.size <= HEAD_BYTES_MAX || get(rest.at + 4, 4) != MAGIC_V1) return false;
+    Number size = (int32_t)get(rest.at, 4), body_at = head_size(rest);
+    Number topic_at = body_at + get(rest.at + body_at - 4, 4) + 1;
+    if (size > rest.size || topic_at > size || rest.at[topic_at - 1] > INT8_MAX) return false;
+    Number properties_at = topic_at + rest.at[topic_at - 1] + 2;
+    if (properties_at > size) return false;
+    *parts = (Parts){part(rest, body_at, topic_at - 1 - body_at),
+                     part(rest, topic_at, rest.at[topic_at - 1]),
+                     part(rest, properties_at, size - properties_at)};
+    return (int16_t)get(rest.at + properties_at - 2, 2) == parts->properties.size;
+}
+
+/* False also for a record with a checksum in its properties, which only Python verifies. */
+static bool is_intact(PyObject *crc32, const uint8_t *head, Parts parts) {
+    Size sealed_at = parts.properties.size - 20;
+    if (sealed_at >= 0 && begins(part(parts.properties, sealed_at, 20), TEXT("__CRC32#")))
+        return false;
+    Owned checksum = call_with(crc32, parts.body);
+    return checksum && (number_of(checksum) & INT32_MAX) == (Number)get(head + 8, 4);
+}
+
+FUNCTION(read_record) {
+    PyObject *plainly, *type, *crc32, *topic_of, *tags_code_of, *position, *verify;
+    Viewed data = {0};
+    Size at;
+    if (!PyArg_ParseTuple(args, "OOOOOy*nOO", &plainly, &type, &crc32, &topic_of, &tags_code_of,
+                          &data, &at, &position, &verify))
+        return NULL;
+    Span all = {data.buf, data.len};
+    Span rest = 0 <= at && at < all.size ? part(all, at, all.size - at) : TEXT("");
+    Parts parts;
+    int overflow;
+    bool is_good = locate(rest, &parts)
+        && PyLong_AsLongLongAndOverflow(position, &overflow) == (Number)get(rest.at + 28, 8)
+        && !overflow && (verify == Py_False || is_intact(crc32, rest.at, parts));
+    Owned topic = is_good ? call_with(topic_of, parts.topic) : NULL;
+    if (PyErr_Occurred()) return NULL;
+    if (!topic || topic == Py_None)
+        return PyObject_CallFunction(plainly, "OnOO", data.obj, at, position, verify);
+    Number stored_ms = get(rest.at + 56 + (rest.at[FLAG_AT] & 0x10 ? V6_BYTES : 0), 8);
+    Owned properties = bytes_of(parts.properties);
+    Owned code = PyObject_CallFunction(tags_code_of, "OOL", topic, properties, stored_ms);
+    return named_tuple(type, Py_BuildValue("OiLOiOLiO", topic, (int32_t)get(rest.at + 12, 4),
+                                 (Number)get(rest.at + 20, 8), position, (int32_t)get(rest.at, 4),
+                                 code, stored_ms, (int32_t)get(rest.at + 36, 4), properties));
+}
+
+FUNCTION(find_property) {
+    Span rest, name, found = TEXT("");
+    if (!PyArg_ParseTuple(args, "y#y#", &rest.at, &rest.size, &name.at, &name.size)) return NULL;
+    while (rest.size) note_value(split(&rest, 2), name, &found);
+    return found.size ? bytes_of(found) : Py_NewRef(Py_None);
 }
 
 /* Without labels, every pair that has a name and a value is sought. */
@@ -87,5 +155,5 @@ FUNCTION(verdict_of) {
     return PyErr_Occurred() ? NULL : PyObject_GetItem(verdicts, pairs);
 }
 
-PyMethodDef pull_functions[] = {
-    EXPORT(cut_records), EXPORT(select_records), EXPORT(verdict_of), {0}};
+PyMethodDef pull_functions[] = {EXPORT(cut_records),   EXPORT(select_records), EXPORT(read_record),
+                                EXPORT(find_property), EXPORT(verdict_of),     {0}};

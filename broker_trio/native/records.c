@@ -39,7 +39,7 @@ FUNCTION(run_records) {
             return misuse("messages of several sizes");
         Owned checksum = PyObject_CallFunctionObjArgs(crc32, PyTuple_GetItem(bodies, n), NULL);
         to = put(to, 4, size);
-        to = put(to, 4, name.size <= NAME_V1_MAX ? 0xDAA320A7 : 0xDAA320AB);
+        to = put(to, 4, name.size <= NAME_V1_MAX ? MAGIC_V1 : MAGIC_V2);
         to = put(to, 4, number_of(checksum) & 0x7FFFFFFF);
         to = put(to, 4, number_at(queue_ids, n));
         to = put(to, 4, flag);

@@ -3,7 +3,7 @@
 #include "common.h"
 
 /* The columns of a Cut, and what a hole may hold (HoleKind). */
-enum { OPAQUES, QUEUE_IDS, BORN, KEYS, BODIES, SIGNATURES, COLUMNS };
+enum { OPAQUES, QUEUE_IDS, BORN, KEYS, BODIES, SIGNATURES, UNREAD, HOLES_MAX = UNREAD + 3 };
 enum { ANY, LETTERS, BASE64, DIGITS, BINARY };
 
 typedef struct {
@@ -40,12 +40,12 @@ static PyObject *value_of(const Hole *hole, Span value) {
 /* Reads SendForm.pattern, and returns the number of its holes; 0 if it is not valid. */
 static Size read_holes(PyObject *pattern, Size frame_size, Hole *holes) {
     Size count = PyTuple_Size(pattern) - 1, at = 0;
-    if (count < 1 || count > COLUMNS) return 0;
+    if (count < 1 || count > HOLES_MAX) return 0;
     for (Size n = 0; n < count; n++) {
         PyObject *row = PyTuple_GetItem(pattern, n + 1);
         Hole hole = holes[n] = (Hole){number_at(row, 0), number_at(row, 1), number_at(row, 2),
                                       number_at(row, 3), span_at(row, 4), span_at(row, 5)};
-        if (hole.column < 0 || hole.column >= COLUMNS || hole.begin < at || hole.end <= hole.begin
+        if (hole.column < 0 || hole.column > UNREAD || hole.begin < at || hole.end <= hole.begin
             || hole.low.size > hole.end - hole.begin || hole.high.size != hole.low.size)
             return 0;
         at = hole.end;
@@ -66,7 +66,7 @@ FUNCTION(cut_frames) {
     if (!PyArg_ParseTuple(args, "OnOy*n", &type, &count_max, &form, &data, &at)) return NULL;
     Owned pattern = PyObject_GetAttr(form, attributes[A_PATTERN]);
     if (!pattern) return NULL;
-    Hole holes[COLUMNS];
+    Hole holes[HOLES_MAX];
     Span sample = span_at(pattern, 0), all = {data.buf, data.len};
     Size size = sample.size, hole_count = read_holes(pattern, size, holes), count = 0;
     if (!hole_count || at < 0) return misuse("no pattern of a frame");
@@ -77,6 +77,7 @@ FUNCTION(cut_frames) {
     Owned fields = Py_BuildValue("n[][][][][][]", count * size);
     if (!fields) return NULL;
     for (Hole *hole = holes; hole < holes + hole_count; hole++) {
+        if (hole->column == UNREAD) continue;
         PyObject *column = PyTuple_GetItem(fields, 1 + hole->column);
         for (Size n = 0; n < count; n++) {
             Span value = part(all, at + n * size + hole->begin, hole->end - hole->begin);

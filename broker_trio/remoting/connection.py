@@ -10,10 +10,10 @@ current send becomes the sender, so that a plain request costs no task switch. W
 not accept answers, the reader waits in `drain` and TCP slows the peer down.
 
 `feed` stops early in three cases. At `outbound_bytes_max` of answers it goes on after they were
-sent, because small requests may ask for gigabytes. After each request that may take long it lets
-other connections go first. A request with a large body (a batch of sends) is answered at once, so
-that its sender goes on meanwhile. A later answer, such as that of a held pull, cannot wait: past
-the limit it becomes "busy" without a body, and the client asks again.
+sent, because small requests may ask for gigabytes. After `REQUESTS_AT_ONCE` requests, or one that
+may take long, it lets other connections go first. A request with a large body (a batch of sends) is
+answered at once, so that its sender goes on meanwhile. A later answer, such as that of a held pull,
+cannot wait: past the limit it becomes "busy" without a body, and the client asks again.
 
 The server checks deadlines once a second, by plain attributes of each connection; a timeout for
 each read would cost more than the read.
@@ -47,6 +47,7 @@ from broker_trio.wire.frames.serialize import encode_parts
 log = structlog.get_logger("remoting")
 REMARK_CHARS_MAX: Final = 1_024  # remarks may repeat text of the peer
 JOIN_BYTES_MAX: Final = 1 << 20  # the most bytes of answers that are joined for one send
+REQUESTS_AT_ONCE: Final = 64  # or bursts, before other connections get their turn
 LARGE_BODY: Final = 4_096  # bytes; such a request is answered before the next one is handled
 
 ReadFirst = Callable[["Connection", trio.abc.Stream], Awaitable[bytes]]
@@ -73,7 +74,8 @@ class Connection:
         self.peer_address = peer_address
         self.is_tls = False
         self.user = ""
-        self.opened = self.last_active = trio.current_time()
+        self._now = trio.lowlevel.current_clock().current_time  # a third of the usual cost
+        self.opened = self.last_active = self._now()
         self.frame_began: float | None = None  # when the unfinished frame began
         self.send_began: float | None = None
         self.frames_seen = 0
@@ -150,7 +152,7 @@ class Connection:
 
     def _feed(self, data: bytes | bytearray) -> bool:
         """Handle complete frames; answers wait in the outbox. True: there may be more frames."""
-        now = trio.current_time()
+        now = self._now()
         self.last_active = now
         frames = self._frames
         if data:
@@ -161,30 +163,27 @@ class Connection:
         room, long = self._limits.outbound_bytes_max, self._dispatcher.long
         take_burst = self._dispatcher.take_burst
         try:
-            while True:
-                if take_burst is not None and (burst := take_burst(self, *frames.window())):
-                    if burst is ONE_BY_ONE:
-                        take_burst = None
-                        continue
+            for _ in range(REQUESTS_AT_ONCE):
+                data, at = frames.window()
+                if not data:
+                    return False
+                burst = None if take_burst is None else take_burst(self, data, at)
+                if burst is ONE_BY_ONE:
+                    take_burst = None
+                elif burst is not None:
                     frames.skip(burst.size)
                     count += burst.frames
                     self._took(burst, now)
-                    if self._outbox_bytes > room:
-                        return True
-                    continue
-                command = frames.next_command()
-                if command is None:
+                elif (command := frames.next_command()) is None:
                     return False
-                count += 1
-                if command.flag & RESPONSE:
-                    self._answered(command)
                 else:
+                    count += 1
                     self._handle(command, now)
-                    if self._outbox_bytes > room or command.code in long:
-                        return True
-                    if len(command.body) > LARGE_BODY:
-                        self._batch_done()
-                        self._answer_now()
+                    if command.code in long:
+                        break
+                if self._outbox_bytes > room:
+                    break
+            return True
         finally:
             self._batch_done()
             self._feeding = False
@@ -193,7 +192,7 @@ class Connection:
     def _took(self, burst: Burst, now: float) -> None:
         """Queue the answers of frames that were handled together, now or as they come."""
         if burst.oneway is not None:
-            seconds = trio.current_time() - now
+            seconds = self._now() - now
             self._stats.answered(burst.oneway, ResponseCode.SUCCESS, seconds, count=burst.frames)
             return
         burst.received = now
@@ -209,7 +208,7 @@ class Connection:
         if burst.parked and not self._closed:
             self._parked -= count
             stats.parked -= count
-        seconds = trio.current_time() - burst.received
+        seconds = self._now() - burst.received
         burst_code = self._dispatcher.burst_code
         stats.answered(burst_code, code, seconds, parked=burst.parked, count=count)
         if not self._closed:
@@ -239,6 +238,9 @@ class Connection:
         self.scope.cancel()
 
     def _handle(self, command: Command, now: float) -> None:
+        if command.flag & RESPONSE:
+            self._answered(command)
+            return
         request = Request(self, command, now, self._answer)
         result = self._dispatcher.dispatch(request)
         if isinstance(result, Response):
@@ -247,6 +249,9 @@ class Connection:
             self._park(request)
         else:
             self._start_task(request, result)
+        if len(command.body) > LARGE_BODY:
+            self._batch_done()
+            self._answer_now()
 
     def _park(self, request: Request) -> None:
         if not request.answered:  # a flush may have come before we got here
@@ -301,7 +306,7 @@ class Connection:
             parts = response.frame(command)
         else:
             code, parts = self._encoded(command, response)
-        seconds = trio.current_time() - request.received
+        seconds = self._now() - request.received
         stats.answered(command.code, code, seconds, parked=request.parked)
         if parts is not None:
             self._queue(parts)
@@ -362,14 +367,14 @@ class Connection:
             while self._outbox:
                 parts, self._outbox = self._outbox, []
                 self._outbox_bytes = 0
-                self.send_began = trio.current_time()
+                self.send_began = self._now()
                 for chunk in joined(parts):
                     await self._stream.send_all(chunk)
                     self._stats.bytes_out += len(chunk)
                     if not self._closed:
                         self._stats.outbound_bytes -= len(chunk)
                         self.unsent -= len(chunk)
-                    self.last_active = self.send_began = trio.current_time()
+                    self.last_active = self.send_began = self._now()
                 self._room.set()
                 self._room = trio.Event()
         finally:

@@ -26,7 +26,14 @@ from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode
 from broker_trio.wire.records.batch import around_keys, cut_batch, encode_batch
 from broker_trio.wire.records.burst_records import run_records
-from broker_trio.wire.records.record import record_parts, topic_field
+from broker_trio.wire.records.properties import find_property
+from broker_trio.wire.records.record import (
+    read_record,
+    record_parts,
+    seal,
+    topic_field,
+    with_crc_property,
+)
 from broker_trio.wire.sends.burst import BURST_MAX, cut_frames, form_of
 from broker_trio.wire.sends.burst_replies import _layout, encode_replies, message_ids
 from broker_trio.wire.sends.reply import SendSuffix
@@ -117,6 +124,19 @@ def test_damaged_bursts(serialize):
     form, both = form_of(first, 0), first + send(serialize, 301)
     cuts = [same(cut_frames, form, data, 0) for data in damaged(both, len(first))]
     assert {cut and len(cut.bodies) for cut in cuts} == {None, 1, 2}
+
+
+def test_sends_with_every_field_twice_form_a_burst():
+    """A Java client that signs writes them so. Only the second copy counts."""
+
+    def twice(first, second):
+        one, two = [send(Serialize.ROCKETMQ, 1, queue_id) for queue_id in (first, second)]
+        fields = one[29:-4] + two[29:-4]
+        header = one[8:25] + len(fields).to_bytes(4) + fields
+        return struct.pack(">ii", len(header) + 8, 1 << 24 | len(header)) + header + b"body"
+
+    frames = twice(1, 1) + twice(2, 2) + twice(9, 3)
+    assert same(cut_frames, form_of(frames, 0), frames, 0).queue_ids == [1, 2, 3]
 
 
 def test_damaged_batches():
@@ -230,6 +250,23 @@ def test_damaged_pulls():
     window, units = stored([(0x10, b"KEYS\x01k")])
     assert None in [pulled(data, units) for data in damaged(window)]
     assert None in [pulled(window, data) for data in damaged(units) if len(data) == len(units)]
+
+
+@pytest.mark.parametrize(("sys_flag", "is_sealed"), [(0, False), (0x10, False), (0x20, True)])
+def test_damaged_records(sys_flag, is_sealed):
+    born, store = hosts(sys_flag)
+    head, raw = ("T", 1, 2, 3, 4, sys_flag, 5, born, 6, store, 7, 8, bytes(19)), b"TAGS\x01a"
+    parts = (
+        seal(record_parts(*head, with_crc_property(raw))) if is_sealed else record_parts(*head, raw)
+    )
+    for verify in (True, False):
+        found = [same(read_record, b"x" + data, 1, 3, verify) for data in damaged(b"".join(parts))]
+        assert {type(one).__name__ for one in found} == {"RecordInfo", "Damage"}
+
+
+@given(PROPERTIES, NAME.filter(bool))
+def test_one_property(properties, name):
+    same(find_property, properties, name)
 
 
 @given(st.sets(NAME | st.just(b"x" * 300), max_size=3), PROPERTIES)

@@ -6,13 +6,14 @@ A form (`SendForm`) matches frames that differ only in queue, time, UNIQ_KEY and
 `send.py` give the same result for all of them, so they run once, when the form is learnt. Each
 burst checks only that the store accepts messages and that the topic is unchanged.
 
-A burst only ever succeeds. A send with a bad queue id or another header is handled singly, as is a
-frame followed by one of another length: columns do not pay for one message. After a refusal the
-rest of the read is handled singly, because a new attempt at each frame would take quadratic time. A
-burst waits for the flush or the slave as a whole (`Send.answer_plain`).
+A burst only ever succeeds. A send with a bad queue id or another header is handled singly. After a
+refusal so is the rest of the read, because a new attempt at each frame would take quadratic time. A
+burst waits for the flush or the slave as a whole (`Send.answer_plain`). With the native module a
+burst may have one message; in Python columns do not pay for that.
 
-There are at most `FORMS_MAX` forms. One is learnt when a frame size has occurred `SEEN_MIN` times.
-After `MISSES_MAX` mismatches in a row, the form and its frame size are given up.
+There are at most `FORMS_MAX` forms. One is learnt when `SEEN_MIN` frames had the size of their
+neighbour. If that fails, or after `MISSES_MAX` mismatches in a row, the size rests for
+`RESTING_FRAMES` frames.
 """
 
 from collections.abc import Callable
@@ -21,6 +22,7 @@ from typing import Final, final
 from broker_trio.access.gate import AccessGate
 from broker_trio.broker.produce.send import Plain, Send
 from broker_trio.model.errors import Refused
+from broker_trio.native import WHY_MISSING
 from broker_trio.remoting.dispatch import ONE_BY_ONE, Burst, Session
 from broker_trio.store.log.appender import MessageRun
 from broker_trio.wire.sends.burst import HEAD_BYTES, Cut, SendForm, cut_frames, form_of
@@ -30,6 +32,7 @@ FORMS_MAX: Final = 256
 SIZES_MAX: Final = 4_096
 SEEN_MIN: Final = 4
 MISSES_MAX: Final = 16
+RESTING_FRAMES: Final = 2_000
 
 
 @final
@@ -48,31 +51,34 @@ class Bursts:
 
     def __init__(self, send: Send, gate: AccessGate | None) -> None:
         self._send, self._gate = send, gate
-        self._forms: dict[bytes, Form | None] = {}  # by length and header length; None: given up
-        self._seen: dict[bytes, int] = {}
+        self._forms: dict[bytes, Form] = {}  # by length and header length
+        self._seen: dict[bytes, int] = {}  # negative while a size rests
+        self._last_head = b""
         self.take_commits: Callable[[bytes | bytearray, int, int], Burst | None] | None = None
-        send.on_forget.append(self._forms.clear)
+        send.on_forget += self._forms.clear, self._seen.clear
 
     def take(self, session: Session, data: bytes | bytearray, at: int) -> Burst | None:
         """Store and answer the burst that begins at `at`, or change nothing: see `TakeBurst`."""
         head = bytes(data[at : at + HEAD_BYTES])
-        neighbour = at + 4 + int.from_bytes(head[:4], "big")
-        if data[neighbour : neighbour + HEAD_BYTES] != head or len(data) < 2 * neighbour - at:
-            return None  # no complete frame of the same size follows
-        if self._gate is not None and self._gate.is_stranger(session):
+        size = 4 + int.from_bytes(head[:4])
+        if len(data) < at + size or (self._gate is not None and self._gate.is_stranger(session)):
             return None
         known = self._forms.get(head)
-        if known is None:
-            known = self._learn(head, data, at)
+        if known is None or WHY_MISSING:
+            has_twin = data.startswith(head, at + size) and len(data) >= at + 2 * size
+            last_head, self._last_head = self._last_head, head
+            if not has_twin and (head != last_head or WHY_MISSING):
+                return None
+            known = known or self._learn(head, data, at)
             if known is None:
-                if self.take_commits is None or self._gate is not None:
+                if not has_twin or self.take_commits is None or self._gate is not None:
                     return None  # with accounts, each decision has its signature and rights checked
-                return self.take_commits(data, at, neighbour - at)
+                return self.take_commits(data, at, size)
         cut = cut_frames(known.form, data, at)
         if cut is None:
             known.misses += 1
             if known.misses > MISSES_MAX:
-                self._forms[head] = None
+                del self._forms[head]
             return None
         known.misses = 0
         try:
@@ -113,18 +119,18 @@ class Bursts:
 
     def _learn(self, head: bytes, data: bytes | bytearray, at: int) -> Form | None:
         """Learn the form of the frame at `at`, if its size is frequent and the send is plain."""
-        if head in self._forms:
-            return None
         seen = self._seen.get(head, 0) + 1
         if len(self._seen) >= SIZES_MAX:
             self._seen.clear()
         self._seen[head] = seen
-        if seen < SEEN_MIN:
+        if seen < SEEN_MIN or len(head) < HEAD_BYTES:
             return None
+        self._seen[head] = -RESTING_FRAMES
         if len(self._forms) >= FORMS_MAX:
             self._forms.clear()
         form = form_of(data, at)
         plain = None if form is None else self._send.plain_of(form.command, form.before, form.after)
-        known = None if form is None or plain is None else Form(form, plain)
-        self._forms[head] = known
+        if form is None or plain is None:
+            return None
+        known = self._forms[head] = Form(form, plain)
         return known

@@ -38,10 +38,10 @@ from broker_trio.store.index.query import OFFSET_MAX, KeyQuery, find
 from broker_trio.store.index.rows import Rows, rows_of
 from broker_trio.store.open_files import OpenFiles
 
-PENDING_MAX: Final = 4_096  # entries, about a megabyte; indexing them takes some 10 ms
-LINGER_S: Final = 0.01  # wait for more entries: many keys cost little more than one
-BATCH: Final = 256  # entries indexed before other tasks run, half a millisecond
-CHANGED_MAX: Final = 65_536  # slots; a journal of half a megabyte
+PENDING_MAX: Final = 4_096  # entries, about a megabyte
+LINGER_S: Final = 0.05  # wait for more entries: many keys cost little more than one
+BATCH: Final = 1_024  # entries indexed before other tasks run
+CHANGED_MAX: Final = 131_072  # slots; a journal of a megabyte
 OPEN_INDEX_FILES_MAX: Final = 16
 NO_SPACE_RETRY_S: Final = 1.0
 YEAR_10000_MS: Final = 253_402_300_800_000 - 86_400_000

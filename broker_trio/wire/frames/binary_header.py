@@ -166,6 +166,23 @@ def decode_entries(data: bytes | bytearray, at: int, end: int) -> Ext:
     return ext
 
 
+def overridden(header: bytes) -> list[tuple[bytes, int, int]]:
+    """Name and range of each value that a later entry replaces, in a valid header without remark.
+
+    A Java client that signs writes every field twice.
+    """
+    at = _FIXED_SIZE + 4
+    end = at + _INT.unpack_from(header, _FIXED_SIZE)[0]
+    values = []
+    while at < end:
+        begin = at + 6 + _SHORT.unpack_from(header, at)[0]
+        name, at = header[at + 2 : begin - 4], begin + _INT.unpack_from(header, begin - 4)[0]
+        if at > begin:
+            values.append((name, begin, at))
+    last = {name: begin for name, begin, _ in values}
+    return [value for value in values if value[1] < last[value[0]]]
+
+
 def text_of(value: ExtValue) -> str:
     """A field's value as JSON and ROCKETMQ headers carry it."""
     if value is True:

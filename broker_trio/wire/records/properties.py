@@ -15,6 +15,7 @@ from typing import Final
 
 from broker_trio.model.errors import LocalProtocolError
 from broker_trio.model.hashes import TAGS_CACHED_MAX, TAGS_KEPT_MAX, java_hash
+from broker_trio.native import compiled
 
 NAME_VALUE: Final = "\x01"
 PAIR: Final = "\x02"
@@ -46,11 +47,12 @@ def format_properties(properties: Mapping[str, str]) -> bytes:
     return "".join(pieces).encode("utf-8", "replace")
 
 
+@compiled()
 def find_property(raw: bytes, name: bytes) -> bytes | None:
     """The value that `parse_properties` would find under `name`, without parsing the others.
 
     The name counts only at the beginning of a pair, not inside a value or a longer name. The search
-    goes backwards because the last pair wins. Takes 0.3 µs.
+    goes backwards because the last pair wins.
     """
     needle = name + b"\x01"
     limit = len(raw)

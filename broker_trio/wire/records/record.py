@@ -43,6 +43,7 @@ from broker_trio.model.message import (
     MessageExt,
 )
 from broker_trio.model.names import SCHEDULE_TOPIC
+from broker_trio.native import compiled
 from broker_trio.wire.records.properties import find_property, parse_properties, tags_code_of
 
 Buffer = bytes | bytearray | memoryview
@@ -384,6 +385,12 @@ def check_record(
     `expected_physical_offset` is their commit-log offset. Leftovers in a reused segment are valid
     records except that they name another offset. Apache's recovery does not check this.
     """
+    return read_record(data, at, expected_physical_offset, verify_crc)
+
+
+def _classify(
+    data: Buffer, at: int, expected_physical_offset: int, verify_crc: bool
+) -> RecordInfo | Blank | Damage:
     spans = _locate(data, at)
     if not isinstance(spans, _Spans):
         return spans
@@ -409,6 +416,12 @@ def check_record(
         fields[7],
         properties,
     )
+
+
+@compiled(_classify, RecordInfo, crc32, _topic_of, dispatch_tags_code)
+def read_record(data: Buffer, at: int, position: int, verify: bool) -> RecordInfo | Blank | Damage:
+    """As `check_record`. The C function leaves all but good, usual records to `_classify`."""
+    return _classify(data, at, position, verify)
 
 
 def decode_record(data: Buffer, at: int = 0, *, verify_crc: bool = False) -> MessageExt:

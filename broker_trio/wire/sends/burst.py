@@ -13,7 +13,7 @@ whole read (0.6 µs a frame instead of 5; 2-core x86, CPython 3.11).
 One rule finds the holes in all three header serialisations: other bytes in a hole must change its
 field and nothing else, which is tried when the form is made. A hole accepts only the bytes that the
 serialisation writes for a key or a number of that width (`NumberWidth`). The signature of a signed
-frame is one more hole.
+frame is one more hole. So is the first copy of a varying field that a header has twice.
 """
 
 from collections.abc import Callable, Sequence
@@ -28,7 +28,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.native import compiled
 from broker_trio.wire.access.signing import SIGNATURE, signed_names
-from broker_trio.wire.frames.binary_header import text_of
+from broker_trio.wire.frames.binary_header import overridden, text_of
 from broker_trio.wire.frames.command import Command, ExtValue, Serialize
 from broker_trio.wire.frames.serialize import decode_header
 
@@ -43,7 +43,7 @@ _OTHER_BIT: Final = bytes(byte ^ 1 for byte in range(256))
 _OTHER_DIGIT: Final = bytes.maketrans(b"0123456789", b"1211111111")
 _OTHER_LETTER: Final = bytes(66 if byte == 65 else 65 for byte in range(256))
 _WITHOUT_SIGNS: Final = bytes.maketrans(b"+/=", b"000")
-_COLUMNS: Final = ("opaque", "e", "g", "key", "body", SIGNATURE)
+_COLUMNS: Final = ("opaque", "e", "g", "key", "body", SIGNATURE, "unread")
 
 
 class NumberWidth(NamedTuple):
@@ -139,8 +139,8 @@ class Hole(NamedTuple):
         """Describe it to the C module: column of `Cut`, range, kind, lowest and highest value."""
         place, writing = (_COLUMNS.index(self.name), self.begin, self.end), self.writing
         if writing is None:
-            kinds = {"key": HoleKind.LETTERS, SIGNATURE: HoleKind.BASE64, "body": HoleKind.ANY}
-            return *place, kinds[self.name], b"", b""
+            kinds = {"key": HoleKind.LETTERS, SIGNATURE: HoleKind.BASE64}
+            return *place, kinds.get(self.name, HoleKind.ANY), b"", b""
         kind = HoleKind.DIGITS if writing.is_text else HoleKind.BINARY
         return *place, kind, writing.low, writing.high
 
@@ -168,7 +168,7 @@ class SendForm:
             at = hole.end
         self._cut, self._size = Struct("".join(pattern)), len(frame)
         self._consts = tuple(consts)
-        self._columns = tuple(named[name] for name in _COLUMNS[:-1])
+        self._columns = tuple(named[name] for name in _COLUMNS[:5])
         self._numbers: dict[bytes, int] = {}
         self.command = command
         writings = [holes[name].writing for name in ("opaque", "e", "g")]
@@ -265,6 +265,12 @@ def form_of(data: bytes | bytearray, at: int) -> SendForm | None:
     if holes is None:
         return None
     holes["body"] = Hole("body", end, len(frame), None)
+    if command.serialize is Serialize.ROCKETMQ:
+        for name, first, last in overridden(frame[HEAD_BYTES:end]):
+            if name in {b"e", b"g", b"i"}:
+                holes[f"first {name!r}"] = Hole(
+                    "unread", HEAD_BYTES + first, HEAD_BYTES + last, None
+                )
     command.body = frame[end:]
     return SendForm(frame, command, holes)
 
