@@ -186,6 +186,9 @@ class Index:
         entries, the next flush begins again.
         """
         async with self._flushing:
+            for _ in range(len(self._pending) // BATCH):
+                self._drain(BATCH)
+                await trio.lowlevel.checkpoint()
             self.catch_up()
             moved = self.indexed_offset != self._journal.physical_end
             if moved or self.changed_count or self._dropped:
@@ -205,6 +208,7 @@ class Index:
         try:
             await self._open.flush_touched()
             parts = [journal_file(file.name, header, changes) for file, header, changes in taken]
+            await trio.lowlevel.checkpoint()
             self._journal = IndexJournal(
                 physical_end=end,
                 headers=headers,

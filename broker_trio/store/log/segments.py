@@ -200,9 +200,9 @@ class Segments:
     def _drop(self, segment: Segment) -> Segment:
         segment.dropped = True
         self._short.pop(segment.base, None)
-        self._disk.unlink(segment.path)
         if not segment.pins:
-            segment.close()
+            segment.close()  # first, because whoever closes a deleted file last frees its pages
+        self._disk.unlink(segment.path)
         return segment
 
     def close(self) -> None:
