@@ -163,8 +163,8 @@ class AccessGate:
             self.is_enforcing and not (session.user and self._file.is_complete)
         )
 
-    def admits_burst(self, session: Session, form: SendForm, cut: Cut) -> bool:
-        """Check every frame. False counts nothing, because each is then handled singly."""
+    def sender_of_burst(self, session: Session, form: SendForm, cut: Cut) -> RequestSender | None:
+        """Check every frame. After None each must be handled singly. Counts nothing."""
         sender = RequestSender(
             self, str(form.command.ext.get(ACCESS_KEY, "")), session.peer_address
         )
@@ -176,13 +176,18 @@ class AccessGate:
                     sender.secret = secret
                     break
             else:
-                return False
+                return None
         self._believe(sender, active, session.is_tls)
         sender.needs = rights.rule_of(RequestCode.SEND_MESSAGE_V2)(form.command, self._cluster)
         if self.is_enforcing and not self.allows(sender, sender.needs):
-            return False
-        self._admit(sender, len(cut.bodies))
-        return True
+            return None
+        if sender.account is not None:
+            session.user = sender.account.name
+        return sender
+
+    def count_burst(self, sender: RequestSender, count: int) -> None:
+        """Count the sends of a burst, once it is stored."""
+        self._admit(sender, count)
 
     def admits_reader(self, user: str, secret: str, peer: str, is_tls: bool) -> bool:
         """Whether HTTP may show metrics to the sender of this Basic authentication."""

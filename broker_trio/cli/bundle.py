@@ -12,6 +12,7 @@ import io
 import os
 import platform
 import py_compile
+import re
 import shutil
 import subprocess
 import sys
@@ -30,7 +31,7 @@ TOOL_TIMEOUT_S: Final = 600
 SHOWN_LINES: Final = 12  # of a tool's last words
 NOT_NATIVE: Final = (
     "note: this bundle lacks the native module, so its brokers are slower. To include it, build on "
-    "Linux with the hosts' kind of processor, after: apt install gcc python3-dev"
+    "Linux with the hosts' Python and kind of processor, after: apt install gcc python3-dev"
 )
 
 
@@ -95,8 +96,12 @@ def collect(source: Path, house: Path, python: str, platforms: tuple[str, ...]) 
     if uv is None:
         raise Failure("uv is not on the PATH, and it builds the wheel", "pip install uv")
     build = [uv, "build", "--quiet", "--wheel", "--out-dir", str(house), str(source)]
-    call(build, {} if all(map(is_like_here, platforms)) else {SWITCH: "0"})
+    call(build, {})
     (ours,) = house.glob("*.whl")
+    if not suits(ours.name, python, platforms):
+        ours.unlink()
+        call(build, {SWITCH: "0"})
+        (ours,) = house.glob("*.whl")
     our_tag = ours.stem.rpartition("-")[2]
     if our_tag == "any":
         click.echo(NOT_NATIVE, err=True)
@@ -107,10 +112,18 @@ def collect(source: Path, house: Path, python: str, platforms: tuple[str, ...]) 
     call([*fetch, str(ours), "pip"], {})
 
 
-def is_like_here(tag: str) -> bool:
-    """Whether hosts with this wheel tag can load a module that is compiled on this machine."""
-    has_glibc = platform.libc_ver()[0] == "glibc"
-    return tag.endswith(f"_{platform.machine()}") and tag.startswith("musl") != has_glibc
+def suits(wheel: str, python: str, platforms: tuple[str, ...]) -> bool:
+    """Whether hosts with this Python and these tags can load a wheel that was built here."""
+    built = re.search(r"-cp3(\d+)-abi3-linux(\w+)", wheel)
+    if built is None:
+        return True
+    wanted = re.match(r"3\.?(\d+)", python)
+    kinds = ("linux", "manylinux" if platform.libc_ver()[0] == "glibc" else "musllinux")
+    return (
+        wanted is not None
+        and int(built[1]) <= int(wanted[1])
+        and all(tag.startswith(kinds) and tag.endswith(built[2]) for tag in platforms)
+    )
 
 
 def bytecode(house: Path, folder: Path) -> bytes:

@@ -9,8 +9,10 @@ import importlib
 import os
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from types import ModuleType
 from typing import Any, Final, TypeVar, cast
+from zlib import crc32
 
 MODULE: Final = "_broker_trio_native"
 SWITCH: Final = "BROKER_TRIO_NATIVE"
@@ -23,13 +25,21 @@ def is_switched_off() -> bool:
     return os.environ.get(SWITCH, "").strip().lower() in {"0", "no", "off", "false"}
 
 
+def digest_of_sources() -> int:
+    """A checksum of the C files; 0 in an installed wheel, which has none."""
+    return crc32(b"".join(map(Path.read_bytes, sorted(Path(__file__).parent.glob("*.[ch]")))))
+
+
 def _load() -> tuple[ModuleType | None, str]:
     if is_switched_off():
         return None, f"{SWITCH} switches it off"
     try:
-        return importlib.import_module(MODULE), ""
+        module = importlib.import_module(MODULE)
     except ImportError as error:
         return None, str(error)
+    if (digest := digest_of_sources()) and digest != getattr(module, "SOURCES", 0):
+        return None, "it was built from other sources: install the package again"
+    return module, ""
 
 
 _module, WHY_MISSING = _load()  # the reason is empty if the module is in use

@@ -19,10 +19,11 @@ from setuptools.errors import BaseError, CCompilerError
 HERE = Path(__file__).parent
 
 
-def build(name: str, folder: str) -> Path:
+def build(name: str, digest: int, folder: str) -> Path:
     """Compile for Python's stable ABI. Equal sources give equal bytes, wherever they lie."""
     sources = sorted(path.name for path in HERE.glob("*.c"))
     flags = ["-O2", "-g0", "-fwrapv", "-fvisibility=hidden", "-fstack-protector-strong"]
+    flags.append(f"-DSOURCES={digest}")
     extension = Extension(name, sources, extra_compile_args=flags, py_limited_api=True)
     # Python's own command may add a search path for libraries, which must not reach other hosts.
     os.environ.setdefault("LDSHARED", f"{os.environ.get('CC', 'cc')} -shared")
@@ -43,13 +44,15 @@ class NativeHook(BuildHookInterface):  # type: ignore[type-arg]  # they differ b
         if sys.platform != "linux" or native["is_switched_off"]():
             return
         try:
-            file = build(native["MODULE"], self._folder.name)
+            file = build(native["MODULE"], native["digest_of_sources"](), self._folder.name)
         except (BaseError, CCompilerError, OSError) as error:
             self.app.display_warning(f"built without the native module, so slower: {error}")
             return
         build_data["force_include"][str(file)] = file.name
         build_data["pure_python"] = False
-        build_data["tag"] = "cp311-abi3-" + sysconfig.get_platform().replace("-", "_")
+        machine = sysconfig.get_platform().replace("-", "_")
+        # Newer headers may produce code that fails on older Pythons, despite the stable ABI.
+        build_data["tag"] = f"cp3{sys.version_info.minor}-abi3-{machine}"
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
         self._folder.cleanup()

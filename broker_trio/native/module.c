@@ -1,4 +1,4 @@
-/* Joins the functions of the other files into one Python module. */
+/* Joins the functions of the other files into one Python module. The build defines SOURCES. */
 
 #include "common.h"
 
@@ -17,5 +17,5 @@ PyMODINIT_FUNC PyInit__broker_trio_native(void) {
     Owned module = PyModule_Create(&definition);
     for (PyMethodDef **functions = files; module && *functions; functions++)
         if (PyModule_AddFunctions(module, *functions)) return NULL;
-    return Py_XNewRef(module);
+    return module && !PyModule_AddIntMacro(module, SOURCES) ? Py_NewRef(module) : NULL;
 }

@@ -61,7 +61,7 @@ async def test_a_mutated_frame_is_served_only_with_its_signature_and_right(world
             header = mutate(rng, frame[8:end], frames)
             frame = frame[:5] + len(header).to_bytes(3) + header + frame[end:]
         cut = forms[frame[4]].cut(frame, 0)
-        in_burst = cut is not None and gate.admits_burst(session, forms[frame[4]], cut)
+        in_burst = bool(cut and gate.sender_of_burst(session, forms[frame[4]], cut))
         try:
             singly = dispatcher.dispatch(Request(session, command_in(frame), 0, print)) is success
         except RemoteProtocolError:

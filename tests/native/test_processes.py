@@ -58,6 +58,7 @@ def test_a_simulated_cluster_writes_and_sends_the_same_bytes(scenario):
 def test_no_warning_and_no_access_out_of_bounds(tmp_path):
     flags = "-shared -fPIC -O1 -g -fwrapv -Wall -Wextra -Werror"
     flags += " -fsanitize=address,undefined -fno-sanitize-recover"
+    flags += f" -DSOURCES={native.digest_of_sources()}"
     files = [*Path(native.__file__).parent.glob("*.c"), "-o", tmp_path / f"{native.MODULE}.so"]
     subprocess.run(["gcc", *flags.split(), "-I", sysconfig.get_path("include"), *files], check=True)
     library = subprocess.check_output(["gcc", "-print-file-name=libasan.so"], text=True).strip()

@@ -32,7 +32,7 @@ FORMS_MAX: Final = 256
 SIZES_MAX: Final = 4_096
 SEEN_MIN: Final = 4
 MISSES_MAX: Final = 16
-RESTING_FRAMES: Final = 2_000
+RESTING_FRAMES: Final = 500
 
 
 @final
@@ -92,7 +92,9 @@ class Bursts:
             return None
         if plain.diversion is not None and len(str(min(queue_ids))) != len(str(max(queue_ids))):
             return ONE_BY_ONE  # REAL_QID would give the records different sizes
-        if self._gate is not None and not self._gate.admits_burst(session, known.form, cut):
+        gate = self._gate
+        sender = None if gate is None else gate.sender_of_burst(session, known.form, cut)
+        if gate is not None and sender is None:
             return ONE_BY_ONE
         host, host_flag = self._send.host_of(session)
         before, after = plain.before, plain.after
@@ -108,6 +110,8 @@ class Bursts:
             plain.tags_code,
         )
         (begin, size, offsets), handles = self._send.append_plain(plain, run, cut.uniq_keys)
+        if gate is not None and sender is not None:
+            gate.count_burst(sender, len(queue_ids))
         prefix = self._send.id_prefix.encode()
         form = known.form
         replies = RunReplies(

@@ -96,9 +96,10 @@ class Scanner:
             self._remember(rest, found)
         return found
 
-    def has_shape(self, before: bytes, after: bytes) -> bool:
-        """Whether the shape with these bytes around the value of UNIQ_KEY is cached."""
-        return before + after in self._shapes
+    def stored_around(self, before: bytes, after: bytes) -> tuple[bytes, bytes] | None:
+        """The stored form of these bytes around the value of UNIQ_KEY, if their shape is cached."""
+        shape = self._shapes.get(before + after)
+        return None if shape is None else (shape.before, shape.after)
 
     def plain(self, raw: bytes) -> tuple[bytes, int] | None:
         """Return (stored properties, tags code) if the shape of `raw` is cached, else None.

@@ -207,7 +207,7 @@ class Send:
             target is None  # only a single send looks up or creates a topic
             or target.is_retry
             or target.needs_keys
-            or not self._scanner.has_shape(before, after)
+            or (around := self._scanner.stored_around(before, after)) is None
             or scanned.special
             or not scanned.wait
             or header.batch
@@ -219,11 +219,8 @@ class Send:
             or raw != before + scanned.uniq_key + after
         ):
             return None
-        stored_before, _, stored_after = scanned.stored.partition(scanned.uniq_key)
         sys_flag = header.sys_flag & KEPT_FLAGS | self._store_v6
-        return Plain(
-            target, header.flag, sys_flag, stored_before, stored_after, scanned.tags_code, diversion
-        )
+        return Plain(target, header.flag, sys_flag, *around, scanned.tags_code, diversion)
 
     def append_plain(
         self, plain: Plain, run: MessageRun, uniq_keys: Sequence[bytes]

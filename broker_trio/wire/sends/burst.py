@@ -37,6 +37,7 @@ BURST_MAX: Final = 256  # frames cut at once
 BODY_MAX: Final = 16_384  # of one message; for larger ones the extra copy does not pay
 PLACES_MAX: Final = 64  # occurrences of a value in a header that are tried as its hole
 NUMBERS_MAX: Final = 1_024  # decoded queue ids that one form caches
+KEY_MAX: Final = 255  # characters; with a longer one the properties might not fit a record
 KEY_NAME: Final = "UNIQ_KEY\x01"
 _HEAD: Final = Struct(">iBBH")  # a header of 64 KiB has no form
 _OTHER_BIT: Final = bytes(byte ^ 1 for byte in range(256))
@@ -72,7 +73,8 @@ class NumberWidth(NamedTuple):
 def _digits(width: int) -> NumberWidth:
     low = b"1" + b"0" * (width - 1) if width > 1 else b"0"
     samples = int("1" * width), int("2" + "0" * (width - 1))
-    return NumberWidth(low, b"9" * width, int, _OTHER_DIGIT, samples, is_text=True)
+    high = b"%d" % (2**31 - 1) if width == 10 else b"9" * width  # an opaque has 32 bits
+    return NumberWidth(low, high, int, _OTHER_DIGIT, samples, is_text=True)
 
 
 def _binary(low: bytes, high: bytes, *, signed: bool = False) -> NumberWidth:
@@ -290,7 +292,13 @@ def _around_key(command: Command) -> tuple[str, str, str]:
     at = text.find(KEY_NAME) + len(KEY_NAME)
     end = text.find("\x02", at)
     key = text[at:end]
-    if at < len(KEY_NAME) or end < 0 or not key.isascii() or not key.isalnum():
+    if (
+        at < len(KEY_NAME)
+        or end < 0
+        or len(key) > KEY_MAX
+        or not key.isascii()
+        or not key.isalnum()
+    ):
         return "", "", ""
     return text[:at], key, text[end:]
 

@@ -181,9 +181,9 @@ async def test_an_administrator_is_believed_over_tls_only(world):
 @pytest.mark.parametrize("serialize", Serialize)
 @simulated(8)
 async def test_each_frame_of_a_burst_is_checked(world, serialize, monkeypatch):
-    verdicts, admits = [], AccessGate.admits_burst
+    verdicts, admits = [], AccessGate.sender_of_burst
     monkeypatch.setattr(
-        AccessGate, "admits_burst", lambda *a: verdicts.append(admits(*a)) or verdicts[-1]
+        AccessGate, "sender_of_burst", lambda *a: verdicts.append(admits(*a)) or verdicts[-1]
     )
     secured = await started(world)
     line = await Line.to(secured)
@@ -194,12 +194,12 @@ async def test_each_frame_of_a_burst_is_checked(world, serialize, monkeypatch):
         await line.write(*sends)
         return [answer.code for answer in await line.read(40)]
 
-    assert (await codes(), set(verdicts)) == ([0] * 40, {True})
+    assert (await codes(), set(map(bool, verdicts))) == ([0] * 40, {True})
     assert secured.access("b0").audit.results["ok"] == 40
     sends[20].body = b"forged"
     assert await codes() == [0] * 20 + [16] + [0] * 19
     await line.ask(AS_ADMIN(acl_command("app", read_entry("Topic:t", ["Sub"]))))
-    assert (await codes(), set(verdicts), stored(secured)) == ([16] * 40, {False}, 79)
+    assert (await codes(), set(map(bool, verdicts)), stored(secured)) == ([16] * 40, {False}, 79)
 
 
 @simulated(9)

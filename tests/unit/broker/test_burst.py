@@ -257,3 +257,25 @@ async def test_a_batch_as_its_items_alone(
     assert quick.log == long.log
     assert quick.answers == long.answers
     assert quick.answers
+
+
+def test_a_key_too_long_for_a_record_is_refused() -> None:
+    fed = compare([frame(0), b"".join(frame(n, key="A" * 33_000) for n in range(8))])
+    assert fed.answers.count(b"limit 32767") == 8
+
+
+def test_a_key_that_another_property_contains_changes_only_itself() -> None:
+    properties = "KEYS\x01order 10 11 12 13 14 15\x02UNIQ_KEY\x01{key}\x02"
+    short = b"".join(frame(n, key=str(n), properties=properties) for n in range(10, 20))
+    assert compare([frame(0, properties=properties), short]).bursts
+
+
+def test_an_opaque_beyond_32_bits_is_an_error() -> None:
+    usual = [frame(10**9 + n, key="K1", **JSON) for n in range(10)]
+    beyond = b"".join(usual).replace(b":1000000", b":9000000")
+    assert compare([b"".join(usual), beyond]).error
+
+
+def test_a_size_that_another_producer_took_over_forms_bursts_again() -> None:
+    other = b"".join(frame(n, a="other") for n in range(600))
+    assert compare([learnt(), other]).bursts > compare([learnt()]).bursts

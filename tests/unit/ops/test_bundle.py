@@ -7,6 +7,7 @@ import tarfile
 
 import pytest
 
+from broker_trio.cli.bundle import suits
 from broker_trio.model.errors import ConfigError
 from broker_trio.ops.bundle import lock_of, manifest_of, tar_of, wheel_of
 
@@ -77,3 +78,12 @@ def test_bytecode_rides_along_and_does_not_name_the_installation() -> None:
     assert plain.digest == with_it.digest
     with tarfile.open(fileobj=io.BytesIO(tar_of(with_it, FILES, b"bytecode"))) as tar:
         assert "compiled.zip" in tar.getnames()
+
+
+def test_a_compiled_wheel_goes_only_to_hosts_that_can_load_it():
+    wheel = "broker_trio-0.7.0-cp312-abi3-linux_x86_64.whl"
+    assert suits(wheel, "3.12", ())
+    assert suits(wheel, "3.13", ("linux_x86_64",))
+    assert not suits(wheel, "3.11", ())
+    assert not suits(wheel, "3.12", ("manylinux_2_17_aarch64",))
+    assert not suits(wheel, "3.12", ("macosx_11_0_x86_64",))
