@@ -85,6 +85,7 @@ class Connection:
         self._dispatcher, self._limits, self._stats = dispatcher, limits, stats
         self._batch_done, self._batch_sent, self._relieve = batch_done, batch_sent, relieve
         self._frames = FrameBuffer(limits.frame_bytes_max, limits.header_bytes_max)
+        self._take_burst = dispatcher.take_burst  # None for the rest of a read with a refusal
         self._outbox: list[bytes] = []
         self._outbox_bytes = 0
         self.buffered = 0  # bytes of an unfinished frame
@@ -156,12 +157,12 @@ class Connection:
         self.last_active = now
         frames = self._frames
         if data:
-            reorder = self._dispatcher.reorder
+            reorder, self._take_burst = self._dispatcher.reorder, self._dispatcher.take_burst
             frames.receive_data(data if reorder is None or frames.buffered else reorder(data))
         self._feeding = True
         count = 0
         room, long = self._limits.outbound_bytes_max, self._dispatcher.long
-        take_burst = self._dispatcher.take_burst
+        take_burst = self._take_burst
         try:
             for _ in range(REQUESTS_AT_ONCE):
                 data, at = frames.window()
@@ -169,7 +170,7 @@ class Connection:
                     return False
                 burst = None if take_burst is None else take_burst(self, data, at)
                 if burst is ONE_BY_ONE:
-                    take_burst = None
+                    take_burst = self._take_burst = None
                 elif burst is not None:
                     frames.skip(burst.size)
                     count += burst.frames

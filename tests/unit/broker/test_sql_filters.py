@@ -119,7 +119,8 @@ async def test_a_damaged_record_is_skipped_and_counted(autojump_clock, broker, a
     """What an earlier process wrote is verified, as in a plain pull."""
     fill(broker, 2)
     log, read = broker.store.log, broker.store.log.read_nowait
-    log.read_nowait = lambda *span: (data := read(*span))[:at] + b"\xff" + data[at + 1 :]
+    data = read(0, at) + b"\xff" + read(at + 1, log.max_offset)
+    log.read_nowait = lambda position, size: data[position : position + size]
     broker.store.reader.written_from = log.max_offset
     assert await pull(broker, "n >= 0") == (0, [1], 2)
     assert broker.store.stats.corrupt_records == 1
