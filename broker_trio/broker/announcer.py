@@ -16,6 +16,7 @@ from broker_trio.broker.registrar import Registrar
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.remoting.dispatch import Hold, Later, Parked, Request, Response, Route
 
+RELEASED_A_STEP: Final = 64
 HOLD_S: Final = 1.0
 PULLS: Final = frozenset({"pull", "lite_pull"})
 
@@ -62,6 +63,10 @@ class Announcer:
             count = len(self._held)
             with trio.move_on_after(HOLD_S):
                 await self._registrar.synced()
+            while count > RELEASED_A_STEP:
+                self._release(RELEASED_A_STEP)
+                count -= RELEASED_A_STEP
+                await trio.lowlevel.checkpoint()
             self._release(count)
 
     def stop(self) -> None:

@@ -180,7 +180,7 @@ class BrokerTopics:
         configs = list(configs)
         new: set[str] = set()
         for config in configs:
-            self._check(config, len(new - {config.topic_name}))
+            self._check(config, len(new) - (config.topic_name in new))
             if config.topic_name not in self.table:
                 new.add(config.topic_name)
         self._put_all([config for config in configs if self.get(config.topic_name) != config])

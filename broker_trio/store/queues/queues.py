@@ -38,7 +38,7 @@ from broker_trio.store.queues.table import QueueTable
 from broker_trio.store.queues.units import UNIT_BYTES
 
 BUFFERED_UNITS_MAX: Final = 200_000  # 4 MB; beyond it the queues that waited longest are written
-WRITTEN_A_SLICE: Final = 8  # queues; a new one needs a file and up to two folders
+WRITTEN_A_SLICE: Final = 4  # queues; a new one needs a file and up to two folders
 MARKS_EVERY: Final = 10
 """Flushes between two writes of the marks; older marks only make the next start slower."""
 
@@ -240,6 +240,7 @@ class ConsumeQueues:
             await self._files.flush_touched()
             self.durable_offset = max(self.durable_offset, end)
             if now is not None:
+                await trio.lowlevel.checkpoint()  # encoding many topics fills a step of its own
                 await self._disk.replace(QUEUE_MARKS_PATH, snapshot.encode(now, canonical=False))
                 self._flushes_since_marks = 0
             finished = True
