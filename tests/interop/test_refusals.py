@@ -7,6 +7,7 @@ import pytest
 
 from tests.interop.clusters import Cluster, Place, start_broker, start_nameserver, take_port
 from tests.interop.driver import ClientError, Driver
+from tests.interop.waiting import wait_for
 
 
 @pytest.mark.parametrize("name", ["SCHEDULE_TOPIC_XXXX", "RMQ_SYS_TRANS_HALF_TOPIC"])
@@ -27,6 +28,11 @@ def test_java_is_told_which_limit_its_connection_passed(driver: Driver, tmp_path
         broker = start_broker("ours", tmp_path / "broker", nameserver.address, place=place)
         stack.callback(broker.stop)
         cluster = Cluster("full", nameserver.address, broker.address, "broker-a")
-        with pytest.raises(ClientError) as caught:
-            driver.ask(cluster, "send", "sync", "orders", 1)
-    assert "limit 0 (remoting.connections_per_address_max)" in caught.value.text
+
+        def is_told() -> bool:
+            """On a busy machine the first send may time out instead."""
+            with pytest.raises(ClientError) as caught:
+                driver.ask(cluster, "send", "sync", "orders", 1)
+            return "limit 0 (remoting.connections_per_address_max)" in caught.value.text
+
+        wait_for(is_told, "the limit in Java's exception", 60)

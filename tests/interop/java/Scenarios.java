@@ -102,7 +102,7 @@ public class Scenarios {
     /** What went wrong; the code is the broker's where one lies underneath. */
     static Map<String, Object> failure(Throwable e) {
         Map<String, Object> m = new LinkedHashMap<>();
-        m.put("error", e.toString());
+        m.put("error", e.getCause() == null ? e.toString() : e + "\nCaused by: " + e.getCause());
         m.put("kind", e.getClass().getSimpleName());
         for (Throwable t = e; t != null; t = t.getCause()) {
             if (t instanceof MQClientException) m.put("code", ((MQClientException) t).getResponseCode());
