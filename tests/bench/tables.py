@@ -83,6 +83,7 @@ class Cluster:
         running = self.processes[process.instance] = begin(command, process.folder)
         for port in (process.port, int(process.http.rpartition(":")[2])):
             wait_port(port, running, 600)
+        urlopen(f"http://{process.http}/livez", timeout=60).close()  # its imports end the start
 
     def end(self, instance, *, kill=False):
         process = self.processes.pop(instance)
