@@ -9,10 +9,9 @@ awaiting. Then `batch_done` lets the store write once for all, one send carries 
 current send becomes the sender, so that a plain request costs no task switch. While the peer does
 not accept answers, the reader waits in `drain` and TCP slows the peer down.
 
-`feed` stops early in three cases. At `outbound_bytes_max` of answers it goes on after they were
+`feed` stops early in two cases. At `outbound_bytes_max` of answers it goes on after they were
 sent, because small requests may ask for gigabytes. After `REQUESTS_AT_ONCE` requests, or one that
-may take long, it lets other connections go first. A request with a large body (a batch of sends) is
-answered at once, so that its sender goes on meanwhile. A later answer, such as that of a held pull,
+may take long, it lets other connections go first. A later answer, such as that of a held pull,
 cannot wait: past the limit it becomes "busy" without a body, and the client asks again.
 
 The server checks deadlines once a second, by plain attributes of each connection; a timeout for
@@ -25,7 +24,7 @@ from typing import Final, final
 import structlog
 import trio
 
-from broker_trio.model.codes import ResponseCode
+from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import LocalProtocolError, Refused, RemoteProtocolError
 from broker_trio.remoting.dispatch import (
     ONE_BY_ONE,
@@ -48,7 +47,7 @@ log = structlog.get_logger("remoting")
 REMARK_CHARS_MAX: Final = 1_024  # remarks may repeat text of the peer
 JOIN_BYTES_MAX: Final = 1 << 20  # the most bytes of answers that are joined for one send
 REQUESTS_AT_ONCE: Final = 64  # or bursts, before other connections get their turn
-LARGE_BODY: Final = 4_096  # bytes; such a request is answered before the next one is handled
+NEVER_IN_BURSTS: Final = frozenset({RequestCode.PULL_MESSAGE, RequestCode.SEND_BATCH_MESSAGE})
 
 ReadFirst = Callable[["Connection", trio.abc.Stream], Awaitable[bytes]]
 
@@ -86,6 +85,7 @@ class Connection:
         self._batch_done, self._batch_sent, self._relieve = batch_done, batch_sent, relieve
         self._frames = FrameBuffer(limits.frame_bytes_max, limits.header_bytes_max)
         self._take_burst = dispatcher.take_burst  # None for the rest of a read with a refusal
+        self._may_burst = True  # a request is most likely of the same kind as the one before
         self._outbox: list[bytes] = []
         self._outbox_bytes = 0
         self.buffered = 0  # bytes of an unfinished frame
@@ -168,7 +168,7 @@ class Connection:
                 data, at = frames.window()
                 if not data:
                     return False
-                burst = None if take_burst is None else take_burst(self, data, at)
+                burst = take_burst(self, data, at) if take_burst and self._may_burst else None
                 if burst is ONE_BY_ONE:
                     take_burst = self._take_burst = None
                 elif burst is not None:
@@ -242,6 +242,7 @@ class Connection:
         if command.flag & RESPONSE:
             self._answered(command)
             return
+        self._may_burst = command.code not in NEVER_IN_BURSTS
         request = Request(self, command, now, self._answer)
         result = self._dispatcher.dispatch(request)
         if isinstance(result, Response):
@@ -250,9 +251,6 @@ class Connection:
             self._park(request)
         else:
             self._start_task(request, result)
-        if len(command.body) > LARGE_BODY:
-            self._batch_done()
-            self._answer_now()
 
     def _park(self, request: Request) -> None:
         if not request.answered:  # a flush may have come before we got here

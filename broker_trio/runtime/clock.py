@@ -16,6 +16,4 @@ class RealClock:
     """The Clock of a running process. Both methods cost well under a microsecond."""
 
     wall_ms = staticmethod(ambient.wall_ms)
-
-    def monotonic(self) -> float:
-        return trio.current_time()
+    monotonic = staticmethod(trio.current_time)

@@ -72,7 +72,7 @@ class TcpStream(trio.abc.HalfCloseableStream):
     """
 
     def __init__(self, stream: trio.SocketStream) -> None:
-        self._stream = stream
+        self._stream, self._fileno = stream, stream.socket.fileno
         self.peer_address = _peer_address(stream.socket)
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
@@ -83,7 +83,7 @@ class TcpStream(trio.abc.HalfCloseableStream):
 
         Not while a `send_all` is under way. Raises `BrokenResourceError`, `ClosedResourceError`.
         """
-        number = self._stream.socket.fileno()
+        number = self._fileno()
         if number < 0:
             raise trio.ClosedResourceError("this stream was closed")
         try:
@@ -100,6 +100,14 @@ class TcpStream(trio.abc.HalfCloseableStream):
         await self._stream.send_eof()
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
+        """Trio's own method first tries a read, which after an answer nearly always fails."""
+        if max_bytes is not None and max_bytes >= 1 and (number := self._fileno()) >= 0:
+            await trio.lowlevel.wait_readable(number)
+            try:
+                return os.read(self._fileno(), max_bytes)
+            except OSError as error:
+                if error.errno not in {errno.EAGAIN, errno.EBADF}:  # Trio handles these two
+                    raise trio.BrokenResourceError(str(error)) from error
         return await self._stream.receive_some(max_bytes)
 
     async def aclose(self) -> None:

@@ -38,9 +38,9 @@ from broker_trio.store.index.query import OFFSET_MAX, KeyQuery, find
 from broker_trio.store.index.rows import Rows, rows_of
 from broker_trio.store.open_files import OpenFiles
 
-PENDING_MAX: Final = 4_096  # entries, about a megabyte
+PENDING_MAX: Final = 2_048  # entries, about a megabyte
 LINGER_S: Final = 0.05  # wait for more entries: many keys cost little more than one
-BATCH: Final = 1_024  # entries indexed before other tasks run
+BATCH: Final = 256  # entries indexed before other tasks run
 CHANGED_MAX: Final = 131_072  # slots; a journal of a megabyte
 OPEN_INDEX_FILES_MAX: Final = 16
 NO_SPACE_RETRY_S: Final = 1.0
@@ -116,8 +116,8 @@ class Index:
             self._pending += entries
             self._accepted_offset = last.physical_offset + last.size
             self._wanted.set()
-        if len(self._pending) > PENDING_MAX:
-            self.catch_up()
+        while len(self._pending) > PENDING_MAX:
+            self._drain(BATCH)
 
     def catch_up(self) -> None:
         """Index all pending entries. Raises `OSError`; the rest stays pending then."""

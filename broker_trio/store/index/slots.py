@@ -7,6 +7,7 @@
 A chunk is created for its first key; a file of 5,000,000 slots has 306 of them.
 """
 
+import mmap
 from array import array
 from struct import Struct
 from sys import byteorder
@@ -30,7 +31,8 @@ class SlotChunk:
     __slots__ = ("changed", "is_new", "values")
 
     def __init__(self) -> None:
-        self.values = array("i", bytes(CHUNK * SLOT_BYTES))
+        # Pages come at their first use, or the first keys would allocate 20 MB in one step.
+        self.values = memoryview(mmap.mmap(-1, CHUNK * SLOT_BYTES, mmap.MAP_PRIVATE)).cast("i")
         self.changed = bytearray()
         self.is_new = True
 
@@ -41,7 +43,7 @@ class SlotChunk:
         values = swapped(array("i", data.ljust(CHUNK * SLOT_BYTES, b"\0")))
         if max(values) >= item_count or min(values) < 0:
             values = array("i", [value if 0 < value < item_count else 0 for value in values])
-        chunk.values, chunk.is_new = values, False
+        chunk.values, chunk.is_new = memoryview(values), False
         return chunk
 
     def take(self) -> bytearray:
