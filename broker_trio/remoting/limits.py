@@ -17,8 +17,8 @@ class RemotingLimits(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     frame_bytes_max: int = 16 * MIB  # as in RocketMQ: Java clients fail at larger answers
     header_bytes_max: int = 256 << 10  # 32 KiB of properties may take four times that in JSON
     read_bytes: int = 128 << 10  # of one socket read: tens of small frames; more cost an mmap
-    connections_max: int = 16_384  # lowered at the start if the process may open too few files
-    connections_per_address_max: int = 8_192  # a whole cluster may be behind one address
+    connections_max: int = 4_096  # lowered at the start if the process may open too few files
+    connections_per_address_max: int = 1_024  # the playbooks set both higher
     buffered_bytes_max: int = 256 * MIB  # unfinished frames of all connections together
     outbound_bytes_max: int = 32 * MIB  # queued answers of one connection; beyond it reading stops
     outbound_total_bytes_max: int = 512 * MIB  # of all connections; beyond it the largest is closed

@@ -74,7 +74,7 @@ def section(axis, sizes, idle_s=IDLE_S):
             row(name, f"{step:.1f}", f"`{label_of(task)}`", number(whole))
             for name, (step, task, whole) in meters[-1].steps.items()
         ),
-        f"\nMeasured on {time.strftime('%Y-%m-%d')} in {time.monotonic() - began:.0f} s: "
+        f"\nMeasured in {time.monotonic() - began:.0f} s: "
         f"{os.cpu_count()} cores, {platform.machine()}, Python {platform.python_version()}, "
         f"load average up to {max(loads):.1f}.\n\n",
     ]

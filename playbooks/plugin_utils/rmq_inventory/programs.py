@@ -27,6 +27,8 @@ from rmq_inventory.variables import option
 
 Tree = dict[str, Any]
 KEY_FILE = "/run/credentials/broker-trio-broker@%s.service/pair-key"
+CONNECTIONS = {"connections_max": 16_384, "connections_per_address_max": 8_192}
+"""A whole Kubernetes cluster may be behind one address, and the units allow enough open files."""
 TAKEOVER_KEYS = (
     "takeover",
     "alone",
@@ -50,6 +52,7 @@ def nameserver_file(hostvars: HostVars, groups: Groups, host: str) -> str:
         "log_json": True,
         "http": {"address": mine["http"]},
         "witness": {"others": [each for each in everybody if each != mine["address"]]},
+        "remoting": dict(CONNECTIONS),
         **sections(hostvars, groups, host),
     }
     return to_toml(merged(tree, option(variables, "nameserver_settings")))
@@ -83,6 +86,7 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
         "stop_grace_s": 30.0,
         "store": {"flush_disk_type": flush},
         "http": {"address": each["http"]},
+        "remoting": dict(CONNECTIONS),
         **sections(hostvars, groups, host),
     }
     if peer:
