@@ -1,9 +1,10 @@
 /* Cuts records out of a read of the commit log, checks them, and applies filters to them:
-   store/log/window.py, wire/records/ and model/sql/matching.py. */
+   store/log/, wire/records/ and model/sql/matching.py. */
 
 #include "common.h"
 
 enum { HEAD_BYTES = 88, HEAD_BYTES_MAX = 112, V6_BYTES = 12, FLAG_AT = 39, RECORD_WORK = 100 };
+enum { LABELS_MAX = 300 }; /* no more fit SOUGHT_BYTES_MAX */
 
 static Size head_size(Span record) {
     return HEAD_BYTES + V6_BYTES * __builtin_popcount(record.at[FLAG_AT] & 0x30);
@@ -36,15 +37,79 @@ FUNCTION(cut_records) {
     return Py_XNewRef(records);
 }
 
+/* The arguments of verdict_of that belong to one filter. */
+typedef struct {
+    Span labels[LABELS_MAX];
+    Size count;
+    PyObject *verdicts;
+} Filter;
+
+static bool read_filter(PyObject *arguments, Filter *filter) {
+    if (!(filter->verdicts = PyTuple_GetItem(arguments, 2))) return false;
+    PyObject *labels = PyTuple_GetItem(arguments, 0);
+    if ((filter->count = PyTuple_Size(labels)) > LABELS_MAX) return misuse("too many labels");
+    for (Size n = 0; n < filter->count; n++) filter->labels[n] = span_at(labels, n);
+    return !PyErr_Occurred();
+}
+
+/* Without labels, every pair that has a name and a value is sought. */
+static bool is_sought(const Filter *filter, Span pair) {
+    if (!filter->count) return split(&pair, 1).size && pair.size;
+    for (const Span *label = filter->labels; label < filter->labels + filter->count; label++)
+        if (pair.size > label->size && *pair.at == *label->at && begins(pair, *label)) return true;
+    return false;
+}
+
+static PyObject *judge(const Filter *filter, Span properties) {
+    uint8_t usual[1024], *begin = usual;
+    Owned large = properties.size < (Size)sizeof usual ? NULL : blank(properties.size + 1, &begin);
+    if (!begin) return NULL;
+    uint8_t *to = begin;
+    while (properties.size) {
+        Span pair = split(&properties, 2);
+        if (is_sought(filter, pair)) to = copy(put(to, 1, 2), pair);
+    }
+    Owned pairs = bytes_of((Span){begin, to - begin});
+    PyObject *known = pairs ? PyDict_GetItemWithError(filter->verdicts, pairs) : NULL;
+    if (known || PyErr_Occurred()) return Py_XNewRef(known);
+    return PyObject_GetItem(filter->verdicts, pairs);
+}
+
+FUNCTION(verdict_of) {
+    Filter filter;
+    Span properties = span_at(args, 3);
+    return read_filter(args, &filter) ? judge(&filter, properties) : NULL;
+}
+
+FUNCTION(window_size) {
+    Viewed units = {0};
+    Number size_max, gap_max;
+    if (!PyArg_ParseTuple(args, "Ly*L", &gap_max, &units, &size_max)) return NULL;
+    if (units.len < UNIT_BYTES) return misuse("no unit");
+    const uint8_t *unit = units.buf;
+    Number base = get(unit, 8), span = (int32_t)get(unit + 8, 4), at;
+    for (Size n = units.len / UNIT_BYTES; --n;) {
+        unit += UNIT_BYTES;
+        Number size = (int32_t)get(unit + 8, 4);
+        if (__builtin_sub_overflow((Number)get(unit, 8), base, &at) || at < span
+            || at > span + gap_max || size <= 0 || at + size > size_max)
+            break;
+        span = at + size;
+    }
+    return PyLong_FromLongLong(span);
+}
+
 FUNCTION(select_records) {
     Span window;
     Viewed units = {0};
     Number base, offset, work_max, work = 0;
     Size count_max, count = 0;
     unsigned short name_size;
-    PyObject *matches;
+    PyObject *arguments;
+    Filter filter;
     if (!PyArg_ParseTuple(args, "y#Ly*LHOLn", &window.at, &window.size, &base, &units, &offset,
-                          &name_size, &matches, &work_max, &count_max))
+                          &name_size, &arguments, &work_max, &count_max)
+        || !read_filter(arguments, &filter))
         return NULL;
     Owned found = PyList_New(0);
     if (!found) return NULL;
@@ -56,7 +121,7 @@ FUNCTION(select_records) {
         Number length = record.size - begin;
         if (length <= 0 || record.at[begin - 1] != (length & 0xFF)) break;
         work += length + RECORD_WORK;
-        Owned verdict = call_with(matches, part(record, begin, length));
+        Owned verdict = judge(&filter, part(record, begin, length));
         if (!verdict) return NULL;
         if (verdict != Py_True) continue;
         Number position = base + (record.at - window.at);
@@ -120,6 +185,29 @@ FUNCTION(read_record) {
                                  code, stored_ms, (int32_t)get(rest.at + 36, 4), properties));
 }
 
+FUNCTION(all_good) {
+    PyObject *plainly, *crc32, *records;
+    Span units, topic;
+    Number queue_id, offset;
+    if (!PyArg_ParseTuple(args, "OOO!y#s#LL", &plainly, &crc32, &PyList_Type, &records, &units.at,
+                          &units.size, &topic.at, &topic.size, &queue_id, &offset))
+        return NULL;
+    bool is_good = true;
+    for (Size n = 0; is_good && n < units.size / UNIT_BYTES; n++) {
+        Span record = span_of(PyList_GetItem(records, n));
+        Parts parts;
+        is_good = locate(record, &parts) && (Size)get(record.at, 4) == record.size
+            && (int32_t)get(record.at + 12, 4) == queue_id
+            && (Number)get(record.at + 20, 8) == offset + n
+            && !memcmp(record.at + 28, units.at + n * UNIT_BYTES, 8)
+            && parts.topic.size == topic.size && begins(parts.topic, topic)
+            && is_intact(crc32, record.at, parts);
+    }
+    if (is_good) return Py_NewRef(Py_True);
+    Owned own = PyErr_Occurred() ? NULL : PyTuple_GetSlice(args, 2, 7);
+    return own ? PyObject_CallObject(plainly, own) : NULL;
+}
+
 FUNCTION(find_property) {
     Span rest, name, found = TEXT("");
     if (!PyArg_ParseTuple(args, "y#y#", &rest.at, &rest.size, &name.at, &name.size)) return NULL;
@@ -127,33 +215,6 @@ FUNCTION(find_property) {
     return found.size ? bytes_of(found) : Py_NewRef(Py_None);
 }
 
-/* Without labels, every pair that has a name and a value is sought. */
-static bool is_sought(Span pair, PyObject *labels, Size count) {
-    if (!count) return split(&pair, 1).size && pair.size;
-    while (count--) {
-        Span label = span_at(labels, count);
-        if (pair.size > label.size && begins(pair, label)) return true;
-    }
-    return false;
-}
-
-FUNCTION(verdict_of) {
-    PyObject *labels, *find, *verdicts, *properties;
-    if (!PyArg_UnpackTuple(args, "verdict_of", 4, 4, &labels, &find, &verdicts, &properties))
-        return NULL;
-    Span rest = span_of(properties);
-    Size count = PyTuple_Size(labels);
-    uint8_t *begin;
-    Owned room = blank(rest.size + 1, &begin);
-    if (PyErr_Occurred()) return NULL;
-    uint8_t *to = begin;
-    while (rest.size) {
-        Span pair = split(&rest, 2);
-        if (is_sought(pair, labels, count)) to = copy(put(to, 1, 2), pair);
-    }
-    Owned pairs = bytes_of((Span){begin, to - begin});
-    return PyErr_Occurred() ? NULL : PyObject_GetItem(verdicts, pairs);
-}
-
 PyMethodDef pull_functions[] = {EXPORT(cut_records),   EXPORT(select_records), EXPORT(read_record),
-                                EXPORT(find_property), EXPORT(verdict_of),     {0}};
+                                EXPORT(find_property), EXPORT(verdict_of),     EXPORT(window_size),
+                                EXPORT(all_good),      {0}};

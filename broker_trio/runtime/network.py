@@ -101,7 +101,7 @@ class TcpStream(trio.abc.HalfCloseableStream):
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Trio's own method first tries a read, which after an answer nearly always fails."""
-        if max_bytes is not None and max_bytes >= 1 and (number := self._fileno()) >= 0:
+        if isinstance(max_bytes, int) and max_bytes > 0 and (number := self._fileno()) >= 0:
             await trio.lowlevel.wait_readable(number)
             try:
                 return os.read(self._fileno(), max_bytes)

@@ -44,9 +44,10 @@ def missing(name: str) -> str | None:
 
 def machine() -> str:
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / (1 << 30)
+    whose = " of the system" if sys.base_prefix == "/usr" else ""
     return (
         f"{len(os.sched_getaffinity(0))} cores ({platform.machine()}), {memory:.0f} GiB, "
-        f"Linux {platform.release().partition('-')[0]}, Python {platform.python_version()} "
+        f"Linux {platform.release().partition('-')[0]}, Python {platform.python_version()}{whose} "
         f"{'without' if WHY_MISSING else 'with'} the C module"
     )
 

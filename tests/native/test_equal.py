@@ -17,7 +17,8 @@ from broker_trio.store.entry import Entry, run_entries
 from broker_trio.store.index.file import link_rows
 from broker_trio.store.index.rows import Rows, rows_of
 from broker_trio.store.index.slots import CHANGE, CHUNK, patched
-from broker_trio.store.log.window import cut_records, select_records
+from broker_trio.store.log.verify import all_good
+from broker_trio.store.log.window import cut_records, select_records, window_size
 from broker_trio.store.queues.adding import add_next_units
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.units import UNIT
@@ -47,7 +48,9 @@ SMALL = st.integers(0, 2)
 TOPIC = st.sampled_from(("T", "orders", "Bücher", "T" * 127, "T" * 128))
 SYS_FLAG = st.sampled_from((0, 0, 0, 0x4, 0x8, 0xC, 0x10, 0x20, 0x731))
 NAME = st.sampled_from((b"UNIQ_KEY", b"KEYS", b"TAGS", b"XKEYS", b"a", b""))
-VALUE = st.binary(max_size=6) | st.sampled_from((b"A" * 32, b"A" * 31 + b"B", b" a  b", b"\x01"))
+VALUE = st.binary(max_size=6) | st.sampled_from(
+    (b"A" * 32, b"A" * 31 + b"B", b" a  b", b"\x01", b"v" * 1_021)
+)
 PAIR = st.tuples(NAME, VALUE).map(b"\x01".join)
 PROPERTIES = st.lists(PAIR | NAME, max_size=5).map(b"\x02".join)
 EDGES = b"\x00\x01\x17\x18\x7f\x80\xff/09:@AZ[`az{+="
@@ -236,8 +239,10 @@ def stored(messages):
 
 
 def pulled(window, units, work_max=1_000, count_max=2):
-    matches = lambda properties: b"KEY" in properties  # noqa: E731
-    same(select_records, window, 1_000, memoryview(units), 7, 2, matches, work_max, count_max)
+    sql = matcher(bool, {b"KEYS", b"TAGS"}).args
+    if units:
+        same(window_size, units, work_max)
+    same(select_records, window, 1_000, memoryview(units), 7, 2, sql, work_max, count_max)
     return same(cut_records, window, 1_000, units)
 
 
@@ -247,7 +252,7 @@ def test_pulls(messages, work_max, more):
 
 
 def test_damaged_pulls():
-    window, units = stored([(0x10, b"KEYS\x01k")])
+    window, units = stored([(0x10, b"KEYS\x01k"), (0, b"a\x01b")])
     assert None in [pulled(data, units) for data in damaged(window)]
     assert None in [pulled(window, data) for data in damaged(units) if len(data) == len(units)]
 
@@ -259,6 +264,8 @@ def test_damaged_records(sys_flag, is_sealed):
     parts = (
         seal(record_parts(*head, with_crc_property(raw))) if is_sealed else record_parts(*head, raw)
     )
+    place = (UNIT.pack(3, 0, 0), "T", 1, 2)
+    assert {same(all_good, [data], *place) for data in damaged(b"".join(parts))} == {True, False}
     for verify in (True, False):
         found = [same(read_record, b"x" + data, 1, 3, verify) for data in damaged(b"".join(parts))]
         assert {type(one).__name__ for one in found} == {"RecordInfo", "Damage"}

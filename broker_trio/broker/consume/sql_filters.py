@@ -2,7 +2,8 @@
 
 All filters of a broker share one allowance of work (store/log/sieve.py). While some is left, a pull
 is served at once. Then pulls wait in line: one goes on in each round of the event loop, and renews
-the allowance. So other clients are served in between, however many filters there are.
+the allowance. So other clients are served in between, however many filters there are. The time
+between two pulls also renews it, unless it is used up, so that cheap filters seldom wait.
 
 Nothing is stored: clients send the expression with each heartbeat or pull.
 """
@@ -25,6 +26,7 @@ KEPT_MAX: Final = 1_024  # compiled filters; a dropped one is compiled again whe
 KEPT_CHARACTERS_MAX: Final = 256 << 10
 COMPILE_WORK: Final = 400  # for each character, and for 100 more
 WORK_PER_S: Final = 400_000_000
+RENEWED_PER_S: Final = 5 * WORK_PER_S
 COLD_MAX: Final = 4  # pulls that read from the device at the same time
 
 Place = tuple[str, int, int]  # topic, queue id, queue offset
@@ -40,6 +42,7 @@ class SqlFilters:
         self._kept: dict[str, Selector] = {}
         self._kept_characters = 0
         self._allowance = WORK_MAX
+        self._pulled_at = 0.0
         self._line, self._cold = trio.Lock(), trio.Semaphore(COLD_MAX)
 
     def routes(self) -> tuple[Route[None], ...]:
@@ -61,11 +64,14 @@ class SqlFilters:
         """The selected messages. Raises `Refused`, or `trio.WouldBlock` if `get` is needed."""
         if self._allowance <= 0:
             raise trio.WouldBlock
+        renewed = int((trio.current_time() - self._pulled_at) * RENEWED_PER_S)
+        self._allowance = min(self._allowance + renewed, WORK_MAX)
         sieve = Sieve(self._compiled(text), *place)
         try:
             return self._counted(self._reader.sift_nowait(sieve, count, size), sieve, place)
         finally:
             self._allowance -= sieve.work
+            self._pulled_at = trio.current_time()
 
     async def get(self, text: str, place: Place, count: int, size: int | None) -> GetResult:
         """As `get_nowait`, but waits for its turn and for the device. Raises `OSError`."""

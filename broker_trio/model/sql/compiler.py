@@ -8,6 +8,7 @@ is ignored. Unlike there, the number 0.0 is allowed, and size and depth have lim
 
 import re
 from collections.abc import Callable
+from functools import partial
 from math import isinf
 from typing import Final, NamedTuple, final
 
@@ -49,7 +50,7 @@ _ADVICE: Final = {
 class Selector(NamedTuple):
     """A compiled expression. `matches` takes properties in stored form, and never raises."""
 
-    matches: Callable[[bytes], bool]
+    matches: partial[bool]
     operators: int
     ignored: str  # the text behind the end of the expression
 

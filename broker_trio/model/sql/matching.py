@@ -38,7 +38,7 @@ class Verdicts(dict[bytes, bool]):
         return verdict
 
 
-def matcher(evaluate: Evaluate, names: set[bytes]) -> Callable[[bytes], bool]:
+def matcher(evaluate: Evaluate, names: set[bytes]) -> partial[bool]:
     """The test of a message's properties, for an expression that uses these names."""
     labels = tuple(name + b"\x01" for name in sorted(names or {b""}))
     sought = b"|".join(map(re.escape, labels))

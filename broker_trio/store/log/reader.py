@@ -33,8 +33,8 @@ from broker_trio.store.index.index import Index
 from broker_trio.store.index.rows import TAGS_KEY
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.log.read_plan import GetStatus, ReadLimits, RecordRun, plan_reads
-from broker_trio.store.log.sieve import Sieve
-from broker_trio.store.log.verify import good_records
+from broker_trio.store.log.sieve import RECORD, Sieve
+from broker_trio.store.log.verify import all_good, good_records
 from broker_trio.store.log.window import close_span, cut_records
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.queues import ConsumeQueues
@@ -158,12 +158,14 @@ class StoreReader:
     def _in_one_read(
         self, queue: ConsumeQueue, offset: int, units: bytes, limits: ReadLimits
     ) -> GetResult | None:
-        """The records of all these units, if they lie close together and need no check."""
+        """The records of all these units, if they lie close together and none is damaged."""
         base, span = close_span(units)
-        if not 0 < span <= limits.size or not self._is_trusted(base):
+        if not 0 < span <= limits.size:
             return None
         records = cut_records(self._log.read_nowait(base, span), base, units)
-        if records is None:
+        if records is None or not (
+            self._is_trusted(base) or all_good(records, units, queue.topic, queue.queue_id, offset)
+        ):
             return None
         count = len(records)
         return GetResult(
@@ -266,7 +268,7 @@ class StoreReader:
         result = self._result(queue, status, sieve.next_offset)
         self._found_bad(queue, sieve.damaged)
         if found and from_memory and self._is_trusted(found[0][1]):
-            result.records = [record for _, _, record in found]
+            result.records = list(map(RECORD, found))
             result.count, result.bytes = len(found), sum(map(len, result.records))
             result.last_physical_offset = found[-1][1]
             return result

@@ -7,17 +7,24 @@ timed, so that simulated runs repeat. Its unit is one operator applied to one by
 """
 
 from collections.abc import Iterator
+from operator import itemgetter
 from typing import Final, final
 
 from broker_trio.model.sql.compiler import Selector
 from broker_trio.store.log.read_plan import ReadLimits
-from broker_trio.store.log.window import RECORD_WORK, Selected, close_span, select_records
+from broker_trio.store.log.window import (
+    RECORD_WORK,
+    Selected,
+    select_records,
+    window_size,
+)
 from broker_trio.store.queues.units import PRE_BLANK_SIZE, UNIT
 from broker_trio.wire.records.record import RecordInfo, check_record, topic_field
 
 WORK_MAX: Final = 1_000_000
 READ_WORK: Final = 1_000  # for a read, and one more for each 8 bytes of it
 WINDOW_BYTES: Final = 64 << 10
+RECORD: Final = itemgetter(2)  # of a `Selected`
 
 
 def work_of(selector: Selector, properties_bytes: int) -> int:
@@ -45,7 +52,7 @@ class Sieve:
             position, size, _ = UNIT.unpack_from(rest)
             count = 1
             if position >= log_min and 0 < size != PRE_BLANK_SIZE:
-                yield position, max(size, min(close_span(rest)[1], WINDOW_BYTES))
+                yield position, window_size(rest, WINDOW_BYTES)
                 self.work += READ_WORK + len(self.window) // 8
                 count = self._test_window(rest, position, size, limits.records)
             elif size <= 0:
@@ -58,20 +65,20 @@ class Sieve:
         found, weight = self.found, self._selector.operators + 1
         selected, count, work = select_records(
             self.window, base, units, self.next_offset, len(topic_field(self.topic)),
-            self._selector.matches, max(WORK_MAX - self.work, 0) // weight, count_max - len(found),
+            self._selector.matches.args, max(WORK_MAX - self.work, 0) // weight,
+            count_max - len(found),
         )  # fmt: skip
         if not count:
             count, work, record = 1, size + READ_WORK, self.window[:size]
             if self._matches_unusual(record, base):
                 selected = [(self.next_offset, base, record)]
         self.work += weight * work  # as `work_of` counts
-        for one in selected:
-            self._room -= len(one[2])
-            if found and self._room < 0:
-                return one[0] - self.next_offset
-            found.append(one)
-        if len(found) == count_max:
-            self._room = 0
+        found += selected
+        room = self._room - sum(map(len, map(RECORD, selected)))
+        self._room = 0 if len(found) == count_max else room
+        while room < 0 and len(found) > 1:
+            offset, _, record = found.pop()
+            room, count = room + len(record), offset - self.next_offset
         return count
 
     def _matches_unusual(self, record: bytes, position: int) -> bool:

@@ -15,6 +15,8 @@ from struct import Struct
 from typing import Final
 from zlib import crc32
 
+from broker_trio.native import compiled
+from broker_trio.store.queues.units import UNIT
 from broker_trio.wire.records.record import MAGIC_V1, MAGIC_V2
 
 _HEAD: Final = Struct(">iIii4xqqi44xi")
@@ -61,6 +63,17 @@ def good_records(
         queue_offset += 1
         physical_offset += whole
     return good, bad
+
+
+def _each_good(records: list[bytes], units: bytes, topic: str, queue_id: int, offset: int) -> bool:
+    places = enumerate(zip(records, UNIT.iter_unpack(units), strict=True), offset)
+    return all(good_records([one], topic, queue_id, n, unit[0])[0] for n, (one, unit) in places)
+
+
+@compiled(_each_good, crc32)
+def all_good(records: list[bytes], units: bytes, topic: str, queue_id: int, offset: int) -> bool:
+    """Whether the record of each unit is valid. In doubt the C function asks `_each_good`."""
+    return _each_good(records, units, topic, queue_id, offset)
 
 
 def _ends_well(record: bytes, begin: int, length: int, tail: bytes | None, crc: int) -> bool:

@@ -4,10 +4,10 @@ Where the records of a queue lie close together, one read brings many of them, a
 other queues in between. That is much cheaper than a system call for each.
 """
 
-from collections.abc import Callable
 from struct import Struct
-from typing import Final
+from typing import Any, Final
 
+from broker_trio.model.sql.matching import verdict_of
 from broker_trio.native import compiled
 from broker_trio.wire.records.record import HEAD_SIZES
 
@@ -21,7 +21,20 @@ _FLAG_AT: Final = 39  # the lowest byte of sysFlag
 Selected = tuple[int, int, bytes]  # queue offset, physical offset, record
 
 
-def close_span(units: bytes | memoryview) -> tuple[int, int]:
+@compiled(CLOSE_BYTES)
+def window_size(units: bytes | memoryview, size_max: int) -> int:
+    """The bytes to read for the first of these units, and for those close behind it."""
+    places = _PLACE.iter_unpack(units)
+    base, span = next(places)
+    for position, size in places:
+        at = position - base
+        if not span <= at <= span + CLOSE_BYTES or not 0 < size <= size_max - at:
+            break
+        span = at + size
+    return int(span)
+
+
+def close_span(units: bytes) -> tuple[int, int]:
     """The position of the first record, and the bytes up to the end of the last; 0 if far apart."""
     last = len(units) - _PLACE.size
     position = _PLACE.unpack_from(units)[0]
@@ -52,17 +65,18 @@ def select_records(
     units: memoryview,
     queue_offset: int,
     name_size: int,
-    matches: Callable[[bytes], bool],
+    sql: tuple[Any, ...],
     work_max: int,
     count_max: int,
 ) -> tuple[list[Selected], int, int]:
     """Return the records whose properties match, the number of those tested, and the work.
 
     Stops before a record that is not in the window, is tiny, has no properties or looks damaged.
-    `name_size` is that of the records' `topic_field`.
+    `name_size` is that of the records' `topic_field`, and `sql` the arguments of a `matcher`.
     """
     found: list[Selected] = []
     count = work = 0
+    labels, find, verdicts = sql
     for position, size in _PLACE.iter_unpack(units):
         at = position - base
         end = at + size
@@ -74,7 +88,7 @@ def select_records(
             break
         work += end - begin + RECORD_WORK
         count += 1
-        if matches(window[begin:end]):
+        if verdict_of(labels, find, verdicts, window[begin:end]):
             found.append((queue_offset + count - 1, position, window[at:end]))
             if len(found) == count_max:
                 break

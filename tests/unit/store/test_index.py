@@ -177,7 +177,10 @@ def test_works_behind_the_acknowledgement(disk: SimDisk) -> None:
     index.put_all(log_of(50))
     assert (index.behind_count, index.indexed_offset) == (50, 0)
     index.put_all(log_of(index_module.PENDING_MAX + 1))
-    assert (index.behind_count, index.indexed_offset) == (index_module.PENDING_MAX + 1 - index_module.BATCH, SIZE * index_module.BATCH)
+    assert (index.behind_count, index.indexed_offset) == (
+        index_module.PENDING_MAX + 1 - index_module.BATCH,
+        SIZE * index_module.BATCH,
+    )
 
 
 async def test_runs_in_small_steps(index: Index) -> None:
