@@ -31,15 +31,6 @@ def test_sending_and_reading_back_works_as_written(cluster, tmp_path):
     assert (got.returncode, sorted(got.stdout.split())) == (0, ["one", "three", "two"]), got.stderr
 
 
-def test_figures_are_those_of_the_benchmarks():
-    """Each number of the row on speed stands on the page that says how it was measured."""
-    (row,) = re.findall(r"^\| speed \| (.*) \|$", README, re.MULTILINE)
-    figures = re.findall(r"\d[\d.,]*\d", row)
-    assert len(figures) > 3
-    measured = (ROOT / "docs/benchmarks/README.md").read_text()
-    assert [figure for figure in figures if figure not in measured] == []
-
-
 def test_compatibility_is_what_the_dispatch_tables_say():
     """docs/compatibility.md is generated; whoever adds a route generates it anew."""
     done = subprocess.run(

@@ -234,7 +234,7 @@ async def test_one_cold_record_does_not_end_a_page(rig: Rig) -> None:
     hot, cold = rig.log.read_nowait, rig.queues.get("T", 0).unit_at(2).physical_offset  # type: ignore[union-attr]
 
     def read_nowait(physical_offset: int, size: int) -> bytes:
-        if physical_offset == cold:
+        if physical_offset <= cold < physical_offset + size:
             raise trio.WouldBlock
         return hot(physical_offset, size)
 
