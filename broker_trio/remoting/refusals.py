@@ -63,7 +63,7 @@ class ConnectionRefusals:
         if len(self._open) >= ANSWERED_MAX:
             return
         remark = (
-            f"[OVERLOAD]the connection from {peer} is one too many, limit {limit} ({setting}): "
+            f"[OVERLOAD]this connection is one too many, limit {limit} ({setting}): "
             "close unused clients, or raise that setting of the server"
         )
 

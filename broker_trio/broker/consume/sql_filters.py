@@ -64,8 +64,10 @@ class SqlFilters:
         """The selected messages. Raises `Refused`, or `trio.WouldBlock` if `get` is needed."""
         if self._allowance <= 0:
             raise trio.WouldBlock
-        renewed = int((trio.current_time() - self._pulled_at) * RENEWED_PER_S)
-        self._allowance = min(self._allowance + renewed, WORK_MAX)
+        before, self._pulled_at = self._pulled_at, trio.current_time()
+        if text in self._kept:  # or else the time of a failed compilation would renew it
+            renewed = int((self._pulled_at - before) * RENEWED_PER_S)
+            self._allowance = min(self._allowance + renewed, WORK_MAX)
         sieve = Sieve(self._compiled(text), *place)
         try:
             return self._counted(self._reader.sift_nowait(sieve, count, size), sieve, place)

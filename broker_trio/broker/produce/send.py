@@ -170,6 +170,9 @@ class Send:
             raise Refused(ResponseCode.INVALID_PARAMETER, str(error)) from error
         if topic in NOT_SENDABLE:
             raise self._admission.forbidden(f"Sending message to topic[{topic}] is forbidden.")
+        if topic in self._store.queues.being_deleted:
+            remark = f"topic {topic} is being deleted: send again in a moment"
+            raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, remark)
         config = self._topics.get(topic)
         if config is None and is_retry(topic):
             config = self._retry.topic_for_send(topic)

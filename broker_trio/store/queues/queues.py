@@ -39,6 +39,7 @@ from broker_trio.store.queues.units import UNIT_BYTES
 
 BUFFERED_UNITS_MAX: Final = 200_000  # 4 MB; beyond it the queues that waited longest are written
 WRITTEN_A_SLICE: Final = 4  # queues; a new one needs a file and up to two folders
+HURRIED_SLICES: Final = 16
 MARKS_EVERY: Final = 10
 """Flushes between two writes of the marks; older marks only make the next start slower."""
 
@@ -61,6 +62,7 @@ class ConsumeQueues:
         self._start = QueueStart(disk, self._table)
         self.get = self._table.get
         self._next: dict[str, dict[int, int]] = {}
+        self.being_deleted: list[str] = []  # new messages of these topics would be deleted too
         self._deleting: dict[str, Deleted] = {}
         self._dirty: dict[ConsumeQueue, None] = {}  # ordered: a seed replays its writes
         self._buffered_units, self._buffered_units_max = 0, buffered_units_max
@@ -253,15 +255,21 @@ class ConsumeQueues:
         """Write the buffers; returns the offset that the files reach, and marks that they reach."""
         while True:
             cuts, end, now = self.cuts, self.dispatched_offset, None
-            yield from for_each(self._dirty, self._write, WRITTEN_A_SLICE)
+            yield from self._write_dirty()
             if marks:
                 now = yield from self._table.marks(end, self.min_physical, self._deleting, without)
                 if self.dispatched_offset != end:
                     end = self.dispatched_offset
                     now = msgspec.structs.replace(now, physical_end=end - 1)  # see `marks.py`
-                    yield from for_each(self._dirty, self._write, WRITTEN_A_SLICE)
+                    yield from self._write_dirty()
             if cuts == self.cuts:  # a cut drops buffered units
                 return end, now
+
+    def _write_dirty(self) -> Slices[None]:
+        """Slices are longer while a deletion waits, since on a slave replication waits with it."""
+        for number, _ in enumerate(for_each(self._dirty, self._write, WRITTEN_A_SLICE)):
+            if not self.being_deleted or number % HURRIED_SLICES == 0:
+                yield
 
     # -- starting ---------------------------------------------------------------------------------
 
@@ -385,6 +393,13 @@ class ConsumeQueues:
         The marks are durable before the first file is deleted, so that the next start completes an
         interrupted deletion. After a cancellation or an `OSError` before that the topic is intact.
         """
+        self.being_deleted.append(topic)
+        try:
+            await self._delete_topic(topic, log_end)
+        finally:
+            self.being_deleted.remove(topic)
+
+    async def _delete_topic(self, topic: str, log_end: int | None) -> None:
         async with self._flushing:
             for queue in self.queues_of(topic):
                 self._write(queue)  # takes a topic that has messages again out of `deleted`

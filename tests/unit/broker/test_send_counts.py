@@ -1,5 +1,7 @@
 """What a send adds to its topic's counters."""
 
+import trio
+
 from broker_trio.broker.metrics.samples import broker_samples
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
@@ -85,3 +87,16 @@ async def test_a_read_full_of_refused_sends_counts_each_once(autojump_clock, bro
     producer.send(b"".join(frame(20 + number) for number in range(200)))
     assert broker.store.stats.refused["disk_full"] == 200
     assert producer.attempts == [ONE_BY_ONE]
+
+
+async def test_no_send_is_acknowledged_that_a_deletion_would_take_along(autojump_clock, broker):
+    producer, queues = Producer(broker), broker.store.queues
+    producer.send(learnt())
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(broker.ask_later, 215, {"topic": "T"})
+        while broker.parts.topics.get("T"):
+            await trio.lowlevel.checkpoint()
+        producer.send(frame(20))
+    assert b"T is being deleted" in producer.answers()
+    producer.send(frame(21))
+    assert (queues.min_offset("T", 0), queues.max_offset("T", 0)) == (20, 21)
