@@ -5,7 +5,6 @@ connections first and then fails to begin a new segment, so operators watch thei
 """
 
 import errno
-import gc
 import os
 import re
 import resource
@@ -79,7 +78,6 @@ def release_memory() -> None:
     """Give freed memory back to the system. The C library of GNU keeps it unless it is told so."""
     import ctypes  # noqa: PLC0415 -- most processes never need it
 
-    gc.collect()  # it also empties Python's free lists, whose few objects keep whole arenas in use
     if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
         trim(0)
 
