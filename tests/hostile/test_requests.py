@@ -21,7 +21,9 @@ from tests.hostile.programs import PROGRAMS, Peer, Target, attacked
 from tests.hostile.variants import Hostile, made, plausible, storm
 from tests.simulated import simulated
 
-SPECIFIED = frozenset({0, 1, 2, 3, 13, 16, 17, 19, 20, 21, 22, 23, 24, 25, 26, 29, 206, 207, 604})
+SPECIFIED = frozenset(
+    {0, 1, 2, 3, 13, 14, 16, 17, 19, 20, 21, 22, 23, 24, 25, 26, 29, 206, 207, 604}
+)
 """The response codes that RocketMQ has for these requests."""
 BURST = 64  # frames under way at once
 BROKEN_MAX = 60  # connections that one storm breaks

@@ -21,14 +21,12 @@ from rmq_inventory.instances import (
     nameservers_of,
     peer_of,
 )
-from rmq_inventory.releases import knows_takeover
+from rmq_inventory.releases import connection_limits, knows_takeover
 from rmq_inventory.security.modes import is_secured, key_file, sections
 from rmq_inventory.variables import option
 
 Tree = dict[str, Any]
 KEY_FILE = "/run/credentials/broker-trio-broker@%s.service/pair-key"
-CONNECTIONS = {"connections_max": 16_384, "connections_per_address_max": 8_192}
-"""A whole Kubernetes cluster may be behind one address, and the units allow enough open files."""
 TAKEOVER_KEYS = (
     "takeover",
     "alone",
@@ -39,7 +37,7 @@ TAKEOVER_KEYS = (
 """The keys of [replication] with which a release without takeover refuses to start."""
 
 
-def nameserver_file(hostvars: HostVars, groups: Groups, host: str) -> str:
+def nameserver_file(hostvars: HostVars, groups: Groups, host: str, release: str = "") -> str:
     """The settings of a nameserver as TOML."""
     variables, mine = hostvars[host], nameserver_of(hostvars[host])
     everybody = nameservers_of(hostvars, groups["nameservers"])
@@ -52,7 +50,7 @@ def nameserver_file(hostvars: HostVars, groups: Groups, host: str) -> str:
         "log_json": True,
         "http": {"address": mine["http"]},
         "witness": {"others": [each for each in everybody if each != mine["address"]]},
-        "remoting": dict(CONNECTIONS),
+        **connection_limits(release),
         **sections(hostvars, groups, host),
     }
     return to_toml(merged(tree, option(variables, "nameserver_settings")))
@@ -62,7 +60,7 @@ def broker_file(
     hostvars: HostVars, groups: Groups, host: str, each: Instance, release: str = ""
 ) -> str:
     """The settings of one broker of a host as TOML, without those that its release lacks."""
-    tree = broker_tree(hostvars, groups, host, each)
+    tree = merged(connection_limits(release), broker_tree(hostvars, groups, host, each))
     if "replication" in tree and not knows_takeover(release):
         pair = tree["replication"]
         tree["replication"] = {key: pair[key] for key in pair if key not in TAKEOVER_KEYS}
@@ -86,7 +84,6 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
         "stop_grace_s": 30.0,
         "store": {"flush_disk_type": flush},
         "http": {"address": each["http"]},
-        "remoting": dict(CONNECTIONS),
         **sections(hostvars, groups, host),
     }
     if peer:

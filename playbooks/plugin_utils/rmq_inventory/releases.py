@@ -19,6 +19,7 @@ Answer = Mapping[str, Any]
 """What `rmq_host` answered of a host: `facts`, or an error."""
 TAKEOVER_SINCE = (0, 6)
 ACCOUNTS_SINCE = (0, 7)
+MANY_CONNECTIONS_SINCE = (0, 7)
 
 
 def knows_takeover(release: str) -> bool:
@@ -29,6 +30,12 @@ def knows_takeover(release: str) -> bool:
 def knows_accounts(release: str) -> bool:
     """Whether a release has accounts and TLS."""
     return _is_at_least(release, ACCOUNTS_SINCE)
+
+
+def connection_limits(release: str) -> dict[str, Any]:
+    """Room for a whole cluster behind one address. Earlier releases keep their files unchanged."""
+    limits = {"connections_max": 16_384, "connections_per_address_max": 8_192}
+    return {"remoting": limits} if _is_at_least(release, MANY_CONNECTIONS_SINCE) else {}
 
 
 def _is_at_least(release: str, first: tuple[int, int]) -> bool:

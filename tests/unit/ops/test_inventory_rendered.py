@@ -201,3 +201,7 @@ def test_an_open_cluster_is_deployed_as_ever(tmp_path: Path, release: str, more:
         "broker-a0", "broker", "broker_texts[2]", broker_each=each, wanted_release=release
     )
     assert text == BROKER.replace('pair-key"\n', f'pair-key"\n{more}')
+    text = hosts.say(
+        "broker-a0", "broker", "broker_texts[2]", broker_each=each, wanted_release="0.7.0-0a"
+    )
+    assert tomllib.loads(text)["remoting"]["connections_per_address_max"] == 8_192
