@@ -63,7 +63,7 @@ class Cluster:
         self.processes = {}
         for process in self.plan.processes:
             process.store.mkdir(parents=True)
-            process.key.write_bytes(b"k" * 32)
+            process.key_link.write_bytes(b"k" * 32)
             text = toml_of(process, self.plan.nameservers, new=True)
             process.config.write_text(f"{text}\n[remoting]\nconnections_per_address_max = 8192\n")
             self.start(process)
