@@ -24,13 +24,11 @@ digest = hashlib.sha256()
 def watch(owner, name):
     method = getattr(owner, name)
     def watched(self, *arguments):
-        data = arguments[-1]
-        digest.update(b"".join(data) if isinstance(data, list) else data)
+        digest.update(arguments[-1])
         return method(self, *arguments)
     setattr(owner, name, watched)
 
 watch(SimFile, "write_at")
-watch(SimFile, "write_parts_at")
 watch(SimStream, "send_all")
 print(bool(native.REFERENCES), run(sys.argv[1], 3).trace, digest.hexdigest())
 """
