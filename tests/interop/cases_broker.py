@@ -243,7 +243,9 @@ PULLS: Final = [
         lambda s: pull(s, s.filled, 0, expressionType="SQL92", subscription="a >"),
         "messages",
     ),
-    Case("pull, unknown expression", lambda s: pull(s, s.filled, 0, expressionType="NO")),
+    Case(
+        "pull, unknown expression", lambda s: pull(s, s.filled, 0, expressionType="NO"), "messages"
+    ),
     Case("pull, lite", lambda s: pull(s, s.filled, 0, sysFlag=20), "messages"),
 ]
 OFFSETS: Final = [

@@ -24,6 +24,13 @@ PULLED = {
     "ext.topicSysFlag": "optional, and always 0 where there are no units",
 }
 FOUND = PULLED | {"remark": "FOUND says no more than code 0"}
+NO_FILTER = dict.fromkeys(
+    [
+        "code", "body", *PULLED, "ext.minOffset", "ext.maxOffset", "ext.nextBeginOffset",
+        "ext.suggestWhichBrokerId",
+    ],
+    "23 with the cause; Apache ignores the filter and returns every message",
+)  # fmt: skip
 NO_QUEUE = PULLED | {"remark": "Apache makes a queue when it is asked for, ours with a message"}
 
 _BROKER: dict[str, dict[str, str]] = {
@@ -47,13 +54,7 @@ _BROKER: dict[str, dict[str, str]] = {
     "send, empty body": {"code": "13, MESSAGE_ILLEGAL; Apache falls over it (1)"},
     **dict.fromkeys(["pull, found", "pull, two", "pull, one tag of two"], FOUND),
     "pull, SQL92 matches": FOUND,
-    "pull, broken SQL92": dict.fromkeys(
-        [
-            "code", "body", *PULLED, "ext.minOffset", "ext.maxOffset", "ext.nextBeginOffset",
-            "ext.suggestWhichBrokerId",
-        ],
-        "23 with the cause; Apache ignores the filter and returns every message",
-    ),
+    **dict.fromkeys(["pull, broken SQL92", "pull, unknown expression"], NO_FILTER),
     **dict.fromkeys(["pull, by registration", "pull, lite", "pull, SQL92"], PULLED),
     **dict.fromkeys(
         [
