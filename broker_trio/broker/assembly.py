@@ -340,8 +340,7 @@ class BrokerParts:
         routes, gate = self._routes(*self.requests), None
         if self.access is not None:
             routes, gate = self.access.guarded(routes), self.access.gate
-        bursts = Bursts(self.send, gate)
-        bursts.take_commits = self.transactions.requests.take_commits
+        bursts = Bursts(self.send, gate, self.transactions.requests.take_commits)
         dispatcher = Dispatcher(routes, bursts.take, RequestCode.SEND_MESSAGE_V2)
         dispatcher.reorder = self.transactions.reorder
         return dispatcher

@@ -47,15 +47,19 @@ REFERENCES: Final[dict[Callable[..., Any], Callable[..., Any]]] = {}
 """The Python function behind each compiled one, for the tests that compare them."""
 
 
-def compiled(*needed: object) -> Callable[[F], F]:
-    """`needed`: classes and functions of Python, which the C function takes as first arguments."""
+def compiled(*needed: object, falls_back: bool = False) -> Callable[[F], F]:
+    """`needed`: classes and functions of Python, which the C function takes as first arguments.
+
+    `falls_back`: before those it takes the reference, to which it leaves unusual input.
+    """
 
     def replace(reference: F) -> F:
         if _module is None:
             return reference
         function = getattr(_module, reference.__name__)
-        if needed:
-            function = partial(function, *needed)
+        first = (reference, *needed) if falls_back else needed
+        if first:
+            function = partial(function, *first)
         REFERENCES[function] = reference
         return cast(F, function)
 

@@ -142,10 +142,9 @@ FUNCTION(around_keys) {
 
 enum { HEX_DIGITS = 16, DECIMAL_MAX = 20, VALUES_MAX = 6 };
 
-static Span message_id(uint8_t *to, Span prefix, uint64_t position) {
+static void message_id(uint8_t *to, Span prefix, uint64_t position) {
     uint8_t *digits = copy(to, prefix);
     for (int n = HEX_DIGITS; n--; position >>= 4) digits[n] = "0123456789ABCDEF"[position & 15];
-    return (Span){to, prefix.size + HEX_DIGITS};
 }
 
 static Span decimal(uint8_t room[DECIMAL_MAX], uint64_t number) {

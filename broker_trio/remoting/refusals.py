@@ -15,6 +15,7 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.remoting.connection import Connection, ReadFirst
 from broker_trio.remoting.dispatch import Dispatcher, Request, Response
 from broker_trio.remoting.limits import MIB, RemotingLimits
+from broker_trio.remoting.rate_limited_log import LogLimit
 from broker_trio.remoting.stats import RemotingStats
 
 log = structlog.get_logger("remoting")
@@ -49,14 +50,13 @@ class ConnectionRefusals:
         self._read_first, self._stats = read_first, RemotingStats()
         self._open: dict[int, Connection] = {}
         self._total = 0
-        self._logged = float("-inf")
+        self._log_limit = LogLimit(LOG_EVERY_S)
 
     async def refuse(self, stream: trio.abc.Stream, peer: str, setting: str) -> None:
         """Log the refusal and answer requests with it for a moment; the caller closes `stream`."""
         limit, setting = getattr(self._limits, setting), f"remoting.{setting}"
         self._total += 1
-        if trio.current_time() - self._logged >= LOG_EVERY_S:
-            self._logged = trio.current_time()
+        if self._log_limit.skipped_before(trio.current_time()) is not None:
             log.warning(
                 "connection.refused", peer=peer, limit=limit, setting=setting, total=self._total
             )

@@ -11,7 +11,6 @@ import base64
 import http.client
 import json
 import re
-import resource
 import ssl
 import sys
 import tempfile
@@ -23,6 +22,7 @@ import trio
 from broker_trio.broker.takeover import survey
 from broker_trio.model.codes import RequestCode
 from broker_trio.remoting.client import Unreachable
+from broker_trio.runtime.host import raise_open_files
 from broker_trio.runtime.network import RealNetwork
 from broker_trio.wire.bodies.pair import Naming
 from broker_trio.wire.frames.command import Command, Serialize
@@ -126,8 +126,7 @@ def main() -> None:
     parser.add_argument("--clients", type=int, default=1_000)
     parser.add_argument("--out", type=Path)
     options = parser.parse_args()
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    raise_open_files()
     with tempfile.TemporaryDirectory(prefix="broker-trio-bench-") as name:
         ours = peers.start_ours(Path(name), "--secure", pair=True)
         try:

@@ -63,7 +63,7 @@ class HeldPulls:
 
     def __init__(self, clock: Clock, held_max: int) -> None:
         self.held_max, self.codes_max = held_max, CODES_MAX
-        self.count = self.codes = 0
+        self.codes = 0
         self.woken = 0
         self._clock = clock
         self._all: dict[int, HeldPull] = {}  # by number, like the next three
@@ -77,12 +77,15 @@ class HeldPulls:
         self._cold_work = trio.Event()
 
     @property
+    def count(self) -> int:
+        return len(self._all)
+
+    @property
     def full(self) -> bool:
         return self.count >= self.held_max or self.codes >= self.codes_max
 
     def hold(self, held: HeldPull) -> None:
         """Hold a pull until a message arrives, its deadline passes or its connection closes."""
-        self.count += 1
         self.codes += len(held.codes or ()) + held.sql_length // CODE_BYTES
         number = held.number = self._sequence = self._sequence + 1
         self._all[number] = held
@@ -136,7 +139,6 @@ class HeldPulls:
     def _remove(self, held: HeldPull) -> None:
         del self._all[held.number]
         self._due.pop(held.number, None)
-        self.count -= 1
         self.codes -= len(held.codes or ()) + held.sql_length // CODE_BYTES
         key = (held.topic, held.queue_id)
         if (waiting := self._by_queue.get(key)) is not None:

@@ -34,6 +34,8 @@ SEEN_MIN: Final = 4
 MISSES_MAX: Final = 16
 RESTING_FRAMES: Final = 500
 
+TakeCommits = Callable[[bytes | bytearray, int, int], Burst | None]
+
 
 @final
 class Form:
@@ -49,12 +51,11 @@ class Form:
 class Bursts:
     """Learns the forms of the producers' frames, and stores the bursts that match them."""
 
-    def __init__(self, send: Send, gate: AccessGate | None) -> None:
-        self._send, self._gate = send, gate
+    def __init__(self, send: Send, gate: AccessGate | None, take_commits: TakeCommits) -> None:
+        self._send, self._gate, self._take_commits = send, gate, take_commits
         self._forms: dict[bytes, Form] = {}  # by length and header length
         self._seen: dict[bytes, int] = {}  # negative while a size rests
         self._last_head = b""
-        self.take_commits: Callable[[bytes | bytearray, int, int], Burst | None] | None = None
         send.on_forget += self._forms.clear, self._seen.clear
 
     def take(self, session: Session, data: bytes | bytearray, at: int) -> Burst | None:
@@ -71,9 +72,9 @@ class Bursts:
                 return None
             known = known or self._learn(head, data, at)
             if known is None:
-                if not has_twin or self.take_commits is None or self._gate is not None:
+                if not has_twin or self._gate is not None:
                     return None  # with accounts, each decision has its signature and rights checked
-                return self.take_commits(data, at, size)
+                return self._take_commits(data, at, size)
         cut = cut_frames(known.form, data, at)
         if cut is None:
             known.misses += 1

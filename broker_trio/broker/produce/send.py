@@ -367,7 +367,7 @@ class Send:
         begin, size = appended.physical_offset, appended.size
         self._count(target, count, size * count)
         ids = b",".join(message_ids(self.id_prefix.encode(), begin, size, count)).decode()
-        last = Appended(begin, appended.queue_offsets[0], size, 0, begin + size * count)
+        last = Appended(begin, appended.queue_offsets[0], size, 0, appended.next_physical_offset)
         return self._answer(request, draft.queue_id, last, ids, Scanned())
 
     def _items(self, target: SendTarget, body: bytes) -> tuple[list[BatchItem], bool]:

@@ -86,7 +86,7 @@ class Producer:
             return await self._deliveries.deliver(
                 topic,
                 partial(self._send_one, message),
-                timeout_s=timeout_of(timeout_s, self._options.send_timeout_s),
+                timeout_s=self._timeout_s(timeout_s),
                 ordering_key=ordering_key,
                 queue=queue,
             )

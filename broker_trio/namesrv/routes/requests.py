@@ -20,13 +20,13 @@ from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.topic import DataVersion
 from broker_trio.namesrv.hot import HotSwitches
 from broker_trio.namesrv.kv import KeyValues
-from broker_trio.namesrv.rate_limited_log import LogLimit
 from broker_trio.namesrv.routes import views
 from broker_trio.namesrv.routes.registration import MappingInfo, Registered, Registration
 from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.namesrv.routes.turns import Turns
 from broker_trio.namesrv.stats import NameserverStats
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
+from broker_trio.remoting.rate_limited_log import LogLimit
 from broker_trio.runtime.seams import Clock
 from broker_trio.runtime.slices import Slices, in_one
 from broker_trio.wire.access.rights import UPDATE, on_cluster

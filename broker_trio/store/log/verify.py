@@ -65,15 +65,11 @@ def good_records(
     return good, bad
 
 
-def _each_good(records: list[bytes], units: bytes, topic: str, queue_id: int, offset: int) -> bool:
+@compiled(crc32, falls_back=True)
+def all_good(records: list[bytes], units: bytes, topic: str, queue_id: int, offset: int) -> bool:
+    """Whether the record of each unit is valid."""
     places = enumerate(zip(records, UNIT.iter_unpack(units), strict=True), offset)
     return all(good_records([one], topic, queue_id, n, unit[0])[0] for n, (one, unit) in places)
-
-
-@compiled(_each_good, crc32)
-def all_good(records: list[bytes], units: bytes, topic: str, queue_id: int, offset: int) -> bool:
-    """Whether the record of each unit is valid. In doubt the C function asks `_each_good`."""
-    return _each_good(records, units, topic, queue_id, offset)
 
 
 def _ends_well(record: bytes, begin: int, length: int, tail: bytes | None, crc: int) -> bool:

@@ -17,6 +17,7 @@ Otherwise a loop takes 5 µs (2-core x86, CPython 3.11). It unpacks "short, lett
 because the names of SEND_MESSAGE_V2 are single letters.
 """
 
+from collections.abc import Iterator
 from functools import lru_cache
 from struct import Struct, error
 from typing import Final
@@ -65,6 +66,14 @@ def decode(data: bytes | bytearray, at: int, end: int, body: bytes) -> Command:
     return Command(code, opaque, flag, ext, body, remark, language, version, Serialize.ROCKETMQ)
 
 
+def _entries(data: bytes, at: int, end: int) -> Iterator[tuple[bytes, int, int]]:
+    """Yield the name and the range of the value of each entry. The entries must be valid."""
+    while at < end:
+        begin = at + 6 + _SHORT.unpack_from(data, at)[0]
+        name, at = data[at + 2 : begin - 4], begin + _INT.unpack_from(data, begin - 4)[0]
+        yield name, begin, at
+
+
 class _Layout:
     """The names and lengths of a header's entries, with a Struct that cuts out the values.
 
@@ -76,14 +85,11 @@ class _Layout:
 
     def __init__(self, entries: bytes) -> None:
         at, pattern, names, heads = 0, [">"], [], []
-        while at < len(entries):
-            name_size = _SHORT.unpack_from(entries, at)[0]
-            begin = at + 6 + name_size
-            value_size = _INT.unpack_from(entries, begin - 4)[0]
-            names.append(str(entries[at + 2 : begin - 4], "utf-8"))
+        for name, begin, end in _entries(entries, 0, len(entries)):
+            names.append(name.decode())
             heads.append(entries[at:begin])
-            pattern.append(f"{begin - at}s{value_size}s")
-            at = begin + value_size
+            pattern.append(f"{begin - at}s{end - begin}s")
+            at = end
         self.cut, self.size = Struct("".join(pattern)), len(entries)
         self.names, self.heads = tuple(names), tuple(heads)
 
@@ -172,13 +178,8 @@ def overridden(header: bytes) -> list[tuple[bytes, int, int]]:
     A Java client that signs writes every field twice.
     """
     at = _FIXED_SIZE + 4
-    end = at + _INT.unpack_from(header, _FIXED_SIZE)[0]
-    values = []
-    while at < end:
-        begin = at + 6 + _SHORT.unpack_from(header, at)[0]
-        name, at = header[at + 2 : begin - 4], begin + _INT.unpack_from(header, begin - 4)[0]
-        if at > begin:
-            values.append((name, begin, at))
+    entries = _entries(header, at, at + _INT.unpack_from(header, _FIXED_SIZE)[0])
+    values = [(name, begin, end) for name, begin, end in entries if begin < end]
     last = {name: begin for name, begin, _ in values}
     return [value for value in values if value[1] < last[value[0]]]
 
@@ -198,7 +199,9 @@ def _name_field(name: str) -> bytes:
 _kept_name_field: Final = lru_cache(_NAMES_CACHED_MAX)(_name_field)
 
 
-def _encode_ext(ext: Ext) -> bytes:
+@compiled(falls_back=True)
+def encode_entries(ext: Ext) -> bytes:
+    """The entries of these fields. Raises `struct.error` for a name that is too long."""
     parts: list[bytes] = []
     for name, value in ext.items():
         text = value if type(value) is str else text_of(value)
@@ -212,12 +215,6 @@ def _encode_ext(ext: Ext) -> bytes:
         count = len(raw)
         parts += name_field, _SIZES[count] if count < 256 else _INT.pack(count), raw
     return b"".join(parts)
-
-
-@compiled(_encode_ext)
-def encode_entries(ext: Ext) -> bytes:
-    """The entries of these fields. Raises `struct.error` for a name that is too long."""
-    return _encode_ext(ext)
 
 
 def encode_header(command: Command) -> bytes:

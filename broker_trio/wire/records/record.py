@@ -388,9 +388,11 @@ def check_record(
     return read_record(data, at, expected_physical_offset, verify_crc)
 
 
-def _classify(
+@compiled(RecordInfo, crc32, _topic_of, dispatch_tags_code, falls_back=True)
+def read_record(
     data: Buffer, at: int, expected_physical_offset: int, verify_crc: bool
 ) -> RecordInfo | Blank | Damage:
+    """As `check_record`, without the keyword, which a C function cannot take cheaply."""
     spans = _locate(data, at)
     if not isinstance(spans, _Spans):
         return spans
@@ -416,12 +418,6 @@ def _classify(
         fields[7],
         properties,
     )
-
-
-@compiled(_classify, RecordInfo, crc32, _topic_of, dispatch_tags_code)
-def read_record(data: Buffer, at: int, position: int, verify: bool) -> RecordInfo | Blank | Damage:
-    """As `check_record`. The C function leaves all but good, usual records to `_classify`."""
-    return _classify(data, at, position, verify)
 
 
 def decode_record(data: Buffer, at: int = 0, *, verify_crc: bool = False) -> MessageExt:
