@@ -44,7 +44,7 @@ from broker_trio.wire.access.signing import (
     signed_fields,
 )
 from broker_trio.wire.frames.command import Command
-from broker_trio.wire.sends.burst import Cut, SendForm
+from broker_trio.wire.sends.burst import Cut
 
 NOT_ALLOWED: Final = "not allowed"
 FAILURE_WAIT_S: Final = 1.0
@@ -163,16 +163,17 @@ class AccessGate:
             self.is_enforcing and not (session.user and self._file.is_complete)
         )
 
-    def sender_of_burst(self, session: Session, form: SendForm, cut: Cut) -> RequestSender | None:
+    def sender_of_burst(self, session: Session, cut: Cut) -> RequestSender | None:
         """Check every frame. After None each must be handled singly. Counts nothing."""
+        form = cut.form
         sender = RequestSender(
             self, str(form.command.ext.get(ACCESS_KEY, "")), session.peer_address
         )
         active = self.judge.active(sender.claimed or ANONYMOUS)
         if sender.claimed:
-            fields, given = form.signed_fields(cut), b"".join(cut.signatures)
+            fields, given = form.signed_fields(cut), b" ".join(cut.signatures)
             for secret, key in active.keys if active else ():
-                if compare_digest(b"".join(map(key.signature, fields, cut.bodies)), given):
+                if compare_digest(b" ".join(map(key.signature, fields, cut.bodies)), given):
                     sender.secret = secret
                     break
             else:

@@ -106,6 +106,7 @@ class BrokerParts:
             address,
             neighbour(address, 1),
         )
+        self._limits = config.remoting
         self._build_tables(clock, disk, config)
         self._build_services(clock, disk, entropy, config)
         self.requests: tuple[RequestService, ...] = (
@@ -340,7 +341,7 @@ class BrokerParts:
         routes, gate = self._routes(*self.requests), None
         if self.access is not None:
             routes, gate = self.access.guarded(routes), self.access.gate
-        bursts = Bursts(self.send, gate, self.transactions.requests.take_commits)
+        bursts = Bursts(self.send, gate, self.transactions.requests.take_commits, self._limits)
         dispatcher = Dispatcher(routes, bursts.take, RequestCode.SEND_MESSAGE_V2)
         dispatcher.reorder = self.transactions.reorder
         return dispatcher

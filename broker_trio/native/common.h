@@ -129,6 +129,13 @@ static inline PyObject *named_tuple(PyObject *type, PyObject *new_fields) {
     return ((newfunc)PyType_GetSlot(&PyTuple_Type, Py_tp_new))((PyTypeObject *)type, args, NULL);
 }
 
+/* A named tuple of `count` fields, which the caller sets with PyTuple_SetItem. */
+static inline PyObject *blank_tuple(PyObject *type, Size count) {
+    if (!PyType_Check(type) || !PyType_IsSubtype((PyTypeObject *)type, &PyTuple_Type))
+        return misuse("no named tuple");
+    return PyType_GenericAlloc((PyTypeObject *)type, count);
+}
+
 /* The names of the attributes that the module uses. */
 enum { A_BUFFER, A_MAX_OFFSET, A_PHYSICAL_END, A_VALUES, A_CHANGED, A_PATTERN, ATTRIBUTES };
 extern PyObject *attributes[ATTRIBUTES];

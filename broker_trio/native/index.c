@@ -10,10 +10,15 @@ static PyObject *hash_of(PyObject *topic_key_hash, PyObject *topic, Span prefix,
     if (!(texts->at = (const uint8_t *)PyUnicode_AsUTF8AndSize(topic, &texts->size))) return NULL;
     uint32_t hash = 0, bits = 0;
     for (Span *text = texts; text < texts + 4; text++)
-        for (Size n = 0; n < text->size; n++) {
-            hash = hash * 31 + text->at[n];
-            bits |= text->at[n];
-        }
+        for (const uint8_t *at = text->at, *end = at + text->size; at < end;)
+            if (end - at < 4) {
+                bits |= *at;
+                hash = hash * 31 + *at++;
+            } else { /* four steps at once, which do not wait for each other */
+                bits |= at[0] | at[1] | at[2] | at[3];
+                hash = hash * 923521 + at[0] * 29791 + at[1] * 961 + at[2] * 31 + at[3];
+                at += 4;
+            }
     if (bits < 128) return PyLong_FromLong((hash >> 31 ? -hash : hash) & INT32_MAX);
     uint8_t *to;
     Owned whole = blank(prefix.size + key.size, &to);
@@ -56,22 +61,29 @@ FUNCTION(rows_of) {
     return named_tuple(type, Py_NewRef(rows));
 }
 
-/* As slots.set_slot: returns the slot's former value. */
-static int32_t set_slot(PyObject *type, PyObject *chunks, Number slot, int32_t value) {
-    PyObject *chunk = PyList_GetItem(chunks, slot / CHUNK);
+/* The chunk of slots that the last row used. Keys of one producer mostly have neighbouring slots. */
+typedef struct {
+    Number number;
+    PyObject *changed;
+    Py_buffer values;
+} Chunk;
+
+static void close_chunk(Chunk *chunk) {
+    Py_CLEAR(chunk->changed);
+    PyBuffer_Release(&chunk->values);
+}
+
+static bool open_chunk(PyObject *type, PyObject *chunks, Number number, Chunk *opened) {
+    close_chunk(opened);
+    PyObject *chunk = PyList_GetItem(chunks, opened->number = number);
     if (chunk == Py_None && (chunk = PyObject_CallNoArgs(type))
-        && PyList_SetItem(chunks, slot / CHUNK, chunk))
-        return 0;
+        && PyList_SetItem(chunks, number, chunk))
+        return false;
     Owned values = chunk ? PyObject_GetAttr(chunk, attributes[A_VALUES]) : NULL;
-    Owned changed = values ? PyObject_GetAttr(chunk, attributes[A_CHANGED]) : NULL;
-    Viewed view = {0};
-    if (!changed || PyObject_GetBuffer(values, &view, PyBUF_WRITABLE)) return 0;
-    uint8_t *to = view.len == CHUNK * SLOT_BYTES ? extend(changed, CHANGE_BYTES) : NULL;
-    if (!to) return misuse("no chunk of slots"), 0;
-    put(put(to, 4, slot), 4, value);
-    int32_t *place = (int32_t *)view.buf + slot % CHUNK, former = *place;
-    *place = value;
-    return former;
+    opened->changed = values ? PyObject_GetAttr(chunk, attributes[A_CHANGED]) : NULL;
+    if (!opened->changed || PyObject_GetBuffer(values, &opened->values, PyBUF_WRITABLE))
+        return false;
+    return opened->values.len == CHUNK * SLOT_BYTES || misuse("no chunk of slots");
 }
 
 FUNCTION(link_rows) {
@@ -84,13 +96,21 @@ FUNCTION(link_rows) {
     Size count = PyList_Size(hashes), begun = 0;
     uint8_t *to;
     Owned items = blank(count * ITEM_BYTES, &to);
+    __attribute__((cleanup(close_chunk))) Chunk chunk = {.number = -1};
     for (Size n = 0; items && n < count; n++) {
         Number hash = number_of(PyList_GetItem(hashes, n));
         Number position = number_of(PyList_GetItem(positions, n));
         Number stored_ms = number_of(PyList_GetItem(times, n));
         if (PyErr_Occurred() || hash < 0 || slots <= 0) return misuse("no slot for a hash");
         Number seconds = begin_ms <= 0 || stored_ms <= begin_ms ? 0 : (stored_ms - begin_ms) / 1000;
-        int32_t previous = set_slot(type, chunks, hash % slots, number++);
+        Number slot = hash % slots;
+        if (slot / CHUNK != chunk.number && !open_chunk(type, chunks, slot / CHUNK, &chunk))
+            return NULL;
+        uint8_t *change = extend(chunk.changed, CHANGE_BYTES);
+        if (!change) return NULL;
+        put(put(change, 4, slot), 4, number);
+        int32_t *place = (int32_t *)chunk.values.buf + slot % CHUNK, previous = *place;
+        *place = number++;
         begun += !previous;
         to = put(put(to, 4, hash), 8, position);
         to = put(put(to, 4, seconds < INT32_MAX ? seconds : INT32_MAX), 4, previous);

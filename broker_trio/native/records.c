@@ -5,79 +5,134 @@
 
 enum { HEAD_BYTES = 72, NAME_V1_MAX = 128, HIDDEN = 0x4 }; /* the head without its two hosts */
 
+/* The fields of a MessageRun, which msgspec's `astuple` gives in this order. */
+enum { RUN_TOPIC, QUEUE_IDS, FLAGS, RUN_SYS_FLAG, BORN_TIMES, BORN_HOST, BODIES, TEXTS, TAGS_CODES,
+       PREPARED, RECONSUMED };
+
+static PyObject *column_of(PyObject *run, Size field) {
+    PyObject *column = PyTuple_GetItem(run, field);
+    return column ? PySequence_Tuple(column) : NULL;
+}
+
+static Size total_size(PyObject *bodies, PyObject *texts, Size empty_size, Size *largest) {
+    Size total = *largest = 0;
+    for (Size n = 0, count = PyTuple_Size(bodies); n < count; n++) {
+        Size size = empty_size + span_at(bodies, n).size + span_at(texts, n).size;
+        total += size;
+        if (size > *largest) *largest = size;
+    }
+    return total;
+}
+
+FUNCTION(run_size) {
+    PyObject *astuple, *given;
+    int empty_size;
+    if (!PyArg_ParseTuple(args, "OOi", &astuple, &given, &empty_size)) return NULL;
+    Owned run = PyObject_CallFunctionObjArgs(astuple, given, NULL);
+    if (!run) return NULL;
+    Owned bodies = column_of(run, BODIES);
+    Owned texts = column_of(run, TEXTS);
+    if (!bodies || !texts) return NULL;
+    Size largest, total = total_size(bodies, texts, empty_size, &largest);
+    return PyErr_Occurred() ? NULL : Py_BuildValue("nn", total, largest);
+}
+
 FUNCTION(run_records) {
-    PyObject *crc32, *given[6];
-    Span name, born_host, store_host;
+    PyObject *astuple, *crc32, *topic_field, *given, *given_offsets;
+    Span store_host;
     Number position, stored_ms;
-    int flag, sys_flag;
-    if (!PyArg_ParseTuple(args, "Oy#OOLiiOy#Ly#OOO", &crc32, &name.at, &name.size, given, given + 1,
-                          &position, &flag, &sys_flag, given + 2, &born_host.at, &born_host.size,
-                          &stored_ms, &store_host.at, &store_host.size, given + 3, given + 4,
-                          given + 5))
+    if (!PyArg_ParseTuple(args, "OOOOOLLy#", &astuple, &crc32, &topic_field, &given, &given_offsets,
+                          &position, &stored_ms, &store_host.at, &store_host.size))
         return NULL;
-    Owned queue_ids = PySequence_Tuple(given[0]);
-    Owned offsets = PySequence_Tuple(given[1]);
-    Owned born_ms = PySequence_Tuple(given[2]);
-    Owned bodies = PySequence_Tuple(given[3]);
-    Owned texts = PySequence_Tuple(given[4]);
-    Owned prepared = PySequence_Tuple(given[5]);
+    Owned run = PyObject_CallFunctionObjArgs(astuple, given, NULL);
+    if (!run) return NULL;
+    Owned topic = PyObject_CallFunctionObjArgs(topic_field, PyTuple_GetItem(run, RUN_TOPIC), NULL);
+    if (!topic) return NULL;
+    Owned offsets = PySequence_Tuple(given_offsets);
+    Owned queue_ids = column_of(run, QUEUE_IDS);
+    Owned flags = column_of(run, FLAGS);
+    Owned born_ms = column_of(run, BORN_TIMES);
+    Owned bodies = column_of(run, BODIES);
+    Owned texts = column_of(run, TEXTS);
+    Owned prepared = column_of(run, PREPARED);
+    Span name = span_of(topic), born_host = span_at(run, BORN_HOST);
+    Number sys_flag = number_at(run, RUN_SYS_FLAG), reconsumed = number_at(run, RECONSUMED);
     if (PyErr_Occurred()) return NULL;
     if (born_host.size != (sys_flag & 0x10 ? 20 : 8)
         || store_host.size != (sys_flag & 0x20 ? 20 : 8))
         return misuse("a host disagrees with sysFlag");
-    Size body_size = span_at(bodies, 0).size, text_size = span_at(texts, 0).size;
-    Size count = PyTuple_Size(bodies), total;
-    Size size = HEAD_BYTES + born_host.size + store_host.size + body_size + name.size + 2 + text_size;
-    if (PyErr_Occurred() || text_size > INT16_MAX || __builtin_mul_overflow(size, count, &total))
-        return misuse("too large for a record");
+    Size empty_size = HEAD_BYTES + born_host.size + store_host.size + name.size + 2;
+    Size largest, total = total_size(bodies, texts, empty_size, &largest);
+    Size count = PyTuple_Size(bodies);
     bool are_commits = PyTuple_Size(prepared);
     uint8_t *to;
-    Owned records = blank(total, &to);
-    for (Size n = 0; records && n < count; n++) {
+    Owned records = PyErr_Occurred() ? NULL : blank(total, &to);
+    Owned bounds = records ? PyList_New(count + 1) : NULL;
+    if (!bounds) return NULL;
+    for (Size n = 0; n < count; n++) {
         Span body = span_at(bodies, n), text = span_at(texts, n);
-        if (PyErr_Occurred() || body.size != body_size || text.size != text_size)
-            return misuse("messages of several sizes");
+        Size size = empty_size + body.size + text.size;
+        if (PyErr_Occurred() || text.size > INT16_MAX || largest > INT32_MAX)
+            return misuse("too large for a record");
         Owned checksum = PyObject_CallFunctionObjArgs(crc32, PyTuple_GetItem(bodies, n), NULL);
         to = put(to, 4, size);
         to = put(to, 4, name.size <= NAME_V1_MAX ? MAGIC_V1 : MAGIC_V2);
         to = put(to, 4, number_of(checksum) & 0x7FFFFFFF);
         to = put(to, 4, number_at(queue_ids, n));
-        to = put(to, 4, flag);
+        to = put(to, 4, number_at(flags, n));
         to = put(to, 8, number_at(offsets, n));
-        to = put(to, 8, position + n * size);
+        to = put(to, 8, position);
         to = put(to, 4, sys_flag);
         to = copy(put(to, 8, number_at(born_ms, n)), born_host);
         to = copy(put(to, 8, stored_ms), store_host);
-        to = put(to, 4, 0); /* reconsumeTimes */
+        to = put(to, 4, reconsumed);
         to = put(to, 8, are_commits ? number_at(prepared, n) : 0);
         to = copy(put(to, 4, body.size), body);
         to = copy(put(copy(to, name), 2, text.size), text);
+        PyList_SetItem(bounds, n, PyLong_FromLongLong(position));
+        position += size;
     }
-    return PyErr_Occurred() ? NULL : Py_NewRef(records);
+    PyList_SetItem(bounds, count, PyLong_FromLongLong(position));
+    return PyErr_Occurred() ? NULL : PyTuple_Pack(2, records, bounds);
 }
 
 FUNCTION(run_entries) {
-    PyObject *type, *topic, *size, *code, *stored_ms, *sys_flag, *given[3];
-    Number begin;
-    if (!PyArg_ParseTuple(args, "OUOOLOOOOO", &type, &topic, given, given + 1, &begin, &size, &code,
-                          &stored_ms, &sys_flag, given + 2))
+    PyObject *astuple, *type, *given, *given_offsets, *given_bounds, *stored_ms;
+    if (!PyArg_ParseTuple(args, "OOOOOO", &astuple, &type, &given, &given_offsets, &given_bounds,
+                          &stored_ms))
         return NULL;
-    Owned queue_ids = PySequence_Tuple(given[0]);
-    Owned offsets = PySequence_Tuple(given[1]);
-    Owned texts = PySequence_Tuple(given[2]);
-    Owned entries = PyList_New(0);
-    Number step = number_of(size);
+    Owned run = PyObject_CallFunctionObjArgs(astuple, given, NULL);
+    if (!run) return NULL;
+    Owned offsets = PySequence_Tuple(given_offsets);
+    Owned bounds = PySequence_Tuple(given_bounds);
+    Owned queue_ids = column_of(run, QUEUE_IDS);
+    Owned codes = column_of(run, TAGS_CODES);
+    Owned texts = column_of(run, TEXTS);
     if (PyErr_Occurred()) return NULL;
-    for (Size n = 0, count = PyTuple_Size(texts); n < count; n++) {
-        PyObject *queue_id = PyTuple_GetItem(queue_ids, n), *offset = PyTuple_GetItem(offsets, n);
-        Owned position = PyLong_FromLongLong(begin + n * step);
-        if (!queue_id || !offset || !position) return NULL;
-        PyObject *entry = named_tuple(type, PyTuple_Pack(9, topic, queue_id, offset, position, size,
-                                          code, stored_ms, sys_flag, PyTuple_GetItem(texts, n)));
-        if (!append(entries, entry)) return NULL;
+    Size count = PyTuple_Size(texts);
+    Owned entries = PyList_New(count);
+    Owned size = NULL;
+    PyObject *fields[] = {[TOPIC] = PyTuple_GetItem(run, RUN_TOPIC), [STORED_MS] = stored_ms,
+                          [SYS_FLAG] = PyTuple_GetItem(run, RUN_SYS_FLAG), [PROPERTIES] = NULL};
+    for (Number n = 0, begin = number_at(bounds, 0), last_size = 0; n < count; n++) {
+        Number end = number_at(bounds, n + 1);
+        if (!size || end - begin != last_size) {
+            Py_XDECREF(size);
+            fields[SIZE] = size = PyLong_FromLongLong(last_size = end - begin);
+        }
+        begin = end;
+        fields[QUEUE_ID] = PyTuple_GetItem(queue_ids, n);
+        fields[QUEUE_OFFSET] = PyTuple_GetItem(offsets, n);
+        fields[POSITION] = PyTuple_GetItem(bounds, n);
+        fields[TAGS_CODE] = PyTuple_GetItem(codes, n);
+        fields[PROPERTIES] = PyTuple_GetItem(texts, n);
+        PyObject *entry = PyErr_Occurred() ? NULL : blank_tuple(type, PROPERTIES + 1);
+        if (!entry) return NULL;
+        for (Size k = 0; k <= PROPERTIES; k++) PyTuple_SetItem(entry, k, Py_NewRef(fields[k]));
         PyObject_GC_UnTrack(entry); /* numbers and texts cannot be part of a cycle */
+        PyList_SetItem(entries, n, entry);
     }
-    return Py_NewRef(entries);
+    return PyErr_Occurred() ? NULL : Py_NewRef(entries);
 }
 
 static Number get_number(PyObject *object, int attribute) {
@@ -96,20 +151,28 @@ static PyObject *queue_of(PyObject *topics, PyObject *entry) {
     return queues ? PyDict_GetItemWithError(queues, queue_id) : NULL;
 }
 
-/* Adds units for as long as the entries continue this one queue; returns the next index. */
-static Size add_to(PyObject *queue, PyObject *topics, PyObject *entries, Size at) {
+/* Whether an entry has the very objects of another as its topic and queue id. */
+static bool is_beside(PyObject *entry, PyObject *other) {
+    return PyTuple_GetItem(entry, TOPIC) == PyTuple_GetItem(other, TOPIC)
+        && PyTuple_GetItem(entry, QUEUE_ID) == PyTuple_GetItem(other, QUEUE_ID);
+}
+
+/* Adds units for as long as the entries continue the queue of the first; returns the next index. */
+static Size add_to(PyObject *queue, PyObject *entries, Size at) {
     Owned buffer = PyObject_GetAttr(queue, attributes[A_BUFFER]);
     Number offset = get_number(queue, A_MAX_OFFSET), end = get_number(queue, A_PHYSICAL_END);
-    for (; at < PyList_Size(entries) && !PyErr_Occurred(); at++, offset++) {
+    uint8_t units[64 * UNIT_BYTES], *to = units;
+    PyObject *first = PyList_GetItem(entries, at);
+    for (Size count = PyList_Size(entries); at < count && to < units + sizeof units; at++, offset++) {
         PyObject *entry = PyList_GetItem(entries, at);
-        if (queue_of(topics, entry) != queue || number_at(entry, SYS_FLAG) & HIDDEN) break;
+        if (!is_beside(entry, first) || number_at(entry, SYS_FLAG) & HIDDEN) break;
         Number position = number_at(entry, POSITION), size = number_at(entry, SIZE);
         if (number_at(entry, QUEUE_OFFSET) != offset || position < end) break;
-        uint8_t *to = extend(buffer, UNIT_BYTES);
-        if (to) put(put(put(to, 8, position), 4, size), 8, number_at(entry, TAGS_CODE));
+        to = put(put(put(to, 8, position), 4, size), 8, number_at(entry, TAGS_CODE));
         end = position + size;
     }
-    if (!PyErr_Occurred() && set_number(queue, A_MAX_OFFSET, offset))
+    uint8_t *room = PyErr_Occurred() ? NULL : extend(buffer, to - units);
+    if (room && copy(room, (Span){units, to - units}) && set_number(queue, A_MAX_OFFSET, offset))
         set_number(queue, A_PHYSICAL_END, end);
     return at;
 }
@@ -126,7 +189,7 @@ FUNCTION(add_next_units) {
             continue;
         }
         Owned queue = Py_XNewRef(queue_of(topics, entry));
-        Size next = queue ? add_to(queue, topics, entries, at) : at;
+        Size next = queue ? add_to(queue, entries, at) : at;
         if (next == at || PyErr_Occurred() || PyObject_SetItem(dirty, queue, Py_None)) break;
         at = next;
     }
@@ -134,4 +197,4 @@ FUNCTION(add_next_units) {
 }
 
 PyMethodDef record_functions[] = {
-    EXPORT(run_records), EXPORT(run_entries), EXPORT(add_next_units), {0}};
+    EXPORT(run_size), EXPORT(run_records), EXPORT(run_entries), EXPORT(add_next_units), {0}};

@@ -1,150 +1,288 @@
-/* Cuts bursts and batches, and writes their answers: wire/sends/ and wire/records/batch.py. */
+/* Cuts bursts and batches, reads their properties, and writes their answers: wire/sends/ and
+   wire/records/batch.py. */
 
 #include "common.h"
 
-/* The columns of a Cut, and what a hole may hold (HoleKind). */
-enum { OPAQUES, QUEUE_IDS, BORN, KEYS, BODIES, SIGNATURES, UNREAD, HOLES_MAX = UNREAD + 3 };
-enum { ANY, LETTERS, BASE64, DIGITS, BINARY };
+/* As in wire/frames/command.py and wire/sends/pattern.py. */
+enum { JSON, ROCKETMQ, CBOR };
+enum { AS_TEXT, AS_DIGITS, AS_NUMBER, FIELDS_SIZE };
+enum { UNREAD = -1, HOLES_MAX = 16, HEAD_BYTES = 8, DIGITS_MAX = 18 };
 
+/* A pattern: `count` holes, and constant bytes before, between and after them. */
 typedef struct {
-    Size column, begin, end, kind;
-    Span low, high;
-} Hole;
+    Size serialize, count, columns[HOLES_MAX], kinds[HOLES_MAX];
+    Span constants[HOLES_MAX + 1];
+} Pattern;
 
-static bool is_made_of(Span value, Size kind) {
-    for (Size n = 0; n < value.size; n++) {
-        uint8_t byte = value.at[n];
-        bool is_digit = (uint8_t)(byte - '0') < 10, is_letter = (uint8_t)((byte | 32) - 'a') < 26;
-        bool is_sign = (byte == '+') | (byte == '/') | (byte == '=');
-        if (!(is_digit | (is_letter & (kind != DIGITS)) | (is_sign & (kind == BASE64))))
-            return false;
+/* False also for a pattern with too many holes, which is no error. */
+static bool read_pattern(PyObject *tuple, Size column_count, Pattern *pattern) {
+    pattern->count = PyTuple_Size(tuple) / 3;
+    if (PyErr_Occurred() || pattern->count > HOLES_MAX) return false;
+    pattern->serialize = number_at(tuple, 0);
+    pattern->constants[0] = span_at(tuple, 1);
+    for (Size n = 0; n < pattern->count; n++) {
+        pattern->columns[n] = number_at(tuple, 3 * n + 2);
+        pattern->kinds[n] = number_at(tuple, 3 * n + 3);
+        pattern->constants[n + 1] = span_at(tuple, 3 * n + 4);
+        if (pattern->columns[n] < UNREAD || pattern->columns[n] >= column_count)
+            return misuse("no pattern of a header");
     }
+    return !PyErr_Occurred();
+}
+
+/* -- values in a header; each reader takes its value from `rest`, or returns false -- */
+
+static bool take(Span *rest, uint64_t size, Span *taken) {
+    if (size > (uint64_t)rest->size) return false;
+    *taken = part(*rest, 0, size);
+    *rest = part(*rest, size, rest->size - size);
     return true;
 }
 
-static bool fits(const Hole *hole, Span value) {
-    if (hole->kind == ANY) return true;
-    if (hole->kind != BINARY && !is_made_of(value, hole->kind)) return false;
-    return memcmp(value.at, hole->low.at, hole->low.size) >= 0
-        && memcmp(value.at, hole->high.at, hole->high.size) <= 0;
+static bool take_these(Span *rest, Span constant) {
+    return begins(*rest, constant) && take(rest, constant.size, &constant);
 }
 
-static PyObject *value_of(const Hole *hole, Span value) {
-    if (hole->column != QUEUE_IDS && hole->column != BORN) return bytes_of(value);
-    if (hole->kind == BINARY) return PyLong_FromUnsignedLongLong(get(value.at, value.size));
-    uint64_t number = 0;
-    for (Size n = 0; n < value.size; n++) number = number * 10 + value.at[n] - '0';
-    return PyLong_FromUnsignedLongLong(number);
+static bool take_binary(Span *rest, Size width, uint64_t *number) {
+    Span bytes;
+    return take(rest, width, &bytes) && (*number = get(bytes.at, width), true);
 }
 
-/* Reads SendForm.pattern, and returns the number of its holes; 0 if it is not valid. */
-static Size read_holes(PyObject *pattern, Size frame_size, Hole *holes) {
-    Size count = PyTuple_Size(pattern) - 1, at = 0;
-    if (count < 1 || count > HOLES_MAX) return 0;
-    for (Size n = 0; n < count; n++) {
-        PyObject *row = PyTuple_GetItem(pattern, n + 1);
-        Hole hole = holes[n] = (Hole){number_at(row, 0), number_at(row, 1), number_at(row, 2),
-                                      number_at(row, 3), span_at(row, 4), span_at(row, 5)};
-        if (hole.column < 0 || hole.column > UNREAD || hole.begin < at || hole.end <= hole.begin
-            || hole.low.size > hole.end - hole.begin || hole.high.size != hole.low.size)
-            return 0;
-        at = hole.end;
+static bool take_cbor_head(Span *rest, int major, uint64_t *number) {
+    if (!take_binary(rest, 1, number) || *number >> 5 != (uint64_t)major) return false;
+    *number &= 31;
+    return *number < 24 || (*number < 28 && take_binary(rest, 1 << (*number - 24), number));
+}
+
+static bool take_digits(Span *rest, uint64_t *number) {
+    Size count = 0;
+    for (*number = 0; count < rest->size && (uint8_t)(rest->at[count] - '0') < 10; count++)
+        *number = *number * 10 + rest->at[count] - '0';
+    Span digits;
+    return count && count <= DIGITS_MAX && (count == 1 || *rest->at != '0')
+        && take(rest, count, &digits);
+}
+
+/* Knows the escapes that clients write for separators and punctuation. */
+static bool take_escape(Span *rest, uint8_t *byte) {
+    Span code;
+    if (take_these(rest, TEXT("u00"))) {
+        if (!take(rest, 2, &code)) return false;
+        uint8_t high = code.at[0] - '0', low = code.at[1] - '0', letter = (code.at[1] | 32) - 'a';
+        *byte = high << 4 | (low < 10 ? low : 10 + letter);
+        return high < 8 && (low < 10 || letter < 6);
     }
-    return at == frame_size && !PyErr_Occurred() ? count : 0;
+    return take(rest, 1, &code) && ((*byte = *code.at) == '"' || *byte == '\\' || *byte == '/');
 }
 
-static bool is_same_between(const Hole *holes, Size count, Span frame, Span sample) {
-    for (Size n = 0, at = 0; n < count; at = holes[n++].end)
-        if (memcmp(frame.at + at, sample.at + at, holes[n].begin - at)) return false;
+/* Writes the text without its escapes to `*room`, which has the size of the header. */
+static bool take_json_text(Span *rest, uint8_t **room, Span *text) {
+    if (!take_these(rest, TEXT("\""))) return false;
+    uint8_t *begin = *room, *to = begin;
+    for (Span next; take(rest, 1, &next) && *next.at >= ' '; to++) {
+        if (*next.at == '"') return *text = (Span){begin, to - begin}, *room = to, true;
+        if ((*to = *next.at) == '\\' && !take_escape(rest, to)) break;
+    }
+    return false;
+}
+
+static bool take_text(Span *rest, Size serialize, uint8_t **room, Span *text) {
+    uint64_t size;
+    if (serialize == JSON) return take_json_text(rest, room, text);
+    return (serialize == CBOR ? take_cbor_head(rest, 3, &size) : take_binary(rest, 4, &size))
+        && take(rest, size, text);
+}
+
+static bool take_number(Span *rest, Size serialize, uint64_t *number) {
+    if (serialize == JSON) return take_digits(rest, number);
+    if (serialize == CBOR) return take_cbor_head(rest, 0, number) && *number < 1000000000000000000;
+    return take_binary(rest, 4, number) && (*number = (int32_t)*number, true);
+}
+
+static bool is_utf8(Span text) {
+    uint8_t bits = 0;
+    for (Size n = 0; n < text.size; n++) bits |= text.at[n];
+    if (bits < 128) return true;
+    Owned decoded = PyUnicode_DecodeUTF8((const char *)text.at, text.size, NULL);
+    if (!decoded) PyErr_Clear();
+    return decoded;
+}
+
+/* -- bursts -- */
+
+enum { OPAQUE, QUEUE, BORN, TEXTS, SIGNATURE, BODY, SEND_COLUMNS, ROOM_BYTES = 4096 };
+
+typedef struct {
+    uint64_t numbers[SEND_COLUMNS];
+    Span texts[SEND_COLUMNS];
+    uint8_t room[ROOM_BYTES];
+} Send;
+
+static bool take_hole(Span *rest, Size serialize, Size kind, uint8_t **room, uint64_t *number,
+                      Span *text) {
+    if (kind == FIELDS_SIZE) return take_binary(rest, 4, number) && *number == (uint64_t)rest->size;
+    if (kind == AS_NUMBER) return take_number(rest, serialize, number);
+    /* An empty value counts as a missing one in a ROCKETMQ header. */
+    if (!take_text(rest, serialize, room, text) || !text->size) return false;
+    Span digits = *text;
+    return kind == AS_TEXT ? is_utf8(*text) : take_digits(&digits, number) && !digits.size;
+}
+
+/* Takes a whole frame of this pattern from `frames`. */
+static bool take_send(Span *frames, const Pattern *pattern, Size body_max, Send *send) {
+    Span all = *frames, frame, header, unread;
+    uint64_t total, word, ignored;
+    if (!take_binary(&all, 4, &total) || !take(&all, total, &frame)
+        || !take_binary(&frame, 4, &word) || word >> 24 != (uint64_t)pattern->serialize
+        || !take(&frame, word & 0xFFFFFF, &header) || header.size > ROOM_BYTES || !frame.size
+        || frame.size > body_max || !take_these(&header, pattern->constants[0]))
+        return false;
+    uint8_t *room = send->room;
+    for (Size column = 0; column < SEND_COLUMNS; column++)
+        send->numbers[column] = 0, send->texts[column] = TEXT("");
+    for (Size n = 0; n < pattern->count; n++) {
+        Size column = pattern->columns[n];
+        if (!take_hole(&header, pattern->serialize, pattern->kinds[n], &room,
+                       column == UNREAD ? &ignored : send->numbers + column,
+                       column == UNREAD ? &unread : send->texts + column)
+            || !take_these(&header, pattern->constants[n + 1]))
+            return false;
+    }
+    if (header.size || (Number)send->numbers[OPAQUE] > INT32_MAX) return false;
+    send->texts[BODY] = frame;
+    *frames = all;
     return true;
 }
 
 FUNCTION(cut_frames) {
-    PyObject *type, *form;
+    PyObject *type, *forms;
     Viewed data = {0};
-    Size count_max, at;
-    if (!PyArg_ParseTuple(args, "OnOy*n", &type, &count_max, &form, &data, &at)) return NULL;
-    Owned pattern = PyObject_GetAttr(form, attributes[A_PATTERN]);
-    if (!pattern) return NULL;
-    Hole holes[HOLES_MAX];
-    Span sample = span_at(pattern, 0), all = {data.buf, data.len};
-    Size size = sample.size, hole_count = read_holes(pattern, size, holes), count = 0;
-    if (!hole_count || at < 0) return misuse("no pattern of a frame");
-    while (count < count_max && all.size - at >= (count + 1) * size
-           && is_same_between(holes, hole_count, part(all, at + count * size, size), sample))
-        count++;
-    if (!count) Py_RETURN_NONE;
-    Owned fields = Py_BuildValue("n[][][][][][]", count * size);
-    if (!fields) return NULL;
-    for (Hole *hole = holes; hole < holes + hole_count; hole++) {
-        if (hole->column == UNREAD) continue;
-        PyObject *column = PyTuple_GetItem(fields, 1 + hole->column);
-        for (Size n = 0; n < count; n++) {
-            Span value = part(all, at + n * size + hole->begin, hole->end - hole->begin);
-            if (!fits(hole, value)) Py_RETURN_NONE;
-            if (!append(column, value_of(hole, value))) return NULL;
-        }
+    Size count_max, header_max, body_max, at;
+    if (!PyArg_ParseTuple(args, "OnnnO!y*n", &type, &count_max, &header_max, &body_max,
+                          &PyList_Type, &forms, &data, &at))
+        return NULL;
+    if (at < 0 || at > data.len || header_max != ROOM_BYTES) return misuse("no place of a frame");
+    Span rest = part((Span){data.buf, data.len}, at, data.len - at);
+    Pattern pattern;
+    Send send;
+    for (Size n = 0; n < PyList_Size(forms) && !PyErr_Occurred(); n++) {
+        Owned form = Py_NewRef(PyList_GetItem(forms, n));
+        Owned tuple = PyObject_GetAttr(form, attributes[A_PATTERN]);
+        if (!tuple || !read_pattern(tuple, BODY, &pattern)
+            || !take_send(&rest, &pattern, body_max, &send))
+            continue;
+        Owned cut = blank_tuple(type, 2 + SEND_COLUMNS);
+        if (!cut) return NULL;
+        PyObject *columns[SEND_COLUMNS];
+        for (Size k = 0; k < SEND_COLUMNS; k++) PyTuple_SetItem(cut, 2 + k, columns[k] = PyList_New(0));
+        do
+            for (Size k = 0; k < SEND_COLUMNS; k++)
+                if (!append(columns[k], k < TEXTS ? PyLong_FromLongLong(send.numbers[k])
+                                                  : bytes_of(send.texts[k])))
+                    return NULL;
+        while (--count_max > 0 && take_send(&rest, &pattern, body_max, &send));
+        PyTuple_SetItem(cut, 0, Py_NewRef(form));
+        PyTuple_SetItem(cut, 1, PyLong_FromSsize_t(data.len - at - rest.size));
+        return PyErr_Occurred() ? NULL : Py_NewRef(cut);
     }
-    return named_tuple(type, Py_NewRef(fields));
+    return PyErr_Occurred() ? NULL : Py_NewRef(Py_None);
 }
 
 FUNCTION(cut_batch) {
-    enum { FLAG_AT = 12, BODY_AT = 20, OVERHEAD = 22 };
-    Span all;
+    PyObject *plainly, *given;
     Size count_max;
-    if (!PyArg_ParseTuple(args, "ny#", &count_max, &all.at, &all.size)) return NULL;
-    if (all.size < OVERHEAD) Py_RETURN_NONE;
-    Size body_size = (int32_t)get(all.at + BODY_AT - 4, 4);
-    if (body_size <= 0 || body_size > all.size - OVERHEAD) Py_RETURN_NONE;
-    Size middle = BODY_AT + body_size, properties_size = (int16_t)get(all.at + middle, 2);
-    Size size = OVERHEAD + body_size + properties_size;
-    if (properties_size < 0 || all.size % size || all.size / size > count_max) Py_RETURN_NONE;
+    if (!PyArg_ParseTuple(args, "OnS", &plainly, &count_max, &given)) return NULL;
+    Owned flags = PyList_New(0);
     Owned bodies = PyList_New(0);
     Owned properties = PyList_New(0);
-    for (Size at = 0; at < all.size; at += size) {
-        if (memcmp(all.at + at + FLAG_AT, all.at + FLAG_AT, 8)
-            || memcmp(all.at + at + middle, all.at + middle, 2))
-            Py_RETURN_NONE;
-        if (!append(bodies, bytes_of(part(all, at + BODY_AT, body_size)))
-            || !append(properties, bytes_of(part(all, at + middle + 2, properties_size))))
+    Span rest = span_of(given), unread, body, text;
+    for (uint64_t flag, size; rest.size;) {
+        if (count_max-- <= 0 || !take(&rest, 12, &unread) || !take_binary(&rest, 4, &flag)
+            || !take_binary(&rest, 4, &size) || !take(&rest, size, &body)
+            || !take_binary(&rest, 2, &size) || size > INT16_MAX || !take(&rest, size, &text))
+            return PyObject_CallFunctionObjArgs(plainly, given, NULL);
+        if (!append(flags, PyLong_FromLong((int32_t)flag)) || !append(bodies, bytes_of(body))
+            || !append(properties, bytes_of(text)))
             return NULL;
     }
-    return Py_BuildValue("iOO", (int32_t)get(all.at + FLAG_AT, 4), bodies, properties);
+    return PyErr_Occurred() ? NULL : PyTuple_Pack(3, flags, bodies, properties);
 }
 
-FUNCTION(around_keys) {
-    PyObject *sequence;
-    Size begin, end;
-    Span before, after;
-    if (!PyArg_ParseTuple(args, "Onny#y#", &sequence, &begin, &end, &before.at, &before.size,
-                          &after.at, &after.size))
-        return NULL;
-    Owned raws = PySequence_Tuple(sequence);
-    Owned stored = PyList_New(0);
-    if (!raws) return NULL;
-    Span first = span_at(raws, 0);
-    if (begin < 0 || end <= begin || end > first.size) return misuse("a key outside its text");
-    for (Size n = 0, count = PyTuple_Size(raws); n < count; n++) {
-        Span raw = span_at(raws, n);
-        if (raw.size != first.size) return misuse("properties of several sizes");
-        Span key = part(raw, begin, end - begin);
-        if (memcmp(raw.at, first.at, begin) || memcmp(raw.at + end, first.at + end, raw.size - end)
-            || !is_made_of(key, LETTERS))
-            Py_RETURN_NONE;
-        uint8_t *to;
-        if (!append(stored, blank(before.size + key.size + after.size, &to))) return NULL;
-        copy(copy(copy(to, before), key), after);
+/* -- properties -- */
+
+enum { NOTICED_MAX = 16 };
+
+static bool is_alphanumeric(Span text) {
+    uint8_t others = !text.size;
+    for (Size n = 0; n < text.size; n++)
+        others |= ((uint8_t)(text.at[n] - '0') >= 10) & ((uint8_t)((text.at[n] | 32) - 'a') >= 26);
+    return !others;
+}
+
+static bool is_same(Span one, Span other) { return one.size == other.size && begins(one, other); }
+
+static bool is_plain(Span rest, const Span *noticed, Size count, Span *key, Span *tags) {
+    *key = *tags = TEXT("");
+    while (rest.size) {
+        Span pair = split(&rest, 2), value = pair, name = split(&value, 1);
+        if (!name.size || !value.size || memchr(value.at, 1, value.size)) return false;
+        if (is_same(name, TEXT("WAIT")) && !is_same(value, TEXT("true"))) return false;
+        if (is_same(name, TEXT("UNIQ_KEY"))) *key = value;
+        if (is_same(name, TEXT("TAGS"))) *tags = value;
+        for (Size n = 0; n < count; n++)
+            if (*pair.at == *noticed[n].at && begins(pair, noticed[n])) return false;
     }
-    return Py_XNewRef(stored);
+    return is_alphanumeric(*key);
+}
+
+FUNCTION(plain_properties) {
+    PyObject *type, *tags_code_of, *sequence, *beginnings;
+    Size size_max;
+    Span added, noticed[NOTICED_MAX], key, tags, last_tags = TEXT("");
+    if (!PyArg_ParseTuple(args, "OOnOO!y#", &type, &tags_code_of, &size_max, &sequence,
+                          &PyTuple_Type, &beginnings, &added.at, &added.size))
+        return NULL;
+    Size noticed_count = PyTuple_Size(beginnings);
+    if (noticed_count > NOTICED_MAX) return misuse("too many noticed names");
+    for (Size n = 0; n < noticed_count; n++) noticed[n] = span_at(beginnings, n);
+    Owned raws = PySequence_Tuple(sequence);
+    Size count = raws ? PyTuple_Size(raws) : 0;
+    Owned stored = PyList_New(count);
+    Owned codes = PyList_New(count);
+    Owned keys = PyList_New(count);
+    Owned code = PyLong_FromLong(0);
+    for (Size n = 0; n < count && !PyErr_Occurred(); n++) {
+        Span raw = span_at(raws, n);
+        if (PyErr_Occurred()) return NULL;
+        Span end = raw.size && raw.at[raw.size - 1] == 2 ? TEXT("") : TEXT("\x02");
+        Size size = raw.size + end.size + added.size;
+        if (size > size_max || !is_plain(raw, noticed, noticed_count, &key, &tags)) Py_RETURN_NONE;
+        if (!is_same(tags, last_tags)) {
+            Py_DECREF(code);
+            code = tags.size ? PyObject_CallFunction(tags_code_of, "y#", tags.at, tags.size)
+                             : PyLong_FromLong(0);
+            last_tags = tags;
+        }
+        uint8_t *to;
+        PyObject *whole = code ? blank(size, &to) : NULL;
+        if (!whole) return NULL;
+        copy(copy(copy(to, raw), end), added);
+        PyList_SetItem(stored, n, whole);
+        PyList_SetItem(codes, n, Py_NewRef(code));
+        PyList_SetItem(keys, n, bytes_of(key));
+    }
+    return PyErr_Occurred() ? NULL : named_tuple(type, PyTuple_Pack(3, stored, codes, keys));
 }
 
 /* -- answers -- */
 
-enum { HEX_DIGITS = 16, DECIMAL_MAX = 20, VALUES_MAX = 6 };
+enum { POSITIONS = 1, KEYS = 4, REPLY_COLUMNS = 6, HEX_DIGITS = 16, DECIMAL_MAX = 20 };
+enum { PREFIX_MAX = 40, VALUE_MAX = 1024, CONSTANTS_MAX = 1024, VALUE_HEAD_MAX = 4 };
 
-static void message_id(uint8_t *to, Span prefix, uint64_t position) {
+static uint8_t *put_message_id(uint8_t *to, Span prefix, uint64_t position) {
     uint8_t *digits = copy(to, prefix);
     for (int n = HEX_DIGITS; n--; position >>= 4) digits[n] = "0123456789ABCDEF"[position & 15];
+    return digits + HEX_DIGITS;
 }
 
 static Span decimal(uint8_t room[DECIMAL_MAX], uint64_t number) {
@@ -156,69 +294,88 @@ static Span decimal(uint8_t room[DECIMAL_MAX], uint64_t number) {
 
 FUNCTION(message_ids) {
     Span prefix;
-    Number position, size;
-    Size count;
-    if (!PyArg_ParseTuple(args, "y#LLn", &prefix.at, &prefix.size, &position, &size, &count))
-        return NULL;
-    Owned ids = PyList_New(0);
-    for (Size n = 0; n < count; n++) {
-        uint8_t *to;
-        if (!append(ids, blank(prefix.size + HEX_DIGITS, &to))) return NULL;
-        message_id(to, prefix, position + n * size);
-    }
-    return Py_XNewRef(ids);
+    PyObject *sequence;
+    if (!PyArg_ParseTuple(args, "y#O", &prefix.at, &prefix.size, &sequence)) return NULL;
+    Owned positions = PySequence_Tuple(sequence);
+    Size count = positions ? PyTuple_Size(positions) : 0, size = prefix.size + HEX_DIGITS + 1;
+    uint8_t *ids;
+    Owned room = positions ? blank(count * size, &ids) : NULL;
+    for (Size n = 0; room && n < count; n++)
+        *put_message_id(ids + n * size, prefix, number_at(positions, n)) = ',';
+    return PyErr_Occurred() ? NULL : PyUnicode_DecodeUTF8((char *)ids, count * size - !!count, NULL);
 }
 
-/* Joins the pieces of a layout: constant bytes, and between them the numbers of values. */
-static PyObject *fill(PyObject *layout, const Span *values, Size value_count) {
-    Span spans[2 * VALUES_MAX + 1];
-    PyObject *pieces = PyTuple_GetItem(layout, 1);
-    Size count = 2 * value_count + 1, size = 0;
-    for (Size n = 0; pieces && n < count; n++) {
-        Number column = n % 2 ? number_at(pieces, n) : 0;
-        if (column < 0 || column >= value_count) return misuse("no layout of a reply");
-        spans[n] = n % 2 ? values[column] : span_at(pieces, n);
-        size += spans[n].size;
-    }
-    uint8_t *to;
-    PyObject *reply = pieces && !PyErr_Occurred() ? blank(size, &to) : NULL;
-    for (Size n = 0; reply && n < count; n++) to = copy(to, spans[n]);
-    return reply;
+static uint8_t *put_cbor_head(uint8_t *to, int major, uint32_t number) {
+    if (number < 24) return put(to, 1, major << 5 | number);
+    int shift = (number > 0xFF) + (number > 0xFFFF);
+    return put(put(to, 1, major << 5 | (24 + shift)), 1 << shift, number);
 }
 
-static PyObject *layout_for(PyObject *layout_of, const Span *values, Size count) {
-    Owned sizes = PyTuple_New(count);
-    for (Size n = 0; sizes && n < count; n++)
-        PyTuple_SetItem(sizes, n, PyLong_FromSsize_t(values[n].size));
-    return PyErr_Occurred() ? NULL : PyObject_CallFunctionObjArgs(layout_of, sizes, NULL);
+/* The two writers return NULL for a value that they leave to Python. */
+static uint8_t *put_text(uint8_t *to, Size serialize, Span text) {
+    uint8_t odd = !text.size || text.size > VALUE_MAX;
+    for (Size n = 0; n < text.size; n++)
+        odd |= ((uint8_t)(text.at[n] - ' ') >= 95) | (text.at[n] == '"') | (text.at[n] == '\\');
+    if (odd) return NULL;
+    if (serialize == JSON) return put(copy(put(to, 1, '"'), text), 1, '"');
+    return copy(serialize == CBOR ? put_cbor_head(to, 3, text.size) : put(to, 4, text.size), text);
+}
+
+static uint8_t *put_opaque(uint8_t *to, Size serialize, Number opaque) {
+    uint8_t digits[DECIMAL_MAX];
+    if (serialize == ROCKETMQ) return put(to, 4, opaque);
+    if (opaque < 0 || opaque > INT32_MAX) return NULL;
+    return serialize == JSON ? copy(to, decimal(digits, opaque)) : put_cbor_head(to, 0, opaque);
+}
+
+/* Writes the whole frame of row `row`, and returns its end. */
+static uint8_t *put_reply(uint8_t *frame, const Pattern *pattern, Span prefix, PyObject **columns,
+                          Size row) {
+    uint8_t *to = copy(frame + HEAD_BYTES, pattern->constants[0]), *fields = NULL;
+    uint8_t room[PREFIX_MAX + HEX_DIGITS];
+    for (Size n = 0; n < pattern->count; n++) {
+        Size column = pattern->columns[n], serialize = pattern->serialize;
+        if (column == UNREAD) fields = to += 4;
+        else if (column == OPAQUE) to = put_opaque(to, serialize, number_at(columns[column], row));
+        else if (column >= KEYS) to = put_text(to, serialize, span_at(columns[column], row));
+        else if (column == POSITIONS) {
+            uint8_t *end = put_message_id(room, prefix, number_at(columns[column], row));
+            to = put_text(to, serialize, (Span){room, end - room});
+        } else to = put_text(to, serialize, decimal(room, number_at(columns[column], row)));
+        if (!to) return NULL;
+        to = copy(to, pattern->constants[n + 1]);
+    }
+    if (fields) put(fields - 4, 4, to - fields);
+    put(put(frame, 4, to - frame - 4), 4, pattern->serialize << 24 | (to - frame - HEAD_BYTES));
+    return to;
 }
 
 FUNCTION(encode_replies) {
-    enum { QUEUE = 2, OFFSET = 3 };
-    PyObject *layout_of, *given;
-    if (!PyArg_ParseTuple(args, "OO!", &layout_of, &PyList_Type, &given)) return NULL;
-    Size width = PyList_Size(given);
-    if (width <= OFFSET || width > VALUES_MAX) return misuse("no columns of replies");
+    PyObject *plainly, *form, *given, *columns[REPLY_COLUMNS];
+    Span prefix;
+    if (!PyArg_ParseTuple(args, "OO!y#O!", &plainly, &PyTuple_Type, &form, &prefix.at, &prefix.size,
+                          &PyTuple_Type, &given))
+        return NULL;
+    Size width = PyTuple_Size(given), constant_size = 0;
+    Pattern pattern;
+    if (width <= KEYS || width > REPLY_COLUMNS || prefix.size > PREFIX_MAX || !PyTuple_Size(form)
+        || !read_pattern(PyTuple_GetItem(form, 0), width, &pattern))
+        return misuse("no columns of replies");
+    for (Size n = 0; n <= pattern.count; n++) constant_size += pattern.constants[n].size;
     Owned kept = PyList_New(0);
-    PyObject *columns[VALUES_MAX];
     for (Size k = 0; k < width; k++)
-        if (!append(kept, columns[k] = PySequence_Tuple(PyList_GetItem(given, k)))) return NULL;
+        if (!append(kept, columns[k] = PySequence_Tuple(PyTuple_GetItem(given, k)))) return NULL;
     Owned replies = PyList_New(0);
-    Owned layout = NULL;
-    Span values[VALUES_MAX] = {0};
-    uint8_t digits[VALUES_MAX][DECIMAL_MAX];
+    uint8_t frame[HEAD_BYTES + CONSTANTS_MAX + HOLES_MAX * (VALUE_HEAD_MAX + VALUE_MAX)];
     for (Size n = 0, count = PyTuple_Size(columns[0]); n < count; n++) {
-        for (Size k = 0; k < width; k++) {
-            Span value = k == QUEUE || k == OFFSET ? decimal(digits[k], number_at(columns[k], n))
-                                                   : span_at(columns[k], n);
-            if (value.size != values[k].size) Py_CLEAR(layout);
-            values[k] = value;
-        }
-        if (!layout && !(layout = layout_for(layout_of, values, width))) return NULL;
-        if (!append(replies, fill(layout, values, width))) return NULL;
+        uint8_t *end = constant_size > CONSTANTS_MAX ? NULL
+                                                     : put_reply(frame, &pattern, prefix, columns, n);
+        if (PyErr_Occurred()) return NULL;
+        if (!end) return PyObject_CallFunction(plainly, "Oy#O", form, prefix.at, prefix.size, given);
+        if (!append(replies, bytes_of((Span){frame, end - frame}))) return NULL;
     }
     return Py_XNewRef(replies);
 }
 
-PyMethodDef send_functions[] = {EXPORT(cut_frames),  EXPORT(cut_batch),      EXPORT(around_keys),
+PyMethodDef send_functions[] = {EXPORT(cut_frames),  EXPORT(cut_batch),      EXPORT(plain_properties),
                                 EXPORT(message_ids), EXPORT(encode_replies), {0}};

@@ -5,10 +5,14 @@ field by field, so that queues and index are the same either way.
 """
 
 from collections.abc import Sequence
-from itertools import count, repeat
+from itertools import repeat
+from operator import sub
 from typing import NamedTuple
 
+from msgspec.structs import astuple
+
 from broker_trio.native import compiled
+from broker_trio.wire.records.burst_records import MessageRun
 
 
 class Entry(NamedTuple):
@@ -35,21 +39,14 @@ class Appended(NamedTuple):
     next_physical_offset: int  # the record's end: it is durable when the log is flushed up to there
 
 
-@compiled(Entry)
+@compiled(astuple, Entry)
 def run_entries(
-    topic: str,
-    queue_ids: Sequence[int],
-    queue_offsets: Sequence[int],
-    begin: int,
-    size: int,
-    tags_code: int,
-    store_timestamp_ms: int,
-    sys_flag: int,
-    properties: Sequence[bytes],
+    run: MessageRun, queue_offsets: Sequence[int], bounds: Sequence[int], store_timestamp_ms: int
 ) -> list[Entry]:
-    """The entries of adjacent records of one size, from the physical offset `begin` on."""
+    """The entries of a run whose record n lies from `bounds[n]` to `bounds[n + 1]`."""
     fields = zip(
-        repeat(topic), queue_ids, queue_offsets, count(begin, size), repeat(size),
-        repeat(tags_code), repeat(store_timestamp_ms), repeat(sys_flag), properties, strict=False,
+        repeat(run.topic), run.queue_ids, queue_offsets, bounds, map(sub, bounds[1:], bounds),
+        run.tags_codes, repeat(store_timestamp_ms), repeat(run.sys_flag), run.properties,
+        strict=False,
     )  # fmt: skip
     return list(map(tuple.__new__, repeat(Entry), fields))

@@ -24,7 +24,7 @@ from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.dispatcher import Arrival, LogDispatcher
 from broker_trio.store.index.index import Index
-from broker_trio.store.log.appender import Appender, BatchItem, Draft
+from broker_trio.store.log.appender import Appender, Draft
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.log.flush import Flusher
 from broker_trio.store.log.reader import StoreReader
@@ -38,7 +38,7 @@ from broker_trio.store.retention import Retention
 from broker_trio.store.stats import StoreStats
 from broker_trio.store.troubles import Troubles
 
-__all__ = ["BatchItem", "Draft", "Recovered", "Store"]
+__all__ = ["Draft", "Recovered", "Store"]
 
 
 @final

@@ -11,7 +11,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
-from typing import Final, Literal, Protocol, Self, final
+from typing import Any, Final, Literal, Protocol, Self, final
+
+import msgspec
 
 from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.config import BrokerConfig, HttpSection, TopicsSection
@@ -26,7 +28,9 @@ from broker_trio.remoting.client import ByteStream
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.store.config import KIB, MIB, StoreConfig
 from broker_trio.store.entry import Appended
-from broker_trio.store.store import BatchItem, Draft, Store
+from broker_trio.store.log.appender import AppendedRun
+from broker_trio.store.store import Draft, Store
+from broker_trio.wire.records.burst_records import MessageRun
 from broker_trio.wire.records.record import decode_record
 
 App = BrokerApp | NameserverApp
@@ -288,7 +292,7 @@ class Duplicates:
     def plant(self, store: Store) -> None:
         """Wrap the append methods of a store that has just been opened."""
         appender = store.appender
-        append, append_batch = appender.append, appender.append_batch
+        append, append_run = appender.append, appender.append_run
 
         def append_twice(draft: Draft) -> Appended:
             if self.left > 0 and draft.properties:  # the progress of timers has none
@@ -296,11 +300,24 @@ class Duplicates:
                 append(draft)
             return append(draft)
 
-        def append_batch_twice(draft: Draft, items: Sequence[BatchItem]) -> list[Appended]:
+        def append_batch_twice(run: MessageRun) -> AppendedRun:
             if self.left > 0:
                 self.left -= 1
-                append_batch(draft, items)
-            return append_batch(draft, items)
+                append_run(run)
+            return append_run(run)
+
+        def append_burst_twice(run: MessageRun) -> AppendedRun:
+            if count := min(self.left, len(run.bodies)):
+                self.left -= count
+                fields = msgspec.structs.astuple(run)
+                append_run(MessageRun(*(_first(count, field) for field in fields)))
+            return append_run(run)
 
         appender.append = append_twice  # type: ignore[method-assign]
+        appender.append_run = append_burst_twice  # type: ignore[method-assign]
         appender.append_batch = append_batch_twice  # type: ignore[method-assign]
+
+
+def _first(count: int, field: Any) -> Any:
+    """The first items of a column of a `MessageRun`; its other fields stay as they are."""
+    return field[:count] if isinstance(field, list | tuple) else field

@@ -58,7 +58,15 @@ def unique_key(number):
     return f"FD00000000000000000000000000000A2A9F18B4AAC2332{number >> 16:05X}{number & 0xFFFF:04X}"
 
 
-def send_frame(number, batch, serialize):
+def message(number, varied):
+    """Body and properties. Varied ones have 64 to 192 bytes, and their own KEYS."""
+    keys, body = (
+        (f"KEYS\x01order-{number}\x02", b"x" * (64 + number % 129)) if varied else ("", BODY)
+    )
+    return body, f"{keys}UNIQ_KEY\x01{unique_key(number)}\x02WAIT\x01true\x02"
+
+
+def send_frame(number, batch, serialize, varied=False):
     """One SEND_MESSAGE_V2, or one SEND_BATCH_MESSAGE of `batch` messages."""
     typed = serialize is Serialize.CBOR  # as our own client writes it
     fields = {
@@ -67,17 +75,12 @@ def send_frame(number, batch, serialize):
     }  # fmt: skip
     if typed:
         fields |= {name: int(fields[name]) for name in "defghj"} | {"k": False}
+    body, fields["i"] = message(number, varied)
     if batch == 1:
-        fields |= {"i": f"UNIQ_KEY\x01{unique_key(number)}\x02WAIT\x01true\x02"}
         fields |= {"m": False if typed else "false"}
-        return encode(Command(310, number, 0, fields, BODY, serialize=serialize))
-    items = [
-        BatchItem(
-            0, BODY, f"UNIQ_KEY\x01{unique_key(number * batch + i)}\x02WAIT\x01true\x02".encode()
-        )
-        for i in range(batch)
-    ]
-    fields |= {"i": f"UNIQ_KEY\x01{unique_key(number)}\x02WAIT\x01true\x02"}
+        return encode(Command(310, number, 0, fields, body, serialize=serialize))
+    messages = [message(number * batch + n, varied) for n in range(batch)]
+    items = [BatchItem(0, body, properties.encode()) for body, properties in messages]
     fields |= {"m": True if typed else "true"}
     return encode(Command(320, number, 0, fields, encode_batch(items), serialize=serialize))
 
@@ -161,7 +164,9 @@ async def drive(parts, store, options, serialize):
     reads = []
     for start in range(0, options.count // options.batch, frames_a_read):
         numbers = range(start, start + frames_a_read)
-        reads.append(b"".join(send_frame(n, options.batch, serialize) for n in numbers))
+        reads.append(
+            b"".join(send_frame(n, options.batch, serialize, options.varied) for n in numbers)
+        )
     messages = len(reads) * frames_a_read * options.batch
     half = len(reads) // 2
     for data in reads[: half // 4]:
@@ -213,6 +218,7 @@ def main():
     parser.add_argument("--codec", choices=["ROCKETMQ", "JSON", "CBOR"], default="ROCKETMQ")
     parser.add_argument("--mode", choices=["memory", "disk", "pair"], default="memory")
     parser.add_argument("--alone", action="store_true", help="no bursts: one by one")
+    parser.add_argument("--varied", action="store_true", help="each has its own size and KEYS")
     parser.add_argument("--top", type=int, default=30)
     parser.add_argument("--dir", help="a folder on the file system to measure")
     parser.add_argument("--json", action="store_true")

@@ -13,7 +13,7 @@ from broker_trio.sim.scenarios.access.secured import ADMIN, APP, acl_command, us
 from broker_trio.wire.access import rows
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import decode_header, encode
-from broker_trio.wire.sends.burst import form_of
+from broker_trio.wire.sends.burst import cut_frames, form_of
 from tests.fuzz.mutate import hunt, mutate
 from tests.simulated import simulated
 from tests.unit.access.rig import AS_ADMIN, AS_APP, Line, pull, send, started
@@ -60,8 +60,8 @@ async def test_a_mutated_frame_is_served_only_with_its_signature_and_right(world
             end = 8 + int.from_bytes(frame[5:8])
             header = mutate(rng, frame[8:end], frames)
             frame = frame[:5] + len(header).to_bytes(3) + header + frame[end:]
-        cut = forms[frame[4]].cut(frame, 0)
-        in_burst = bool(cut and gate.sender_of_burst(session, forms[frame[4]], cut))
+        cut = cut_frames(forms, frame, 0)
+        in_burst = bool(cut and gate.sender_of_burst(session, cut))
         try:
             singly = dispatcher.dispatch(Request(session, command_in(frame), 0, print)) is success
         except RemoteProtocolError:

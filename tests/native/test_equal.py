@@ -3,7 +3,6 @@
 import os
 import re
 import struct
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -11,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from broker_trio import native
+from broker_trio.broker.produce.properties import NOTICED
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.sql.matching import matcher, verdict_of
 from broker_trio.store.entry import Entry, run_entries
@@ -25,18 +25,18 @@ from broker_trio.store.queues.units import UNIT
 from broker_trio.wire.frames.binary_header import decode_entries, encode_entries
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode
-from broker_trio.wire.records.batch import around_keys, cut_batch, encode_batch
-from broker_trio.wire.records.burst_records import run_records
+from broker_trio.wire.records.batch import cut_batch, encode_batch
+from broker_trio.wire.records.burst_records import MessageRun, run_records, run_size
 from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.records.record import (
     read_record,
     record_parts,
     seal,
-    topic_field,
     with_crc_property,
 )
 from broker_trio.wire.sends.burst import BURST_MAX, cut_frames, form_of
-from broker_trio.wire.sends.burst_replies import _layout, encode_replies, message_ids
+from broker_trio.wire.sends.burst_replies import encode_replies, message_ids, reply_form
+from broker_trio.wire.sends.plain import plain_properties
 from broker_trio.wire.sends.reply import SendSuffix
 
 pytestmark = pytest.mark.skipif(
@@ -104,29 +104,49 @@ def test_damaged_header_fields():
         same(decode_entries, data, 0, len(data))
 
 
-def send(serialize, opaque, queue_id=12, born_ms=1_795_406_085_767):
+def send(serialize, opaque, queue_id=12, born_ms=1_795_406_085_767, keys='ü/"', body=b"body"):
     number = int if serialize is Serialize.CBOR else str
     ext = {"b": "T", "e": number(queue_id), "g": number(born_ms), "Signature": "a+/0="}
-    ext["i"] = "UNIQ_KEY\x01AB12\x02"
-    return encode(Command(310, opaque, 0, ext, b"body", serialize=serialize))
+    ext["i"] = f"UNIQ_KEY\x01AB12\x02KEYS\x01{keys}\x02"
+    return encode(Command(310, opaque, 0, ext, body, serialize=serialize))
 
 
-@given(
-    st.sampled_from(Serialize), I32, st.integers(0, 70_000), OFFSET, st.sampled_from((1, 5, 300))
+SEND = st.tuples(
+    st.integers(0, 2**31 - 1),
+    st.integers(0, 70_000),
+    st.integers(0, 10**18 - 1),
+    st.text(st.characters(codec="utf-8", exclude_characters="\b\t\n\f\r"), max_size=300),
+    st.binary(min_size=1),
 )
-def test_bursts(serialize, opaque, queue_id, born_ms, count):
-    frame = send(serialize, opaque, queue_id, born_ms)
-    if form := form_of(frame, 0):
-        cut = same(cut_frames, form, bytearray(b"x" + frame * count + frame[:-1]), 1)
-        assert cut.born_timestamps_ms == [born_ms] * min(count, BURST_MAX)
+
+
+@given(st.sampled_from(Serialize), st.lists(SEND, min_size=1, max_size=5), st.sampled_from((1, 99)))
+def test_bursts(serialize, sends, times):
+    """Each varying value may have any size, and the form may come from any frame."""
+    frames = [send(serialize, *one) for one in sends] * times
+    forms = [form_of(send(other, 7).replace(b"T", b"U", 1), 0) for other in Serialize]
+    forms = [*filter(None, forms), form_of(frames[-1], 0)]
+    cut = same(cut_frames, forms, bytearray(b"x" + b"".join(frames) + frames[0][:-1]), 1)
+    assert cut.form is forms[-1]
+    assert cut.born_timestamps_ms == ([one[2] for one in sends] * times)[:BURST_MAX]
 
 
 @pytest.mark.parametrize("serialize", Serialize)
 def test_damaged_bursts(serialize):
+    """C may leave a frame to the general decoder, but never reads one in another way."""
     first = send(serialize, 300)
-    form, both = form_of(first, 0), first + send(serialize, 301)
-    cuts = [same(cut_frames, form, data, 0) for data in damaged(both, len(first))]
-    assert {cut and len(cut.bodies) for cut in cuts} == {None, 1, 2}
+    forms, counts = [form_of(first, 0)], set()
+    for data in damaged(first + send(serialize, 301), len(first)):
+        cut = cut_frames(forms, data, 0)
+        assert same(cut_frames, forms, data[: cut.size], 0) == cut
+        counts.add(len(cut.bodies))
+    assert counts == {1, 2}
+
+
+@pytest.mark.parametrize("serialize", Serialize)
+@pytest.mark.parametrize("how", [{"keys": "k" * 4_096}, {"body": bytes(16_385)}, {"body": b""}])
+def test_frames_beyond_the_sizes_of_a_burst(serialize, how):
+    assert same(cut_frames, [form_of(send(serialize, 1), 0)], send(serialize, 2, **how), 0) is None
 
 
 def test_sends_with_every_field_twice_form_a_burst():
@@ -139,34 +159,44 @@ def test_sends_with_every_field_twice_form_a_burst():
         return struct.pack(">ii", len(header) + 8, 1 << 24 | len(header)) + header + b"body"
 
     frames = twice(1, 1) + twice(2, 2) + twice(9, 3)
-    assert same(cut_frames, form_of(frames, 0), frames, 0).queue_ids == [1, 2, 3]
+    assert same(cut_frames, [form_of(frames, 0)], frames, 0).queue_ids == [1, 2, 3]
 
 
 def test_damaged_batches():
     batch = encode_batch([(-7, b"one", b"K\x01Ab1\x02"), (-7, b"two", b"K\x01Ab2\x02")])
-    cuts = [same(cut_batch, data) for data in damaged(batch)]
-    stored = [same(around_keys, cut[2], 2, 5, b"<", b">") for cut in cuts if cut]
-    assert [b"<Ab1>", b"<Ab2>"] in stored
-    assert None in stored
+    assert {type(same(cut_batch, data)) for data in damaged(batch)} == {tuple, str}
+
+
+@given(st.lists(PROPERTIES.map(b"UNIQ_KEY\x01Ab1\x02".__add__) | PROPERTIES, max_size=3))
+def test_plain_properties(raws):
+    same(plain_properties, raws, NOTICED, b"added")
+
+
+@pytest.mark.parametrize("last", [*NOTICED, b"WAIT\x01true", b"K\x01" + b"v" * 32_730])
+def test_damaged_properties(last):
+    raw = b"TAGS\x01t\x02UNIQ_KEY\x01Ab1\x02" + last + b"\x011\x02"[last.count(b"\x01") :]
+    for data in [raw[:-2], raw + b"A\x01" + bytes(9), *(damaged(raw) if len(raw) < 99 else ())]:
+        same(plain_properties, [b"UNIQ_KEY\x01a\x02TAGS\x01u", data], NOTICED, b"added")
+
+
+KEY = st.sampled_from((b"AB12", b"a-_=" * 70, b"k" * 1_025, b'"', "ü".encode(), b""))
 
 
 @given(
     st.sampled_from(Serialize),
-    st.lists(st.tuples(st.integers(0, 12), OFFSET), min_size=1, max_size=6),
-    OFFSET,
-    st.booleans(),
+    st.lists(st.tuples(SMALL | I32, OFFSET, st.integers(0, 12), OFFSET, KEY, KEY), min_size=1),
+    st.sampled_from((5, 6)),
 )
-def test_replies(serialize, places, begin, has_handles):
-    frames = b"".join(send(serialize, 300 + n) for n in range(len(places)))
-    form = form_of(frames, 0)
-    cut, ids = form.cut(frames, 0), same(message_ids, b"7F00", begin, 333, len(places))
-    columns = [cut.opaques, ids, *zip(*places, strict=True), cut.uniq_keys, *[ids] * has_handles]
-    suffix = SendSuffix("R", "true", "disk")
-    same(encode_replies, partial(_layout, serialize, form.opaque.samples, suffix), columns)
+def test_replies(serialize, rows, width):
+    form = reply_form(serialize, SendSuffix("R", "true", "disk", "7"), width)
+    for some in (rows, rows[:1]):
+        columns = tuple(zip(*some, strict=True))[:width]
+        same(encode_replies, form, b"7F00", columns)
+        same(message_ids, b"7F00", columns[1])
 
 
-THREE = st.binary(min_size=3, max_size=3)
-MESSAGES = st.lists(st.tuples(I32, OFFSET, OFFSET, THREE, THREE, OFFSET), min_size=1, max_size=4)
+BYTES = st.binary(max_size=9)
+MESSAGES = st.lists(st.tuples(I32, I32, OFFSET, BYTES, BYTES, I32, OFFSET), min_size=1, max_size=4)
 
 
 def hosts(sys_flag):
@@ -174,14 +204,16 @@ def hosts(sys_flag):
 
 
 @given(TOPIC, MESSAGES, OFFSET, I32, SYS_FLAG, OFFSET)
-def test_records_and_entries(topic, messages, begin, flag, sys_flag, now):
-    queue_ids, offsets, born_ms, bodies, properties, prepared = zip(*messages, strict=True)
+def test_records_and_entries(topic, messages, begin, reconsumed, sys_flag, now):
+    queue_ids, flags, born_ms, bodies, properties, codes, offsets = zip(*messages, strict=True)
     born, store = hosts(sys_flag)
-    same(
-        run_records, topic_field(topic), queue_ids, offsets, begin, flag, sys_flag, born_ms, born,
-        now, store, bodies, properties, prepared if sys_flag & 0x8 else (),
+    run = MessageRun(
+        topic, queue_ids, flags, sys_flag, born_ms, born, bodies, properties, codes,
+        offsets[::-1] if sys_flag & 0x8 else (), reconsumed,
     )  # fmt: skip
-    same(run_entries, topic, queue_ids, offsets, begin, 99, flag, now, sys_flag, properties)
+    same(run_size, run, 91)
+    _, bounds = same(run_records, run, offsets, begin, now, store)
+    same(run_entries, run, offsets, bounds, now)
 
 
 @given(st.lists(st.tuples(st.sampled_from("TTTU"), SMALL, SMALL, SMALL, I32, SYS_FLAG), min_size=9))

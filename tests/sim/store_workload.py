@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import pairwise
 from typing import Any
 
 import msgspec
@@ -17,7 +18,10 @@ from broker_trio.sim.clock import SimClock
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.disk_faults import Dead
 from broker_trio.store.config import TINY, StoreConfig
+from broker_trio.store.entry import Appended
+from broker_trio.store.log.appender import Appender
 from broker_trio.store.store import Draft, Recovered, Store
+from broker_trio.wire.records.burst_records import MessageRun
 
 HOST = b"\x7f\x00\x00\x01\x00\x00\x2a\x9f"
 # Everything happens within a run of a second: flushes, checkpoints, rolls of every kind of file.
@@ -31,6 +35,20 @@ def draft(name: str, topic: str = "T", queue_id: int = 0, *, body: bytes = b"hel
     """A message that can be told from every other."""
     tags = f"UNIQ_KEY\x01{name}\x02TAGS\x01{topic}\x02".encode()
     return Draft(topic, queue_id, body, tags, 7, 0, 1_699_000_000_000, HOST, tags_code(topic))
+
+
+def append_batch(appender: Appender, like: Draft, items: list[tuple]) -> list[Appended]:
+    """Append items (flag, body, properties, tags code) to the queue of `like`."""
+    flags, bodies, properties, codes = zip(*items, strict=True)
+    count = len(items)
+    run = appender.append_batch(MessageRun(
+        like.topic, [like.queue_id] * count, flags, like.sys_flag,
+        [like.born_timestamp_ms] * count, like.born_host, bodies, properties, codes,
+    ))  # fmt: skip
+    return [
+        Appended(begin, offset, end - begin, appender.newest_ms, end)
+        for offset, (begin, end) in zip(run.queue_offsets, pairwise(run.bounds), strict=True)
+    ]
 
 
 @dataclass
@@ -103,7 +121,7 @@ class Workload:
         return [
             (at.next_physical_offset, self.journal.add(name, one, at))
             for (name, one), at in zip(
-                drafts, store.appender.append_batch(first, items), strict=True
+                drafts, append_batch(store.appender, first, items), strict=True
             )
         ]
 

@@ -102,9 +102,10 @@ def tears_batches(app: BrokerApp) -> None:
     store = app.parts.store
     append_batch = store.appender.append_batch
 
-    def torn(draft: Any, items: Any) -> Any:
-        other = msgspec.structs.replace(draft, queue_id=(draft.queue_id + 1) % 4)
-        return append_batch(draft, items[:1]) + append_batch(other, items[1:])
+    def torn(run: Any) -> Any:
+        first, *rest = run.queue_ids
+        run.queue_ids = [first, *((queue_id + 1) % 4 for queue_id in rest)]
+        return append_batch(run)
 
     store.appender.append_batch = torn
 

@@ -28,12 +28,14 @@ def parts(monkeypatch: pytest.MonkeyPatch) -> Parts:
     told: Parts = []
     sound = Acks.wait_run
 
-    def wait_run(self: Acks, end: int, size: int, count: int, done: Any) -> None:
+    def wait_run(self: Acks, ends: Any, done: Any) -> None:
+        count = len(ends)
+
         def noted(outcome: AckOutcome, some: int) -> None:
             told.append((outcome, some, count))
             done(outcome, some)
 
-        sound(self, end, size, count, noted if count > 1 else done)
+        sound(self, ends, noted if count > 1 else done)
 
     monkeypatch.setattr(Acks, "wait_run", wait_run)
     return told
@@ -92,12 +94,13 @@ def test_a_volley_that_waits_for_nobody_is_noticed(
 ) -> None:
     """The bug that the first test is there for."""
 
-    def wait_run(self: Acks, end: int, size: int, count: int, done: Any) -> None:
+    def wait_run(self: Acks, ends: Any, done: Any) -> None:
+        count = len(ends)
         if count > 1:
             parts.append((AckOutcome.OK, count, count))
             done(AckOutcome.OK, count)
         else:
-            sound(self, end, size, count, done)
+            sound(self, ends, done)
 
     sound = Acks.wait_run
     monkeypatch.setattr(Acks, "wait_run", wait_run)

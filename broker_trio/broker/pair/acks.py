@@ -15,8 +15,9 @@ slow, SLAVE_NOT_AVAILABLE (11) if no slave is in sync, and FLUSH_SLAVE_TIMEOUT (
 answered too late or this replica lost the right to answer.
 """
 
+from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from enum import IntEnum
 from itertools import groupby
 from typing import Final, NamedTuple, Protocol, final
@@ -80,16 +81,18 @@ class Copy(Protocol):
 class AckWaiter(NamedTuple):
     """Waits for a run of messages, each of which is answered once it is confirmed."""
 
-    end: int  # where the last message ends in the commit log
-    size: int  # of each message, so the last but one ends at `end - size`
-    messages: int
+    ends: Sequence[int]  # where the unanswered messages end in the commit log
     deadline: float
     done: RunDone
     began: float
 
     @property
     def first_end(self) -> int:
-        return self.end - self.size * (self.messages - 1)
+        return self.ends[0]
+
+    @property
+    def end(self) -> int:
+        return self.ends[-1]
 
 
 @final
@@ -176,10 +179,10 @@ class Acks:
 
     def wait(self, end: int, done: Done) -> None:
         """Call `done` once, later: when `end` is confirmed, or at the deadline of this mode."""
-        self.wait_run(end, 1, 1, lambda outcome, _: done(outcome))
+        self.wait_run((end,), lambda outcome, _: done(outcome))
 
-    def wait_run(self, end: int, size: int, count: int, done: RunDone) -> None:
-        """Wait for `count` messages of one size, the last of which ends at `end`.
+    def wait_run(self, ends: Sequence[int], done: RunDone) -> None:
+        """Wait for the messages that end at these ascending offsets.
 
         `done` is called once for neighbouring messages with the same outcome. Confirmed messages
         never wait for the rest of their run.
@@ -187,8 +190,8 @@ class Acks:
         two = self._role.min_copies > 1
         timeout_s = self._slave_timeout_s if two else self._flush_timeout_s
         now = self._clock.monotonic()
-        self._waiters.append(AckWaiter(end, size, count, now + timeout_s, done, now))
-        self.waiting_count += count
+        self._waiters.append(AckWaiter(ends, now + timeout_s, done, now))
+        self.waiting_count += len(ends)
         self._some.set()
 
     async def confirmed(self, end: int) -> AckOutcome:
@@ -237,11 +240,11 @@ class Acks:
         waiters = self._waiters
         while waiters and waiters[0].end <= confirm:
             waiter = waiters.popleft()
-            self._tell(waiter, outcome, waiter.messages)
+            self._tell(waiter, outcome, len(waiter.ends))
         if waiters and waiters[0].first_end <= confirm:  # an ack in the middle of a run
             waiter = waiters[0]
-            count = 1 + (confirm - waiter.first_end) // waiter.size
-            waiters[0] = waiter._replace(messages=waiter.messages - count)
+            count = bisect_right(waiter.ends, confirm)
+            waiters[0] = waiter._replace(ends=waiter.ends[count:])
             self._tell(waiter, outcome, count)
 
     def _tell(self, waiter: AckWaiter, outcome: AckOutcome, count: int) -> None:
@@ -283,8 +286,7 @@ class Acks:
         now = self._clock.monotonic()
         while self._waiters and self._waiters[0].deadline <= now:
             waiter = self._waiters.popleft()
-            ends = range(waiter.first_end, waiter.end + 1, waiter.size)
-            for outcome, same in groupby([self._why(end, now) for end in ends]):
+            for outcome, same in groupby([self._why(end, now) for end in waiter.ends]):
                 self._tell(waiter, outcome, len(list(same)))
 
     def _why(self, end: int, now: float) -> AckOutcome:

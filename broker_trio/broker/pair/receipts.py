@@ -92,4 +92,4 @@ class PairReceipts:
                 answers += replies.doubted(suffix, part, outcome, REMARKS[outcome])
             burst.answer(ResponseCode(outcome), answers)
 
-        self._acks.wait_run(replies.end, replies.size, burst.frames, done)
+        self._acks.wait_run(replies.ends, done)

@@ -1,19 +1,18 @@
-"""Stores similar sends of one socket read together, as a burst, which is cheaper than singly.
+"""Stores the sends of one producer and topic in a socket read together, as a burst.
 
-    read ─▶ SendForm.cut ─▶ columns ─▶ one append ─▶ columns of answers
+    read ─▶ cut_frames ─▶ columns ─▶ one append ─▶ columns of answers
 
-A form (`SendForm`) matches frames that differ only in queue, time, UNIQ_KEY and body. The checks of
-`send.py` give the same result for all of them, so they run once, when the form is learnt. Each
-burst checks only that the store accepts messages and that the topic is unchanged.
+A form (`SendForm`) matches frames that differ only in queue, time, properties and body. The checks
+of `send.py` that depend on the other fields run once, when the form is learnt. Each burst has its
+queues, signatures and properties checked, and must be admitted as any send is.
 
-A burst only ever succeeds. A send with a bad queue id or another header is handled singly. After a
-refusal so is the rest of the read, because a new attempt at each frame would take quadratic time. A
-burst waits for the flush or the slave as a whole (`Send.answer_plain`). With the native module a
-burst may have one message; in Python columns do not pay for that.
+A burst only ever succeeds. If one of its sends is unusual or refused, the rest of the read is
+handled singly, because a new attempt at each frame would take quadratic time. A burst waits for the
+flush or the slave as a whole (`Send.answer_plain`). With the native module a burst may have one
+message; in Python columns do not pay for that.
 
-There are at most `FORMS_MAX` forms. One is learnt when `SEEN_MIN` frames had the size of their
-neighbour. If that fails, or after `MISSES_MAX` mismatches in a row, the size rests for
-`RESTING_FRAMES` frames.
+Learning a form takes as long as several sends. So a connection tries it at its `PATIENCE_MIN`th
+single send, and then after twice as many each time, up to `PATIENCE_MAX`.
 """
 
 from collections.abc import Callable
@@ -24,118 +23,125 @@ from broker_trio.broker.produce.send import Plain, Send
 from broker_trio.model.errors import Refused
 from broker_trio.native import WHY_MISSING
 from broker_trio.remoting.dispatch import ONE_BY_ONE, Burst, Session
-from broker_trio.store.log.appender import MessageRun
-from broker_trio.wire.sends.burst import HEAD_BYTES, Cut, SendForm, cut_frames, form_of
-from broker_trio.wire.sends.burst_replies import RunReplies
+from broker_trio.remoting.limits import RemotingLimits
+from broker_trio.wire.sends.burst import (
+    FRAME_MAX,
+    HEAD_BYTES,
+    HEADER_MAX,
+    Cut,
+    SendForm,
+    cut_frames,
+    form_of,
+)
 
-FORMS_MAX: Final = 256
-SIZES_MAX: Final = 4_096
-SEEN_MIN: Final = 4
-MISSES_MAX: Final = 16
-RESTING_FRAMES: Final = 500
+FORMS_A_CONNECTION_MAX: Final = 8
+FORMS_MAX: Final = 1_024  # learnt by all connections; then all begin again
+PATIENCE_MIN, PATIENCE_MAX = 4, 512
+MISSES_MAX: Final = 16  # bursts in a row that could not be stored; then their form is dropped
 
 TakeCommits = Callable[[bytes | bytearray, int, int], Burst | None]
 
 
 @final
-class Form:
-    """A form of frames, with the checked facts that all its messages share."""
+class KnownForms:
+    """The forms of one connection, newest first, each with the checked facts of its messages."""
 
-    __slots__ = ("form", "misses", "plain")
+    __slots__ = ("forms", "misses", "patience", "plains", "singles")
 
-    def __init__(self, form: SendForm, plain: Plain) -> None:
-        self.form, self.plain, self.misses = form, plain, 0
+    def __init__(self) -> None:
+        self.forms: list[SendForm] = []
+        self.plains: dict[SendForm, Plain] = {}
+        self.misses = self.singles = 0
+        self.patience = PATIENCE_MIN
+
+    def add(self, form: SendForm, plain: Plain) -> None:
+        if len(self.forms) >= FORMS_A_CONNECTION_MAX:
+            self.drop(self.forms[-1])
+        self.forms.insert(0, form)
+        self.plains[form] = plain
+
+    def drop(self, form: SendForm) -> None:
+        self.forms.remove(form)
+        del self.plains[form]
 
 
 @final
 class Bursts:
     """Learns the forms of the producers' frames, and stores the bursts that match them."""
 
-    def __init__(self, send: Send, gate: AccessGate | None, take_commits: TakeCommits) -> None:
+    def __init__(
+        self, send: Send, gate: AccessGate | None, take_commits: TakeCommits, limits: RemotingLimits
+    ) -> None:
         self._send, self._gate, self._take_commits = send, gate, take_commits
-        self._forms: dict[bytes, Form] = {}  # by length and header length
-        self._seen: dict[bytes, int] = {}  # negative while a size rests
-        self._last_head = b""
-        send.on_forget += self._forms.clear, self._seen.clear
+        self._known: dict[int, KnownForms] = {}  # by connection
+        self._learnt = 0
+        # The frames of a burst do not pass the connection's limits, so they must be within them.
+        self._learns = limits.frame_bytes_max >= FRAME_MAX and limits.header_bytes_max >= HEADER_MAX
+        send.on_forget.append(self._known.clear)
+        send.on_close.append(lambda session: self._known.pop(session.id, None))
 
     def take(self, session: Session, data: bytes | bytearray, at: int) -> Burst | None:
         """Store and answer the burst that begins at `at`, or change nothing: see `TakeBurst`."""
-        head = bytes(data[at : at + HEAD_BYTES])
-        size = 4 + int.from_bytes(head[:4])
-        if len(data) < at + size or (self._gate is not None and self._gate.is_stranger(session)):
+        if self._gate is not None and self._gate.is_stranger(session):
             return None
-        known = self._forms.get(head)
-        if known is None or WHY_MISSING:
-            has_twin = data.startswith(head, at + size) and len(data) >= at + 2 * size
-            last_head, self._last_head = self._last_head, head
-            if not has_twin and (head != last_head or WHY_MISSING):
-                return None
-            known = known or self._learn(head, data, at)
-            if known is None:
-                if not has_twin or self._gate is not None:
-                    return None  # with accounts, each decision has its signature and rights checked
-                return self._take_commits(data, at, size)
-        cut = cut_frames(known.form, data, at)
-        if cut is None:
-            known.misses += 1
-            if known.misses > MISSES_MAX:
-                del self._forms[head]
+        if WHY_MISSING and len(data) <= at + 4 + int.from_bytes(data[at : at + 4]):
             return None
-        known.misses = 0
+        known = self._known.get(session.id)
+        if known is None or (cut := cut_frames(known.forms, data, at)) is None:
+            return self._take_other(session, data, at)
         try:
-            return self._append(session, known, cut)
+            burst = self._append(session, known.plains[cut.form], cut)
         except Refused:
             return ONE_BY_ONE
+        if burst is not None:
+            known.misses = 0
+            return burst
+        known.misses += 1
+        if known.misses > MISSES_MAX:
+            known.drop(cut.form)
+        return ONE_BY_ONE
 
-    def _append(self, session: Session, known: Form, cut: Cut) -> Burst | None:
-        plain, queue_ids = known.plain, cut.queue_ids
-        if max(queue_ids) >= plain.target.queue_id_max:
-            return None
-        if plain.diversion is not None and len(str(min(queue_ids))) != len(str(max(queue_ids))):
-            return ONE_BY_ONE  # REAL_QID would give the records different sizes
+    def _append(self, session: Session, plain: Plain, cut: Cut) -> Burst | None:
         gate = self._gate
-        sender = None if gate is None else gate.sender_of_burst(session, known.form, cut)
+        sender = None if gate is None else gate.sender_of_burst(session, cut)
         if gate is not None and sender is None:
-            return ONE_BY_ONE
-        host, host_flag = self._send.host_of(session)
-        before, after = plain.before, plain.after
-        run = MessageRun(
-            plain.target.config.topic_name,
-            queue_ids,
-            plain.flag,
-            plain.sys_flag | host_flag,
-            cut.born_timestamps_ms,
-            host,
-            cut.bodies,
-            [before + key + after for key in cut.uniq_keys],
-            plain.tags_code,
-        )
-        (begin, size, offsets), handles = self._send.append_plain(plain, run, cut.uniq_keys)
+            return None
+        replies = self._send.append_plain(session, plain, cut)
+        if replies is None:
+            return None
         if gate is not None and sender is not None:
-            gate.count_burst(sender, len(queue_ids))
-        prefix = self._send.id_prefix.encode()
-        form = known.form
-        replies = RunReplies(
-            form.command.serialize, form.opaque, cut, offsets, begin, size, prefix, handles
-        )
-        burst = Burst(len(queue_ids), cut.size)
+            gate.count_burst(sender, len(cut.bodies))
+        burst = Burst(len(cut.bodies), cut.size)
         self._send.answer_plain(burst, replies)
         return burst
 
-    def _learn(self, head: bytes, data: bytes | bytearray, at: int) -> Form | None:
-        """Learn the form of the frame at `at`, if its size is frequent and the send is plain."""
-        seen = self._seen.get(head, 0) + 1
-        if len(self._seen) >= SIZES_MAX:
-            self._seen.clear()
-        self._seen[head] = seen
-        if seen < SEEN_MIN or len(head) < HEAD_BYTES:
+    def _take_other(self, session: Session, data: bytes | bytearray, at: int) -> Burst | None:
+        """Handle a frame of no known form: a send may teach one, and commits form bursts too."""
+        head = bytes(data[at : at + HEAD_BYTES])
+        size = 4 + int.from_bytes(head[:4])
+        if len(data) < at + size:
             return None
-        self._seen[head] = -RESTING_FRAMES
-        if len(self._forms) >= FORMS_MAX:
-            self._forms.clear()
+        if data.find(b"UNIQ_KEY", at, at + HEAD_BYTES + int.from_bytes(head[5:])) >= 0:
+            return self.take(session, data, at) if self._learn(session, data, at) else None
+        # With accounts, each decision has its signature and rights checked.
+        if self._gate is None and data.startswith(head, at + size) and len(data) >= at + 2 * size:
+            return self._take_commits(data, at, size)
+        return None
+
+    def _learn(self, session: Session, data: bytes | bytearray, at: int) -> bool:
+        """Count a single send, and learn its form if that is due and the send is usual."""
+        known = self._known.get(session.id) or self._known.setdefault(session.id, KnownForms())
+        known.singles += 1
+        if known.singles < known.patience or not self._learns:
+            return False
+        known.singles, known.patience = 0, min(2 * known.patience, PATIENCE_MAX)
         form = form_of(data, at)
-        plain = None if form is None else self._send.plain_of(form.command, form.before, form.after)
-        if form is None or plain is None:
-            return None
-        known = self._forms[head] = Form(form, plain)
-        return known
+        plain = form and self._send.plain_of(form.command)
+        if form is None or plain is None or cut_frames([form], data, at) is None:
+            return False
+        self._learnt += 1
+        if self._learnt % FORMS_MAX == 0:
+            for other in self._known.values():
+                other.forms, other.plains = [], {}
+        known.add(form, plain)
+        return True

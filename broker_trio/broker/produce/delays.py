@@ -24,6 +24,7 @@ Each message is delivered at least once:
 """
 
 from collections import deque
+from operator import itemgetter
 from typing import Final, NamedTuple, final
 
 import msgspec
@@ -69,6 +70,7 @@ PERSIST_INTERVAL_S: Final = 2.0
 LEVELS: Final = range(1, len(DELAY_LEVELS_S) + 1)
 BATCH_MAX: Final = 256  # messages of a level that are delivered before other tasks run
 RETRY_S: Final = 0.1  # after a refused append
+_TOPIC_OF: Final = itemgetter(Entry._fields.index("topic"))
 IDLE_S: Final = 3600.0  # longest sleep while nothing waits; an arrival wakes it
 LOOK_S: Final = 1.0  # longest sleep while messages wait, since the wall clock may jump
 HALF_TOPICS: Final = frozenset({names.TRANS_HALF_TOPIC, names.TRANS_OP_HALF_TOPIC})
@@ -256,11 +258,10 @@ class Schedule:
     # -- delivery ------------------------------------------------------------------------------
 
     def _arrived(self, entries: list[Entry]) -> None:
-        delayed = [entry for entry in entries if entry.topic == names.SCHEDULE_TOPIC]
-        if delayed:
+        if names.SCHEDULE_TOPIC in map(_TOPIC_OF, entries):
             now = self._clock.monotonic()
-            for entry in delayed:
-                if entry.queue_id < len(self._since):
+            for entry in entries:
+                if entry.topic == names.SCHEDULE_TOPIC and entry.queue_id < len(self._since):
                     self._since[entry.queue_id].came(entry.queue_offset, now)
             self._wake.set()
 

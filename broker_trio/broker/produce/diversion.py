@@ -10,7 +10,8 @@ from functools import lru_cache
 from typing import Protocol
 
 from broker_trio.store.entry import Appended
-from broker_trio.store.log.appender import AppendedRun, Appender, Draft, MessageRun
+from broker_trio.store.log.appender import AppendedRun, Appender, Draft
+from broker_trio.wire.records.burst_records import MessageRun
 
 
 class Diversion(Protocol):
@@ -26,9 +27,9 @@ class Diversion(Protocol):
     def append_run(
         self, appender: Appender, run: MessageRun, uniq_keys: Sequence[bytes]
     ) -> tuple[AppendedRun, Sequence[bytes]]:
-        """Append a burst, and return it with recall handles of one length, or with none.
+        """Append a burst, and return it with its recall handles, or with none.
 
-        Its properties differ only in UNIQ_KEY, and its queue ids have equally many digits.
+        Its properties differ only in UNIQ_KEY, which has the same length in all.
         """
         ...
 

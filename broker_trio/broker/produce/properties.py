@@ -2,16 +2,15 @@
 
     name 0x01 value 0x02 name 0x01 value 0x02 …      (the last 0x02 may be missing)
 
-Most messages have UNIQ_KEY, WAIT, TAGS and KEYS, which are stored unchanged with the broker's
-additions. That takes a few searches in the bytes and no parsing (2.5 µs). A producer's messages
-often differ only in UNIQ_KEY, so the rest is cached with its result as a *shape* (0.6 µs).
+Most properties are *plain* (`wire/sends/plain.py`): they are stored unchanged, with the broker's
+additions. The others of one producer often differ only in UNIQ_KEY, so the rest is cached with its
+result as a *shape*.
 
 Properties are parsed into a dict if they are malformed, or hold a name that the broker acts on
 (DELAY, timers, TRAN_MSG), must not store (POP_CK, transient ones) or refuses (inner batches).
 As in RocketMQ, pairs without a name or a value are dropped, and the last of equal names wins.
 """
 
-import re
 from collections.abc import Sequence
 from typing import Final, final
 
@@ -22,8 +21,8 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.message import DELAY_LEVELS_S, OUR_PREFER_TIMER, PROPERTIES_SIZE_MAX
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.runtime.seams import Entropy
-from broker_trio.wire.records.batch import around_keys
 from broker_trio.wire.records.properties import tags_code_of
+from broker_trio.wire.sends.plain import PlainProperties, plain_properties
 
 TRANSIENT_PREFIX: Final = "__RMQ.TRANSIENT."
 TIMER_NAMES: Final = frozenset({"TIMER_DELAY_SEC", "TIMER_DELAY_MS", "TIMER_DELIVER_MS"})
@@ -32,17 +31,15 @@ NEVER_STORED: Final = frozenset({"POP_CK", "__CRC32#"})
 ADDED_NAMES: Final = ("MSG_REGION", "TRACE_ON", "CLUSTER")
 """The broker adds these properties to every message, and drops a sender's values for them."""
 
-_NOTICED: Final = re.compile(
-    rb"\x02(?:DELAY\x01|TIMER_DEL|TRAN_MSG\x01|POP_CK\x01|INNER_|MSG_REGION\x01|TRACE_ON\x01"
-    rb"|CLUSTER\x01|__RMQ\.TRANSIENT\.|__CRC32#)"
-)
-_WAIT: Final = b"\x02WAIT\x01"
-_WAIT_TRUE: Final = b"\x02WAIT\x01true\x02"
-_UNIQ_KEY: Final = b"\x02UNIQ_KEY\x01"
-_TAGS: Final = b"\x02TAGS\x01"
+NOTICED: Final = (
+    b"DELAY\x01", b"TIMER_DEL", b"TRAN_MSG\x01", b"POP_CK\x01", b"INNER_", b"MSG_REGION\x01",
+    b"TRACE_ON\x01", b"CLUSTER\x01", TRANSIENT_PREFIX.encode(), b"__CRC32#",
+)  # fmt: skip
+"""Properties with a pair that begins so are parsed."""
 _KEYS: Final = b"\x02KEYS\x01"
 _KEY_NAME: Final = b"UNIQ_KEY\x01"
 SHAPE_BYTES_MAX: Final = 1_024  # larger shapes are not cached
+KEY_MAX: Final = 255  # characters of a UNIQ_KEY in a run of one shape
 SHAPES_MAX: Final = 1_024  # messages that each have their own KEYS gain nothing from the cache
 
 
@@ -83,50 +80,39 @@ class Scanner:
 
     def scan(self, raw: bytes) -> Scanned:
         """Scan one message's properties. A refusal is returned in the result, not raised."""
-        at = raw.find(_KEY_NAME) + len(_KEY_NAME)
-        end = raw.find(b"\x02", at)
-        key = raw[at:end]
-        rest = raw[:at] + raw[end:]
+        if (plain := plain_properties((raw,), NOTICED, self._suffix)) is not None:
+            (stored,), (tags_code,), (key,) = plain
+            return Scanned(stored, tags_code, key, _KEYS in b"\x02" + raw)
+        key, rest = _without_key(raw)
         shape = self._shapes.get(rest)
         if shape is not None and key.isalnum():
             stored = shape.before + key + shape.after
             return Scanned(stored, shape.tags_code, key, shape.has_keys, shape.diverted_to)
-        found = self._search(raw)
+        found = self._slow(raw)
         if found.uniq_key == key and found.wait and not found.special and key.isalnum():
             self._remember(rest, found)
         return found
 
-    def stored_around(self, before: bytes, after: bytes) -> tuple[bytes, bytes] | None:
-        """The stored form of these bytes around the value of UNIQ_KEY, if their shape is cached."""
-        shape = self._shapes.get(before + after)
-        return None if shape is None else (shape.before, shape.after)
+    def scan_run(self, raws: Sequence[bytes]) -> tuple[PlainProperties, str] | None:
+        """Scan properties that are all plain, or have one cached shape and keys of one length.
 
-    def plain(self, raw: bytes) -> tuple[bytes, int] | None:
-        """Return (stored properties, tags code) if the shape of `raw` is cached, else None.
-
-        This is all that the items of a batch need, and takes 0.5 µs. A diverted shape gives None.
+        Also returns the system topic to which they are diverted, if any. None for other properties.
         """
-        at = raw.find(_KEY_NAME) + len(_KEY_NAME)
-        end = raw.find(b"\x02", at)
-        key = raw[at:end]
-        shape = self._shapes.get(raw[:at] + raw[end:])
-        if shape is None or shape.diverted_to or len(raw) > SHAPE_BYTES_MAX or not key.isalnum():
-            return None
-        return shape.before + key + shape.after, shape.tags_code
-
-    def plain_run(self, raws: Sequence[bytes]) -> tuple[list[bytes], int] | None:
-        """Return (stored properties, tags code) if all have one cached shape, or None.
-
-        All must have the same length. This takes half the time of calling `plain` for each.
-        """
+        if (plain := plain_properties(raws, NOTICED, self._suffix)) is not None:
+            return plain, ""
         first = raws[0]
-        at = first.find(_KEY_NAME) + len(_KEY_NAME)
-        end = first.find(b"\x02", at)
-        shape = self._shapes.get(first[:at] + first[end:])
-        if shape is None or shape.diverted_to or end <= at or len(first) > SHAPE_BYTES_MAX:
+        key, rest = _without_key(first)
+        shape = self._shapes.get(rest)
+        if shape is None or not 0 < len(key) <= KEY_MAX:
             return None
-        stored = around_keys(raws, at, end, shape.before, shape.after)
-        return None if stored is None else (stored, shape.tags_code)
+        begin = first.find(_KEY_NAME) + len(_KEY_NAME)
+        end = begin + len(key)
+        keys = [raw[begin:end] for raw in raws]
+        head, tail = first[:begin], first[end:]
+        if list(raws) != [head + one + tail for one in keys] or not b"".join(keys).isalnum():
+            return None
+        stored = [shape.before + one + shape.after for one in keys]
+        return PlainProperties(stored, [shape.tags_code] * len(keys), keys), shape.diverted_to
 
     def _remember(self, rest: bytes, found: Scanned) -> None:
         if len(rest) > SHAPE_BYTES_MAX:
@@ -139,30 +125,6 @@ class Scanner:
         self._shapes[rest] = _Shape(
             before, after, found.tags_code, found.has_keys, found.diverted_to
         )
-
-    def _search(self, raw: bytes) -> Scanned:
-        """Scan by searching the bytes; fall back to `_slow` for anything unusual."""
-        framed = b"\x02" + raw if raw[-1:] == b"\x02" else b"\x02" + raw + b"\x02"
-        if (
-            _NOTICED.search(framed) is not None
-            or b"\x01\x02" in framed
-            or b"\x02\x02" in framed
-            or b"\x02\x01" in framed
-            or framed.count(b"\x01") + 1 != framed.count(b"\x02")
-        ):
-            return self._slow(raw)
-        at = framed.rfind(_WAIT)
-        if at >= 0 and not framed.startswith(_WAIT_TRUE, at):
-            return self._slow(raw)
-        at = framed.rfind(_UNIQ_KEY)
-        if at < 0:
-            return self._slow(raw)
-        uniq_key = framed[at + 10 : framed.index(b"\x02", at + 10)]
-        code = 0
-        at = framed.rfind(_TAGS)
-        if at >= 0:
-            code = tags_code_of(framed[at + 6 : framed.index(b"\x02", at + 6)])
-        return Scanned(framed[1:] + self._suffix, code, uniq_key, _KEYS in framed)
 
     def _slow(self, raw: bytes) -> Scanned:
         """Scan by parsing the properties into a dict."""
@@ -189,6 +151,13 @@ class Scanner:
         text = "".join(f"{name}\x01{value}\x02" for name, value in pairs.items())
         found.stored = text.encode() + self._suffix
         return found
+
+
+def _without_key(raw: bytes) -> tuple[bytes, bytes]:
+    """The value of the first UNIQ_KEY, and the bytes around it."""
+    at = raw.find(_KEY_NAME) + len(_KEY_NAME)
+    end = raw.find(b"\x02", at)
+    return raw[at:end], raw[:at] + raw[end:]
 
 
 def checked(stored: bytes) -> bytes:

@@ -9,6 +9,7 @@ With ASYNC_FLUSH the answer leaves at once (durability `memory`). With SYNC_FLUS
 message is on disk (durability `disk`), unless the message says WAIT=false.
 """
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, final
 
@@ -26,6 +27,7 @@ from broker_trio.broker.produce.send_back import Retry
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
+from broker_trio.model.histogram import MESSAGE_BYTES
 from broker_trio.model.hosts import encode_host
 from broker_trio.model.message import SysFlag
 from broker_trio.model.names import NOT_SENDABLE, TRANS_HALF_TOPIC, check_topic, is_dlq, is_retry
@@ -33,19 +35,21 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import PARKED, Burst, Parked, Request, Response, Route, Session
 from broker_trio.runtime.seams import Entropy
 from broker_trio.store.entry import Appended
-from broker_trio.store.log.appender import AppendedRun, Appender, BatchItem, MessageRun
+from broker_trio.store.log.appender import AppendedRun, Appender
 from broker_trio.store.store import Draft, Store
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.base import from_ext
 from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
-from broker_trio.wire.records.batch import cut_batch, decode_batch
+from broker_trio.wire.records.batch import cut_batch
+from broker_trio.wire.records.burst_records import MessageRun
 from broker_trio.wire.records.properties import parse_properties
-from broker_trio.wire.records.record import record_size
+from broker_trio.wire.sends.burst import Cut
 from broker_trio.wire.sends.burst_replies import RunReplies, message_ids
 from broker_trio.wire.sends.reply import SendReply, SendSuffix
 
 NOT_FLUSHED: Final = REMARKS[AckOutcome.NOT_FLUSHED]
 BATCH_TOPIC_BYTES_MAX: Final = 127
+SMALL_BYTES: Final = int(MESSAGE_BYTES[0])  # records up to this size need no counter of their own
 KEPT_FLAGS: Final = 0x70F & ~0xC
 """The bits of a sender's sysFlag that are kept: compression and multi-tags, not the IPv6 bits."""
 
@@ -55,11 +59,8 @@ class Plain(NamedTuple):
 
     target: SendTarget
     flag: int
-    sys_flag: int  # as stored, except for the IPv6 bit of the sender's address
-    before: bytes  # properties as stored, around the UNIQ_KEY
-    after: bytes
-    tags_code: int
-    diversion: Diversion | None  # without one they are stored as sent
+    sys_flag: int  # as stored, except for the IPv6 bits
+    is_half: bool  # its sysFlag marks a transaction
 
 
 @final
@@ -81,11 +82,13 @@ class Send:
         self._retry, self._stats, self._entropy = retry, stats, entropy
         self._targets: dict[str, SendTarget] = {}
         self.on_forget: list[Callable[[], None]] = []
+        self.on_close: list[Callable[[Session], object]] = []
         self.diversions: dict[str, Diversion] = {}  # by system topic
         self._hosts: dict[int, tuple[bytes, int]] = {}
         self._sync = config.store.flush_disk_type == "SYNC_FLUSH"
         self._pair: PairReceipts | None = None
         self.id_prefix = store_host.hex().upper()
+        self._id_bytes = self.id_prefix.encode()
         self._store_v6 = SysFlag.STOREHOST_V6 if len(store_host) == 20 else 0
         trace = "true" if config.trace_on else "false"
         self._memory_suffix = SendSuffix(config.region_id, trace, "memory")
@@ -110,8 +113,10 @@ class Send:
         self._pair = pair
 
     def session_closed(self, session: Session) -> None:
-        """Forget the peer's encoded address."""
+        """Forget what was cached for this connection."""
         self._hosts.pop(session.id, None)
+        for forget in self.on_close:
+            forget(session)
 
     def _forget(self, changed: list[TopicConfig]) -> None:
         for config in changed:
@@ -193,55 +198,52 @@ class Send:
 
     # -- bursts -----------------------------------------------------------------------------------
 
-    def plain_of(self, command: Command, before: bytes, after: bytes) -> Plain | None:
-        """The fields that all sends like this one share; None if it is special or refused.
-
-        `before` and `after` are its properties around the value of UNIQ_KEY.
-        """
+    def plain_of(self, command: Command) -> Plain | None:
+        """The fields that all sends like this one share; None if it is special or refused."""
         try:
             header = from_ext(command.ext, SendMessageV2RequestHeader)
         except msgspec.ValidationError:
             return None
         target = self._targets.get(header.topic)
-        raw = (header.properties or "").encode()
-        scanned = self._scanner.scan(raw)
-        diversion = self.diversions.get(scanned.diverted_to)
         if (
             target is None  # only a single send looks up or creates a topic
             or target.is_retry
             or target.needs_keys
-            or (around := self._scanner.stored_around(before, after)) is None
-            or scanned.special
-            or not scanned.wait
             or header.batch
             or header.reconsume_times
-            or (
-                header.sys_flag & SysFlag.TRANSACTION_MASK
-                and scanned.diverted_to != TRANS_HALF_TOPIC
-            )
-            or raw != before + scanned.uniq_key + after
+            or self._scanner.scan_run([(header.properties or "").encode()]) is None
         ):
             return None
-        sys_flag = header.sys_flag & KEPT_FLAGS | self._store_v6
-        return Plain(target, header.flag, sys_flag, *around, scanned.tags_code, diversion)
+        is_half = bool(header.sys_flag & SysFlag.TRANSACTION_MASK)
+        return Plain(target, header.flag, header.sys_flag & KEPT_FLAGS, is_half)
 
-    def append_plain(
-        self, plain: Plain, run: MessageRun, uniq_keys: Sequence[bytes]
-    ) -> tuple[AppendedRun, Sequence[bytes]]:
-        """Store a burst, with any recall handles, or raise `Refused` and change nothing.
+    def append_plain(self, session: Session, plain: Plain, cut: Cut) -> RunReplies | None:
+        """Store a burst. Changes nothing if it raises `Refused`, or gives None for an unusual send.
 
         The refusal is not counted, because each send is then handled and counted singly.
         """
-        count = len(run.bodies)
-        size = record_size(run.topic, len(run.bodies[0]), len(run.properties[0]), run.sys_flag)
-        appender = self._admission.admit(plain.target, count, size, 0)
+        target, count = plain.target, len(cut.bodies)
+        scanned = self._scanner.scan_run(cut.properties)
+        if scanned is None or max(cut.queue_ids) >= target.queue_id_max:
+            return None
+        (stored, tags_codes, uniq_keys), diverted_to = scanned
+        if plain.is_half and diverted_to != TRANS_HALF_TOPIC:
+            return None
+        host, host_flag = self.host_of(session)
+        run = MessageRun(
+            target.config.topic_name, cut.queue_ids, (plain.flag,) * count,
+            plain.sys_flag | host_flag, cut.born_timestamps_ms, host, cut.bodies, stored,
+            tags_codes,
+        )  # fmt: skip
+        appender = self._admission.admit(target, count, max(map(len, cut.bodies)), 0)
         handles: Sequence[bytes] = ()
-        if plain.diversion is None:
-            appended = appender.append_run(run)
+        if diverted_to:
+            appended, handles = self.diversions[diverted_to].append_run(appender, run, uniq_keys)
         else:
-            appended, handles = plain.diversion.append_run(appender, run, uniq_keys)
-        self._count(plain.target, count, appended.size * count)
-        return appended, handles
+            appended = appender.append_run(run)
+        self._count_run(target, appended)
+        bounds, offsets = appended.bounds, appended.queue_offsets
+        return RunReplies(cut, uniq_keys, bounds, offsets, self._id_bytes, handles)
 
     def answer_plain(self, burst: Burst, replies: RunReplies) -> None:
         """Answer a stored burst at the moment when `_answer` would answer a single send."""
@@ -253,7 +255,7 @@ class Send:
             burst.answer(ResponseCode.SUCCESS, replies.stored(self._memory_suffix, count))
         else:
             self._store.when_durable(
-                replies.end, lambda durable: self._flushed_run(burst, replies, durable), count
+                replies.ends[-1], lambda durable: self._flushed_run(burst, replies, durable), count
             )
 
     def _flushed_run(self, burst: Burst, replies: RunReplies, durable: bool) -> None:
@@ -291,6 +293,8 @@ class Send:
         else:
             appended = appender.append(draft)
         self._count(target, 1, appended.size)
+        if appended.size > SMALL_BYTES:
+            target.stats.note_large(1, appended.size)
         if scanned.delay_level:
             target.stats.note_delayed(appended.size)
         message_id = f"{self.id_prefix}{appended.physical_offset:016X}"
@@ -329,74 +333,51 @@ class Send:
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, f"no batches to topic {draft.topic}")
         if target.config.attributes.get("queue.type") == "BatchCQ":
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, "inner batches (BatchCQ) are not supported")
-        plain = self._plain_batch(request, target, draft, appender)
-        if plain is not None:
-            return plain
-        items, wait = self._items(target, draft.body)
-        appended = appender.append_batch(draft, items)
-        self._count(target, len(appended), sum([one.size for one in appended]))
-        prefix = self.id_prefix
-        ids = ",".join([f"{prefix}{one.physical_offset:016X}" for one in appended])
-        first = appended[0]
-        last = first._replace(next_physical_offset=appended[-1].next_physical_offset)
-        return self._answer(request, draft.queue_id, last, ids, Scanned(wait=wait))
-
-    def _plain_batch(
-        self, request: Request, target: SendTarget, draft: Draft, appender: Appender
-    ) -> Response | Parked | None:
-        """Store a batch whose items have one size and differ only in body and UNIQ_KEY, or None."""
-        cut = cut_batch(draft.body)
-        if cut is None or target.needs_keys or draft.reconsume_times:
-            return None
-        flag, bodies, raws = cut
-        plain = self._scanner.plain_run(raws)
-        if plain is None:
-            return None
+        flags, bodies, raws = cut_batch(draft.body)
         count = len(bodies)
-        run = MessageRun(
-            draft.topic,
-            (draft.queue_id,) * count,
-            flag,
-            draft.sys_flag,
-            (draft.born_timestamp_ms,) * count,
-            draft.born_host,
-            bodies,
-            *plain,
-        )
-        appended = appender.append_run(run)
-        begin, size = appended.physical_offset, appended.size
-        self._count(target, count, size * count)
-        ids = b",".join(message_ids(self.id_prefix.encode(), begin, size, count)).decode()
-        last = Appended(begin, appended.queue_offsets[0], size, 0, appended.next_physical_offset)
-        return self._answer(request, draft.queue_id, last, ids, Scanned())
-
-    def _items(self, target: SendTarget, body: bytes) -> tuple[list[BatchItem], bool]:
-        """Decode a batch into the items to store, and whether the answer waits for the flush."""
-        items: list[BatchItem] = []
-        wait = True
-        plain = self._scanner.plain
-        for flag, one, raw in decode_batch(body):
-            known = None if target.needs_keys else plain(raw)
-            if known is None:
-                scanned = self._scan(target, raw)
-                if scanned.special or scanned.diverted_to:
-                    raise Refused(
-                        ResponseCode.MESSAGE_ILLEGAL,
-                        "a batch takes no delayed messages and no transactions",
-                    )
-                wait = wait and scanned.wait
-                known = scanned.stored, scanned.tags_code
-            items.append((flag, one, known[0], known[1]))
-        if not items:
+        if not count:
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, "the batch is empty")
-        return items, wait
+        stored, tags_codes, wait = self._scan_items(target, raws)
+        run = MessageRun(
+            draft.topic, (draft.queue_id,) * count, flags, draft.sys_flag,
+            (draft.born_timestamp_ms,) * count, draft.born_host, bodies, stored, tags_codes, (),
+            draft.reconsume_times,
+        )  # fmt: skip
+        appended = appender.append_batch(run)
+        self._count_run(target, appended)
+        bounds = appended.bounds
+        whole = Appended(bounds[0], appended.queue_offsets[0], 0, 0, bounds[-1])
+        ids = message_ids(self._id_bytes, bounds[:-1])
+        return self._answer(request, draft.queue_id, whole, ids, Scanned(wait=wait))
+
+    def _scan_items(
+        self, target: SendTarget, raws: Sequence[bytes]
+    ) -> tuple[list[bytes], list[int], bool]:
+        """Stored properties and tags codes of a batch, and whether its answer waits for a flush."""
+        together = None if target.needs_keys else self._scanner.scan_run(raws)
+        if together is not None and not together[1]:
+            return together[0].stored, together[0].tags_codes, True
+        items = []
+        for raw in raws:
+            items.append(one := self._scan(target, raw))
+            if one.special or one.diverted_to:
+                remark = "a batch takes no delayed messages and no transactions"
+                raise Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
+        wait = all(one.wait for one in items)
+        return [one.stored for one in items], [one.tags_code for one in items], wait
+
+    def _count_run(self, target: SendTarget, appended: AppendedRun) -> None:
+        bounds = appended.bounds
+        self._count(target, len(bounds) - 1, bounds[-1] - bounds[0])
+        if appended.size_max > SMALL_BYTES:
+            for size, count in Counter(appended.sizes()).items():
+                if size > SMALL_BYTES:
+                    target.stats.note_large(count, size)
 
     def _count(self, target: SendTarget, count: int, size: int) -> None:
         stats, totals = target.stats, self._stats.totals
         stats.puts += count
         stats.put_bytes += size
-        if size > count << 10:  # the first bound of MESSAGE_BYTES
-            stats.note_large(count, size / count)
         totals.puts += count
         totals.put_bytes += size
 

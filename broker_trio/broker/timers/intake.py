@@ -18,7 +18,8 @@ from broker_trio.model.message import PROPERTIES_SIZE_MAX
 from broker_trio.model.names import TIMER_TOPIC
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.entry import Appended
-from broker_trio.store.log.appender import AppendedRun, Appender, Draft, MessageRun
+from broker_trio.store.log.appender import AppendedRun, Appender, Draft
+from broker_trio.wire.records.burst_records import MessageRun
 from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.timers import encode_handles
 
@@ -64,7 +65,7 @@ class TimerIntake:
         _check_room(draft.properties)
         draft.topic, draft.queue_id = TIMER_TOPIC, TIMERS
         appended = appender.append(draft)
-        return appended, self._stored(topic, second, (uniq_key,), appended.size)[0]
+        return appended, self._stored(topic, second, (uniq_key,), (appended.size,))[0]
 
     def append_run(
         self, appender: Appender, run: MessageRun, uniq_keys: Sequence[bytes]
@@ -75,10 +76,10 @@ class TimerIntake:
         added = {queue_id: waiting(second, topic, queue_id) for queue_id in set(run.queue_ids)}
         pairs = zip(run.properties, run.queue_ids, strict=True)
         run.properties = [properties + added[queue_id] for properties, queue_id in pairs]
-        _check_room(run.properties[0])
+        _check_room(max(run.properties, key=len))
         run.topic, run.queue_ids = TIMER_TOPIC, (TIMERS,) * len(uniq_keys)
         appended = appender.append_run(run)
-        return appended, self._stored(topic, second, uniq_keys, appended.size)
+        return appended, self._stored(topic, second, uniq_keys, appended.sizes())
 
     def _second(self, properties: bytes) -> int | None:
         """Return the second to wait for, or None for no wait. Raises `Refused`."""
@@ -105,11 +106,13 @@ class TimerIntake:
             )
         return second_of(due_ms)
 
-    def _stored(self, topic: str, second: int, keys: Sequence[bytes], size: int) -> list[bytes]:
+    def _stored(
+        self, topic: str, second: int, keys: Sequence[bytes], sizes: Sequence[int]
+    ) -> list[bytes]:
         """Count stored timers, and return their recall handles."""
         count_for(self._timers.stored, topic, len(keys))
         stats = self._stats.topic(topic)
-        for _ in keys:
+        for size in sizes:
             stats.note_delayed(size)
         return encode_handles(topic, self._broker_name, second, keys)
 

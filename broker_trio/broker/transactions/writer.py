@@ -25,8 +25,9 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.message import PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS, MessageExt, SysFlag
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.entry import Appended
-from broker_trio.store.log.appender import AppendedRun, Appender, Draft, MessageRun
+from broker_trio.store.log.appender import AppendedRun, Appender, Draft
 from broker_trio.store.store import Store
+from broker_trio.wire.records.burst_records import MessageRun
 from broker_trio.wire.records.properties import find_property
 
 OP_OFFSETS_MAX: Final = 512  # an op record is written once so many offsets wait for one
@@ -46,10 +47,7 @@ def _may_keep(properties: bytes) -> bool:
 def _shape(commit: tuple[OpenTransaction, Draft]) -> tuple[object, ...]:
     """Return what the messages of one `MessageRun` have in common."""
     draft = commit[1]
-    return (
-        draft.topic, draft.flag, draft.sys_flag, draft.born_host, draft.tags_code,
-        draft.reconsume_times, len(draft.body), len(draft.properties),
-    )  # fmt: skip
+    return draft.topic, draft.sys_flag, draft.born_host, draft.reconsume_times
 
 
 @final
@@ -101,16 +99,16 @@ class TransactionWriter:
         own = list(map(records.with_id, run.properties, uniq_keys))
         run.properties = [own[n] + real_place(topic, queue_ids[n]) for n in range(count)]
         run.topic, run.queue_ids = HALVES, [0] * count
-        begin, size, offsets = appended = appender.append_run(run)
+        appended = appender.append_run(run)
         ops_from, now_ms = self._store.queues.next_offset(OPS, 0), self._clock.wall_ms()
         keeps = _may_keep(own[0])
         for n, key in enumerate(keys):
             draft = Draft(
-                topic, queue_ids[n], run.bodies[n], own[n], run.flag, run.sys_flag,
-                run.born_timestamps_ms[n], run.born_host, run.tags_code,
+                topic, queue_ids[n], run.bodies[n], own[n], run.flags[n], run.sys_flag,
+                run.born_timestamps_ms[n], run.born_host, run.tags_codes[n],
             )  # fmt: skip
-            kept, at = draft if keeps else None, begin + n * size
-            self.table.add(OpenTransaction(key, offsets[n], at, ops_from, now_ms, immune_s, kept))
+            kept, place = draft if keeps else None, (appended.queue_offsets[n], appended.bounds[n])
+            self.table.add(OpenTransaction(key, *place, ops_from, now_ms, immune_s, kept))
         return appended, ()
 
     def _accept(self, properties: bytes, uniq_key: bytes, count: int) -> tuple[str, int | None]:
@@ -185,16 +183,16 @@ class TransactionWriter:
         run = MessageRun(
             first.topic,
             [draft.queue_id for draft in drafts],
-            first.flag,
+            [draft.flag for draft in drafts],
             first.sys_flag | SysFlag.TRANSACTION_COMMIT,
             [draft.born_timestamp_ms for draft in drafts],
             first.born_host,
             [draft.body for draft in drafts],
             [draft.properties for draft in drafts],
-            first.tags_code,
+            [draft.tags_code for draft in drafts],
             [one.physical_offset for one in ones],
         )
-        self._admission.admit(None, len(ones), len(first.body), 0).append_run(run)
+        self._admission.admit(None, len(ones), max(map(len, run.bodies)), 0).append_run(run)
         self._make_readable(run.topic, max(run.queue_ids))
         now_ms = self._clock.wall_ms()
         for one in ones:

@@ -11,7 +11,8 @@ tuples are made by `tuple.__new__`, which takes half the time of their own const
 """
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple, final
+from itertools import pairwise
+from typing import Final, final
 
 import msgspec
 
@@ -22,22 +23,13 @@ from broker_trio.store.entry import Appended, Entry, run_entries
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.stats import StoreStats
-from broker_trio.wire.records.burst_records import run_records
-from broker_trio.wire.records.record import (
-    batch_parts,
-    dispatch_tags_code,
-    record_parts,
-    record_size,
-    topic_field,
-)
+from broker_trio.wire.records.burst_records import MessageRun, run_records, run_size
+from broker_trio.wire.records.record import dispatch_tags_code, record_parts, record_size
 
 UNQUEUED: Final = 0x4
 """The bit of sysFlag that PREPARED (0x4) and ROLLBACK (0xC) have in common: such records enter no
 queue and carry queue offset 0."""
 STORE_HOST_V6: Final = 0x20
-
-BatchItem = tuple[int, bytes, bytes, int]
-"""(flag, body, properties, tags_code) of one message of a batch."""
 
 _new: Final = tuple.__new__
 
@@ -62,35 +54,15 @@ class Draft(msgspec.Struct, gc=False):
     prepared_transaction_offset: int = 0
 
 
-class MessageRun(msgspec.Struct, gc=False):
-    """Messages of a burst or batch with one topic, one size of body and one size of properties.
+class AppendedRun(msgspec.Struct, gc=False):
+    """The offsets of an appended `MessageRun`: record n lies from `bounds[n]` to the next bound."""
 
-    Each sequence has one item for each message, and `properties` are in stored form. The messages
-    are not delayed. Only commits have `prepared_transaction_offsets`.
-    """
-
-    topic: str
-    queue_ids: Sequence[int]
-    flag: int
-    sys_flag: int
-    born_timestamps_ms: Sequence[int]
-    born_host: bytes
-    bodies: Sequence[bytes]
-    properties: Sequence[bytes]
-    tags_code: int
-    prepared_transaction_offsets: Sequence[int] = ()
-
-
-class AppendedRun(NamedTuple):
-    """The offsets of an appended `MessageRun`: message n is at `physical_offset + n * size`."""
-
-    physical_offset: int
-    size: int
+    bounds: Sequence[int]
     queue_offsets: Sequence[int]
+    size_max: int  # of one record
 
-    @property
-    def next_physical_offset(self) -> int:
-        return self.physical_offset + self.size * len(self.queue_offsets)
+    def sizes(self) -> list[int]:
+        return [end - begin for begin, end in pairwise(self.bounds)]
 
 
 @final
@@ -156,68 +128,22 @@ class Appender:
 
     def append_run(self, run: MessageRun) -> AppendedRun:
         """Append all messages contiguously in one segment, or none. Raises like `append`."""
-        topic, count = run.topic, len(run.bodies)
-        sys_flag = run.sys_flag & ~STORE_HOST_V6 | self._host_flag
+        topic, log = run.topic, self._log
+        sys_flag = run.sys_flag = run.sys_flag & ~STORE_HOST_V6 | self._host_flag
         assert not sys_flag & UNQUEUED
         assert topic != SCHEDULE_TOPIC
-        size = record_size(topic, len(run.bodies[0]), len(run.properties[0]), sys_flag)
-        total = size * count
-        begin = self._log.place(total)
+        total, size_max = run_size(run, record_size(topic, 0, 0, sys_flag))
+        begin = log.place(total)
         now = self.newest_ms = max(self._clock.wall_ms(), self.newest_ms)
-        queue_offsets = self._queues.assign(topic, run.queue_ids)
-        records = run_records(
-            topic_field(topic), run.queue_ids, queue_offsets, begin, run.flag, sys_flag,
-            run.born_timestamps_ms, run.born_host, now, self._store_host, run.bodies,
-            run.properties, run.prepared_transaction_offsets,
-        )  # fmt: skip
-        self._log.stage((records,), total)
-        entries = run_entries(
-            topic, run.queue_ids, queue_offsets, begin, size, run.tags_code, now, sys_flag,
-            run.properties,
-        )  # fmt: skip
-        self._log.newest = entries[-1]
-        self._dispatcher.pending.extend(entries)
-        self._stats.appended_count += count
-        self._stats.appended_bytes += total
-        return AppendedRun(begin, size, queue_offsets)
-
-    def append_batch(self, draft: Draft, items: Sequence[BatchItem]) -> list[Appended]:
-        """Append all items in one segment with consecutive queue offsets, or none.
-
-        The draft gives topic, queue, hosts and times; its body and properties are ignored. It is
-        neither delayed nor transactional. Raises like `append`.
-        """
-        assert items, "an empty batch"
-        assert not draft.sys_flag & UNQUEUED
-        assert draft.topic != SCHEDULE_TOPIC
-        log, topic, queue_id = self._log, draft.topic, draft.queue_id
-        sys_flag = draft.sys_flag & ~STORE_HOST_V6 | self._host_flag
-        fixed = record_size(topic, 0, 0, sys_flag)
-        total = fixed * len(items) + sum([len(body) + len(raw) for _, body, raw, _ in items])
-        begin = position = log.place(total)
-        now = self.newest_ms = max(self._clock.wall_ms(), self.newest_ms)
-        queue_offset = self._queues.next_offset(topic, queue_id)
-        self._queues.advance(topic, queue_id, len(items))
-        buffers, sizes = batch_parts(
-            topic, queue_id, queue_offset, position, sys_flag, draft.born_timestamp_ms,
-            draft.born_host, now, self._store_host, draft.reconsume_times,
-            draft.prepared_transaction_offset, items,
-        )  # fmt: skip
-        entries: list[Entry] = []
-        result: list[Appended] = []
-        for size, (_, _, properties, tags_code) in zip(sizes, items, strict=True):
-            fields = (
-                topic, queue_id, queue_offset, position, size, tags_code, now, sys_flag, properties
-            )  # fmt: skip
-            entries.append(_new(Entry, fields))
-            end = position + size
-            result.append(_new(Appended, (position, queue_offset, size, now, end)))
-            position = end
-            queue_offset += 1
-        log.stage(buffers, total)
-        assert position == begin + total, "sizes and layout disagree"
+        queue_offsets = tuple(self._queues.assign(topic, run.queue_ids))
+        records, bounds = run_records(run, queue_offsets, begin, now, self._store_host)
+        log.stage((records,), total)
+        entries = run_entries(run, queue_offsets, bounds, now)
         log.newest = entries[-1]
         self._dispatcher.pending.extend(entries)
-        self._stats.appended_count += len(items)
+        self._stats.appended_count += len(entries)
         self._stats.appended_bytes += total
-        return result
+        return AppendedRun(bounds, queue_offsets, size_max)
+
+    # Batches come by a name of their own, so that tests can give them faults as a whole.
+    append_batch = append_run

@@ -172,16 +172,10 @@ def decode_entries(data: bytes | bytearray, at: int, end: int) -> Ext:
     return ext
 
 
-def overridden(header: bytes) -> list[tuple[bytes, int, int]]:
-    """Name and range of each value that a later entry replaces, in a valid header without remark.
-
-    A Java client that signs writes every field twice.
-    """
+def entry_places(header: bytes) -> Iterator[tuple[bytes, int, int]]:
+    """Name and range of the value of each entry, in a valid header without a remark."""
     at = _FIXED_SIZE + 4
-    entries = _entries(header, at, at + _INT.unpack_from(header, _FIXED_SIZE)[0])
-    values = [(name, begin, end) for name, begin, end in entries if begin < end]
-    last = {name: begin for name, begin, _ in values}
-    return [value for value in values if value[1] < last[value[0]]]
+    return _entries(header, at, at + _INT.unpack_from(header, _FIXED_SIZE)[0])
 
 
 def text_of(value: ExtValue) -> str:

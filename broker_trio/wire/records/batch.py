@@ -9,7 +9,6 @@ zero.
 """
 
 from collections.abc import Iterable, Sequence
-from functools import lru_cache
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -20,7 +19,6 @@ from broker_trio.native import compiled
 ITEM_OVERHEAD: Final = 22  # bytes around an item's body and properties
 ITEMS_MAX: Final = 65_536  # a larger batch is refused
 
-_LAYOUTS_MAX: Final = 256
 _HEAD: Final = Struct(">iiiii")
 _FLAG_AND_LENGTH: Final = Struct(">12xii")
 _SHORT: Final = Struct(">h")
@@ -55,56 +53,11 @@ def decode_batch(body: bytes, items_max: int = ITEMS_MAX) -> list[BatchItem]:
     return items
 
 
-@lru_cache(_LAYOUTS_MAX)
-def _layout(body_size: int, properties_size: int) -> Struct:
-    return Struct(f">12xii{body_size}sh{properties_size}s")
-
-
-@compiled(ITEMS_MAX)
-def cut_batch(body: bytes) -> tuple[int, Sequence[bytes], Sequence[bytes]] | None:
-    """(flag, bodies, properties) where all items have one flag, one size of body and properties.
-
-    None for any other batch and for an invalid one: `decode_batch` reads the first and says what is
-    wrong with the second. Takes a third of its time.
-    """
-    size = len(body)
-    if size < ITEM_OVERHEAD:
-        return None
-    _, body_size = _FLAG_AND_LENGTH.unpack_from(body)
-    if not 0 < body_size <= size - ITEM_OVERHEAD:
-        return None
-    (properties_size,) = _SHORT.unpack_from(body, 20 + body_size)
-    item_size = ITEM_OVERHEAD + body_size + properties_size
-    count = size // item_size if properties_size >= 0 else 0
-    if not 0 < count <= ITEMS_MAX or count * item_size != size:
-        return None
-    columns = zip(*_layout(body_size, properties_size).iter_unpack(body), strict=True)
-    flags, body_sizes, bodies, properties_sizes, properties = columns
-    if (
-        flags.count(flags[0]) != count
-        or body_sizes.count(body_size) != count
-        or properties_sizes.count(properties_size) != count
-    ):
-        return None
-    return flags[0], bodies, properties
-
-
-@compiled()
-def around_keys(
-    raws: Sequence[bytes], begin: int, end: int, before: bytes, after: bytes
-) -> list[bytes] | None:
-    """Put the key `raw[begin:end]` of each of these equally long properties between new bytes.
-
-    None unless all keys are alphanumeric, and all properties are equal but for their keys.
-    """
-    keys = [raw[begin:end] for raw in raws]
-    if (
-        not b"".join(keys).isalnum()
-        or [raw[:begin] for raw in raws].count(raws[0][:begin]) != len(raws)
-        or [raw[end:] for raw in raws].count(raws[0][end:]) != len(raws)
-    ):
-        return None
-    return [before + key + after for key in keys]
+@compiled(ITEMS_MAX, falls_back=True)
+def cut_batch(body: bytes) -> tuple[Sequence[int], Sequence[bytes], Sequence[bytes]]:
+    """As `decode_batch`, in columns: flags, bodies and properties."""
+    items = decode_batch(body)
+    return [one[0] for one in items], [one[1] for one in items], [one[2] for one in items]
 
 
 def encode_batch(items: Iterable[BatchItem]) -> bytes:

@@ -26,7 +26,6 @@ log: it distinguishes record, filler and damage, and never raises (3.6 µs). `de
 the bytes of peers and may raise `RemoteProtocolError` (4.5 µs).
 """
 
-from collections.abc import Sequence
 from enum import Enum
 from functools import lru_cache
 from struct import Struct
@@ -187,60 +186,6 @@ def record_parts(
         body_size,
     )
     return head, body, name + _SHORT.pack(properties_size) + properties
-
-
-def batch_parts(
-    topic: str,
-    queue_id: int,
-    queue_offset: int,
-    physical_offset: int,
-    sys_flag: int,
-    born_timestamp_ms: int,
-    born_host: bytes,
-    store_timestamp_ms: int,
-    store_host: bytes,
-    reconsume_times: int,
-    prepared_transaction_offset: int,
-    items: Sequence[tuple[int, bytes, bytes, int]],
-) -> tuple[list[bytes], list[int]]:
-    """Encode the records of a batch at consecutive offsets; return their buffers and sizes.
-
-    An item is (flag, body, properties, ignored). The result equals `record_parts` for each item and
-    takes half the time, because the common fields are computed once.
-    """
-    kind = (sys_flag >> 4) & 3
-    assert len(born_host) == (20 if kind & 1 else 8), "bornHost disagrees with sysFlag 0x10"
-    assert len(store_host) == (20 if kind & 2 else 8), "storeHost disagrees with sysFlag 0x20"
-    name, pack, pack_short = topic_field(topic), _HEADS[kind].pack, _SHORT.pack
-    magic = MAGIC_V1 if len(name) <= 128 else MAGIC_V2
-    fixed = HEAD_SIZES[kind] + 2 + len(name)
-    buffers: list[bytes] = []
-    sizes: list[int] = []
-    for flag, body, properties, _ in items:
-        body_size, properties_size = len(body), len(properties)
-        size = fixed + body_size + properties_size
-        head = pack(
-            size,
-            magic,
-            crc32(body) & CRC_MASK,
-            queue_id,
-            flag,
-            queue_offset,
-            physical_offset,
-            sys_flag,
-            born_timestamp_ms,
-            born_host,
-            store_timestamp_ms,
-            store_host,
-            reconsume_times,
-            prepared_transaction_offset,
-            body_size,
-        )
-        buffers += (head, body, name, pack_short(properties_size), properties)
-        sizes.append(size)
-        physical_offset += size
-        queue_offset += 1
-    return buffers, sizes
 
 
 def encode_record(message: MessageExt, born_host: bytes, store_host: bytes, raw: bytes) -> bytes:

@@ -1,181 +1,115 @@
 """Encodes the replies to a burst of sends in one pass.
 
-Each has the fields of a `SendReply`. Replies of one serialisation whose values have the same
-lengths differ only in five values, and in the recall handle of a timer:
+Each is a `SendReply`. Replies of one serialisation and durability differ only in five values, and
+in the recall handle of a timer, so the C function fills them into a pattern (`pattern.py`):
 
     … opaque … msgId … queueId … queueOffset … | MSG_REGION  TRACE_ON  durability | transactionId …
-
-So the general encoder makes one reply, and each value is changed in turn to find its position. A
-Struct then joins the values and the constant bytes (0.6 µs a reply instead of 1.3 to 4; 2-core x86,
-CPython 3.11).
 """
 
-from collections.abc import Callable, Iterable, Sequence
-from functools import lru_cache, partial
-from itertools import repeat
-from struct import Struct
-from typing import Any, Final, final
+from bisect import bisect_right
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Any, Final, NamedTuple, final
 
 from broker_trio.native import compiled
 from broker_trio.wire.frames.command import RESPONSE, Command, Serialize
 from broker_trio.wire.frames.serialize import encode
-from broker_trio.wire.sends.burst import Cut, NumberWidth
+from broker_trio.wire.sends.burst import HEAD_BYTES, Cut
+from broker_trio.wire.sends.pattern import Pattern, decoded, pattern_of
 from broker_trio.wire.sends.reply import SendReply, SendSuffix
 
-_LAYOUTS_MAX: Final = 256
+_FORMS_MAX: Final = 256
+_NAMES: Final = ("msgId", "queueId", "queueOffset", "transactionId", "recallHandle")
 
-Layout = tuple[Callable[..., bytes], tuple[bytes | int, ...]]
-LayoutOf = Callable[[tuple[int, ...]], Layout]
+Columns = tuple[Sequence[Any], ...]
+"""Opaques, physical offsets, queue ids, queue offsets, UNIQ_KEYs, and maybe recall handles."""
+
+
+class ReplyForm(NamedTuple):
+    """What replies have in common."""
+
+    pattern: Pattern
+    serialize: Serialize
+    suffix: SendSuffix
 
 
 @final
 class RunReplies:
     """The replies to a stored burst, taken in order, in parts that may have different results."""
 
-    __slots__ = (
-        "_at", "_begin", "_handles", "_keys", "_offsets", "_opaque", "_opaques", "_prefix",
-        "_queue_ids", "_serialize", "size",
-    )  # fmt: skip
+    __slots__ = ("_left", "_prefix", "_serialize", "ends")
 
     def __init__(
         self,
-        serialize: Serialize,
-        opaque: NumberWidth,
         cut: Cut,
+        uniq_keys: Sequence[bytes],
+        bounds: Sequence[int],
         queue_offsets: Sequence[int],
-        physical_offset: int,
-        size: int,
         prefix: bytes,
-        recall_handles: Sequence[bytes] = (),
+        recall_handles: Sequence[bytes],
     ) -> None:
-        """Records of `size` bytes begin at `physical_offset`; message ids begin with `prefix`."""
-        self._serialize, self._opaque = serialize, opaque
-        self._opaques, self._queue_ids, self._keys = cut.opaques, cut.queue_ids, cut.uniq_keys
-        self._offsets, self._begin, self.size = queue_offsets, physical_offset, size
-        self._prefix, self._handles, self._at = prefix, recall_handles, 0
-
-    @property
-    def end(self) -> int:
-        """The commit-log offset at which the last record ends."""
-        return self._begin + self.size * len(self._opaques)
+        """Record n lies from `bounds[n]` to `bounds[n + 1]`. Message ids begin with `prefix`."""
+        self._serialize, self._prefix = cut.form.command.serialize, prefix
+        self.ends = bounds[1:]  # of the records whose replies are left
+        self._left: Columns = (cut.opaques, bounds[:-1], cut.queue_ids, queue_offsets, uniq_keys)
+        if recall_handles:
+            self._left += (recall_handles,)
 
     def ended_by(self, physical_end: int) -> int:
         """The number of unanswered messages whose records end at or before `physical_end`."""
-        left = len(self._opaques) - self._at
-        return min(left, max(0, (physical_end - self._begin) // self.size - self._at))
+        return bisect_right(self.ends, physical_end)
 
     def stored(self, suffix: SendSuffix, count: int) -> list[bytes]:
         """Encode the next `count` replies with SUCCESS."""
-        at, end = self._at, self._at + count
-        self._at = end
-        columns: list[Sequence[Any]] = [
-            self._opaques[at:end],
-            self._ids(at, end),
-            self._queue_ids[at:end],
-            self._offsets[at:end],
-            self._keys[at:end],
-        ]
-        if self._handles:
-            columns.append(self._handles[at:end])
-        layout_of = partial(_layout, self._serialize, self._opaque.samples, suffix)
-        return encode_replies(layout_of, columns)
+        form = reply_form(self._serialize, suffix, len(self._left))
+        return encode_replies(form, self._prefix, self._take(count))
 
     def doubted(self, suffix: SendSuffix, count: int, code: int, remark: str) -> list[bytes]:
         """Encode the next `count` replies with a code that means "stored, maybe not durable"."""
-        at, end = self._at, self._at + count
-        self._at = end
-        rows = zip(
-            map(self._opaque.number, self._opaques[at:end]),
-            self._ids(at, end),
-            self._queue_ids[at:end],
-            self._offsets[at:end],
-            self._keys[at:end],
-            self._handles[at:end] or [b""] * count,
-            strict=True,
-        )
-        return [_whole(self._serialize, suffix, row, code, remark) for row in rows]
-
-    def _ids(self, at: int, end: int) -> list[bytes]:
-        return message_ids(self._prefix, self._begin + at * self.size, self.size, end - at)
-
-
-@compiled()
-def message_ids(prefix: bytes, begin: int, size: int, count: int) -> list[bytes]:
-    """The ids of `count` records of one size, from the physical offset `begin` on."""
-    return [b"%b%016X" % (prefix, at) for at in range(begin, begin + count * size, size)]
-
-
-@compiled()
-def encode_replies(layout_of: LayoutOf, columns: list[Sequence[Any]]) -> list[bytes]:
-    """Encode a reply for each `Row` of these columns, whose opaques are encoded already."""
-    numbers = [[b"%d" % number for number in column] for column in columns[2:4]]
-    columns = [*columns[:2], *numbers, *columns[4:]]
-    for texts in numbers:
-        if list(map(len, texts)).count(len(texts[0])) != len(texts):
-            rows = zip(*columns, strict=True)
-            return [_alike(layout_of, [(one,) for one in row])[0] for row in rows]
-    return _alike(layout_of, columns)
-
-
-def _alike(layout_of: LayoutOf, columns: Sequence[Sequence[bytes]]) -> list[bytes]:
-    """Encode replies whose values have the same length within each column."""
-    pack, pieces = layout_of(tuple([len(column[0]) for column in columns]))
-    parts: list[Iterable[bytes]] = [
-        columns[piece] if isinstance(piece, int) else repeat(piece) for piece in pieces
-    ]
-    return list(map(pack, *parts))
-
-
-Row = tuple[int, bytes, int, int, bytes, bytes]
-"""Opaque, message id, queue id, queue offset, UNIQ_KEY, recall handle."""
-
-
-def _whole(
-    serialize: Serialize, suffix: SendSuffix, row: Row, code: int = 0, remark: str | None = None
-) -> bytes:
-    """Encode one reply with the general encoder."""
-    opaque, message_id, queue_id, queue_offset, key, handle = row
-    ext = SendReply(suffix, message_id.decode(), queue_id, queue_offset, key, handle).ext()
-    return encode(Command(code, opaque, RESPONSE, ext, remark=remark, serialize=serialize))
-
-
-@lru_cache(_LAYOUTS_MAX)
-def _layout(
-    serialize: Serialize, opaques: tuple[int, int], suffix: SendSuffix, sizes: tuple[int, ...]
-) -> Layout:
-    """Return a Struct's `pack` and its arguments, each constant bytes or the index of a column.
-
-    The two `opaques` differ in every byte. `sizes` are the lengths of the five or six values.
-    """
-    handle_size = sum(sizes[5:])
-    one, two = [
-        (
-            opaque,
-            digit * sizes[1],
-            int(digit * sizes[2]),
-            int(digit * sizes[3]),
-            digit * sizes[4],
-            digit * handle_size,
-        )
-        for opaque, digit in zip(opaques, (b"1", b"2"), strict=True)
-    ]
-    frame = _whole(serialize, suffix, one)
-    spans: list[tuple[int, int, int]] = []
-    for column in range(len(sizes)):
-        row: Any = (*one[:column], two[column], *one[column + 1 :])
-        changed = _whole(serialize, suffix, row)
-        places = [
-            at for at, pair in enumerate(zip(frame, changed, strict=True)) if len({*pair}) > 1
+        serialize = self._serialize
+        return [
+            encode(Command(code, opaque, RESPONSE, one.ext(), remark=remark, serialize=serialize))
+            for opaque, one in _replies(suffix, self._prefix, self._take(count))
         ]
-        assert places[-1] - places[0] + 1 == sizes[column] == len(places)
-        spans.append((places[0], places[-1] + 1, column))
-    at = 0
-    pieces: list[bytes | int] = []
-    for begin, end, column in sorted(spans):
-        pieces += [frame[at:begin], column]
-        at = end
-    pieces.append(frame[at:])
-    pattern = "".join(
-        f"{sizes[piece] if isinstance(piece, int) else len(piece)}s" for piece in pieces
-    )
-    return Struct(pattern).pack, tuple(pieces)
+
+    def _take(self, count: int) -> Columns:
+        taken = self._left
+        if count == len(self.ends):
+            self._left, self.ends = ((),) * len(taken), ()
+            return taken
+        self._left, self.ends = tuple(column[count:] for column in taken), self.ends[count:]
+        return tuple(column[:count] for column in taken)
+
+
+@compiled()
+def message_ids(prefix: bytes, physical_offsets: Sequence[int]) -> str:
+    """The ids of the records at these offsets, as the reply to a batch lists them."""
+    return b",".join([b"%b%016X" % (prefix, at) for at in physical_offsets]).decode()
+
+
+@compiled(falls_back=True)
+def encode_replies(form: ReplyForm, prefix: bytes, columns: Columns) -> list[bytes]:
+    """Encode a whole frame for each row of these columns."""
+    return [
+        b"".join(reply(Command(0, opaque, serialize=form.serialize)))
+        for opaque, reply in _replies(form.suffix, prefix, columns)
+    ]
+
+
+def _replies(suffix: SendSuffix, prefix: bytes, columns: Columns) -> list[tuple[int, SendReply]]:
+    start = prefix.decode()
+    return [
+        (opaque, SendReply(suffix, f"{start}{position:016X}", *rest))
+        for opaque, position, *rest in zip(*columns, strict=True)
+    ]
+
+
+@lru_cache(_FORMS_MAX)
+def reply_form(serialize: Serialize, suffix: SendSuffix, width: int) -> ReplyForm:
+    """The form of replies with `width` columns, made from one that the general encoder wrote."""
+    sample = SendReply(suffix, "id", 2, 3, *(b"key", b"handle")[: width - 4])
+    header = encode(Command(0, 1, RESPONSE, sample.ext(), serialize=serialize))[HEAD_BYTES:]
+    command = decoded(serialize, header)
+    pattern = command and pattern_of(header, command, _NAMES[: width - 1], _NAMES[1:3])
+    assert pattern, "our own reply has no pattern"
+    return ReplyForm(pattern, serialize, suffix)

@@ -9,11 +9,12 @@ import trio.testing
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from broker_trio.broker.produce.send import Send
+from broker_trio.broker.produce.properties import Scanner
 from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode
-from broker_trio.wire.records.batch import BatchItem, cut_batch, decode_batch, encode_batch
+from broker_trio.wire.records.batch import BatchItem, cut_batch, encode_batch
 from broker_trio.wire.sends.burst import form_of
 from tests.unit.broker.fakes import Producer, running
 
@@ -205,14 +206,50 @@ def test_any_mixture_in_any_chunks(drawn: list[bytes], cuts: list[int]) -> None:
 
 
 def test_a_frame_that_is_no_send_has_no_form() -> None:
-    """Only whole, answered, single sends with a key and a body become forms."""
+    """Only whole, answered, single sends with properties and a body become forms."""
     assert form_of(frame(1), 0) is not None
     for odd in (
-        frame(1, flag=2), frame(1, m="true"), frame(1, body=b""),
-        frame(1, properties="TAGS\x01t\x02"), frame(1, queue="x"), frame(1, key=""),
-        frame(1, properties="UNIQ_KEY\x01{key}"),
+        frame(1, flag=2), frame(1, m="true"), frame(1, body=b""), frame(1, properties=""),
+        frame(1, queue="x"), frame(1)[:-1],
     ):  # fmt: skip
         assert form_of(odd, 0) is None
+
+
+def varied(number: int, **how: Any) -> bytes:
+    """As applications send them: each has its own size, keys, tag and further properties."""
+    own = f'KEYS\x01Bücher-{number**3} "x"\x02TAGS\x01t{number % 3}\x02' + "a\x01b\x02" * (
+        number % 2
+    )
+    body, queue = bytes(1 + number * 37 % 3_000), str(number % 4)
+    return frame(number, queue=queue, body=body, properties=own + "UNIQ_KEY\x01{key}", **how)
+
+
+@pytest.mark.parametrize("how", CODECS)
+def test_sends_of_any_size_and_with_their_own_keys_go_together(how: dict[str, Any]) -> None:
+    reads = [learnt(**how), b"".join(varied(n, **how) for n in range(60))]
+    assert compare(reads).bursts == 2
+
+
+def test_json_numbers_without_quotes_go_together() -> None:
+    """A space keeps the size of the header."""
+    reads = [learnt(**JSON).replace(b'"e":"0"', b'"e": 0 ')] * 2
+    assert compare(reads).bursts == 2
+
+
+async def test_a_burst_counts_each_size_in_its_own_bucket(autojump_clock) -> None:
+    async with running() as broker:
+        producer = Producer(broker)
+        producer.send(learnt())
+        producer.send(b"".join(frame(1, body=bytes(size)) for size in (9, 2_000, 2_001, 9_000)))
+        assert (producer.bursts(), broker.parts.stats.topic("T").sizes()[:3]) == (2, [21, 2, 1])
+
+
+async def test_a_lower_limit_of_frames_holds_for_known_forms_too(autojump_clock) -> None:
+    limits = RemotingLimits(frame_bytes_max=2_000)
+    async with running(remoting=limits) as broker:
+        producer = Producer(broker)
+        producer.send(learnt())
+        assert (producer.bursts(), len(broker.messages("T"))) == (0, 20)
 
 
 PLAIN = "UNIQ_KEY\x01{}\x02WAIT\x01true\x02"
@@ -225,15 +262,9 @@ items = st.builds(
 )
 
 
-@given(st.lists(items, max_size=40), st.binary(max_size=3))
-def test_a_batch_cut_at_once_is_the_batch(drawn: list[BatchItem], more: bytes) -> None:
-    """`cut_batch` says what `decode_batch` says, or nothing."""
-    body = encode_batch(drawn) + more
-    cut = cut_batch(body)
-    if cut is not None:
-        flag, bodies, properties = cut
-        expected = [(flag, *rest) for rest in zip(bodies, properties, strict=True)]
-        assert decode_batch(body) == expected
+@given(st.lists(items, max_size=40))
+def test_a_batch_cut_at_once_is_the_batch(drawn: list[BatchItem]) -> None:
+    assert list(zip(*cut_batch(encode_batch(drawn)), strict=True)) == drawn
 
 
 @pytest.mark.parametrize(
@@ -252,7 +283,7 @@ async def test_a_batch_as_its_items_alone(
     """The quick way of a batch stores and answers what the long way does."""
     reads = [frame(n, m="true", properties="", body=encode_batch(batch)) for n in range(3)]
     quick = await feed(reads, bursts=True)
-    monkeypatch.setattr(Send, "_plain_batch", lambda *_: None)
+    monkeypatch.setattr(Scanner, "scan_run", lambda *_: None)
     long = await feed(reads, bursts=True)
     assert quick.log == long.log
     assert quick.answers == long.answers
@@ -276,6 +307,6 @@ def test_an_opaque_beyond_32_bits_is_an_error() -> None:
     assert compare([b"".join(usual), beyond]).error
 
 
-def test_a_size_that_another_producer_took_over_forms_bursts_again() -> None:
+def test_a_second_producer_on_the_connection_forms_bursts_too() -> None:
     other = b"".join(frame(n, a="other") for n in range(600))
     assert compare([learnt(), other]).bursts > compare([learnt()]).bursts

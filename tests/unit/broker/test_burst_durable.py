@@ -248,7 +248,7 @@ async def test_one_waiter_for_a_burst(autojump_clock, *, pair: bool) -> None:
         rig.do(("ack", 1.0))
         rig.do(burst(100, 50))
         waiters = rig.acks._waiters if pair else broker.store._flusher._waiters
-        assert [one.messages for one in waiters] == [50]
+        assert [len(one.ends) if pair else one.messages for one in waiters] == [50]
 
 
 steps = st.one_of(

@@ -22,14 +22,14 @@ def send(broker, body: bytes, *, code: int = 310, **properties: str) -> None:
 
 
 async def test_sizes_and_delays_are_counted(autojump_clock, broker):
-    """Buckets by stored size, a batch by its mean; a delayed message counts in its own topic."""
+    """Buckets by stored size, also in a batch; a delayed message counts in its own topic."""
     send(broker, b"x" * 100)
     send(broker, b"x" * 2_000)
     send(broker, b"x" * 5_000, DELAY="3")
     items = [BatchItem(0, b"y" * size, b"K\x01v\x02") for size in (10, 3_000)]
     send(broker, encode_batch(items), code=320)
     stats = broker.parts.stats.topic("T")
-    assert (stats.puts, stats.sizes()) == (5, [1, 3, 1, 0, 0, 0, 0])
+    assert (stats.puts, stats.sizes()) == (5, [2, 2, 1, 0, 0, 0, 0])
     assert stats.delayed is not None
     assert (stats.delayed.puts, stats.delayed.sizes()) == (1, [0, 0, 1, 0, 0, 0, 0])
     assert sum(broker.store.stats.put_times) == 5

@@ -357,7 +357,8 @@ async def test_sends_between_decisions_go_in_a_burst(autojump_clock, serialize):
             assert decisions_first(read + rest) == b"".join((*ends, *sends, rest))
         producer.send(read + frame(99, body=read)[: -len(read)])
         producer.send(read)
-        assert (b"".join(shop.bodies()), producer.bursts()) == (b"abcdefghij" + read, 1)
+        assert b"".join(shop.bodies()) == b"abcdefghij" + read
+        assert [burst.frames for burst in producer.attempts if burst and burst.frames > 1] == [7]
 
 
 async def commit_twelve(odd, prepare=lambda _shop: None, *, bursts):
@@ -406,7 +407,7 @@ async def test_commits_in_a_burst_equal_single_ones(autojump_clock, odd, count):
 
 @pytest.mark.parametrize(("admitted", "count"), [(0, 0), (1, 9)])
 async def test_a_burst_of_commits_stops_with_the_role(autojump_clock, admitted, count):
-    """The first nine have one size, and so need one admission."""
+    """The first nine have one sysFlag, and so need one admission."""
     asked = []
 
     def check_role(messages, _refusals):
@@ -416,6 +417,7 @@ async def test_a_burst_of_commits_stops_with_the_role(autojump_clock, admitted, 
 
     def prepare(shop):
         shop.broker.parts.admission.check_role = check_role
+        shop.broker.parts.transactions.writer.table.by_offset[19].draft.sys_flag |= 2
 
     stored, results = await commit_twelve(lambda _: {}, prepare, bursts=True)
     assert (len(stored), results[37, ResponseCode.SLAVE_NOT_AVAILABLE, False]) == (

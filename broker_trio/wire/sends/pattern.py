@@ -1,0 +1,117 @@
+"""Describes headers that differ only in some values, so that C needs no parser of whole headers.
+
+    bytes │ opaque │ bytes │ queue id │ bytes │ born time │ bytes │ properties │ bytes
+
+A pattern is made from one valid header. A *hole* is a value together with its length or its quotes,
+so it may have another size in each header. Whatever has the same bytes between the holes, and a
+well-formed value in each, is valid too and differs only in these values.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+import msgspec
+
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.wire import cbor
+from broker_trio.wire.frames.binary_header import entry_places
+from broker_trio.wire.frames.command import Command, ExtValue, Serialize
+from broker_trio.wire.frames.serialize import decode_header
+
+PLACES_MAX: Final = 64  # occurrences of a value in a header that are tried as its hole
+OPAQUE: Final = 0  # its column; those of the named fields follow
+UNREAD: Final = -1  # the column of a value that a later entry replaces
+OPAQUE_AT, FIELDS_SIZE_AT = 5, 17  # in a ROCKETMQ header without a remark
+
+Pattern = tuple[int | bytes, ...]
+"""The serialisation, constant bytes, and for each hole its column, its kind and constant bytes."""
+
+
+class HoleKind(IntEnum):
+    """What a hole holds. DIGITS is a number as text; FIELDS_SIZE counts the rest of the header."""
+
+    TEXT, DIGITS, NUMBER, FIELDS_SIZE = range(4)
+
+
+class Hole(NamedTuple):
+    begin: int
+    end: int
+    column: int
+    kind: HoleKind
+
+
+def pattern_of(
+    header: bytes, command: Command, names: Sequence[str], numbers: Collection[str]
+) -> Pattern | None:
+    """The pattern of a header without a remark; None if one of its values cannot be located.
+
+    Its holes are the opaque and the fields `names`, of which `numbers` are whole numbers.
+    """
+    is_binary = command.serialize is Serialize.ROCKETMQ
+    holes = sorted((_entry_holes if is_binary else _tried_holes)(header, command, names, numbers))
+    if {hole.column for hole in holes} - {UNREAD} != set(range(1 + len(names))):
+        return None
+    pattern: list[int | bytes] = [int(command.serialize)]
+    at = 0
+    for hole in holes:
+        pattern += header[at : hole.begin], hole.column, int(hole.kind)
+        at = hole.end
+    return (*pattern, header[at:])
+
+
+def _entry_holes(
+    header: bytes, _command: Command, names: Sequence[str], numbers: Collection[str]
+) -> Iterator[Hole]:
+    """A Java client that signs writes every field twice. The last one that has a value counts."""
+    yield Hole(OPAQUE_AT, OPAQUE_AT + 4, OPAQUE, HoleKind.NUMBER)
+    yield Hole(FIELDS_SIZE_AT, FIELDS_SIZE_AT + 4, UNREAD, HoleKind.FIELDS_SIZE)
+    entries = list(entry_places(header))
+    for column, name in enumerate(names, 1):
+        places = [(begin, end) for one, begin, end in entries if one == name.encode()]
+        kind = HoleKind.DIGITS if name in numbers else HoleKind.TEXT
+        for count, (begin, end) in enumerate(reversed([p for p in places if p[0] < p[1]])):
+            yield Hole(begin - 4, end, UNREAD if count else column, kind)
+
+
+def _tried_holes(
+    header: bytes, command: Command, names: Sequence[str], numbers: Collection[str]
+) -> Iterator[Hole]:
+    """A hole is where a value of another size changes its field and nothing else."""
+    replace = msgspec.structs.replace
+    opaque = 2**31 - 1 if command.opaque < 70_000 else 1
+    if place := _place(header, command.opaque, opaque, replace(command, opaque=opaque)):
+        yield Hole(*place, OPAQUE, HoleKind.NUMBER)
+    for column, name in enumerate(names, 1):
+        value = command.ext[name]
+        other = value * 1_000 + 1_001 if isinstance(value, int) else f"{value}{'1' * 30}"
+        changed = replace(command, ext={**command.ext, name: other})
+        kind = HoleKind.DIGITS if name in numbers else HoleKind.TEXT
+        if place := _place(header, value, other, changed):
+            yield Hole(*place, column, HoleKind.NUMBER if isinstance(value, int) else kind)
+        elif name in numbers and command.serialize is Serialize.JSON:
+            changed.ext[name] = f"1{value}"  # the decoder makes a text of a number without quotes
+            if place := _place(header, int(value), int(f"1{value}"), changed):
+                yield Hole(*place, column, HoleKind.NUMBER)
+
+
+def _place(
+    header: bytes, value: ExtValue, other: ExtValue, changed: Command
+) -> tuple[int, int] | None:
+    """Find the occurrence of `value` whose replacement by `other` makes the header `changed`."""
+    encode = msgspec.json.encode if changed.serialize is Serialize.JSON else cbor.dumps
+    old, new, at = encode(value), encode(other), -1
+    for _ in range(PLACES_MAX):
+        if (at := header.find(old, at + 1)) < 0:
+            break
+        if decoded(changed.serialize, header[:at] + new + header[at + len(old) :]) == changed:
+            return at, at + len(old)
+    return None
+
+
+def decoded(serialize: int, header: bytes) -> Command | None:
+    """The command of a header; None if the header is not valid."""
+    try:
+        return decode_header(serialize, header)
+    except RemoteProtocolError:
+        return None

@@ -1,0 +1,49 @@
+"""Recognises *plain* properties, which are stored as they came, with the broker's own added.
+
+    name 0x01 value 0x02 name 0x01 value 0x02 …      (the last 0x02 may be missing)
+
+They are well-formed, have an alphanumeric UNIQ_KEY, no WAIT but "true", and no name that the broker
+notices. Single sends, bursts and batches all ask this one function.
+"""
+
+import re
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import NamedTuple
+
+from broker_trio.model.message import PROPERTIES_SIZE_MAX
+from broker_trio.native import compiled
+from broker_trio.wire.records.properties import find_property, tags_code_of
+
+
+class PlainProperties(NamedTuple):
+    """One item for each message."""
+
+    stored: list[bytes]
+    tags_codes: list[int]
+    uniq_keys: list[bytes]
+
+
+@lru_cache(4)
+def _pairs(noticed: tuple[bytes, ...]) -> re.Pattern[bytes]:
+    beginnings = b"|".join([*map(re.escape, noticed), b"WAIT\x01(?!true\x02)"])
+    return re.compile(b"(?:(?!%b)[^\x01\x02]++\x01[^\x01\x02]++\x02)++" % beginnings)
+
+
+@compiled(PlainProperties, tags_code_of, PROPERTIES_SIZE_MAX)
+def plain_properties(
+    raws: Sequence[bytes], noticed: tuple[bytes, ...], added: bytes
+) -> PlainProperties | None:
+    """None unless all are plain and fit a record. No pair may begin with one of `noticed`."""
+    found, are_plain = PlainProperties([], [], []), _pairs(noticed).fullmatch
+    for raw in raws:
+        closed = raw if raw.endswith(b"\x02") else raw + b"\x02"
+        if len(closed) + len(added) > PROPERTIES_SIZE_MAX or not are_plain(closed):
+            return None
+        key, tags = find_property(closed, b"UNIQ_KEY"), find_property(closed, b"TAGS")
+        if key is None or not key.isalnum():
+            return None
+        found.stored.append(closed + added)
+        found.tags_codes.append(0 if tags is None else tags_code_of(tags))
+        found.uniq_keys.append(key)
+    return found
