@@ -36,7 +36,7 @@ def caught(name: str, plant: Plant = sound) -> str:
 
 def acknowledges_before_the_flush(app: BrokerApp) -> None:
     store = app.parts.store
-    store.when_durable = lambda _end, done: done(True)
+    store.when_durable = lambda _end, done, _count=1: done(True)
 
 
 def shows_what_is_not_durable(app: BrokerApp) -> None:

@@ -2,7 +2,7 @@
 
     attempt ──▶ SEND_MESSAGE_V2 of one message     ──▶ one SendAttempt
             ├─▶ SEND_BATCH_MESSAGE of a few        ──▶ one each, with the same `batch`
-            └─▶ a volley: messages of one size at  ──▶ one each, with the same `volley`
+            └─▶ a volley: several small messages at ─▶ one each, with the same `volley`
                 the same time, which brokers take
                 together (`broker/produce/burst.py`)
 
@@ -28,6 +28,7 @@ from broker_trio.sim.world import Node
 
 CALL_S: Final = 3.0  # timeout of one call
 SEND_S: Final = 10.0  # timeout of a send, which has one attempt
+VOLLEY_BYTES_MIN: Final = 40  # keeps the beginning of a body, which makes it unique
 PAUSE_S: Final = 0.2  # after a send that failed
 
 
@@ -111,8 +112,8 @@ class SimProducer:
     def _attempt(self, *, delay_level: int = 0, batch: int = 0, volley: int = 0) -> SendAttempt:
         self.sent += 1
         body = self._body(self.name, self.sent, self._entropy)
-        if volley:  # equal but for their numbers
-            body = f"{self.name}#{self.sent:08}:".encode() + self._entropy.randbytes(100)
+        if volley:
+            body = body[: self._entropy.randint(VOLLEY_BYTES_MIN, 5 * VOLLEY_BYTES_MIN)]
         now = trio.current_time()
         sent = SendAttempt(
             self.name, self.sent, self.topic, body, now, delay_level, batch=batch, volley=volley
@@ -154,7 +155,7 @@ class SimProducer:
 
         async def send(sent: SendAttempt) -> None:
             with self._noting([sent]):
-                _stored(sent, await mq.send(self.topic, sent.body))
+                _stored(sent, await mq.send(self.topic, sent.body, keys=[self._key(sent)]))
 
         async with trio.open_nursery() as nursery:
             for sent in volley:

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from broker_trio.client.connect import connect
 from broker_trio.client.errors import BrokerRefused, ClientError, NoAnswer
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused, StoreFailed
@@ -236,3 +237,15 @@ async def test_a_fault_may_be_ended_twice(rocketmq: RocketMQ) -> None:
     await rocketmq.restart_broker()
     async with talk_to(rocketmq.nameservers) as talk:
         await talk.send("orders", b"x")
+
+
+async def test_sends_in_a_burst_are_duplicated_too(rocketmq: RocketMQ) -> None:
+    async with connect(rocketmq.nameservers) as mq:
+        await rocketmq.create_topic("orders")
+        for _ in range(10):  # from these the broker learns the form of the frames
+            await mq.send("orders", b"before")
+        rocketmq.duplicate(3)
+        async with trio.open_nursery() as nursery:
+            for number in range(20):
+                nursery.start_soon(mq.send, "orders", b"%d" % number)
+    assert len(bodies(rocketmq, "orders")) == 10 + 20 + 3
