@@ -15,6 +15,7 @@ command line and the brokers' registrations use this module, so it runs on Trio 
 
 from collections.abc import Awaitable, Callable
 from heapq import heapify, heappop, heappush
+from itertools import chain
 from math import inf
 from types import TracebackType
 from typing import Final, Protocol, Self, final
@@ -24,6 +25,7 @@ import anyio.abc
 import anyio.lowlevel
 
 from broker_trio.model.errors import ClientError, RemoteProtocolError
+from broker_trio.remoting.cbor_frames import cut_answers, request_frame
 from broker_trio.remoting.waiters import RunningLoop, Waiter, running_loop
 from broker_trio.runtime.host import system_text
 from broker_trio.runtime.tls.seam import TlsError
@@ -367,7 +369,7 @@ class RemotingClient:
     def _frame(self, request: Command) -> bytes:
         if self._sign is not None and request.code != PROBE:
             request = self._sign(request)
-        return encode(request)
+        return request_frame(request)
 
     async def _keep_deadlines(self, link: _Link) -> None:
         while link.broken is None:
@@ -428,7 +430,9 @@ class RemotingClient:
     async def _take_frames(self, link: _Link) -> None:
         """If this raises, `link.fail` wakes the callers, and those with an answer still get it."""
         answered: list[int] = []
-        while (command := link.frames.next_command()) is not None:
+        together, size = cut_answers(*link.frames.window())
+        link.frames.skip(size)
+        for command in chain(together, iter(link.frames.next_command, None)):
             if not command.flag & RESPONSE:
                 link.wake(answered)  # now, because answering may have to wait for room
                 answered.clear()

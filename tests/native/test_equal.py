@@ -3,6 +3,7 @@
 import os
 import re
 import struct
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -85,7 +86,9 @@ def damaged(data, begin=0):
 
 def test_every_function_is_compared():
     sources = "".join(path.read_text() for path in Path(native.__file__).parent.glob("*.c"))
-    assert set(re.findall(r"EXPORT\((\w+)", sources)) - globals().keys() == set()
+    tests = [path.stem for path in Path(__file__).parent.glob("test_*.py")]
+    imported = {name for stem in tests for name in vars(import_module(f"tests.native.{stem}"))}
+    assert set(re.findall(r"EXPORT\((\w+)", sources)) - imported == set()
     assert not native.WHY_MISSING
 
 

@@ -10,16 +10,22 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from broker_trio.client.produce.message import OutgoingMessage
-from broker_trio.client.produce.receipt import Durability, Receipt
+from broker_trio.client.produce.receipt import DURABILITIES, Durability, Receipt
 from broker_trio.client.routes.calls import number_of
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.route import MessageQueue
+from broker_trio.native import compiled
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.records.batch import ITEM_OVERHEAD, BatchItem, encode_batch
 
 ONE_BYTES: Final = ITEM_OVERHEAD
 STATUS: Final[dict[int, str]] = {code: code.name for code in ResponseCode}
 """The names by code: `ResponseCode(code).name` is slow."""
+_NAMES: Final = (
+    *("code", "ext", "message_id", "topic", "broker_name"),
+    *("msgId", "queueId", "queueOffset", "durability", "epoch"),
+)
+"""The attributes and fields that the compiled `receipt_of` reads, in the order that it expects."""
 
 
 def pieces(
@@ -44,6 +50,7 @@ def body_of(piece: Sequence[OutgoingMessage]) -> bytes:
     )
 
 
+@compiled(Receipt, STATUS, DURABILITIES, _NAMES, falls_back=True)
 def receipt_of(
     answer: Command, message: OutgoingMessage, queue: MessageQueue, attempt: int
 ) -> Receipt:

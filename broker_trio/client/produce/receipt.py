@@ -42,10 +42,10 @@ class Durability(StrEnum):
     @classmethod
     def of(cls, value: object) -> "Durability":
         """The member for a broker's value; `NOT_TOLD` for a missing or unknown one."""
-        return _DURABILITIES.get(str(value)) or cls.NOT_TOLD
+        return DURABILITIES.get(str(value)) or cls.NOT_TOLD
 
 
-_DURABILITIES: Final = {each.value: each for each in Durability}
+DURABILITIES: Final = {each.value: each for each in Durability}
 
 
 class Receipt(NamedTuple):
