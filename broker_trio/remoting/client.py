@@ -14,8 +14,9 @@ command line and the brokers' registrations use this module, so it runs on Trio 
 """
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from heapq import heapify, heappop, heappush
-from itertools import chain
+from itertools import chain, repeat
 from math import inf
 from types import TracebackType
 from typing import Final, Protocol, Self, final
@@ -39,6 +40,7 @@ CALLS_MAX: Final = 65_536  # calls that wait for an answer on one connection
 UNSENT_MAX: Final = 1 << 20  # bytes queued for one connection before callers wait
 STALE_MAX: Final = 256  # deadlines of ended calls that are kept, beyond one for each waiting call
 WAKE_LEAST: Final = 32  # callers whose next requests are worth a write of their own
+OPAQUES: Final = 1 << 31  # the numbers of requests begin again at 0 after so many
 PROBE: Final = 26_000  # a request that does nothing: any answer to it shows that CBOR was read
 TLS_ONLY: Final = "this port speaks TLS only: useTLS=true, or rocketmqs:// in broker-trio"
 
@@ -104,6 +106,10 @@ def reason(error: OSError) -> str:
     return getattr(cause, "strerror", None) or str(cause) or type(cause).__name__
 
 
+def _signed_frame(sign: Sign, request: Command) -> bytes:
+    return request_frame(request if request.code == PROBE else sign(request))
+
+
 class _Link:
     """One connection, with its queued frames and waiting calls."""
 
@@ -112,13 +118,15 @@ class _Link:
         self.frames = FrameBuffer()
         self.waiting: dict[int, Waiter] = {}  # by opaque; each caller removes its own
         self.answers: dict[int, Command] = {}  # of waiting calls only
-        self.deadlines: list[tuple[float, int]] = []  # a heap, with opaques
+        self.new_deadlines: dict[int, float] = {}  # of waiting calls since the last alarm
+        self.deadlines: list[tuple[float, int]] = []  # a heap of the older ones, with opaques
         self.alarm = anyio.CancelScope()  # the deadline task sleeps in it
         self.alarm_at = inf
         self.outbox: list[bytes] = []
         self.unsent = 0  # bytes in the outbox and in the current send
         self.queued = self.begun = self.sent = 0  # frames so far
-        self.writer, self.moved = loop.waiter(), anyio.Event()
+        self.writer = loop.waiter()
+        self._moved: anyio.Event | None = None  # made only when a caller waits for it
         self.reading, self.writing = anyio.CancelScope(), anyio.CancelScope()
         self.broken: str | None = None
         self.is_refused = False  # for the reason in `broken`, before the peer read any request
@@ -136,22 +144,23 @@ class _Link:
     async def room(self) -> None:
         """Wait until a frame may be queued. Raises `Unreachable`."""
         while self.unsent > UNSENT_MAX and self.broken is None:
-            await self.moved.wait()
+            await self.moved()
         if self.broken is not None:
             raise self.error(sent=False)
 
-    def wake_at(self, deadline: float, opaque: int) -> None:
-        """Wake this call at its deadline, which costs far less than a cancel scope of its own."""
+    def wake_overdue(self, now: float) -> None:
+        """Wake the calls whose time is up, and make the alarm for the next one.
+
+        One alarm costs far less than a cancel scope for each call. Most calls end between two
+        alarms, so their deadlines never enter the heap.
+        """
         if len(self.deadlines) > 2 * len(self.waiting) + STALE_MAX:
             self.deadlines = [each for each in self.deadlines if each[1] in self.waiting]
             heapify(self.deadlines)
-        heappush(self.deadlines, (deadline, opaque))
-        if deadline < self.alarm_at:
-            self.alarm.deadline = self.alarm_at = deadline
-
-    def wake_overdue(self, now: float) -> None:
-        """Wake the calls whose time is up, and make the alarm for the next one."""
         deadlines = self.deadlines
+        for opaque, deadline in self.new_deadlines.items():
+            heappush(deadlines, (deadline, opaque))
+        self.new_deadlines.clear()
         while deadlines and (deadlines[0][0] <= now or deadlines[0][1] not in self.waiting):
             if waiter := self.waiting.get(heappop(deadlines)[1]):
                 waiter.wake()
@@ -175,10 +184,17 @@ class _Link:
             await anyio.lowlevel.checkpoint()  # the writer sends them
             self.wake(opaques[half:])
 
+    async def moved(self) -> None:
+        """Wait for the next `progress`."""
+        if self._moved is None:
+            self._moved = anyio.Event()
+        await self._moved.wait()
+
     def progress(self) -> None:
         """Wake the callers that wait for frames to be sent: some were, or the connection broke."""
-        self.moved.set()
-        self.moved = anyio.Event()
+        if self._moved is not None:
+            self._moved.set()
+            self._moved = None
 
     def error(self, *, sent: bool) -> Unreachable:
         """The exception for a call whose connection has broken."""
@@ -217,14 +233,18 @@ class RemotingClient:
         on_connect: Callable[[str], None] | None = None,
         on_disconnect: Callable[[str], None] | None = None,
     ) -> None:
-        self._connect, self._sign, self._on_request = connect, sign, on_request
+        self._connect, self._on_request = connect, on_request
+        self._frame = request_frame if sign is None else partial(_signed_frame, sign)
         self._on_connect, self._on_disconnect = on_connect, on_disconnect
         self._links: dict[str, _Link] = {}
         self._connecting: dict[str, anyio.Lock] = {}
         self._speaks: dict[str, Serialize] = {}
+        self.spoken: Callable[[str], Serialize | None] = self._speaks.get
+        """The result of `serialize_of` for this connection; None before."""
         self._probing: dict[str, anyio.Lock] = {}
-        self._opaque = 0
+        self._opaques = chain(range(1, OPAQUES), chain.from_iterable(repeat(range(OPAQUES))))
         self._loop = running_loop()
+        self._waiter = self._loop.waiter
         self.now = self._loop.now  # a cheaper `anyio.current_time`
         self._group: anyio.abc.TaskGroup = anyio.create_task_group()
 
@@ -252,18 +272,22 @@ class RemotingClient:
                 link = await self._link(address)
         if len(link.waiting) >= CALLS_MAX:
             raise Unreachable(address, f"{CALLS_MAX} calls wait already", sent=False)
-        opaque = command.opaque = self._take_opaque()
-        command.flag &= ~(RESPONSE | ONEWAY)
-        waiter = link.waiting[opaque] = self._loop.waiter()
+        opaque = command.opaque = next(self._opaques)
+        if command.flag:
+            command.flag &= ~(RESPONSE | ONEWAY)
+        waiter = link.waiting[opaque] = self._waiter()
         try:
             if link.unsent > UNSENT_MAX or link.broken is not None:
                 with anyio.fail_after(deadline - self.now()):
                     await link.room()
             number = link.queue(self._frame(command))
-            link.wake_at(deadline, opaque)
+            link.new_deadlines[opaque] = deadline
+            if deadline < link.alarm_at:
+                link.alarm.deadline = link.alarm_at = deadline
             await waiter.wait()
         finally:
             del link.waiting[opaque]
+            link.new_deadlines.pop(opaque, None)
             answer = link.answers.pop(opaque, None)
         if answer is not None:
             return answer
@@ -274,18 +298,14 @@ class RemotingClient:
     async def send_oneway(self, address: str, command: Command) -> None:
         """Send a one-way request; returns when it was sent. Raises `Unreachable`."""
         link = await self._link(address)
-        command.opaque = self._take_opaque()
+        command.opaque = next(self._opaques)
         command.flag = ONEWAY
         await link.room()
         number = link.queue(self._frame(command))
         while link.sent < number:
             if link.broken is not None:
                 raise link.error(sent=number <= link.begun)
-            await link.moved.wait()
-
-    def spoken(self, address: str) -> Serialize | None:
-        """The result of `serialize_of` for this connection; None before."""
-        return self._speaks.get(address)
+            await link.moved()
 
     async def serialize_of(self, address: str) -> Serialize:
         """CBOR if the peer reads it, else JSON; a probe finds out once for each connection.
@@ -337,10 +357,6 @@ class RemotingClient:
             link.fail("closed by us")
             await link.stream.aclose()
 
-    def _take_opaque(self) -> int:
-        self._opaque = (self._opaque + 1) & 0x7FFFFFFF
-        return self._opaque
-
     async def _link(self, address: str) -> _Link:
         link = self._links.get(address)
         if link is not None and link.broken is None:
@@ -365,11 +381,6 @@ class RemotingClient:
             if self._on_connect is not None and address not in self._probing:
                 self._on_connect(address)
             return link
-
-    def _frame(self, request: Command) -> bytes:
-        if self._sign is not None and request.code != PROBE:
-            request = self._sign(request)
-        return request_frame(request)
 
     async def _keep_deadlines(self, link: _Link) -> None:
         while link.broken is None:

@@ -4,11 +4,13 @@ AnyIO looks up the running loop for every event and every reading of the clock, 
 objects in its own. A request is too short for that, so the loop is looked up once for each client.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from functools import cache
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, TypeVar
 
 import anyio
+
+T = TypeVar("T")
 
 
 class Waiter(Protocol):
@@ -58,14 +60,30 @@ def _asyncio_loop() -> RunningLoop:
 
 @cache
 def _trio_waiter() -> Callable[[], Waiter]:
+    from outcome import Outcome  # noqa: PLC0415 -- a part of Trio's interface
     from trio import lowlevel  # noqa: PLC0415
+    from trio.lowlevel import current_task, reschedule, wait_task_rescheduled  # noqa: PLC0415
+
+    class Woken(Outcome[None]):
+        """The outcome of every wait. Trio's own serves only once, and is slow to make and read."""
+
+        def unwrap(self) -> None:
+            return None
+
+        def send(self, gen: Generator[T, None, object]) -> T:
+            return gen.send(None)
+
+        async def asend(self, agen: AsyncGenerator[T, None]) -> T:
+            return await agen.asend(None)
+
+    woken = Woken()
 
     class TrioWaiter:
         _task: lowlevel.Task | None = None
 
         def wait(self) -> Awaitable[object]:
-            self._task = lowlevel.current_task()
-            return lowlevel.wait_task_rescheduled(self._abort)  # noqa: ASYNC105 -- by the caller
+            self._task = current_task()
+            return wait_task_rescheduled(self._abort)  # noqa: ASYNC105 -- by the caller
 
         def _abort(self, _raise_cancel: object) -> lowlevel.Abort:
             self._task = None
@@ -73,8 +91,9 @@ def _trio_waiter() -> Callable[[], Waiter]:
 
         @lowlevel.enable_ki_protection
         def wake(self) -> None:
-            task, self._task = self._task, None
+            task = self._task
             if task is not None:
-                lowlevel.reschedule(task)
+                self._task = None
+                reschedule(task, woken)
 
     return TrioWaiter

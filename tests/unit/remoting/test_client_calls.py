@@ -63,6 +63,27 @@ async def test_each_call_ends_at_its_own_deadline(autojump_clock):
     assert ended == [(10, 10), (10, 10), (20, 20), (30, 30)]
 
 
+async def test_deadlines_of_calls_that_outlived_an_alarm_are_thrown_away(autojump_clock):
+    """They enter the heap at the alarm of another call, and lie there behind one that goes on."""
+
+    async def wait(deadline):
+        with pytest.raises(TimeoutError):
+            await client.call(PEER, Command(IGNORED), deadline)
+        assert client.now() == deadline
+
+    async with RemotingClient(Peer().connect) as client, anyio.create_task_group() as tasks:
+        tasks.start_soon(wait, 10)
+        async with anyio.create_task_group() as given_up:
+            for _ in range(2 * STALE_MAX):
+                given_up.start_soon(wait, 20)
+            await wait(1)
+            await anyio.sleep(1)
+            assert len(client._links[PEER].deadlines) == 2 * STALE_MAX + 1
+            given_up.cancel_scope.cancel()
+        await wait(3)
+        assert len(client._links[PEER].deadlines) == 1
+
+
 async def test_the_deadline_covers_connecting_and_waiting_for_room(autojump_clock):
     async with RemotingClient(lambda _: anyio.sleep_forever()) as client:
         with pytest.raises(TimeoutError):
@@ -89,6 +110,7 @@ def test_a_call_that_was_given_up_leaves_nothing_behind(backend):
             assert scope.cancelled_caught
             assert (await client.call(PEER, Command(ANSWERED))).opaque == 3
             assert (link.waiting, link.answers, link.broken) == ({}, {}, None)
+            assert link.new_deadlines == {}
 
     anyio.run(main, backend=backend)
 
