@@ -60,7 +60,8 @@ def check_queue(queue: object) -> None:
 
 def check_target(topic: object, queue: MessageQueue | None) -> None:
     """Checks the topic of a send, and that `queue` is one of the topic's own."""
-    check_text("topic", topic)
+    if not isinstance(topic, str):
+        raise wrong("topic", topic, "text")
     if queue is None:
         return
     check_queue(queue)

@@ -248,17 +248,8 @@ class Client:
         """
         if codec is not None:
             body = _encoded(body, codec)
-        return await self._sender().send(
-            topic,
-            body,
-            tag=tag,
-            keys=keys,
-            properties=properties,
-            ordering_key=ordering_key,
-            delay=delay,
-            at=at,
-            queue=queue,
-            timeout_s=timeout_s,
+        return await (self._producer or self._sender()).send(
+            topic, body, tag, keys, properties, ordering_key, delay, at, queue, timeout_s
         )
 
     async def recall(self, handle: str, *, timeout_s: float | None = None) -> None:

@@ -11,7 +11,8 @@ At the deadline the last failure is raised, or one whose outcome is unknown if t
 failures of the other attempts are its notes.
 """
 
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Iterator
+from itertools import count
 from typing import TYPE_CHECKING, Final, TypeVar, final
 
 import anyio
@@ -103,13 +104,13 @@ class Deliveries:
         self._session, self._routes = session, session.routes
         self.masters = MasterSearch(session)
         self._now = session.remoting.now
-        self._turns: dict[str, int] = {}
+        self._attempts_max = options.send_attempts_max
+        self._turns: dict[str, Iterator[int]] = {}
 
     async def deliver(
         self,
         topic: str,
         carry: "Carry[T]",
-        *,
         timeout_s: float,
         ordering_key: str | None = None,
         queue: MessageQueue | None = None,
@@ -121,8 +122,8 @@ class Deliveries:
 
         Raises a `ClientError` within `timeout_s`. Cancelled: the outcome is unknown.
         """
-        deadline = self._now() + timeout_s
-        attempts_max = self._session.options.send_attempts_max
+        now = self._now()
+        deadline, attempts_max = now + timeout_s, self._attempts_max
         target = _Target(topic, ordering_key, queue)
         failed = _Failed()
         attempt = 1
@@ -132,12 +133,13 @@ class Deliveries:
                 routed = self._routes.kept_for_send(topic)
                 if failed.count or routed is None or not routed.queues:
                     routed, chosen = await self._wait_for_queue(target, failed, deadline)
+                    now = self._now()
                 else:
                     failed.route = routed
                     chosen = self._choose(target, routed, ())
                 broker_name = chosen.broker_name
                 address = routed.masters[broker_name]
-                left_s = deadline - self._now()
+                left_s = deadline - now
                 if left_s <= 0:
                     break
                 more = SHARES if attempts_max is None else attempts_max - attempt + 1
@@ -196,8 +198,8 @@ class Deliveries:
         return deadline - self._now()
 
     def _choose(self, target: _Target, routed: KnownRoute, tried: Collection[str]) -> MessageQueue:
-        queues = routed.queues
-        now = self._now() if self.windows.faults else 0.0
+        queues, faults = routed.queues, self.windows.faults
+        now = self._now() if faults else 0.0
         if target.queue is not None:
             chosen = target.queue
             if tried and (brokers := unwritable(routed.route, chosen.broker_name)):
@@ -211,19 +213,18 @@ class Deliveries:
         elif target.ordering_key:
             chosen = queue_of_key(queues, target.ordering_key)
         else:
-            chosen = next_queue(queues, self._turn(target.topic), self.windows, tried, now)
-        if self.windows.faults:
+            turn = next(self._turns.get(target.topic) or self._new_turns(target.topic))
+            chosen = next_queue(queues, turn, self.windows, tried, now)
+        if faults:
             self.windows.probe(chosen.broker_name, now)
         return chosen
 
-    def _turn(self, topic: str) -> int:
-        turn = self._turns.get(topic)
-        if turn is None:
-            if len(self._turns) >= self._session.options.topics_max:
-                del self._turns[next(iter(self._turns))]
-            turn = self._session.entropy.getrandbits(16)  # clients begin at different queues
-        self._turns[topic] = turn + 1
-        return turn
+    def _new_turns(self, topic: str) -> Iterator[int]:
+        if len(self._turns) >= self._session.options.topics_max:
+            del self._turns[next(iter(self._turns))]
+        first = self._session.entropy.getrandbits(16)  # clients begin at different queues
+        turns = self._turns[topic] = count(first)
+        return turns
 
     async def _route(self, topic: str, deadline: float) -> KnownRoute:
         routed = self._routes.kept_for_send(topic)

@@ -32,7 +32,7 @@ from broker_trio.client.produce.message import (
 )
 from broker_trio.client.produce.receipt import STORED, Receipt, TimerReceipt
 from broker_trio.client.produce.timers import recall, timing
-from broker_trio.client.produce.tracing import NO_SPAN, tracing_of
+from broker_trio.client.produce.tracing import NO_SPAN, no_span, tracing_of
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.message import PROPERTY_PGROUP, PROPERTY_TRAN_MSG
 from broker_trio.model.names import TBW102
@@ -46,6 +46,7 @@ if TYPE_CHECKING:
 
 NEW_TOPIC_QUEUES: Final = 4  # of a topic that the send creates
 _SEND: Final = RequestCode.SEND_MESSAGE_V2  # looking up a member of an enum is slow
+_NO_MARKS: Final[Mapping[str, str]] = {}
 
 
 @final
@@ -58,37 +59,60 @@ class Producer:
         self._session, self._options = session, session.options
         self._deliveries = Deliveries(session)
         self._ids = MessageIds(session.entropy, session.options.wall_ms)
-        self._tracing = tracing_of(session.client_id, wanted=session.options.tracing)
+        tracing = tracing_of(session.client_id, wanted=session.options.tracing)
+        self._span = no_span if tracing is None else tracing.sending
 
-    async def send(
+    def send(
         self,
         topic: str,
         body: bytes | str,
-        *,
-        delay: Delay | None = None,
-        at: datetime | None = None,
-        queue: MessageQueue | None = None,
-        timeout_s: float | None = None,
         tag: str = "",
         keys: Iterable[str] = (),
         properties: Mapping[str, str] | None = None,
         ordering_key: str | None = None,
-    ) -> Receipt:
-        """Store one message: see `Client.send`."""
+        delay: Delay | None = None,
+        at: datetime | None = None,
+        queue: MessageQueue | None = None,
+        timeout_s: float | None = None,
+    ) -> Awaitable[Receipt]:
+        """Store one message: see `Client.send`. Await the result at once.
+
+        This is no coroutine and takes its arguments by position, because both save time.
+        """
         check_target(topic, queue)
-        later = timing(delay, at, ordered=ordering_key is not None)
+        later = _NO_MARKS
+        if delay is not None or at is not None:
+            later = timing(delay, at, ordered=ordering_key is not None)
         message_id = self._ids.next()
-        with self._span(topic, message_id) as carried:
-            marks = {**carried, **later} if later else carried
-            message = self._outgoing(
-                topic, body, message_id, marks, tag, keys, properties, ordering_key
-            )
+        if (span := self._span(topic, message_id)) is not NO_SPAN:
+            outgoing = partial(
+                self._outgoing, topic, body, message_id,
+                tag=tag, keys=keys, properties=properties, ordering_key=ordering_key,
+            )  # fmt: skip
+            return self._send_in(span, outgoing, later, timeout_s, ordering_key, queue)
+        message = self._outgoing(
+            topic, body, message_id, later, tag, keys, properties, ordering_key
+        )
+        carry = partial(self._send_one, message)
+        return self._deliveries.deliver(
+            topic, carry, timeout_of(timeout_s, self._options.send_timeout_s), ordering_key, queue
+        )
+
+    async def _send_in(
+        self,
+        span: AbstractContextManager[Mapping[str, str]],
+        outgoing: Callable[[Mapping[str, str]], OutgoingMessage],
+        later: Mapping[str, str],
+        timeout_s: float | None,
+        ordering_key: str | None,
+        queue: MessageQueue | None,
+    ) -> Receipt:
+        """The rest of `send` inside a span, whose properties the message carries."""
+        with span as carried:
+            message = outgoing({**carried, **later})
+            carry = partial(self._send_one, message)
             return await self._deliveries.deliver(
-                topic,
-                partial(self._send_one, message),
-                timeout_s=self._timeout_s(timeout_s),
-                ordering_key=ordering_key,
-                queue=queue,
+                message.topic, carry, self._timeout_s(timeout_s), ordering_key, queue
             )
 
     async def _send_one(
@@ -348,11 +372,12 @@ class Producer:
     ) -> OutgoingMessage:
         check_sendable(topic)
         text = checked_properties(message_id, tag, keys, properties, ordering_key, carried)
-        raw = checked_body(body, self._options.body_bytes_max)
+        options = self._options
+        raw, sys_flag = checked_body(body, options.body_bytes_max), 0
         # All messages of a batch share its flags, so that none of them is compressed.
-        above = None if batched else self._options.compress_above_bytes
-        raw, sys_flag = packed(raw, above)
-        self._session.heartbeat.add_producer(self._options.group)
+        if options.compress_above_bytes is not None and not batched:
+            raw, sys_flag = packed(raw, options.compress_above_bytes)
+        self._session.heartbeat.add_producer(options.group)
         return OutgoingMessage(topic, message_id, raw, text, sys_flag)
 
     def _header(
@@ -365,7 +390,7 @@ class Producer:
             "c": TBW102,
             "d": NEW_TOPIC_QUEUES,
             "e": queue.queue_id,
-            "f": int(sys_flag),
+            "f": sys_flag,
             "g": self._options.wall_ms(),
             "h": 0,  # flag
             "i": properties,
@@ -376,13 +401,6 @@ class Producer:
         if not properties:
             del header["i"]
         return header
-
-    def _span(
-        self, topic: str, message_id: str | None, count: int = 1
-    ) -> AbstractContextManager[Mapping[str, str]]:
-        if self._tracing is None:
-            return NO_SPAN
-        return self._tracing.sending(topic, message_id, count)
 
     def _timeout_s(self, timeout_s: float | None) -> float:
         return timeout_of(timeout_s, self._options.send_timeout_s)

@@ -86,9 +86,20 @@ def next_queue(
     now: float,
 ) -> MessageQueue:
     """The next queue in turn among those of the best brokers. `queues` is not empty."""
-    count = len(queues)
     if not windows.faults and not tried:
-        return queues[turn % count]
+        return queues[turn % len(queues)]
+    return _best_queue(queues, turn, windows, tried, now)
+
+
+def _best_queue(
+    queues: Sequence[MessageQueue],
+    turn: int,
+    windows: FaultWindows,
+    tried: Collection[str],
+    now: float,
+) -> MessageQueue:
+    """It stands apart because its inner function makes each call slow, also an early return."""
+    count = len(queues)
 
     def rank(step: int) -> tuple[bool, float, int]:
         name = queues[(turn + step) % count].broker_name
@@ -124,7 +135,8 @@ def attempt_s(left_s: float, attempts_left: int) -> float:
     """How long this attempt may take, so that time is left for those after it."""
     if left_s <= ATTEMPT_LEAST_S:
         return left_s
-    return max(left_s / attempts_left, ATTEMPT_LEAST_S)
+    share_s = left_s / attempts_left
+    return ATTEMPT_LEAST_S if share_s < ATTEMPT_LEAST_S else share_s  # noqa: FURB136 -- max is slow
 
 
 def pause_s(failures: int, jitter: float) -> float:

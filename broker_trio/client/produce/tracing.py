@@ -24,7 +24,7 @@ class Tracing:
 
     def __init__(self, trace: Any, propagate: Any, context: Any, client_id: str) -> None:
         self._trace, self._propagate, self._client_id = trace, propagate, client_id
-        self._context = context
+        self._current = context.get_current
         self._tracer = trace.get_tracer(SCOPE)
 
     def sending(
@@ -45,7 +45,7 @@ class Tracing:
 
     def _unexported(self) -> bool:
         """Whether there is no surrounding span and no SDK that would export a new one."""
-        if self._context.get_current():
+        if self._current():
             return False
         # Without a provider the public function searches the environment each time, which is slow.
         if getattr(self._trace, "_TRACER_PROVIDER", "unknown") is None:
@@ -91,6 +91,13 @@ class Tracing:
             "messaging.destination.name": topic,
             "messaging.client.id": self._client_id,
         }
+
+
+def no_span(
+    _topic: str, _message_id: str | None, _count: int = 1, /
+) -> AbstractContextManager[Mapping[str, str]]:
+    """Stands for `Tracing.sending` in a client without tracing."""
+    return NO_SPAN
 
 
 def tracing_of(client_id: str, *, wanted: bool) -> Tracing | None:

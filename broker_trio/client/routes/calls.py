@@ -175,9 +175,8 @@ def request(
     code: RequestCode, header: Header | Ext | None, body: bytes | BodyOf, serialize: Serialize
 ) -> Command:
     """The request's frame in the serialisation that the peer reads."""
-    return Command(
-        code,
-        ext={} if header is None else ext_of(header, serialize),
-        body=body(serialize) if callable(body) else body,
-        serialize=serialize,
-    )
+    if serialize is not _CBOR or type(header) is not dict:
+        header = {} if header is None else ext_of(header, serialize)
+    if callable(body):
+        body = body(serialize)
+    return Command(code, 0, 0, header, body, serialize=serialize)

@@ -72,6 +72,8 @@ class KnownRoutes:
     def __init__(self, nameservers: Nameservers, events: Events, options: Options) -> None:
         self._nameservers, self._events, self._options = nameservers, events, options
         self._kept: dict[str, KnownRoute] = {}
+        self.kept_for_send: Callable[[str], KnownRoute | None] = self._kept.get
+        """The kept route for sends, or None; sends no request."""
         self._brokers: dict[str, BrokerData] = {}
         self._watchers: dict[str, list[Watcher]] = {}
         self._requests: dict[tuple[str, bool], _Request] = {}
@@ -99,10 +101,6 @@ class KnownRoutes:
         """The kept route, or None; sends no request."""
         kept = self._kept.get(topic)
         return None if kept is None or kept.template else kept.route
-
-    def kept_for_send(self, topic: str) -> KnownRoute | None:
-        """The kept route for sends, or None; sends no request."""
-        return self._kept.get(topic)
 
     async def get(self, topic: str) -> TopicRouteData:
         """The kept route, else that of the nameservers. Raises `NoRoute` or `Unreachable`."""
