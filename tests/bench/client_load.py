@@ -54,17 +54,18 @@ async def produce(options):
 async def sends(mq, options, body, count, latencies=None, failed=None):
     """`count` messages by all tasks together."""
     left = iter(range(0, count, options.batch))
-    bodies = [body] * options.batch
+    topic, bodies = options.topic, [body] * options.batch
+    is_single, now = options.batch == 1, time.perf_counter
 
     async def task():
         for _ in left:
-            began = time.perf_counter()
-            if options.batch == 1:
-                receipt = await mq.send(options.topic, body)
+            began = now()
+            if is_single:
+                receipt = await mq.send(topic, body)
             else:
-                receipt = (await mq.send_batch(options.topic, bodies))[-1]
+                receipt = (await mq.send_batch(topic, bodies))[-1]
             if latencies is not None:
-                latencies.append(time.perf_counter() - began)
+                latencies.append(now() - began)
             if failed is not None and not receipt.complete:
                 failed.append(receipt)
 
