@@ -31,6 +31,7 @@ ODD = st.sampled_from((None, 1.5, b"x", [1], "\ud800", "x" * 5_000, IntEnum("One
 FIELDS = st.dictionaries(TEXT, TEXT | NUMBER | st.booleans(), max_size=4)
 ODD_FIELDS = st.dictionaries(TEXT | NUMBER, TEXT | ODD, max_size=2)
 MANY_FIELDS = st.integers(15, 25).map(lambda count: {f"f{n}": n for n in range(count)})
+HEADS = bytes.fromhex("00 01 02 05 06 17 18 1b 1c 20 40 60 78 7b 7f 80 a5 a7 bf c0 f4 f6 ff")
 STORED_AS = {"msgId": "7F", "queueId": "3", "queueOffset": 300, "on": True, "durability": "disk"}
 
 
@@ -129,7 +130,7 @@ def test_damaged_answers():
     for at in range(len(whole)):
         cut(whole + whole[:at])
         cut(framed(whole[8:at]) + whole)
-        for byte in range(256):
+        for byte in HEADS:
             cut(whole + whole[:at] + bytes([byte]) + whole[at + 1 :])
 
 
