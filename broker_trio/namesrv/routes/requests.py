@@ -133,7 +133,7 @@ class BrokerRequests:
         if header.body_crc32 and zlib.crc32(command.body) & 0x7FFFFFFF != header.body_crc32:
             raise Refused(ResponseCode.SYSTEM_ERROR, "crc32 not match")
         yield
-        body, parts = read_register_body(
+        body, parts = yield from read_register_body(
             command.body,
             command.serialize,
             version=command.version,

@@ -15,9 +15,10 @@ them: hashes are computed before (`hashes`), and topics with the same brokers sh
 broker names.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from hashlib import blake2b
+from itertools import filterfalse
 from typing import Final, final
 
 import msgspec
@@ -63,6 +64,10 @@ def _with(names: tuple[str, ...], name: str) -> tuple[str, ...]:
 @lru_cache(maxsize=1_024)
 def _without(names: tuple[str, ...], name: str) -> tuple[str, ...]:
     return tuple(one for one in names if one != name)
+
+
+def _not_in(table: Mapping[str, object], topics: Iterable[str]) -> list[str]:
+    return list(filterfalse(table.__contains__, topics) if table else topics)
 
 
 @final
@@ -111,9 +116,9 @@ class TopicTable:
 
     def missing(self, broker_name: str, topics: Mapping[str, object]) -> tuple[int, int]:
         """By how many entries and topics the table would grow with these topics of a broker."""
-        mine, names = self._queues.get(broker_name), self._names
-        entries = [topic for topic in topics if topic not in mine] if mine else topics
-        return len(entries), len([topic for topic in entries if topic not in names])
+        mine, names = self._queues.get(broker_name, {}), self._names
+        entries = _not_in(mine, topics)
+        return len(entries), len(_not_in(names, entries))
 
     def put(self, topic: str, queue: QueueData) -> None:
         """Set the queues that one broker has of a topic."""
@@ -130,8 +135,8 @@ class TopicTable:
             return
         self._note_move(broker_name)
         names, before = self._names, self._hashes.setdefault(broker_name, {})
-        new = [topic for topic in changed if topic not in before]
-        unknown = [topic for topic in new if topic not in names]
+        new = _not_in(before, changed)
+        unknown = _not_in(names, new)
         for topic in new if len(unknown) < len(new) else ():
             names[topic] = _with(names.get(topic, ()), broker_name)
         names.update(dict.fromkeys(unknown, (broker_name,)))

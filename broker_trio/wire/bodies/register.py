@@ -19,8 +19,9 @@ No body at all is an empty table. The inflated size is bounded before parsing. C
 have the first format.
 """
 
+import re
 import zlib
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from itertools import islice
 from struct import pack
 from typing import Any, Final, Required, TypedDict
@@ -40,7 +41,8 @@ ENTRIES_MAX: Final = (
     100_000  # topics or infos of one registration, checked before the first is read
 )
 ENTRY_BYTES_MIN: Final = 7  # the shortest topic in the table, with its name and a comma
-PART: Final = 500  # topics decoded at a time, in some 2 ms
+PART: Final = 250  # topics decoded at a time, in some 2 ms
+PIECE_BYTES: Final = 128 << 10  # of a table that are split into topics at a time, in 1 ms
 INFLATED_MAX: Final = 64 * 1024 * 1024  # four times what the largest frame holds
 
 
@@ -51,11 +53,20 @@ class RegisterBrokerBody(msgspec.Struct, frozen=True, rename="camel"):
     filter_server_list: list[str] = []
 
 
+InParts = tuple[RegisterBrokerBody, Iterator[dict[str, TopicConfig]]]
+
+
 def decode_register_body(
     data: bytes, serialize: Serialize, *, version: int, compressed: bool = False
 ) -> RegisterBrokerBody:
     """`version` is the request's. Raises `RemoteProtocolError`."""
-    body, parts = read_register_body(data, serialize, version=version, compressed=compressed)
+    reading = read_register_body(data, serialize, version=version, compressed=compressed)
+    try:
+        while True:
+            next(reading)
+    except StopIteration as end:
+        body: RegisterBrokerBody = end.value[0]
+        parts = end.value[1]
     table = {topic: config for part in parts for topic, config in part.items()}
     wrapper = msgspec.structs.replace(body.topic_config_serialize_wrapper, topic_config_table=table)
     return msgspec.structs.replace(body, topic_config_serialize_wrapper=wrapper)
@@ -63,13 +74,14 @@ def decode_register_body(
 
 def read_register_body(
     data: bytes, serialize: Serialize, *, version: int, compressed: bool = False
-) -> tuple[RegisterBrokerBody, Iterator[dict[str, TopicConfig]]]:
+) -> Generator[None, None, InParts]:
     """The body without its topics, and an iterator that decodes the topics `PART` at a time.
 
-    Both raise `RemoteProtocolError`. Compressed and old formats come as a single part.
+    Yields where other tasks may run. Both raise `RemoteProtocolError`. Compressed and old formats
+    come as a single part.
     """
     if data and serialize != Serialize.CBOR and version >= BODY_VERSION and not compressed:
-        cut = _cut(data)
+        cut = yield from _cut(data)
         if cut is not None:
             return cut
     body = _decode_whole(data, serialize, version=version, compressed=compressed)
@@ -94,10 +106,14 @@ class _Outline(TypedDict, total=False):
 
 
 _OUTLINE: Final = msgspec.json.Decoder(_Outline)
+_ENTRIES: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
+_UNREADABLE: Final = (msgspec.DecodeError, UnicodeError, RecursionError)
 _NULL: Final = b"null"
+_TABLE: Final = b'"topicConfigTable":{'
+_BETWEEN_TOPICS: Final = re.compile(rb'\},"[^"]*":\{')
 
 
-def _cut(data: bytes) -> tuple[RegisterBrokerBody, Iterator[dict[str, TopicConfig]]] | None:
+def _cut(data: bytes) -> Generator[None, None, InParts | None]:
     """`read_register_body` for standard JSON without `$ref`; None for any other text.
 
     The parts go through `decode_body`, so they are read as tolerantly as any body.
@@ -106,16 +122,40 @@ def _cut(data: bytes) -> tuple[RegisterBrokerBody, Iterator[dict[str, TopicConfi
         return None
     if len(data) > ENTRY_BYTES_MIN * json_text.VALUES_MAX:
         return None  # it may have more entries than the outline may hold at once
+    topics, rest = yield from _take_pieces(data)
     try:
-        outline = _OUTLINE.decode(data)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        outline = _OUTLINE.decode(rest)
+    except _UNREADABLE:
         return None
     members: dict[str, Any] = {**outline["topicConfigSerializeWrapper"]}
-    topics = members.pop("topicConfigTable", {})
+    last = members.pop("topicConfigTable", {})
+    if topics and last.pop("$ref", None) is None:
+        return None  # the pieces were of another member with the table's name
+    topics.update(last)
     wrapper = b",".join(b'"%b":%b' % (name.encode(), bytes(one)) for name, one in members.items())
     servers = bytes(outline.get("filterServerList", b"[]"))
     head = b'{"filterServerList":%b,"topicConfigSerializeWrapper":{%b}}' % (servers, wrapper)
     return decode_body(head, Serialize.JSON, RegisterBrokerBody), _parts_of(topics)
+
+
+def _take_pieces(data: bytes) -> Generator[None, None, tuple[dict[str, msgspec.Raw], bytes]]:
+    """The leading topics of a long table, and the body with a member `$ref` in their place.
+
+    Where a topic ends is guessed. A piece is valid JSON only if the guess was right.
+    """
+    topics: dict[str, msgspec.Raw] = {}
+    at = begin = data.find(_TABLE) + len(_TABLE)
+    if begin < len(_TABLE):
+        return topics, data
+    while found := _BETWEEN_TOPICS.search(data, at + PIECE_BYTES):
+        end = found.start() + 1
+        try:
+            topics.update(_ENTRIES.decode(b"{%b}" % data[at:end]))
+        except _UNREADABLE:
+            break
+        at = end + 1
+        yield
+    return topics, b'%b"$ref":0,%b' % (data[:begin], data[at:]) if topics else data
 
 
 def _parts_of(topics: dict[str, msgspec.Raw]) -> Iterator[dict[str, TopicConfig]]:
@@ -159,7 +199,7 @@ def join_register_body(version: DataVersion, parts: list[bytes]) -> bytes:
     """An uncompressed registration of all topics in these parts."""
     wrapper = TopicConfigSerializeWrapper(version, mapping_data_version=version)
     empty = encode_register_body(RegisterBrokerBody(wrapper), Serialize.JSON)
-    before, found, after = empty.partition(b'"topicConfigTable":{')
+    before, found, after = empty.partition(_TABLE)
     return b"".join([before, found, b",".join(filter(None, parts)), after])
 
 

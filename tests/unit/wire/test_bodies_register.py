@@ -1,5 +1,6 @@
 """A broker's registration in its three forms."""
 
+import re
 import zlib
 from struct import pack
 
@@ -7,6 +8,8 @@ import pytest
 
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.topic import DataVersion, TopicConfig
+from broker_trio.runtime.slices import at_once
+from broker_trio.wire.bodies import register
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.register import (
     PART,
@@ -101,9 +104,41 @@ def test_a_long_table_comes_in_parts() -> None:
     data = encode_register_body(
         RegisterBrokerBody(TopicConfigSerializeWrapper(VERSION, topics)), JSON
     )
-    body, parts = read_register_body(data, JSON, version=NOW)
+    body, parts = at_once(read_register_body(data, JSON, version=NOW))
     assert body.topic_config_serialize_wrapper == TopicConfigSerializeWrapper(VERSION)
     assert [len(part) for part in parts] == [PART, PART, 1]
+
+
+def test_a_long_table_is_split_a_piece_at_a_time() -> None:
+    topics = {f"T{number}": TopicConfig(f"T{number}") for number in range(3_000)}
+    body = RegisterBrokerBody(TopicConfigSerializeWrapper(VERSION, topics))
+    data = encode_register_body(body, JSON)
+    pauses = list(read_register_body(data, JSON, version=NOW))
+    assert len(pauses) == len(data) // register.PIECE_BYTES > 1
+    assert body == decode_register_body(data, JSON, version=NOW)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        b'{W:{T:{A,B,C},"topicQueueMappingInfoMap":{"S":{"epoch":1},"U":{"epoch":2}}}}',
+        b'{W:{T:{A,B,"a":null,C,"b":{"topicName":"again"}}}}',
+        b'{W:{T:{A,"x":{"attributes":{},"y":{},"topicName":"x"},B,C}}}',
+        b'{W:{T:{A,"x},":{"topicName":"x},"},"\\"},\\"":{"topicName":"y"},B}}}',
+        b'{"other":{T:{A,B}},W:{T:{C}}}',
+        b"{W:{T:{A,B},T:{C}}}",
+        b'{W:{"topicConfigTable" :{A,B,C}}}',
+    ],
+)
+def test_pieces_give_the_same_table_wherever_they_end(text: bytes, monkeypatch) -> None:
+    """Also where a text or another member looks like the table, or like the end of a topic."""
+    words = {name.upper(): b'"%b":{"topicName":"%b"}' % (name, name) for name in (b"a", b"b", b"c")}
+    words |= {b"W": b'"topicConfigSerializeWrapper"', b"T": b'"topicConfigTable"'}
+    data = re.sub(rb"\b[ABCTW]\b", lambda found: words[found[0]], text)
+    expected = decode_body(data, JSON, RegisterBrokerBody)
+    for size in range(len(data)):
+        monkeypatch.setattr(register, "PIECE_BYTES", size)
+        assert expected == decode_register_body(data, JSON, version=NOW)
 
 
 @pytest.mark.parametrize(
