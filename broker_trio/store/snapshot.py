@@ -24,9 +24,14 @@ T = TypeVar("T")
 log = structlog.get_logger()
 
 
-def encode(value: msgspec.Struct, *, canonical: bool = True) -> bytes:
-    """The file's content. `canonical`: equal values give equal bytes, but large maps take long."""
-    payload = cbor2.dumps(msgspec.to_builtins(value, builtin_types=(bytes,)), canonical=canonical)
+def encode(value: msgspec.Struct) -> bytes:
+    """The file's content. Equal values give equal bytes."""
+    payload = cbor2.dumps(msgspec.to_builtins(value, builtin_types=(bytes,)), canonical=True)
+    return with_checksum(payload)
+
+
+def with_checksum(payload: bytes) -> bytes:
+    """The file's content for a value that is encoded already."""
     return cbor2.dumps([crc32(payload), payload])
 
 

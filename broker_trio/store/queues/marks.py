@@ -26,9 +26,14 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from broker_trio.runtime.slices import Slices
+from broker_trio.store import snapshot
 from broker_trio.store.queues.consume_queue import ConsumeQueue
+from broker_trio.wire.bodies.coding.in_parts import encode_in_parts
+from broker_trio.wire.frames.command import Serialize
 
 QUEUE_MARKS_PATH: Final = "broker_trio/queues.cbor"
+ENCODED_A_SLICE: Final = 1_000  # topics
 
 _ROW: Final = Struct(">iqqq")
 _DELETED_ROW: Final = Struct(">iq")
@@ -57,6 +62,13 @@ class QueueMarks(msgspec.Struct, frozen=True, kw_only=True):
     queues: dict[str, bytes] = {}
     deleted: dict[str, bytes] = {}
     deleted_ends: dict[str, int] = {}
+
+
+def encode_marks(marks: QueueMarks) -> Slices[bytes]:
+    """The file's content."""
+    payload = yield from encode_in_parts(marks, Serialize.CBOR, part=ENCODED_A_SLICE)
+    yield
+    return snapshot.with_checksum(payload)
 
 
 def unpack_marks(data: bytes) -> dict[int, QueueMark]:

@@ -17,8 +17,8 @@ those offsets any more.
 """
 
 import errno
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import islice
+from collections.abc import Container, Iterable, Iterator, Sequence
+from itertools import filterfalse, islice
 from typing import Final, final
 
 import msgspec
@@ -26,13 +26,12 @@ import trio
 
 from broker_trio.runtime.seams import Disk
 from broker_trio.runtime.slices import Slices, for_each, in_slices
-from broker_trio.store import snapshot
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
 from broker_trio.store.open_files import OPEN_FILES_MAX, OpenFiles
 from broker_trio.store.queues.adding import HIDDEN, add_next_units
 from broker_trio.store.queues.consume_queue import ConsumeQueue, UnitCheck
-from broker_trio.store.queues.marks import QUEUE_MARKS_PATH, Deleted, QueueMarks
+from broker_trio.store.queues.marks import QUEUE_MARKS_PATH, Deleted, QueueMarks, encode_marks
 from broker_trio.store.queues.opening import QueueStart, Trust
 from broker_trio.store.queues.table import QueueTable
 from broker_trio.store.queues.units import UNIT_BYTES
@@ -99,20 +98,28 @@ class ConsumeQueues:
         queues = self._table.topics.get(topic, {})
         return [queues[queue_id] for queue_id in sorted(queues)]
 
-    def held_topics(self) -> dict[str, int]:
-        """Topics that have a message, dispatched or not, with the least number of their queues."""
+    def held_topics(self, known: Container[str] = ()) -> dict[str, int]:
+        """Topics that have a message, dispatched or not, with the least number of their queues.
+
+        Those in `known` are left out, and their queues are not visited.
+        """
         found: dict[str, int] = {}
-        for queue in self:
-            if queue.min_offset < queue.max_offset:
-                found[queue.topic] = max(found.get(queue.topic, 0), queue.queue_id + 1)
-        for topic, following in self._next.items():
-            for queue_id, offset in following.items():
+        for topic in filterfalse(known.__contains__, self._table.topics):
+            for queue in self._table.topics[topic].values():
+                if queue.min_offset < queue.max_offset:
+                    found[topic] = max(found.get(topic, 0), queue.queue_id + 1)
+        for topic in filterfalse(known.__contains__, self._next):
+            for queue_id, offset in self._next[topic].items():
                 if offset > self.max_offset(topic, queue_id):
                     found[topic] = max(found.get(topic, 0), queue_id + 1)
         return found
 
     def __iter__(self) -> Iterator[ConsumeQueue]:
         return iter(self._table)
+
+    @property
+    def queue_count(self) -> int:
+        return sum(map(len, self._table.topics.values()))
 
     @property
     def buffered_count(self) -> int:
@@ -242,8 +249,7 @@ class ConsumeQueues:
             await self._files.flush_touched()
             self.durable_offset = max(self.durable_offset, end)
             if now is not None:
-                await trio.lowlevel.checkpoint()  # encoding many topics fills a step of its own
-                await self._disk.replace(QUEUE_MARKS_PATH, snapshot.encode(now, canonical=False))
+                await self._disk.replace(QUEUE_MARKS_PATH, await in_slices(encode_marks(now)))
                 self._flushes_since_marks = 0
             finished = True
         finally:

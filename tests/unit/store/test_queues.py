@@ -6,11 +6,18 @@ import pytest
 import trio
 
 from broker_trio.model.errors import StoreCorrupt
+from broker_trio.runtime.slices import at_once
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.disk_faults import Dead
+from broker_trio.store import snapshot
 from broker_trio.store.config import TINY
 from broker_trio.store.entry import Entry
-from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
+from broker_trio.store.queues.marks import (
+    ENCODED_A_SLICE,
+    QUEUE_MARKS_PATH,
+    QueueMarks,
+    encode_marks,
+)
 from broker_trio.store.queues.queues import MARKS_EVERY, ConsumeQueues
 from broker_trio.store.queues.units import Unit
 from tests.sim.store_workload import files, reboot
@@ -392,6 +399,21 @@ async def test_marks_are_renewed_now_and_then(disk: SimDisk) -> None:
         await queues.flush()
         seen.add(disk.read(QUEUE_MARKS_PATH))
     assert len(seen) == 2
+
+
+def test_the_marks_of_many_topics_are_encoded_in_slices() -> None:
+    rows = {f"T{number}": number.to_bytes(28) for number in range(3 * ENCODED_A_SLICE)}
+    marks = QueueMarks(physical_end=7, queues=rows, deleted={"D": b"d"}, deleted_ends={"D": 5})
+    assert len(list(encode_marks(marks))) >= 3
+    assert marks == snapshot.decode(at_once(encode_marks(marks)), QueueMarks)
+
+
+def test_known_topics_are_left_out_of_the_held_ones(disk: SimDisk) -> None:
+    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues.put_all([log.append("A"), log.append("B")])
+    for topic in "CD":
+        queues.assign(topic, [2])
+    assert queues.held_topics(known={"A", "C"}) == {"B": 1, "D": 3}
 
 
 def test_buffers_are_bounded_while_starting(disk: SimDisk) -> None:

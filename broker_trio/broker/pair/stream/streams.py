@@ -144,7 +144,7 @@ class Replication:
 
     def _know_topics(self) -> None:
         """Restore missing topics, so that a master has one for each message in its log."""
-        self._topics.restore(self._store.queues.held_topics())
+        self._topics.restore(self._store.queues.held_topics(self._topics.table))
 
     def _role_changed(self) -> None:
         role = self.role
