@@ -19,6 +19,7 @@ each read would cost more than the read.
 """
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Final, final
 
 import structlog
@@ -48,6 +49,8 @@ REMARK_CHARS_MAX: Final = 1_024  # remarks may repeat text of the peer
 JOIN_BYTES_MAX: Final = 1 << 20  # the most bytes of answers that are joined for one send
 REQUESTS_AT_ONCE: Final = 64  # or bursts, before other connections get their turn
 NEVER_IN_BURSTS: Final = frozenset({RequestCode.PULL_MESSAGE, RequestCode.SEND_BATCH_MESSAGE})
+PEER_LEFT: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
+"""Caught inside a connection's nursery: an error that reaches it leaves a reference cycle."""
 
 ReadFirst = Callable[["Connection", trio.abc.Stream], Awaitable[bytes]]
 
@@ -117,9 +120,10 @@ class Connection:
                 async with trio.open_nursery() as nursery:
                     self._nursery = nursery
                     nursery.start_soon(self._write_later)
-                    await self._read(read_first)
+                    with suppress(*PEER_LEFT):
+                        await self._read(read_first)
                     nursery.cancel_scope.cancel()
-        except* (trio.BrokenResourceError, trio.ClosedResourceError):
+        except* PEER_LEFT:
             pass  # the peer disconnected, which is no error
         finally:
             self._close()
@@ -335,10 +339,12 @@ class Connection:
             self._wake.set()
 
     async def _write_later(self) -> None:
-        while True:
-            await self._wake.wait()
-            self._wake = trio.Event()
-            await self._drain()
+        with suppress(*PEER_LEFT):
+            while True:
+                await self._wake.wait()
+                self._wake = trio.Event()
+                await self._drain()
+        self.scope.cancel()
 
     def _send_now(self) -> bool:
         """Send all answers without waiting; returns False if some are left for `_drain`."""

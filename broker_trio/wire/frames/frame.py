@@ -13,6 +13,7 @@ first error is final: after broken framing nothing says where the next frame beg
 call raises the same error.
 """
 
+from copy import copy
 from struct import Struct
 from typing import Final, final
 
@@ -103,7 +104,7 @@ class FrameBuffer:
     def next_command(self) -> Command | None:
         """The next command, or None until more is received. Raises RemoteProtocolError for good."""
         if self._failure is not None:
-            raise self._failure
+            raise copy(self._failure)
         data, at = self._data, self._at
         left = len(data) - at
         if left < 8:
@@ -152,10 +153,9 @@ class FrameBuffer:
             text = f"a header of {header_size} bytes in a frame of {total}"
         else:
             return
-        failure = kind(text)
-        self._fail(failure)
-        raise failure
+        self._fail(kind(text))
+        raise kind(text)
 
     def _fail(self, failure: RemoteProtocolError) -> None:
-        self._failure = failure
+        self._failure = copy(failure)  # the traceback of a raised one would make a cycle
         self._data, self._at = b"", 0

@@ -1,0 +1,138 @@
+"""Whatever clients leave behind is freed without the garbage collector.
+
+A running program collects young objects only, so a cycle among older ones would stay.
+"""
+
+import gc
+import socket
+from collections import Counter
+from contextlib import contextmanager
+from functools import partial
+
+import pytest
+import trio
+
+from broker_trio.model.codes import RequestCode
+from broker_trio.wire.frames.serialize import encode
+from tests.hostile import asks
+from tests.hostile.programs import frame
+from tests.hostile.test_loopback import running
+from tests.hostile.test_tls import CLOSED_S, FRAME, attacked
+from tests.sim.clients import until
+from tests.simulated import simulated
+
+SIMULATED_PIPES = ("SimStream", "Pipe", "Lot", "ParkedTask", "deque", "dict", "tuple")
+
+
+@contextmanager
+def no_cycles(ignored=()):
+    """Fails with the types of the objects that only a collection would have freed."""
+    gc.collect()
+    gc.disable()
+    try:
+        yield
+        gc.set_debug(gc.DEBUG_SAVEALL)
+        gc.collect()
+        found = Counter(type(each).__name__ for each in gc.garbage)
+    finally:
+        gc.set_debug(0)
+        gc.garbage.clear()
+        gc.enable()
+    assert {} == {name: count for name, count in found.items() if name not in ignored}
+
+
+def connections_of(real, peer):
+    address = f"127.0.0.1:{peer.stream.socket.getsockname()[1]}"
+    servers = (real.broker._server, real.nameserver.server)
+    opened = [each for server in servers for each in server.connections.values()]
+    return [each for each in opened if each.peer_address == address]
+
+
+async def closes(real, peer):
+    await peer.stream.aclose()
+
+
+async def resets(real, peer):
+    linger = (1).to_bytes(4, "little") + bytes(4)
+    peer.stream.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+    peer.stream.socket.close()
+
+
+async def breaks_the_protocol(real, peer):
+    await peer.send(b"\xff" * 16)
+    await peer.stream.aclose()
+
+
+async def sends_a_bad_header(real, peer):
+    await peer.send(frame(0, b"{nonsense"))
+    await peer.stream.aclose()
+
+
+async def resets_unread_answers(real, peer):
+    """The connection's writer gets the error too."""
+    for connection in connections_of(real, peer):
+        connection.send_oneway(asks.ask(0, body=bytes(12 << 20)))
+        await until(partial(getattr, connection, "send_began"))
+    await resets(real, peer)
+
+
+async def is_cut_off(real, peer):
+    for connection in connections_of(real, peer):
+        connection.scope.cancel()
+    await peer.stream.aclose()
+
+
+async def visit(real, name, leave):
+    """Send, consume and ask; leave with a held pull, a waiting task and half a frame."""
+    peer, asking = await real.dial(), await real.dial("nameserver")
+    for topic in ("good", "unknown"):
+        await asking.ask(asks.ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, topic=topic))
+    await leave(real, asking)
+    for request in (asks.send(name), asks.heartbeat(name, topics=[name]), asks.lock(name, name)):
+        assert (await peer.ask(request)).code == 0
+    assert (await peer.ask(asks.send("no/name"))).code != 0
+    assert (await peer.ask(asks.pull(name, name, offset=1, hold_ms=1))).code == 19
+    await peer.send(asks.pull(name, name, offset=1, hold_ms=20_000), asks.send(name))
+    assert [0, 0] == [(await peer.answer()).code for _ in range(2)]
+    await peer.send(
+        asks.pull(name, name, offset=2, hold_ms=20_000),
+        asks.ask(RequestCode.GET_CONSUMER_RUNNING_INFO, consumerGroup=name, clientId="c"),
+    )
+    while (await peer.next()).code != RequestCode.GET_CONSUMER_RUNNING_INFO:
+        pass
+    if leave not in (breaks_the_protocol, sends_a_bad_header):
+        await peer.send(encode(asks.send(name))[:20])
+    await leave(real, peer)
+    await until(lambda: not real.broker._server.connections)
+    await trio.sleep(0.05)
+
+
+@pytest.mark.parametrize(
+    "leave",
+    [closes, resets, resets_unread_answers, breaks_the_protocol, sends_a_bad_header, is_cut_off],
+)
+async def test_a_client_leaves_no_cycle(tmp_path, leave):
+    async with running(tmp_path) as real:
+        await real.close()
+        await visit(real, "first", leave)  # imports and caches make cycles once
+        with no_cycles():
+            await visit(real, "second", leave)
+
+
+@simulated(1)
+async def test_a_tls_peer_leaves_no_cycle(world, tmp_path):
+    """It leaves, stalls or sends nonsense, in the handshake or after it."""
+
+    async def visits(port):
+        for data in (port.hello[:50], port.hello, b"\x16" * 50, port.hello + b"\x16" * 50, FRAME):
+            await port.knock(data)
+            await (await port.knock(data)).aclose()
+        for data in (FRAME, b"\x17\x03\x03\x00\x20" + bytes(32)):
+            plain, _, _ = await port.shaken()
+            await plain.send_all(data)
+        await trio.sleep(CLOSED_S)
+
+    async with attacked(world, tmp_path, idle_s=10) as port:
+        await visits(port)
+        with no_cycles(ignored=SIMULATED_PIPES):
+            await visits(port)
