@@ -96,6 +96,13 @@ class TcpStream(trio.abc.HalfCloseableStream):
     async def wait_send_all_might_not_block(self) -> None:
         await self._stream.wait_send_all_might_not_block()
 
+    def fileno(self) -> int:
+        return self._fileno()
+
+    def take_over(self) -> "TcpStream":
+        """Move the connection to a new stream; closing this one no longer ends it."""
+        return TcpStream(trio.SocketStream(trio.socket.socket(fileno=self._stream.socket.detach())))
+
     async def send_eof(self) -> None:
         await self._stream.send_eof()
 
