@@ -6,6 +6,7 @@ the process.
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final, final
 
 import structlog
@@ -19,13 +20,17 @@ from broker_trio.remoting.refusals import ConnectionRefusals
 from broker_trio.remoting.stats import RemotingStats
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.remoting.tls.opening import PortOpening
+from broker_trio.remoting.tls.reception import Reception
+from broker_trio.runtime.network import TcpListener, TcpStream
 from broker_trio.runtime.seams import Listener, Network
 from broker_trio.runtime.slices import Slices, for_each, in_slices
+from broker_trio.runtime.tls.lobby import HAS_LOBBY
 
 log = structlog.get_logger("remoting")
 SWEEP_S: Final = 1.0
 CHECKED_A_SLICE: Final = 1_000
 CLOSED_A_SLICE: Final = 16
+BLOCKS_EACH: Final = 100  # of Python's memory, for a connection with its two tasks
 
 
 def _nothing() -> None:
@@ -57,7 +62,9 @@ class RemotingServer:
         self._network, self._limits = network, limits
         self._batch_done, self._batch_sent = batch_done, batch_sent
         self._on_close = on_close
-        self._read_first = PortOpening(network).open if isinstance(network, TlsNetwork) else None
+        self._opening = PortOpening(network) if isinstance(network, TlsNetwork) else None
+        self._read_first = self._opening.open if self._opening else None
+        self._receptions: list[Reception] = []
         self._refusals = ConnectionRefusals(limits, self._read_first)
         self._next_id = 0
         self._per_host: dict[str, int] = {}
@@ -80,26 +87,52 @@ class RemotingServer:
                 self._doors.append(doors.cancel_scope)
                 if len(self._doors) == 1:  # one sweep covers the connections of all listeners
                     doors.start_soon(self._sweep)
+                if reception := self._reception(listener, connections):
+                    doors.start_soon(reception.run)
                 task_status.started(listener.address)
-                await trio.serve_listeners(self._serve_one, [listener], handler_nursery=connections)
+                serve_one = partial(self._serve_one, reception)
+                await trio.serve_listeners(serve_one, [listener], handler_nursery=connections)
             connections.cancel_scope.deadline = trio.current_time() + self._limits.stop_grace_s
             await in_slices(for_each(self.connections.values(), _close_if_idle, CLOSED_A_SLICE))
+
+    def _reception(self, listener: Listener, connections: trio.Nursery) -> Reception | None:
+        """None without TLS, and where connections have no descriptor to wait for."""
+        has_tls = isinstance(self._network, TlsNetwork) and self._network.settings.is_on
+        if not (self._opening and has_tls and HAS_LOBBY and isinstance(listener, TcpListener)):
+            return None
+        self._receptions.append(Reception(self._opening, connections, self._end))
+        return self._receptions[-1]
 
     def stop(self) -> None:
         """Accept no further connection; open ones have `stop_grace_s` to receive their answers."""
         for scope in self._doors:
             scope.cancel()
 
-    async def _serve_one(self, stream: trio.abc.Stream) -> None:
+    def needed_blocks(self) -> int:
+        """The connections' part of the estimate for `explain_memory`."""
+        return BLOCKS_EACH * len(self.connections)
+
+    async def _serve_one(self, reception: Reception | None, stream: trio.abc.Stream) -> None:
         peer: str = getattr(stream, "peer_address", "unknown")
-        host = host_of(peer)
-        if reason := self._limit_reached(host):
+        if reason := self._limit_reached(host_of(peer)):
             self.stats.refuse(reason)
             try:
                 await self._refusals.refuse(stream, peer, f"{reason}_max")
             finally:
                 await trio.aclose_forcefully(stream)
             return
+        if reception and isinstance(stream, TcpStream):
+            stream = stream.take_over()  # Trio closes the stream of a handler that returns
+            reception.admit(self._add(stream, peer), stream)
+            return
+        connection = self._add(stream, peer)
+        try:
+            await connection.run(self._read_first)
+        finally:
+            await self._end(connection, stream)
+
+    def _add(self, stream: trio.abc.Stream, peer: str) -> Connection:
+        host = host_of(peer)
         self._next_id += 1
         connection = Connection(
             self._next_id,
@@ -116,11 +149,11 @@ class RemotingServer:
         self._per_host[host] = self._per_host.get(host, 0) + 1
         self.stats.connections += 1
         self.stats.accepted += 1
-        try:
-            await connection.run(self._read_first)
-        finally:
-            self._forget(connection, host)
-            await trio.aclose_forcefully(stream)
+        return connection
+
+    async def _end(self, connection: Connection, stream: trio.abc.Stream) -> None:
+        self._forget(connection, host_of(connection.peer_address))
+        await trio.aclose_forcefully(stream)
 
     def _limit_reached(self, host: str) -> str | None:
         if len(self.connections) >= self._limits.connections_max:
@@ -130,7 +163,7 @@ class RemotingServer:
         return None
 
     def _forget(self, connection: Connection, host: str) -> None:
-        connection.give_up()  # a traceback may refer to it until the next full garbage collection
+        connection.give_up()  # a waiting request may still refer to it
         del self.connections[connection.id]
         self.stats.connections -= 1
         left = self._per_host[host] - 1
@@ -177,6 +210,8 @@ class RemotingServer:
                 self.stats.count_error(cause)
                 log.info("connection.timeout", peer=connection.peer_address, cause=cause)
                 connection.scope.cancel()
+                for reception in self._receptions:
+                    reception.wake(connection.id)
                 closed += 1
             if closed == CLOSED_A_SLICE or not count % CHECKED_A_SLICE:
                 closed = 0

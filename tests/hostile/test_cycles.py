@@ -38,7 +38,7 @@ def no_cycles(ignored=()):
         gc.set_debug(0)
         gc.garbage.clear()
         gc.enable()
-    assert {} == {name: count for name, count in found.items() if name not in ignored}
+    assert {name: count for name, count in found.items() if name not in ignored} == {}
 
 
 def connections_of(real, peer):
@@ -93,7 +93,7 @@ async def visit(real, name, leave):
     assert (await peer.ask(asks.send("no/name"))).code != 0
     assert (await peer.ask(asks.pull(name, name, offset=1, hold_ms=1))).code == 19
     await peer.send(asks.pull(name, name, offset=1, hold_ms=20_000), asks.send(name))
-    assert [0, 0] == [(await peer.answer()).code for _ in range(2)]
+    assert [(await peer.answer()).code for _ in range(2)] == [0, 0]
     await peer.send(
         asks.pull(name, name, offset=2, hold_ms=20_000),
         asks.ask(RequestCode.GET_CONSUMER_RUNNING_INFO, consumerGroup=name, clientId="c"),
