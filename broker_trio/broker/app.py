@@ -22,6 +22,7 @@ from broker_trio.broker.apache.follower import Classic, serving
 from broker_trio.broker.apache.samples import classic_samples
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig, check
+from broker_trio.broker.metrics.memory import needed_blocks
 from broker_trio.broker.metrics.remoting_samples import remoting_samples
 from broker_trio.broker.metrics.samples import broker_samples, process_samples, recovery_samples
 from broker_trio.broker.pair.pairing import Pairing
@@ -43,6 +44,7 @@ from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime import host
+from broker_trio.runtime.pauses.garbage import explain_memory
 from broker_trio.runtime.seams import Clock, Disk, Entropy, Listener, Network, ReadFile
 from broker_trio.runtime.supervise import Service
 from broker_trio.runtime.tls import openssl
@@ -248,6 +250,7 @@ class BrokerApp:
             batch_sent=parts.store.dispatch_written,
             on_close=parts.closed,
         )
+        explain_memory(lambda: needed_blocks(parts, server))
         self.access.connections = server.connections
         self.access.client_id_of = parts.sessions.client_id_of
         async with trio.open_nursery() as listeners:

@@ -1,6 +1,7 @@
 """The clients and meters of `growth.py`. Clients block, and do little but copy bytes."""
 
 import json
+import os
 import re
 import socket
 import sys
@@ -72,6 +73,8 @@ class Meter:
     def __init__(self, cluster, idle_s):
         self.cluster, self.broker, self.idle_s = cluster, cluster.plan.brokers[0], idle_s
         self.figures, self.steps = {}, {}
+        started = cluster.steps(collect=True)
+        self._others = {name: one["blocks"] - one["explained"] for name, one in started.items()}
 
     def client(self):
         return closing(Client(self.broker.port))
@@ -103,7 +106,12 @@ class Meter:
             for process in self.cluster.plan.processes:
                 scrape(process.http)
         self.memory()
-        collected = self.cluster.steps(collect=True)[self.broker.instance]
+        found = self.cluster.steps(collect=True)
+        self.figures["Python's blocks, % of the estimate"] = max(
+            100 * one["blocks"] / (self._others[name] + one["explained"])
+            for name, one in found.items()
+        )
+        collected = found[self.broker.instance]
         self.figures["a full garbage collection, ms"] = 1e3 * collected["collection_s"]
         self.figures["objects that it freed"] = collected["freed"]
 
@@ -117,7 +125,7 @@ class Meter:
 
         def descriptors():
             folders = (self._folder(each) / "fd" for each in self.cluster.plan.processes)
-            return sum(len(list(folder.iterdir())) for folder in folders)
+            return sum(len(os.listdir(folder)) for folder in folders)
 
         left = descriptors() - len(clients) + 4  # a flush opens files for a moment
         for client in clients:

@@ -7,7 +7,7 @@ import time
 import pytest
 import trio
 
-from broker_trio.runtime.pauses.garbage import FULL_EVERY_S, URGENT_BLOCKS, is_full_due
+from broker_trio.runtime.pauses.garbage import FULL_AFTER_S, URGENT_BLOCKS, is_full_due
 from broker_trio.runtime.pauses.steps import (
     COLLECTOR,
     WINDOW_S,
@@ -18,8 +18,9 @@ from broker_trio.runtime.pauses.steps import (
 
 OLD_CYCLE = """
 import weakref
-from broker_trio.runtime.pauses.garbage import FULL_EVERY_S, GarbageSchedule
-schedule = GarbageSchedule(0)
+from broker_trio.runtime.pauses.garbage import FULL_AFTER_S, GarbageSchedule
+explained = 0
+schedule = GarbageSchedule(0, lambda: explained)
 def cycle(): pass
 cycle.itself, seen = cycle, weakref.ref(cycle)
 schedule.collect(1)
@@ -27,7 +28,13 @@ del cycle
 growth = [[] for _ in range(500_000)]
 schedule.collect(10)
 assert seen() is not None
-schedule.collect(FULL_EVERY_S)
+explained = len(growth)
+schedule.collect(2 * FULL_AFTER_S)
+assert seen() is not None, "the program needs this memory"
+explained = 0
+schedule.collect(2 * FULL_AFTER_S + 10)
+assert seen() is not None, "it may be a burst"
+schedule.collect(3 * FULL_AFTER_S)
 assert seen() is None
 """
 
@@ -70,12 +77,12 @@ def test_labels_are_few_and_name_no_object():
 
 @pytest.mark.parametrize(
     ("blocks", "waited_s", "due"),
-    [(140, 1e9, False), (160, 1, False), (160, FULL_EVERY_S, True), (2 * URGENT_BLOCKS, 1, True)],
+    [(140, 1e9, False), (160, 1, False), (160, FULL_AFTER_S, True), (2 * URGENT_BLOCKS, 1, True)],
 )
 def test_a_full_collection_needs_growth(blocks, waited_s, due):
     assert is_full_due(blocks, 100, waited_s) == due
 
 
 @pytest.mark.skipif(sys.version_info >= (3, 14), reason="its collector may be incremental")
-def test_an_old_cycle_is_freed_by_the_schedule_and_not_while_the_heap_grows():
+def test_an_old_cycle_is_freed_only_once_memory_has_stayed_unexplained():
     subprocess.run([sys.executable, "-c", OLD_CYCLE], check=True)
