@@ -40,7 +40,7 @@ from broker_trio.wire.headers.base import to_ext
 log = structlog.get_logger("namesrv")
 
 ORDER_NAMESPACE: Final = "ORDER_TOPIC_CONFIG"
-LONG_BYTES: Final = 128 << 10  # longer registrations (about 600 topics) are read in slices
+LONG_BYTES: Final = 32 << 10  # longer registrations (about 150 topics) are read in slices
 BODY_BYTES_MAX: Final = 15 << 20  # a frame above 16 MiB would kill a Java client's connection
 
 

@@ -55,13 +55,15 @@ def _parts(
     """The encoded member, in pieces."""
     if not isinstance(member, dict | list) or len(member) <= size:
         return [encode(member)]
+    yield  # the caller's copy of the table took its time already
     container: Callable[[list[Any]], Any] = list
     entries = member
     if isinstance(member, dict):
         container, entries = dict, [one for one in member.items() if one[1] is not None]
     texts = []
     for at in range(0, len(entries), size):
-        yield  # also before the first part: copying the table took its time already
+        if at:
+            yield
         texts.append(encode(container(entries[at : at + size])))
     return joined(len(entries), texts)
 
