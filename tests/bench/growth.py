@@ -26,9 +26,10 @@ from tests.bench.tables import Cluster
 PAGE = Path(__file__).parents[2] / "docs/benchmarks/growth.md"
 STEP_MS_MAX = 10
 IDLE_S = 10  # most periodic work happens once in this time
+SMALLER_IDLE_SHARE = 0.3  # of it below the largest size, whose steps alone are judged
 FREE_GB_MIN = 25
 AXES = {
-    "topics": ("topics", (100, 2_000, 10_000)),
+    "topics": ("topics", (100, 1_000, 10_000)),
     "groups": ("groups", (100, 1_000, 5_000)),
     "connections": ("clients", (100, 1_000, 4_000)),
     "log": ("GB", (1, 4, 20)),
@@ -57,7 +58,8 @@ def section(axis, sizes, idle_s=IDLE_S):
     unit, meters, loads, began = AXES[axis][0], [], [], time.monotonic()
     for size in sizes:
         sys.stderr.write(f"{size:,} {unit}\n")
-        meters.append(measure(axis, size, idle_s))
+        share = 1 if size == sizes[-1] else SMALLER_IDLE_SHARE
+        meters.append(measure(axis, size, share * idle_s))
         loads.append(os.getloadavg()[0])
     figures = {name: [each.figures[name] for each in meters] for name in meters[0].figures}
     lines = [
