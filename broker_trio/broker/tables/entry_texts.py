@@ -14,9 +14,9 @@ from typing import Final, Generic, TypeVar, final
 from broker_trio.runtime.slices import Slices
 
 T = TypeVar("T")
-SLICE: Final = 100  # entries; a topic takes 15 µs
+SLICE: Final = 50  # entries; a topic takes 15 to 60 µs
 ROUNDS: Final = 4  # each prints the entries that changed during the one before
-BLOCK: Final = 1_000  # entries that are joined in one step
+BLOCK: Final = 500  # entries that are joined in one step
 PIECES_MAX: Final = 500  # a text of more pieces is joined again
 
 

@@ -200,7 +200,8 @@ def join_register_body(version: DataVersion, parts: list[bytes]) -> bytes:
     wrapper = TopicConfigSerializeWrapper(version, mapping_data_version=version)
     empty = encode_register_body(RegisterBrokerBody(wrapper), Serialize.JSON)
     before, found, after = empty.partition(_TABLE)
-    return b"".join([before, found, b",".join(filter(None, parts)), after])
+    listed = [piece for part in parts if part for piece in (b",", part)][1:]
+    return b"".join([before, found, *listed, after])  # megabytes, which are copied only once
 
 
 def _inflate(data: bytes) -> bytes:
