@@ -68,10 +68,15 @@ class Steps(trio.abc.Instrument):
         self._began = self._pass_began = time.thread_time()
 
 
+def soon(call, *arguments):
+    """A signal's handler may run inside a collection, where another one would do nothing."""
+    trio.lowlevel.current_trio_token().run_sync_soon(call, *arguments)
+
+
 def run():
     steps, path = Steps(), Path(os.environ["BROKER_TRIO_STEPS"])
     signal.signal(signal.SIGUSR1, lambda *_: steps.write(path))
-    signal.signal(signal.SIGURG, lambda *_: steps.collect(path))
+    signal.signal(signal.SIGURG, lambda *_: soon(steps.collect, path))
     gc.callbacks.append(steps.collecting)
     trio.run = functools.partial(trio.run, instruments=[steps])
     command_line()

@@ -11,7 +11,7 @@ def needed_blocks(parts: BrokerParts, server: RemotingServer) -> int:
     return (
         server.needed_blocks()
         + 10 * len(parts.topics.table)
-        + 10 * parts.store.queues.queue_count
+        + 13 * parts.store.queues.queue_count
         + 10 * len(parts.groups.table)
         + 25 * len(parts.sessions.consumers)
         + 5 * parts.offsets.entries
