@@ -16,6 +16,7 @@ from typing import Final, final
 import trio
 
 from broker_trio.model.parse import addresses
+from broker_trio.runtime.pauses.shortcut import read_shortcut
 from broker_trio.runtime.seams import Listener
 
 BACKLOG: Final = 1024  # a fleet of clients reconnects at once; the kernel caps it at somaxconn
@@ -73,6 +74,7 @@ class TcpStream(trio.abc.HalfCloseableStream):
 
     def __init__(self, stream: trio.SocketStream) -> None:
         self._stream, self._fileno = stream, stream.socket.fileno
+        self._wait_alone = read_shortcut().wait
         self.peer_address = _peer_address(stream.socket)
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
@@ -109,9 +111,11 @@ class TcpStream(trio.abc.HalfCloseableStream):
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Trio's own method first tries a read, which after an answer nearly always fails."""
         if isinstance(max_bytes, int) and max_bytes > 0 and (number := self._fileno()) >= 0:
-            await trio.lowlevel.wait_readable(number)
+            if not self._wait_alone(number):
+                await trio.lowlevel.wait_readable(number)
+                number = self._fileno()  # another task may have closed it
             try:
-                return os.read(self._fileno(), max_bytes)
+                return os.read(number, max_bytes)
             except OSError as error:
                 if error.errno not in {errno.EAGAIN, errno.EBADF}:  # Trio handles these two
                     raise trio.BrokenResourceError(str(error)) from error
