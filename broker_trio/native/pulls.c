@@ -23,6 +23,19 @@ static Span record_of(const uint8_t *unit, Span window, Number base) {
     return is_inside ? part(window, position - base, size) : TEXT("");
 }
 
+FUNCTION(close_span) {
+    Span units;
+    Number gap_max, span;
+    if (!PyArg_ParseTuple(args, "Ly#", &gap_max, &units.at, &units.size)) return NULL;
+    if (units.size < UNIT_BYTES) return misuse("no unit");
+    const uint8_t *unit = units.at + units.size - UNIT_BYTES;
+    Number first = get(units.at, 8), last = get(unit, 8);
+    bool is_close = !__builtin_sub_overflow(last, first, &span)
+        && !__builtin_add_overflow(span, (int32_t)get(unit + 8, 4), &span) && 0 < span
+        && span <= units.size / UNIT_BYTES * gap_max;
+    return Py_BuildValue("LLL", first, last, is_close ? span : 0);
+}
+
 FUNCTION(cut_records) {
     Span window, units;
     Number base;
@@ -35,6 +48,27 @@ FUNCTION(cut_records) {
         if (!append(records, bytes_of(record))) return NULL;
     }
     return Py_XNewRef(records);
+}
+
+FUNCTION(join_records) {
+    PyObject *read;
+    Span units;
+    Number base;
+    if (!PyArg_ParseTuple(args, "SLy#", &read, &base, &units.at, &units.size)) return NULL;
+    Span window = span_of(read), record = part(window, 0, 0);
+    Size total = 0;
+    for (Size at = 0; at + UNIT_BYTES <= units.size; at += UNIT_BYTES) {
+        const uint8_t *end = record.at + record.size;
+        record = record_of(units.at + at, window, base);
+        if (!begins(record, part(units, at + 8, 4)) || record.at < end) Py_RETURN_NONE;
+        total += record.size;
+    }
+    if (total == window.size) return Py_NewRef(read);
+    uint8_t *to;
+    PyObject *joined = blank(total, &to);
+    for (Size at = 0; joined && at + UNIT_BYTES <= units.size; at += UNIT_BYTES)
+        to = copy(to, record_of(units.at + at, window, base));
+    return joined;
 }
 
 /* The arguments of verdict_of that belong to one filter. */
@@ -217,4 +251,5 @@ FUNCTION(find_property) {
 
 PyMethodDef pull_functions[] = {EXPORT(cut_records),   EXPORT(select_records), EXPORT(read_record),
                                 EXPORT(find_property), EXPORT(verdict_of),     EXPORT(window_size),
-                                EXPORT(all_good),      {0}};
+                                EXPORT(all_good),      EXPORT(join_records),   EXPORT(close_span),
+                                {0}};

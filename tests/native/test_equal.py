@@ -12,20 +12,26 @@ from hypothesis import strategies as st
 
 from broker_trio import native
 from broker_trio.broker.produce.properties import NOTICED
-from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
 from broker_trio.model.sql.matching import matcher, verdict_of
 from broker_trio.store.entry import Entry, run_entries
 from broker_trio.store.index.file import link_rows
 from broker_trio.store.index.rows import Rows, rows_of
 from broker_trio.store.index.slots import CHANGE, CHUNK, patched
 from broker_trio.store.log.verify import all_good
-from broker_trio.store.log.window import cut_records, select_records, window_size
+from broker_trio.store.log.window import (
+    close_span,
+    cut_records,
+    join_records,
+    select_records,
+    window_size,
+)
 from broker_trio.store.queues.adding import add_next_units
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.units import UNIT
-from broker_trio.wire.frames.binary_header import decode_entries, encode_entries
+from broker_trio.wire.frames.binary_header import decode, decode_entries, encode_entries
 from broker_trio.wire.frames.command import Command, Serialize
-from broker_trio.wire.frames.serialize import encode
+from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX, encode, encode_head
 from broker_trio.wire.records.batch import cut_batch, encode_batch
 from broker_trio.wire.records.burst_records import MessageRun, run_records, run_size
 from broker_trio.wire.records.properties import find_property
@@ -70,7 +76,7 @@ def same(function, *arguments):
     for one in (function, native.REFERENCES[function]):
         try:
             outcomes.append(one(*arguments))
-        except (RemoteProtocolError, struct.error) as error:
+        except (LocalProtocolError, RemoteProtocolError, struct.error) as error:
             outcomes.append(repr(error))
     assert plain(outcomes[0]) == plain(outcomes[1])
     return outcomes[0]
@@ -318,3 +324,55 @@ def test_sought_properties(names, properties):
             return pairs
 
     same(verdict_of, *matcher(bool, names).args[:2], Echo(), properties)
+
+
+NUMBER = st.sampled_from((0, 11, -1, 255, 256, 3_442, 2**15, 200_050, -(2**31), 2**31, 2**70))
+BODY_SIZE = st.integers(0, 9) | st.integers(FRAME_SIZE_MAX - 60, FRAME_SIZE_MAX)
+
+
+@given(
+    st.lists(st.sampled_from((0, 1, 11)), min_size=5, max_size=5),
+    st.tuples(st.integers(0, 4), NUMBER),
+    st.dictionaries(TEXT, TEXT | I32, max_size=2),
+    st.sampled_from((None, None, "", "remark")),
+    BODY_SIZE,
+)
+def test_whole_heads(numbers, odd, ext, remark, body_size):
+    numbers[odd[0]] = odd[1]
+    code, opaque, flag, language, version = numbers
+    command = Command(code, opaque, flag, ext, b"", remark, language, version, Serialize.ROCKETMQ)
+    head = same(encode_head, command, body_size)
+    if isinstance(head, bytes):
+        same(decode, bytearray(head + b"y"), 8, len(head), b"body")
+
+
+def test_heads_of_each_serialisation_up_to_the_largest_frame():
+    for serialize in Serialize:
+        command = Command(0, 7, 1, {"a": "1"}, serialize=serialize)
+        largest = FRAME_SIZE_MAX - len(same(encode_head, command, 0))
+        assert isinstance(same(encode_head, command, largest), bytes)
+        assert "peers take" in same(encode_head, command, largest + 1)
+
+
+@pytest.mark.parametrize("code", [11, 200_050])
+def test_damaged_heads(code):
+    ext = {"topic": "Bücher", "tonic": "Bücher!", "e": ""}  # two names with one hash
+    header = encode(Command(code, 7, 0, ext, serialize=Serialize.ROCKETMQ))[8:]
+    found = [same(decode, data, 0, len(data), b"") for data in damaged(header)]
+    assert {type(one) for one in found} == {Command, str}
+
+
+@pytest.mark.parametrize("gap", [b"", b"gap"])
+def test_joined_records(gap):
+    first, second = b"\0\0\0\5a", b"\0\0\0\6bc"
+    window = first + gap + second
+    places = UNIT.pack(1_000, 5, 0), UNIT.pack(1_005 + len(gap), 6, 0)
+    units = b"".join(places)
+    assert same(close_span, units) == (1_000, 1_005 + len(gap), len(window))
+    assert same(join_records, window, 1_000, units) == first + second
+    assert same(join_records, window, 1_000, places[1] + places[0]) is None
+    assert None in [same(join_records, data, 1_000, units) for data in damaged(window)]
+    for data in damaged(units):
+        if len(data) == len(units):
+            same(close_span, data)
+            same(join_records, window, 1_000, data)

@@ -52,6 +52,8 @@ class ReadLimits(NamedTuple):
         records, size = self
         if bytes_max is not None and bytes_max < size:
             size = max(bytes_max, BYTES_MIN)
+        elif count_max >= records:
+            return self
         return ReadLimits(min(max(count_max, 1), records), size)
 
 

@@ -35,10 +35,10 @@ from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.log.read_plan import GetStatus, ReadLimits, RecordRun, plan_reads
 from broker_trio.store.log.sieve import RECORD, Sieve
 from broker_trio.store.log.verify import all_good, good_records
-from broker_trio.store.log.window import close_span, cut_records
+from broker_trio.store.log.window import close_span, cut_records, join_records
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.queues import ConsumeQueues
-from broker_trio.store.queues.units import decode_unit
+from broker_trio.store.queues.units import UNIT_BYTES, decode_unit
 from broker_trio.store.stats import StoreStats
 from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.records.record import RECORD_SIZE_MIN, RecordInfo, check_record
@@ -51,6 +51,7 @@ QUERY_ROUNDS_MAX: Final = 8  # index queries for one key, repeated if records ha
 TIME_AT: Final = 36  # the bytes from sysFlag to storeTimestamp
 TIME_BYTES: Final = 40
 UNKNOWN: Final = -1
+FOUND: Final = GetStatus.FOUND  # Python 3.11 looks up the members of an enum slowly
 TRUSTED_BYTES: Final = 1 << 30
 """Bytes at the log's end: if they are in memory, they never left it, and need no check."""
 LOGGED_MAX: Final = 1_000  # damaged records that are logged, each once
@@ -61,7 +62,7 @@ _LONG: Final = Struct(">q")
 Records = list[bytes]
 
 
-class GetResult(msgspec.Struct):
+class GetResult(msgspec.Struct, gc=False):
     """The result of `get`. `records` are whole stored records, `bytes` long in total."""
 
     status: GetStatus
@@ -111,17 +112,20 @@ class StoreReader:
         count_max: int,
         bytes_max: int | None = None,
         codes: frozenset[int] | None = None,
+        joined: bool = False,
     ) -> GetResult:
         """Messages from `offset` on, from memory; `codes`: tags codes to select, None for all.
 
-        Raises `trio.WouldBlock` if one of them is not in memory.
+        With `joined` an item of `records` may hold several of them, which is cheaper. Raises
+        `trio.WouldBlock` if one of them is not in memory.
         """
         queue = self._queues.get(topic, queue_id)
         if queue is None or not queue.min_offset <= offset < queue.max_offset:
             return outside(queue, offset)
         limits = self._page.asked(count_max, bytes_max)
         units = queue.units_nowait(offset, self._scan_count(limits, count_max, codes))
-        if codes is None and units and (whole := self._in_one_read(queue, offset, units, limits)):
+        whole = codes is None and units and self._in_one_read(queue, offset, units, limits, joined)
+        if whole:
             return whole
         plan = plan_reads(units, offset, limits, codes, self._log.min_offset)
         result = self._result(queue, plan.status, plan.next_offset)
@@ -156,22 +160,25 @@ class StoreReader:
         return self._finished(queue, offset, result)
 
     def _in_one_read(
-        self, queue: ConsumeQueue, offset: int, units: bytes, limits: ReadLimits
+        self, queue: ConsumeQueue, offset: int, units: bytes, limits: ReadLimits, joined: bool
     ) -> GetResult | None:
         """The records of all these units, if they lie close together and none is damaged."""
-        base, span = close_span(units)
+        base, last, span = close_span(units)
         if not 0 < span <= limits.size:
             return None
-        records = cut_records(self._log.read_nowait(base, span), base, units)
-        if records is None or not (
-            self._is_trusted(base) or all_good(records, units, queue.topic, queue.queue_id, offset)
+        window, trusted = self._log.read_nowait(base, span), self._is_trusted(base)
+        if joined and trusted and (data := join_records(window, base, units)):
+            records, size = [data], len(data)
+        elif (cut := cut_records(window, base, units)) and (
+            trusted or all_good(cut, units, queue.topic, queue.queue_id, offset)
         ):
+            records, size = cut, sum(map(len, cut))
+        else:
             return None
-        count = len(records)
+        count = len(units) // UNIT_BYTES
         return GetResult(
-            GetStatus.FOUND, offset + count, queue.min_offset, queue.max_offset, records, count,
-            sum(map(len, records)), base + span - len(records[-1]),
-        )  # fmt: skip
+            FOUND, offset + count, queue.min_offset, queue.max_offset, records, count, size, last
+        )
 
     def _scan_count(self, limits: ReadLimits, count_max: int, codes: frozenset[int] | None) -> int:
         """The number of units to read: with a filter as many as a pull may scan."""

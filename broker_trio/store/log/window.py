@@ -34,12 +34,13 @@ def window_size(units: bytes | memoryview, size_max: int) -> int:
     return int(span)
 
 
-def close_span(units: bytes) -> tuple[int, int]:
-    """The position of the first record, and the bytes up to the end of the last; 0 if far apart."""
-    last = len(units) - _PLACE.size
-    position = _PLACE.unpack_from(units)[0]
-    span = sum(_PLACE.unpack_from(units, last)) - position
-    return position, span if 0 < span <= len(units) // _PLACE.size * CLOSE_BYTES else 0
+@compiled(CLOSE_BYTES)
+def close_span(units: bytes) -> tuple[int, int, int]:
+    """The positions of the first and the last record, and the bytes of all; 0 if far apart."""
+    first = _PLACE.unpack_from(units)[0]
+    last, size = _PLACE.unpack_from(units, len(units) - _PLACE.size)
+    span = last + size - first
+    return first, last, span if 0 < span <= len(units) // _PLACE.size * CLOSE_BYTES else 0
 
 
 @compiled()
@@ -56,6 +57,17 @@ def cut_records(window: bytes, base: int, units: bytes) -> list[bytes] | None:
             return None
         records.append(window[at : at + size])
     return records
+
+
+@compiled()
+def join_records(window: bytes, base: int, units: bytes) -> bytes | None:
+    """As `cut_records`, in one piece; None also if a record begins before its predecessor ends."""
+    records, end = cut_records(window, base, units), base
+    for position, size in _PLACE.iter_unpack(units):
+        if position < end:
+            return None
+        end = position + size
+    return None if records is None else b"".join(records)
 
 
 @compiled()

@@ -44,6 +44,7 @@ _FROM_16_BITS: Final[dict[int, int]] = {
 _POP_CODES: Final = frozenset(_FROM_16_BITS.values())
 
 
+@compiled(Command, Serialize.ROCKETMQ, _FROM_16_BITS, falls_back=True)
 def decode(data: bytes | bytearray, at: int, end: int, body: bytes) -> Command:
     """The command whose header is `data[at:end]`. Raises RemoteProtocolError."""
     if end - at < _FIXED_SIZE + 4:

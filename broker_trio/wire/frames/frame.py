@@ -56,7 +56,7 @@ def of_http(length: int) -> str:
 class FrameBuffer:
     """The frames received on one connection; buffers at most one unfinished frame and one read."""
 
-    __slots__ = ("_at", "_data", "_failure", "_frame_size_max", "_header_size_max")
+    __slots__ = ("_at", "_data", "_failure", "_frame_size_max", "_header_size_max", "buffered")
 
     def __init__(
         self, frame_size_max: int = FRAME_SIZE_MAX, header_size_max: int = HEADER_SIZE_MAX
@@ -66,12 +66,8 @@ class FrameBuffer:
         self._header_size_max = header_size_max
         self._data: bytes | bytearray = b""
         self._at = 0
+        self.buffered = 0  # bytes received and not yet given out: those from `_at` on
         self._failure: RemoteProtocolError | None = None
-
-    @property
-    def buffered(self) -> int:
-        """Bytes received and not yet given out."""
-        return len(self._data) - self._at
 
     def receive_data(self, data: bytes | bytearray | memoryview) -> None:
         """Add the bytes of a read. Never parses and never raises.
@@ -80,7 +76,7 @@ class FrameBuffer:
         """
         if self._failure is not None:
             return
-        if self._at >= len(self._data):
+        if not self.buffered:
             self._data = data if type(data) is bytes else bytes(data)
         elif type(self._data) is bytearray:
             del self._data[: self._at]
@@ -88,7 +84,7 @@ class FrameBuffer:
         else:
             self._data = bytearray(memoryview(self._data)[self._at :])
             self._data += data
-        self._at = 0
+        self._at, self.buffered = 0, len(self._data)
 
     def window(self) -> tuple[bytes | bytearray, int]:
         """The buffered bytes and the position of the next frame, for the cutter of bursts."""
@@ -97,16 +93,16 @@ class FrameBuffer:
     def skip(self, size: int) -> None:
         """Pass over `size` bytes of the window: whole frames that were handled elsewhere."""
         self._at += size
-        assert self._at <= len(self._data), "skipped what was not there"
-        if self._at == len(self._data):
+        self.buffered -= size
+        assert self.buffered >= 0, "skipped what was not there"
+        if not self.buffered:
             self._data, self._at = b"", 0
 
     def next_command(self) -> Command | None:
         """The next command, or None until more is received. Raises RemoteProtocolError for good."""
         if self._failure is not None:
             raise copy(self._failure)
-        data, at = self._data, self._at
-        left = len(data) - at
+        data, at, left = self._data, self._at, self.buffered
         if left < 8:
             if left >= 4:
                 self._check(_TOTAL.unpack_from(data, at)[0], 0)
@@ -119,20 +115,22 @@ class FrameBuffer:
             or header_size > self._header_size_max
         ):
             self._check(total, word)
-        end = at + 4 + total
-        if end > len(data):
+        left -= 4 + total
+        if left < 0:
             return None
-        middle = at + 8 + header_size
+        at += 8
+        middle, end = at + header_size, at + total - 4
         body = data[middle:end] if type(data) is bytes else bytes(memoryview(data)[middle:end])
         try:
-            command: Command = DECODERS[word >> 24](data, at + 8, middle, body)
+            command: Command = DECODERS[word >> 24](data, at, middle, body)
         except RemoteProtocolError as failure:
             self._fail(failure)
             raise
-        if end == len(data):
-            self._data, self._at = b"", 0
-        else:
+        self.buffered = left
+        if left:
             self._at = end
+        else:
+            self._data, self._at = b"", 0
         return command
 
     def _check(self, total: int, word: int) -> None:
@@ -158,4 +156,4 @@ class FrameBuffer:
 
     def _fail(self, failure: RemoteProtocolError) -> None:
         self._failure = copy(failure)  # the traceback of a raised one would make a cycle
-        self._data, self._at = b"", 0
+        self._data, self._at, self.buffered = b"", 0, 0

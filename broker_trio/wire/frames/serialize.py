@@ -11,7 +11,10 @@ from collections.abc import Callable, Sequence
 from struct import Struct
 from typing import Final
 
+from msgspec.structs import astuple
+
 from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
+from broker_trio.native import compiled
 from broker_trio.wire.frames import binary_header, cbor_header, json_header
 from broker_trio.wire.frames.command import Command, Serialize
 
@@ -52,6 +55,7 @@ def encode_parts(command: Command, body: bytes | Sequence[bytes]) -> list[bytes]
     return [encode_head(command, sum(map(len, body))), *body]
 
 
+@compiled(astuple, FRAME_SIZE_MAX, falls_back=True)
 def encode_head(command: Command, body_size: int) -> bytes:
     """The frame up to its body."""
     serialize = command.serialize

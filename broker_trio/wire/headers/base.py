@@ -66,7 +66,8 @@ def wire_bool(value: object) -> bool:
 
 def from_ext(ext: Mapping[str, object], header_type: type[H]) -> H:
     """The typed header of a command. Raises `msgspec.ValidationError` naming the wire field."""
-    for name in boolean_names(header_type):
+    names = _booleans.get(header_type)
+    for name in boolean_names(header_type) if names is None else names:
         value = ext.get(name)
         if value is None or value in _BOOLEAN_TEXTS:
             continue

@@ -496,3 +496,18 @@ async def test_query_is_bounded_in_bytes(rig: Rig) -> None:
     reader = StoreReader(rig.log, rig.queues, rig.index, CONFIG, query_bytes_max=8_000)
     found = await reader.query_by_key("T", "a", 64, 0, FOREVER)
     assert [int.from_bytes(record[28:36], "big") for record in found] == last
+
+
+@pytest.mark.parametrize("between", [0, 1])
+def test_joined_records_are_the_same_bytes(between: int) -> None:
+    """Trusted records come in one piece, without those of other queues between them."""
+    rig = Rig()
+    rig.reader = StoreReader(rig.log, rig.queues, rig.index, CONFIG)
+    for number in range(5):
+        rig.append(b"x" * number)
+        for _ in range(between):
+            rig.append(topic="other")
+    apart = rig.get(1)
+    assert rig.get(1, joined=True) == msgspec.structs.replace(
+        apart, records=[b"".join(apart.records)]
+    )
