@@ -124,10 +124,9 @@ class RealFile:
     def read_at_nowait(self, position: int, size: int) -> bytes:
         if not self._nowait:
             return self._read_hot_window(position, size)
-        if size > SCRATCH_BYTES:
-            size = max(0, min(size, self.size() - position))
         buffer = self._threads.scratch
         if size > SCRATCH_BYTES:
+            size = max(0, min(size, self.size() - position))
             buffer = memoryview(bytearray(size))
         done = 0
         try:
@@ -141,7 +140,7 @@ class RealFile:
         except OSError as error:
             error.filename = self._full
             raise
-        return bytes(buffer[:done])
+        return buffer[:done].tobytes()
 
     def _read_hot_window(self, position: int, size: int) -> bytes:
         end = min(position + size, self.size())

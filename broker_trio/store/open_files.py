@@ -22,18 +22,20 @@ from broker_trio.runtime.seams import Disk, File
 
 OPEN_FILES_MAX: Final = 512
 """Half of the usual soft limit on descriptors; the other half is for the log and connections."""
+PAGE_BYTES: Final = 4_096
 FLUSHED_SINGLY_MAX: Final = 1_000  # more files are synced with their whole file system
 FLUSHES_AT_ONCE: Final = 4  # half of the disk's flush threads, so that the log need not wait
 
 
 @final
 class _Held:
-    __slots__ = ("dropped", "file", "pins")
+    __slots__ = ("ahead", "ahead_at", "dropped", "file", "pins")
 
     def __init__(self, file: File) -> None:
         self.file = file
         self.pins = 0
         self.dropped = False
+        self.ahead, self.ahead_at = b"", 0  # the rest of the page that was read last
 
 
 @final
@@ -65,15 +67,18 @@ class OpenFiles:
     def open_to_write(self, path: str) -> File:
         """As `open`, for a write that the next flush makes durable."""
         self._written[path] = None
-        return self._get(path).file
+        held = self._get(path)
+        held.ahead = b""
+        return held.file
 
     def create(self, folder: str, path: str, size: int) -> File:
         """Create a sparse file of zeros with this length. Raises `OSError`."""
-        file = self._get(path, create=True).file
-        file.truncate(size)
+        held = self._get(path, create=True)
+        held.ahead = b""
+        held.file.truncate(size)
         self._written[path] = None
         self._folders[folder] = None
-        return file
+        return held.file
 
     def _get(self, path: str, *, create: bool = False) -> _Held:
         held = self._held.pop(path, None)
@@ -88,6 +93,23 @@ class OpenFiles:
         victim = next((path for path, held in self._held.items() if not held.pins), None)
         if victim is not None:
             self._held.pop(victim).file.close()
+
+    def read_nowait(self, path: str, position: int, size: int) -> bytes:
+        """`File.read_at_nowait`, which keeps the rest of the last page until the file is written.
+
+        A consumer that catches up asks for it next, and a page is in memory whole or not at all.
+        """
+        held = self._get(path)
+        at = position - held.ahead_at
+        if at >= 0 and len(data := held.ahead[at : at + size]) == size:
+            return data
+        end = position + size
+        try:
+            data = held.file.read_at_nowait(position, size + -end % PAGE_BYTES)
+        except trio.WouldBlock:  # without RWF_NOWAIT only the bytes written last count as in memory
+            return held.file.read_at_nowait(position, size)
+        held.ahead, held.ahead_at = data[size:], end
+        return data[:size]
 
     async def read(self, path: str, position: int, size: int) -> bytes:
         """`File.read_at` on a pinned file. Raises `FileNotFoundError` if it is deleted."""

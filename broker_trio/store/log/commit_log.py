@@ -347,13 +347,14 @@ class CommitLog:
             segment.unpin()
 
     def _clip(self, physical_offset: int, size: int) -> tuple[Segment | None, int]:
-        if physical_offset + size > self.written_offset:
+        end = physical_offset + size
+        if end > self.written_offset:
             self.write_out()
+            end = min(end, self.written_offset)
         segment = self.segments.find(physical_offset)
-        if segment is None or physical_offset >= self.written_offset or size <= 0:
+        if segment is None or end <= physical_offset:
             return None, 0
-        end = min(physical_offset + size, segment.end, self.written_offset)
-        return segment, end - physical_offset
+        return segment, min(end, segment.end) - physical_offset
 
     # -- flushing (called by the flusher only) ----------------------------------------------------
 

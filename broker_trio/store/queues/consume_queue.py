@@ -123,8 +123,10 @@ class ConsumeQueue:
         ahead = self.written_offset - begin
         if ahead <= 0:
             return bytes(self.buffer[-ahead * UNIT_BYTES : (count - ahead) * UNIT_BYTES])
-        data = self._files.read_nowait(begin, min(count, ahead))
-        if count > ahead and len(data) == ahead * UNIT_BYTES:
+        if count <= ahead:
+            return self._files.read_nowait(begin, count)
+        data = self._files.read_nowait(begin, ahead)
+        if len(data) == ahead * UNIT_BYTES:
             data += self.buffer[: (count - ahead) * UNIT_BYTES]
         return data
 

@@ -28,12 +28,13 @@ CONSUME_QUEUE_FOLDER: Final = "consumequeue"
 class QueueFiles:
     """Reads and writes units by their queue offset. Opens a file when it is first used."""
 
-    __slots__ = ("_bytes", "_end", "_files", "_first", "_units", "folder")
+    __slots__ = ("_bytes", "_end", "_files", "_first", "_named", "_units", "folder")
 
     def __init__(self, files: OpenFiles, segment_units: int, topic: str, queue_id: int) -> None:
         self._files, self._units, self._bytes = files, segment_units, segment_units * UNIT_BYTES
         self.folder = f"{CONSUME_QUEUE_FOLDER}/{topic}/{queue_id}"
         self._first = self._end = 0  # segments [first, end) exist
+        self._named = (-1, "")  # the segment that was used last, and its path
 
     def __len__(self) -> int:
         return self._end - self._first
@@ -58,7 +59,9 @@ class QueueFiles:
         return (unit // self._units + 1) * self._units
 
     def _path(self, segment: int) -> str:
-        return f"{self.folder}/{segment_name(segment * self._bytes)}"
+        if segment != self._named[0]:
+            self._named = (segment, f"{self.folder}/{segment_name(segment * self._bytes)}")
+        return self._named[1]
 
     def corrupt(self, position: int, problem: str, path: str | None = None) -> StoreCorrupt:
         """The error to raise; `position` is a byte of the file, or of the queue without `path`."""
@@ -115,8 +118,7 @@ class QueueFiles:
         if not self._first <= segment < self._end:
             return b""
         count = min(count, self._units - inside)
-        file = self._files.open(self._path(segment))
-        return file.read_at_nowait(inside * UNIT_BYTES, count * UNIT_BYTES)
+        return self._files.read_nowait(self._path(segment), inside * UNIT_BYTES, count * UNIT_BYTES)
 
     async def read(self, unit: int, count: int) -> bytes:
         """As `read_nowait`, but waits for the device; empty if the file is deleted meanwhile."""

@@ -60,6 +60,19 @@ def test_readable_before_it_is_written(disk: SimDisk) -> None:
     assert not disk.exists(f"{FOLDER}/{UNITS * UNIT_BYTES:020d}")
 
 
+def test_units_that_were_read_ahead_follow_writes_and_cuts(disk: SimDisk) -> None:
+    """The rest of a page is kept only until its file changes."""
+    queue = filled(disk, 3)
+    assert queue.unit_at(0) == Unit(0, 100, 0)
+    put(queue, 3, 5)
+    queue.write_out()
+    assert [queue.unit_at(k) for k in (3, 4)] == [Unit(300, 100, 3), Unit(400, 100, 4)]
+    queue.truncate(400)
+    assert queue.put(4, 400, 77, 9)
+    queue.write_out()
+    assert queue.unit_at(4) == Unit(400, 77, 9)
+
+
 def test_rolls_into_files_named_by_their_offset(disk: SimDisk) -> None:
     """A write across segments fills the first and goes on in the next."""
     filled(disk, 2 * UNITS + 3)
