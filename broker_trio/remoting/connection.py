@@ -48,6 +48,7 @@ log = structlog.get_logger("remoting")
 REMARK_CHARS_MAX: Final = 1_024  # remarks may repeat text of the peer
 JOIN_BYTES_MAX: Final = 1 << 20  # the most bytes of answers that are joined for one send
 REQUESTS_AT_ONCE: Final = 64  # or bursts, before other connections get their turn
+AT_ONCE: Final = range(REQUESTS_AT_ONCE)
 NEVER_IN_BURSTS: Final = frozenset({RequestCode.PULL_MESSAGE, RequestCode.SEND_BATCH_MESSAGE})
 PEER_LEFT: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
 """Caught inside a connection's nursery: an error that reaches it leaves a reference cycle."""
@@ -145,34 +146,31 @@ class Connection:
                 self._batch_sent()
                 await self._drain()
                 return
-            if not self._answer_now():
+            try:
+                is_sent = self._send_now()
+            finally:
+                self._batch_sent()
+            if not is_sent:
                 await self._drain()
             data = await self._stream.receive_some(size)
 
-    def _answer_now(self) -> bool:
-        try:
-            return self._send_now()
-        finally:
-            self._batch_sent()
-
     def _feed(self, data: bytes | bytearray) -> bool:
         """Handle complete frames; answers wait in the outbox. True: there may be more frames."""
-        now = self._now()
-        self.last_active = now
-        frames = self._frames
+        now = self.last_active = self._now()
+        frames, dispatcher = self._frames, self._dispatcher
         if data:
-            reorder, self._take_burst = self._dispatcher.reorder, self._dispatcher.take_burst
+            reorder, self._take_burst = dispatcher.reorder, dispatcher.take_burst
             frames.receive_data(data if reorder is None or frames.buffered else reorder(data))
         self._feeding = True
-        count = 0
-        room, long = self._limits.outbound_bytes_max, self._dispatcher.long
-        take_burst = self._take_burst
+        count, take_burst = 0, self._take_burst
         try:
-            for _ in range(REQUESTS_AT_ONCE):
-                data, at = frames.window()
-                if not data:
+            for _ in AT_ONCE:
+                if not frames.buffered:
                     return False
-                burst = take_burst(self, data, at) if take_burst and self._may_burst else None
+                burst = None
+                if self._may_burst and take_burst:
+                    data, at = frames.window()
+                    burst = take_burst(self, data, at)
                 if burst is ONE_BY_ONE:
                     take_burst = self._take_burst = None
                 elif burst is not None:
@@ -184,9 +182,9 @@ class Connection:
                 else:
                     count += 1
                     self._handle(command, now)
-                    if command.code in long:
+                    if command.code in dispatcher.long:
                         break
-                if self._outbox_bytes > room:
+                if self._outbox_bytes > self._limits.outbound_bytes_max:
                     break
             return True
         finally:
@@ -226,6 +224,9 @@ class Connection:
         stats.frames_in += count
         if self._closed:
             return  # its last answer passed a limit that closed it
+        if not buffered and not before:
+            self.frame_began = None
+            return
         self.buffered = buffered
         stats.buffered_bytes += buffered - before
         if not buffered:
@@ -308,19 +309,17 @@ class Connection:
         elif response.frame is not None:
             parts = response.frame(command)
         else:
-            code, parts = self._encoded(command, response)
+            if not self._feeding and response.body:  # a feed stops by itself
+                response = self._unless_too_much(response)
+            code, parts = encode_answer(command, response)
         seconds = self._now() - request.received
         stats.answered(command.code, code, seconds, parked=request.parked)
         if parts is not None:
             self._queue(parts)
 
-    def _encoded(self, command: Command, response: Response) -> tuple[int, list[bytes]]:
-        """The answer's code and frame; one that cannot be encoded or sent becomes an error."""
-        if response.body and self.unsent > self._limits.outbound_bytes_max and not self._feeding:
-            response = self._too_much()  # (a feed stops by itself)
-        return encode_answer(command, response)
-
-    def _too_much(self) -> Response:
+    def _unless_too_much(self, response: Response) -> Response:
+        if self.unsent <= self._limits.outbound_bytes_max:
+            return response
         remark = (
             f"[OVERLOAD]{self.unsent} bytes of answers wait for this peer, limit "
             f"{self._limits.outbound_bytes_max} (remoting.outbound_bytes_max)"
@@ -357,9 +356,9 @@ class Connection:
         self._stats.bytes_out += sent
         self._stats.outbound_bytes -= sent
         self.unsent -= sent
-        rest = data[sent:]
-        self._outbox, self._outbox_bytes = [rest] if rest else [], len(rest)
-        return not rest
+        left = self._outbox_bytes = len(data) - sent
+        self._outbox = [data[sent:]] if left else []
+        return not left
 
     async def _drain(self) -> None:
         """Send all queued answers; a task that is sending already sends these as well."""
@@ -447,7 +446,7 @@ def encode_answer(command: Command, response: Response) -> tuple[int, list[bytes
         RESPONSE,
         response.ext if response.ext is not None else {},
         b"",
-        shortened(response.remark),
+        response.remark and shortened(response.remark),
         serialize=command.serialize,
     )
     try:

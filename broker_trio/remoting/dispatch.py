@@ -84,22 +84,15 @@ class Caller(Protocol):
         ...
 
 
-class Request:
+class Request(msgspec.Struct, eq=False):
     """A request that a handler answers, at most once and from any plain function."""
 
-    __slots__ = ("_answer", "caller", "command", "parked", "received", "session")
-
-    def __init__(
-        self,
-        session: Session,
-        command: Command,
-        received: float,
-        answer: Callable[["Request", Response], None],
-    ) -> None:
-        self.session, self.command, self.received = session, command, received
-        self.caller: Caller | None = None  # None while accounts are disabled
-        self.parked = False  # counted against the connection's limit of waiting requests
-        self._answer: Callable[[Request, Response], None] | None = answer
+    session: Session
+    command: Command
+    received: float
+    _answer: "Callable[[Request, Response], None] | None"
+    caller: Caller | None = None  # None while accounts are disabled
+    parked: bool = False  # counted against the connection's limit of waiting requests
 
     @property
     def answered(self) -> bool:

@@ -11,7 +11,7 @@ in-sync slave if the consumer is far behind or the master is loaded, to spare th
 """
 
 from collections.abc import Awaitable, Callable
-from functools import partial
+from functools import lru_cache, partial
 from typing import Final, final
 
 import msgspec
@@ -46,13 +46,13 @@ SUBSCRIPTION: Final = 4
 MASTER: Final = "0"
 COUNT_MAX: Final = 1_024
 COLD_NOW_LOADED: Final = 8  # with so many pulls waiting for the disk, the broker counts as loaded
+KEPT_CHARS_MAX: Final = 256  # of an expression that is parsed once for many pulls
 BROKER, GROUP, TOPIC, BROADCASTING, SUBSCRIBED = 1, 2, 3, 4, 5  # forbiddenType of NO_PERMISSION
 
 Wanted = frozenset[int] | str | None
 """The filter of a pull: tag codes, an SQL92 expression, or None for all messages."""
 
 _CODE_OF: Final = {
-    GetStatus.FOUND: ResponseCode.SUCCESS,
     GetStatus.NO_MATCHED_MESSAGE: ResponseCode.PULL_RETRY_IMMEDIATELY,
     GetStatus.MESSAGE_WAS_REMOVING: ResponseCode.PULL_RETRY_IMMEDIATELY,
     GetStatus.OFFSET_TOO_SMALL: ResponseCode.PULL_OFFSET_MOVED,
@@ -61,7 +61,7 @@ _CODE_OF: Final = {
     GetStatus.OFFSET_OVERFLOW_ONE: ResponseCode.PULL_NOT_FOUND,
     GetStatus.OFFSET_FOUND_NULL: ResponseCode.PULL_NOT_FOUND,
 }
-"""The two statuses of an empty queue are missing: their code depends on the offset asked for."""
+"""The codes of pulls without messages. That of an empty queue depends on the offset asked for."""
 _NO_PLACE: Final = frozenset(
     {
         GetStatus.OFFSET_TOO_SMALL,
@@ -71,6 +71,7 @@ _NO_PLACE: Final = frozenset(
     }
 )
 """With these statuses a slave does not correct the offset: the master may have the messages."""
+_kept_subscription: Final = lru_cache(256)(build_subscription)
 
 
 @final
@@ -126,15 +127,14 @@ class PullRequests:
         self, request: Request, header: PullMessageRequestHeader
     ) -> Response | Parked | Later:
         wanted = self._checked(header)
-        reset = self._offsets.take_reset(header.consumer_group, header.topic, header.queue_id)
+        group, topic, queue_id = header.consumer_group, header.topic, header.queue_id
+        reset = self._offsets.take_reset(group, topic, queue_id)
         if reset is not None:
             return self._moved(header, reset)
         if header.sys_flag & COMMIT_OFFSET and header.commit_offset >= 0:
-            end = self._store.queues.max_offset(header.topic, header.queue_id)
-            self._offsets.commit_within(  # an offset past the end would skip new messages
-                header.consumer_group, header.topic, header.queue_id, header.commit_offset, end
-            )
-        hold = bool(header.sys_flag & SUSPEND) and header.suspend_timeout_millis > 0
+            end = self._store.queues.max_offset(topic, queue_id)  # more would skip new messages
+            self._offsets.commit_within(group, topic, queue_id, header.commit_offset, end)
+        hold = header.sys_flag & SUSPEND != 0 and header.suspend_timeout_millis > 0
         return self._attempt(request, header, wanted, hold=hold)
 
     def _attempt(
@@ -145,21 +145,27 @@ class PullRequests:
         *,
         hold: bool,
     ) -> Response | Parked | Later:
-        count = min(max(header.max_msg_nums, 1), COUNT_MAX)
-        reader, size = self._store.reader, header.max_msg_bytes
-        place = (header.topic, header.queue_id, header.queue_offset)
+        count, size, reader = header.max_msg_nums, header.max_msg_bytes, self._store.reader
+        if not 1 <= count <= COUNT_MAX:
+            count = min(max(count, 1), COUNT_MAX)
+        place = topic, queue_id, offset = header.topic, header.queue_id, header.queue_offset
         try:
             if isinstance(wanted, str):
                 result = self._sql.get_nowait(wanted, place, count, size)
             else:
-                result = reader.get_nowait(*place, count_max=count, bytes_max=size, codes=wanted)
+                result = reader.get_nowait(
+                    topic, queue_id, offset,
+                    count_max=count, bytes_max=size, codes=wanted, joined=True,
+                )  # fmt: skip
         except trio.WouldBlock:
             if isinstance(wanted, str):
                 cold = partial(self._sql.get, wanted, place, count, size)
             else:
                 cold = partial(reader.get, *place, count_max=count, bytes_max=size, codes=wanted)
             return partial(self._finish_cold, request, header, wanted, cold, hold=hold)
-        response = self._respond(header, result)
+        if result.count:
+            return self._found(header, result)
+        response = self._missed(header, result)
         elsewhere = self._redirects and result.status is GetStatus.OFFSET_TOO_SMALL
         if response.code != ResponseCode.PULL_NOT_FOUND or not hold or elsewhere:
             return self._placed(response)
@@ -179,7 +185,9 @@ class PullRequests:
             result = await cold()
         finally:
             self._cold_now -= 1
-        response = self._respond(header, result)
+        if result.count:
+            return self._found(header, result)
+        response = self._missed(header, result)
         if response.code != ResponseCode.PULL_NOT_FOUND or not hold or request.session.closed:
             return self._placed(response)
         if self._store.queues.max_offset(header.topic, header.queue_id) != result.max_offset:
@@ -228,7 +236,14 @@ class PullRequests:
     def _redirects(self) -> bool:
         return self._slave_service is not None and self._slave_service.redirects
 
-    def _respond(self, header: PullMessageRequestHeader, result: GetResult) -> Response:
+    def _found(self, header: PullMessageRequestHeader, result: GetResult) -> Response:
+        self._stats.got(header.topic, header.consumer_group, result.count, result.bytes)
+        service = self._slave_service
+        suggested = MASTER if service is None else self._suggest(service, header, result)
+        ext = _four(result.next_begin_offset, result.min_offset, result.max_offset, suggested)
+        return Response(ext=ext, body=result.records)
+
+    def _missed(self, header: PullMessageRequestHeader, result: GetResult) -> Response:
         status, next_begin = result.status, result.next_begin_offset
         code = _CODE_OF.get(status)
         service = self._slave_service
@@ -237,16 +252,8 @@ class PullRequests:
         elif code is None:
             first = header.queue_offset == 0
             code = ResponseCode.PULL_NOT_FOUND if first else ResponseCode.PULL_OFFSET_MOVED
-        if result.count:
-            self._stats.got(header.topic, header.consumer_group, result.count, result.bytes)
-        else:
-            self._stats.totals.get_misses += 1
-        return Response(
-            code,
-            None if code == ResponseCode.SUCCESS else status.name,
-            _four(next_begin, result.min_offset, result.max_offset, self._suggest(header, result)),
-            result.records,
-        )
+        self._stats.totals.get_misses += 1
+        return Response(code, status.name, _four(next_begin, result.min_offset, result.max_offset))
 
     def _placed(self, response: Response) -> Response:
         """On a slave without messages, make the consumer retry at once at the live master."""
@@ -254,13 +261,12 @@ class PullRequests:
             response.code = ResponseCode.PULL_RETRY_IMMEDIATELY
         return response
 
-    def _suggest(self, header: PullMessageRequestHeader, result: GetResult) -> str:
+    def _suggest(
+        self, service: SlaveService, header: PullMessageRequestHeader, result: GetResult
+    ) -> str:
         """The broker id from which the consumer should pull next."""
-        service, config = self._slave_service, self._config
-        if service is None or not result.count or not config.slave_read_enable:
-            return MASTER
-        group = self._groups.get(header.consumer_group)
-        if group is None:
+        config, group = self._config, self._groups.get(header.consumer_group)
+        if group is None or not config.slave_read_enable:
             return MASTER
         behind = self._store.log.max_offset - result.last_physical_offset
         if behind <= config.far_behind_bytes // STAY_SHARE:
@@ -312,10 +318,11 @@ class PullRequests:
     def _subscription(
         self, header: PullMessageRequestHeader, *, broadcast: bool
     ) -> SubscriptionData:
-        kind = header.expression_type or TAG
         if header.sys_flag & SUBSCRIPTION:
+            is_short = len(header.subscription or "") <= KEPT_CHARS_MAX
+            build = _kept_subscription if is_short else build_subscription
             try:
-                return build_subscription(header.topic, header.subscription, kind)
+                return build(header.topic, header.subscription, header.expression_type)
             except ValueError as error:
                 raise Refused(ResponseCode.SUBSCRIPTION_PARSE_FAILED, str(error)) from error
         group = self._sessions.consumer_group(header.consumer_group)
@@ -324,7 +331,7 @@ class PullRequests:
                 ResponseCode.SUBSCRIPTION_NOT_EXIST,
                 f"the consumer's group {header.consumer_group} has not sent a heartbeat yet",
             )
-        if group.is_broadcasting and not broadcast:
+        if not broadcast and group.is_broadcasting:
             raise _forbidden(
                 BROADCASTING,
                 f"group {header.consumer_group} may not broadcast (consumeBroadcastEnable)",
@@ -333,7 +340,7 @@ class PullRequests:
             raise _forbidden(
                 SUBSCRIBED, f"group {header.consumer_group} may not read {header.topic}"
             )
-        found = self._sessions.subscription(header.consumer_group, header.topic)
+        found = group.subscriptions.get(header.topic)
         if found is None:
             raise Refused(
                 ResponseCode.SUBSCRIPTION_NOT_EXIST,
@@ -349,7 +356,7 @@ class PullRequests:
 
 def codes_of(subscription: SubscriptionData) -> frozenset[int] | None:
     """The tag codes that the subscription matches, or None for all tags."""
-    if subscription.sub_string in {"", "*"} or not subscription.code_set:
+    if not subscription.code_set or subscription.sub_string in {"", "*"}:
         return None
     return frozenset(subscription.code_set)
 
@@ -360,9 +367,9 @@ def _four(
     """The four fields that every pull answer needs, since clients do not check them for null."""
     return {
         "suggestWhichBrokerId": suggested,
-        "nextBeginOffset": str(next_begin),
-        "minOffset": str(low),
-        "maxOffset": str(high),
+        "nextBeginOffset": f"{next_begin}",
+        "minOffset": f"{low}",
+        "maxOffset": f"{high}",
     }
 
 

@@ -120,10 +120,9 @@ class ConsumerOffsets:
 
         On a slave the offset copied from the master may be beyond the end; then that is the limit.
         """
-        bounded = (
-            offset if offset <= end else min(offset, max(end, self.query(group, topic, queue_id)))
-        )
-        return self.commit(group, topic, queue_id, bounded)
+        if offset > end:
+            offset = min(offset, max(end, self.query(group, topic, queue_id)))
+        return self.commit(group, topic, queue_id, offset)
 
     def _store(self, key: str, queue_id: int, offset: int) -> int:
         """Store an offset and return the previous one, or -1."""
