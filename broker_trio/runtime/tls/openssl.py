@@ -1,7 +1,7 @@
 """Implements the Tls seam with the module ssl, on buffers in memory."""
 
 import ssl
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from ssl import SSLContext
 from typing import Any, Final, final
@@ -45,6 +45,10 @@ class OpenSslSession:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._ssl = context.wrap_bio(self._incoming, self._outgoing, is_server, name)
         self._handshake_bytes = 0
+        # The public methods only pass the call on, which counts with tens of records in a read.
+        inner = getattr(self._ssl, "_sslobj", self._ssl)
+        self._read: Callable[[int], bytes] = inner.read
+        self._write: Callable[[bytes | memoryview], int] = inner.write
 
     def handshake(self, received: bytes) -> bool:
         self._handshake_bytes += self._incoming.write(received)
@@ -64,12 +68,16 @@ class OpenSslSession:
     def decrypt(self, received: bytes | memoryview) -> bytes:
         if len(received) > SLICE_BYTES:
             return b"".join(map(self.decrypt, _slices(received)))
-        incoming, parts = self._incoming, []
+        if self.has_ended:
+            return b""
+        incoming, read, parts = self._incoming, self._read, []
         incoming.write(received)
         try:
-            while incoming.pending and not self.has_ended:  # cheaper than reading until it raises
-                parts.append(part := self._ssl.read(RECORD_BYTES))
-                self.has_ended = not part
+            while incoming.pending:  # cheaper than reading until it raises
+                if not (part := read(RECORD_BYTES)):
+                    self.has_ended = True
+                    break
+                parts.append(part)
         except ssl.SSLWantReadError:  # the rest of the record comes with the next read
             pass
         except ssl.SSLError as error:
@@ -84,7 +92,7 @@ class OpenSslSession:
         if len(data) > SLICE_BYTES:
             return b"".join(map(self.encrypt, _slices(data)))
         try:
-            self._ssl.write(data)
+            self._write(data)
         except ssl.SSLError as error:
             raise ConnectionError(f"TLS failed: {_words(error)}") from error
         return self._outgoing.read()

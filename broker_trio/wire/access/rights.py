@@ -29,6 +29,9 @@ CREATE: Final[Actions] = ("Create",)
 UPDATE: Final[Actions] = ("Update",)
 DELETE: Final[Actions] = ("Delete",)
 
+NAMES_KEPT_MAX: Final = 256  # of one rule
+KEPT_CHARS_MAX: Final = 255  # longer names belong to no topic and no group
+
 ADMINISTRATION: Final = Need((), "administrators")  # no entry of a policy gives these two
 INNER_WORK: Final = Need((), "the cluster's own programs")
 
@@ -59,11 +62,25 @@ def _named(actions: Actions, topic: str = "", group: str = "") -> Rule:
         for need, field in ((on_topic, topic), (on_group, group))
         if field
     ]
-    return lambda command, _cluster: [
-        need(actions, name)
-        for need, field, is_required in fields
-        if (name := str(command.ext.get(field, ""))) or is_required
-    ]
+    keys = [field for _, field, _ in fields]
+    kept: dict[tuple[object, ...], list[Need]] = {}  # a consumer names the same two in each pull
+
+    def rule(command: Command, _cluster: str) -> list[Need]:
+        values = tuple(map(command.ext.get, keys))
+        needs = kept.get(values)
+        if needs is None:
+            needs = [
+                need(actions, name)
+                for need, field, is_required in fields
+                if (name := str(command.ext.get(field, ""))) or is_required
+            ]
+            if len(kept) >= NAMES_KEPT_MAX:
+                kept.clear()
+            if all(type(one) is str and len(one) <= KEPT_CHARS_MAX for one in values):
+                kept[values] = needs
+        return needs.copy()
+
+    return rule
 
 
 def _cluster(actions: Actions) -> Rule:

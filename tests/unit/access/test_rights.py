@@ -82,3 +82,12 @@ def test_no_route_is_for_administrators_by_oversight():
 )
 def test_names_that_are_missing_or_mean_something_else(code, ext, expected):
     assert needs_of(code, **ext) == expected
+
+
+def test_remembered_needs_belong_to_exactly_their_names():
+    """In a CBOR header 1 and true are equal as keys, but name different topics."""
+    rule = rule_of(RequestCode.PULL_MESSAGE)
+    for topic in ("t", "u", "1", 1, True, "t" * 999) * 2:
+        needs = rule(Command(11, ext={"topic": topic, "consumerGroup": "g"}), "c")
+        assert [need.resource for need in needs] == [f"Topic:{topic}", "Group:g"]
+        needs.clear()
