@@ -61,15 +61,19 @@ def decode_register_body(
 ) -> RegisterBrokerBody:
     """`version` is the request's. Raises `RemoteProtocolError`."""
     reading = read_register_body(data, serialize, version=version, compressed=compressed)
-    try:
-        while True:
-            next(reading)
-    except StopIteration as end:
-        body: RegisterBrokerBody = end.value[0]
-        parts = end.value[1]
+    body, parts = _finish(reading)
     table = {topic: config for part in parts for topic, config in part.items()}
     wrapper = msgspec.structs.replace(body.topic_config_serialize_wrapper, topic_config_table=table)
     return msgspec.structs.replace(body, topic_config_serialize_wrapper=wrapper)
+
+
+def _finish(reading: Generator[None, None, InParts]) -> InParts:
+    while True:
+        try:
+            next(reading)
+        except StopIteration as end:
+            result: InParts = end.value
+            return result
 
 
 def read_register_body(
