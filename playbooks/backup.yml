@@ -30,6 +30,9 @@
         quiet: true
       run_once: true
 
+    - name: Find a host that can ask the cluster
+      ansible.builtin.import_tasks: tasks/find_asker.yml
+
     - name: Ask each pair for its status
       ansible.builtin.command:
         argv: ["{{ broker_program }}", pair, status, "{{ backup_name }}", -n, "{{ nameserver_addresses | join(';') }}", --json]
@@ -39,6 +42,7 @@
       changed_when: false
       check_mode: false
       failed_when: false
+      delegate_to: "{{ asking_host }}"
       run_once: true
 
     - name: Choose the replicas to copy

@@ -34,6 +34,9 @@
     - name: Find the pair's members
       ansible.builtin.include_tasks: {file: tasks/one_pair.yml, apply: {tags: [decommission_drain]}}
 
+    - name: Find a host that can ask the cluster
+      ansible.builtin.import_tasks: tasks/find_asker.yml
+
     - name: Ask what the pair still holds
       rmq_holdings:
         nameservers: "{{ nameserver_addresses }}"
@@ -41,6 +44,7 @@
         broker_name: "{{ pair }}"
         abandon: "{{ decommission_abandon }}"
       register: decommission_before
+      delegate_to: "{{ asking_host }}"
       run_once: true
       when: not decommission_emptied
 
@@ -68,6 +72,7 @@
         broker_name: "{{ pair }}"
         state: "{{ 'open' if decommission_give_back | bool else 'drained' }}"
         quiet_for: 0 # delayed messages still come due, and are waited for below
+      delegate_to: "{{ asking_host }}"
       run_once: true
       when: not decommission_emptied
 
@@ -118,6 +123,9 @@
     - name: Find the pair's members
       ansible.builtin.include_tasks: {file: tasks/one_pair.yml, apply: {tags: [decommission_stop]}}
 
+    - name: Find a host that can ask the cluster
+      ansible.builtin.import_tasks: tasks/find_asker.yml
+
     # A change of its topics makes the broker register anew, which opens it for producers.
     - name: Close the pair for producers again, and wait until nothing is written
       rmq_write_perm:
@@ -127,6 +135,7 @@
         state: drained
         quiet_for: "{{ decommission_quiet_s }}"
         timeout: "{{ decommission_timeout }}"
+      delegate_to: "{{ asking_host }}"
       run_once: true
       # In check mode the pair is not drained, and the task above has shown what would change.
       when: not (ansible_check_mode or decommission_give_back | bool or decommission_emptied)
@@ -139,6 +148,7 @@
         abandon: "{{ decommission_abandon }}"
       register: decommission_last
       failed_when: decommission_last.failed | default(false) or (decommission_last.reasons | length > 0 and not ansible_check_mode)
+      delegate_to: "{{ asking_host }}"
       run_once: true
       when: not (decommission_give_back | bool or decommission_emptied)
 

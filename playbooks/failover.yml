@@ -25,6 +25,9 @@
           else 'refused where acknowledged messages may be missing' }}
       run_once: true
 
+    - name: Find a host that can ask the cluster
+      ansible.builtin.import_tasks: tasks/find_asker.yml
+
     - name: Fence what can be reached, promote with one copy until a slave is restored
       rmq_failover:
         nameservers: "{{ nameserver_addresses }}"
@@ -36,6 +39,7 @@
         reason: "{{ reason | default('') }}"
         timeout: "{{ failover_timeout | default(1) }}" # short, because the lost master will not answer
       register: failover_done
+      delegate_to: "{{ asking_host }}"
       run_once: true
 
     - name: Say how it went

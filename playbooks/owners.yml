@@ -6,6 +6,9 @@
   become: true
   vars_files: [vars/cluster.yml]
   tasks:
+    - name: Find a host that can ask the cluster
+      ansible.builtin.import_tasks: tasks/find_asker.yml
+
     - name: Ask every pair
       ansible.builtin.import_tasks: tasks/ask_pairs.yml
 

@@ -29,6 +29,9 @@
         paths: "{{ my_pair_instances | map(attribute='data') }}"
       register: rejoin_host
 
+    - name: Find a host that can ask the cluster
+      ansible.builtin.import_tasks: tasks/find_asker.yml
+
     - name: Ask for the status of the pair
       ansible.builtin.command:
         argv: "{{ rejoin_status }}"
@@ -36,6 +39,7 @@
       changed_when: false
       check_mode: false
       failed_when: false
+      delegate_to: "{{ asking_host }}"
       run_once: true
 
     - name: Decide
@@ -62,6 +66,7 @@
         verb: degrade
         replicas: ["{{ rejoin_todo.degrade }}"]
         addresses: "{{ pair_members | map(attribute='address') | list }}"
+      delegate_to: "{{ asking_host }}"
       run_once: true
       when: rejoin_todo.degrade | length > 0
 
@@ -91,6 +96,7 @@
       changed_when: false
       check_mode: false
       failed_when: false
+      delegate_to: "{{ asking_host }}"
       run_once: true
 
     - name: Decide again, because a stopped broker could not report its store id
@@ -108,6 +114,7 @@
 
     - name: Let the other copy count alone, where the one that started is new
       rmq_pair: *degrade
+      delegate_to: "{{ asking_host }}"
       run_once: true
       when: rejoin_todo.degrade | length > 0 and not ansible_check_mode
 

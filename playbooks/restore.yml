@@ -193,6 +193,7 @@
         addresses: "{{ pair_members | map(attribute='address') | list }}"
         accept_loss: true
         reason: "{{ restore_reason }}"
+      delegate_to: "{{ groups['nameservers'][0] }}"
       run_once: true
       when: pair_members | length > 1 and not ansible_check_mode and restore_status.stdout | default('') | bt_owner_known(restore_first.replica) != 'own'
 
@@ -228,6 +229,7 @@
       register: restore_ends
       changed_when: false
       check_mode: false
+      delegate_to: "{{ groups['nameservers'][0] }}"
       run_once: true
       when: not ansible_check_mode
 

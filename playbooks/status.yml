@@ -37,6 +37,9 @@
     status_now: >-
       {{ status_nameservers | bt_status_told(status_brokers, pairs_asked, status_instances, groups['status_silent'] | default([])) }}
   tasks:
+    - name: Find a host that can ask the cluster
+      ansible.builtin.import_tasks: tasks/find_asker.yml
+
     - name: Ask every nameserver
       ansible.builtin.command:
         argv: ["{{ broker_program }}", cluster, nameservers, -n, "{{ nameserver_addresses | join(';') }}", --json]
@@ -44,6 +47,7 @@
       changed_when: false
       check_mode: false
       failed_when: false
+      delegate_to: "{{ asking_host }}"
       run_once: true
 
     - name: Ask every broker
@@ -53,6 +57,7 @@
       changed_when: false
       check_mode: false
       failed_when: false
+      delegate_to: "{{ asking_host }}"
       run_once: true
 
     - name: Ask every pair

@@ -7,12 +7,16 @@
   become: true
   vars_files: [vars/cluster.yml]
   tasks:
+    - name: Find a host that can ask the cluster
+      ansible.builtin.import_tasks: tasks/find_asker.yml
+
     - name: Ask for the status of the pair
       ansible.builtin.command:
         argv: ["{{ broker_program }}", pair, status, "{{ pair }}", -n, "{{ nameserver_addresses | join(';') }}", --json]
       register: switchover_before
       changed_when: false
       check_mode: false
+      delegate_to: "{{ asking_host }}"
       run_once: true
 
     - name: Plan
@@ -29,6 +33,7 @@
         verb: switchover
         replicas: ["{{ switchover_plan.from }}", "{{ switchover_plan.to }}"]
       register: switchover_done
+      delegate_to: "{{ asking_host }}"
       run_once: true
       vars: *who
 

@@ -15,6 +15,9 @@
             groups_of_consumers | default([]) | map(attribute='name') | join(', ') | default('none', true) }}; what is so already stays untouched
       run_once: true
 
+    - name: Find a host that can ask the cluster
+      ansible.builtin.import_tasks: tasks/find_asker.yml
+
     - name: Keep topics
       rmq_topic:
         nameservers: "{{ nameserver_addresses }}"
@@ -28,6 +31,7 @@
         state: "{{ topic.state | default('present') }}"
       loop: "{{ topics | default([]) }}"
       loop_control: {loop_var: topic, label: "{{ topic.name }}"}
+      delegate_to: "{{ asking_host }}"
       run_once: true
 
     - name: Keep consumer groups
@@ -43,4 +47,5 @@
         state: "{{ consumers.state | default('present') }}"
       loop: "{{ groups_of_consumers | default([]) }}"
       loop_control: {loop_var: consumers, label: "{{ consumers.name }}"}
+      delegate_to: "{{ asking_host }}"
       run_once: true

@@ -1,5 +1,5 @@
 ---
-# Asks each pair for its status, from one host. pairs_asked.results is for the filter bt_pairs_told.
+# Asks each pair for its status, from asking_host. pairs_asked.results is for the filter bt_pairs_told.
 - name: Ask every pair
   ansible.builtin.command:
     argv: ["{{ broker_program }}", pair, status, "{{ pair_name }}", -n, "{{ nameserver_addresses | join(';') }}", --json]
@@ -9,4 +9,5 @@
   changed_when: false
   check_mode: false
   failed_when: false
+  delegate_to: "{{ asking_host }}"
   run_once: true

@@ -8,6 +8,7 @@
     abandon: "{{ decommission_abandon }}"
     wait: "{{ decommission_look_s }}"
   register: drain_now
+  delegate_to: "{{ asking_host }}"
   run_once: true
 
 - name: Say what is left

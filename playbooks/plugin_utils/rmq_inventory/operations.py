@@ -16,6 +16,24 @@ def unread(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
     return [host for host in hosts if not facts_of(hostvars, host)]
 
 
+def can_ask(read: Answer) -> bool:
+    """Whether a host has our command and settings to sign in with, by the answer of `rmq_host`."""
+    facts = read.get("facts", {})
+    return bool(facts.get("release") and facts["security"]["programs"])
+
+
+def asker(results: Sequence[Answer]) -> str:
+    """The host from which a play asks the cluster, by the results of tasks/find_asker.yml.
+
+    Where no host has settings, it is one with the command, which an open cluster still answers.
+    """
+
+    def fitness(read: Answer) -> tuple[bool, bool, bool]:
+        return can_ask(read), bool(read.get("facts", {}).get("release")), "facts" in read
+
+    return str(max(results, key=fitness)["candidate"])
+
+
 def restart_plan(groups: Groups, hosts: Sequence[str], tags: Sequence[str] = ("all",)) -> str:
     """The order of the restarts. Without the tag of brokers they were not sorted, and none restarts."""
     order, only = [], ""

@@ -124,6 +124,23 @@ def test_secrets_are_hidden() -> None:
     assert shown == []
 
 
+ALL_HOSTS_HAVE_SETTINGS = {"nameservers.yml", "brokers.yml", "scale_out.yml", "rotate_step.yml"}
+
+
+def test_a_command_for_a_whole_play_names_its_host() -> None:
+    """Ansible would take the first host, which may have no settings to sign in with."""
+    wrong = [
+        f"{path.name}: {task['name']}"
+        for path in ours()
+        for task in tasks_of(path)
+        if path.name not in ALL_HOSTS_HAVE_SETTINGS
+        and task.get("run_once")
+        and re.search("broker_program|rejoin_status", str(task))
+        and "delegate_to" not in task
+    ]
+    assert wrong == []
+
+
 def test_reading_commands_never_change_and_run_in_check_mode() -> None:
     """A bare `command` outside handlers says `changed_when: false` and `check_mode: false`."""
     wrong = [
@@ -254,6 +271,25 @@ def test_syntax_of_every_playbook(inventory: str) -> None:
     books = sorted(str(path) for path in PLAYBOOKS.glob("*.yml"))
     done = ansible("ansible-playbook", "-i", f"inventory/{inventory}", "--syntax-check", *books)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("tasks", "limit"), [("find_asker", "all")])
+def test_a_search_among_hosts_goes_on_without_a_lost_one(
+    tasks: str, limit: str, tmp_path: Path
+) -> None:
+    """With `run_once`, Ansible ends the play at a lost host in spite of `ignore_unreachable`."""
+    ssh = tmp_path / "ssh"
+    ssh.write_text("#!/bin/sh\nexit 255\n")
+    ssh.chmod(0o755)
+    hosts = {"lost": {"ansible_ssh_executable": str(ssh)}, "new": {"ansible_connection": "local"}}
+    (tmp_path / "hosts.yml").write_text(yaml.safe_dump({"nameservers": {"hosts": hosts}}))
+    steps = [{"import_tasks": str(PLAYBOOKS / f"tasks/{tasks}.yml")}, {"debug": {"msg": "went on"}}]
+    book = tmp_path / "book.yml"
+    book.write_text(yaml.safe_dump([{"hosts": "all", "tasks": steps}]))
+    done = ansible("ansible-playbook", "-i", str(tmp_path / "hosts.yml"), "-l", limit, str(book))
+    assert "UNREACHABLE" in done.stdout
+    assert (done.returncode, "went on" in done.stdout) == (0, True), done.stdout
 
 
 def test_the_keys_that_preflight_knows_are_the_programs() -> None:

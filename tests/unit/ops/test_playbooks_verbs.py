@@ -609,3 +609,21 @@ def test_a_rollback_waits_for_timers_but_not_for_a_silent_cluster():
     assert refusal_of(cli, warnings.append).startswith("2 timers and 1 transactions")
     assert refusal_of(cli, warnings.append) == ""
     assert warnings[0] == "timers of the cluster are not counted: no answer"
+
+
+def read_host(name: str, release: str = "", *programs: str) -> dict[str, Any]:
+    """A result of tasks/find_asker.yml."""
+    security = {"programs": {each: {} for each in programs}}
+    return {"candidate": name, "facts": {"release": release, "security": security}}
+
+
+def test_the_cluster_is_asked_from_a_host_with_settings() -> None:
+    """Without any, it is asked from a host with the command, and else from one that answers."""
+    silent = {"candidate": "silent", "unreachable": True}
+    bare, retired = read_host("bare"), read_host("retired", "1-a")
+    broken, serving = read_host("broken", "", "broker-a-1"), read_host("b0", "1-a", "broker-b-1")
+    unfit = [bare, silent, broken, retired]
+    assert [f.can_ask(each) for each in (*unfit, serving)] == [False] * 4 + [True]
+    assert f.asker([*unfit, serving]) == "b0"
+    assert f.asker(unfit) == "retired"
+    assert f.asker([silent, bare]) == "bare"
