@@ -9,7 +9,7 @@
   register: releases_asked
   failed_when: false # one answer is enough
   ignore_unreachable: true
-  any_errors_fatal: false
+  ignore_errors: true # or run_once would end the play at a lost host all the same
   run_once: true
 
 - name: Find the release that the cluster runs

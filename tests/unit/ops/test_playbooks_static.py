@@ -274,7 +274,7 @@ def test_syntax_of_every_playbook(inventory: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("tasks", "limit"), [("find_asker", "all")])
+@pytest.mark.parametrize(("tasks", "limit"), [("find_asker", "all"), ("cluster_release", "!lost")])
 def test_a_search_among_hosts_goes_on_without_a_lost_one(
     tasks: str, limit: str, tmp_path: Path
 ) -> None:
