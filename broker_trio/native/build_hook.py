@@ -22,7 +22,7 @@ HERE = Path(__file__).parent
 def build(name: str, digest: int, folder: str) -> Path:
     """Compile for Python's stable ABI. Equal sources give equal bytes, wherever they lie."""
     sources = sorted(path.name for path in HERE.glob("*.c"))
-    flags = ["-O2", "-g0", "-fwrapv", "-fvisibility=hidden", "-fstack-protector-strong"]
+    flags = ["-O3", "-g0", "-fwrapv", "-fvisibility=hidden", "-fstack-protector-strong"]
     flags.append(f"-DSOURCES={digest}")
     extension = Extension(name, sources, extra_compile_args=flags, py_limited_api=True)
     # Python's own command may add a search path for libraries, which must not reach other hosts.

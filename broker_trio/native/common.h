@@ -90,7 +90,12 @@ static inline Span span_of(PyObject *bytes) {
     return is_bytes ? span : TEXT("");
 }
 
-static inline Number number_of(PyObject *object) { return object ? PyLong_AsLongLong(object) : 0; }
+/* For numbers above 30 bits, Python 3.11 takes a slow way to a long long, but not to a long. */
+static inline Number number_of(PyObject *object) {
+    if (!object) return 0;
+    return sizeof(long) == sizeof(Number) ? PyLong_AsLong(object) : PyLong_AsLongLong(object);
+}
+
 static inline Span span_at(PyObject *tuple, Size n) { return span_of(PyTuple_GetItem(tuple, n)); }
 static inline Number number_at(PyObject *tuple, Size n) {
     return number_of(PyTuple_GetItem(tuple, n));

@@ -27,12 +27,11 @@ static PyObject *hash_of(PyObject *topic_key_hash, PyObject *topic, Span prefix,
     return PyObject_CallFunctionObjArgs(topic_key_hash, topic, whole, NULL);
 }
 
-static bool add_row(PyObject *rows, PyObject *function, PyObject *entry, Span prefix, Span key) {
+static bool add_row(PyObject **columns, PyObject *function, PyObject *entry, Span prefix, Span key) {
     if (!key.size) return true;
     PyObject *hash = hash_of(function, PyTuple_GetItem(entry, TOPIC), prefix, key);
-    return append(PyTuple_GetItem(rows, 0), hash)
-        && !PyList_Append(PyTuple_GetItem(rows, 1), PyTuple_GetItem(entry, POSITION))
-        && !PyList_Append(PyTuple_GetItem(rows, 2), PyTuple_GetItem(entry, STORED_MS));
+    return append(columns[0], hash) && !PyList_Append(columns[1], PyTuple_GetItem(entry, POSITION))
+        && !PyList_Append(columns[2], PyTuple_GetItem(entry, STORED_MS));
 }
 
 FUNCTION(rows_of) {
@@ -41,6 +40,8 @@ FUNCTION(rows_of) {
     Owned entries = PySequence_Tuple(sequence);
     Owned rows = Py_BuildValue("[][][]");
     if (!entries || !rows) return NULL;
+    PyObject *columns[3];
+    for (Size k = 0; k < 3; k++) columns[k] = PyTuple_GetItem(rows, k);
     for (Size n = 0, count = PyTuple_Size(entries); n < count; n++) {
         PyObject *entry = PyTuple_GetItem(entries, n);
         Span rest = span_at(entry, PROPERTIES), unique = TEXT(""), keys = unique, tags = unique;
@@ -53,10 +54,10 @@ FUNCTION(rows_of) {
             note_value(pair, TEXT("KEYS"), &keys);
             note_value(pair, TEXT("TAGS"), &tags);
         }
-        if (!add_row(rows, hash, entry, TEXT(""), unique)) return NULL;
+        if (!add_row(columns, hash, entry, TEXT(""), unique)) return NULL;
         while (keys.size)
-            if (!add_row(rows, hash, entry, TEXT(""), split(&keys, ' '))) return NULL;
-        if (!add_row(rows, hash, entry, TEXT("T#"), tags)) return NULL;
+            if (!add_row(columns, hash, entry, TEXT(""), split(&keys, ' '))) return NULL;
+        if (!add_row(columns, hash, entry, TEXT("T#"), tags)) return NULL;
     }
     return named_tuple(type, Py_NewRef(rows));
 }

@@ -247,9 +247,9 @@ FUNCTION(plain_properties) {
     for (Size n = 0; n < noticed_count; n++) noticed[n] = span_at(beginnings, n);
     Owned raws = PySequence_Tuple(sequence);
     Size count = raws ? PyTuple_Size(raws) : 0;
-    Owned stored = PyList_New(count);
-    Owned codes = PyList_New(count);
-    Owned keys = PyList_New(count);
+    Owned stored = PyTuple_New(count);
+    Owned codes = PyTuple_New(count);
+    Owned keys = PyTuple_New(count);
     Owned code = PyLong_FromLong(0);
     for (Size n = 0; n < count && !PyErr_Occurred(); n++) {
         Span raw = span_at(raws, n);
@@ -267,9 +267,9 @@ FUNCTION(plain_properties) {
         PyObject *whole = code ? blank(size, &to) : NULL;
         if (!whole) return NULL;
         copy(copy(copy(to, raw), end), added);
-        PyList_SetItem(stored, n, whole);
-        PyList_SetItem(codes, n, Py_NewRef(code));
-        PyList_SetItem(keys, n, bytes_of(key));
+        PyTuple_SetItem(stored, n, whole);
+        PyTuple_SetItem(codes, n, Py_NewRef(code));
+        PyTuple_SetItem(keys, n, bytes_of(key));
     }
     return PyErr_Occurred() ? NULL : named_tuple(type, PyTuple_Pack(3, stored, codes, keys));
 }

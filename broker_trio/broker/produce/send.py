@@ -352,7 +352,7 @@ class Send:
 
     def _scan_items(
         self, target: SendTarget, raws: Sequence[bytes]
-    ) -> tuple[list[bytes], list[int], bool]:
+    ) -> tuple[Sequence[bytes], Sequence[int], bool]:
         """Stored properties and tags codes of a batch, and whether its answer waits for a flush."""
         together = None if target.needs_keys else self._scanner.scan_run(raws)
         if together is not None and not together[1]:

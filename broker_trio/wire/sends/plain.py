@@ -19,9 +19,9 @@ from broker_trio.wire.records.properties import find_property, tags_code_of
 class PlainProperties(NamedTuple):
     """One item for each message."""
 
-    stored: list[bytes]
-    tags_codes: list[int]
-    uniq_keys: list[bytes]
+    stored: Sequence[bytes]
+    tags_codes: Sequence[int]
+    uniq_keys: Sequence[bytes]
 
 
 @lru_cache(4)
@@ -35,7 +35,7 @@ def plain_properties(
     raws: Sequence[bytes], noticed: tuple[bytes, ...], added: bytes
 ) -> PlainProperties | None:
     """None unless all are plain and fit a record. No pair may begin with one of `noticed`."""
-    found, are_plain = PlainProperties([], [], []), _pairs(noticed).fullmatch
+    stored, tags_codes, uniq_keys, are_plain = [], [], [], _pairs(noticed).fullmatch
     for raw in raws:
         closed = raw if raw.endswith(b"\x02") else raw + b"\x02"
         if len(closed) + len(added) > PROPERTIES_SIZE_MAX or not are_plain(closed):
@@ -43,7 +43,7 @@ def plain_properties(
         key, tags = find_property(closed, b"UNIQ_KEY"), find_property(closed, b"TAGS")
         if key is None or not key.isalnum():
             return None
-        found.stored.append(closed + added)
-        found.tags_codes.append(0 if tags is None else tags_code_of(tags))
-        found.uniq_keys.append(key)
-    return found
+        stored.append(closed + added)
+        tags_codes.append(0 if tags is None else tags_code_of(tags))
+        uniq_keys.append(key)
+    return PlainProperties(stored, tags_codes, uniq_keys)

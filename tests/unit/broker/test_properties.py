@@ -148,7 +148,8 @@ def test_a_remembered_shape_finds_what_parsing_finds(pairs):
         fresh = Scanner(random.Random(1), "r", "true", "c")
         quick, slow = remembering.scan(one), fresh._slow(one)
         run = remembering.scan_run([one])
-        assert run is None or run[0] == ([quick.stored], [quick.tags_code], [quick.uniq_key])
+        if run is not None:
+            assert [*zip(*run[0], strict=True)] == [(quick.stored, quick.tags_code, quick.uniq_key)]
         if b"UNIQ_KEY\x01" in one.removeprefix(b"XUNIQ_KEY\x01") and slow.uniq_key in one:
             assert stored(quick) == stored(slow)
             assert quick.uniq_key == slow.uniq_key
