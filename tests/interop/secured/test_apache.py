@@ -50,6 +50,8 @@ def test_mqadmin_manages_accounts_on_two_pairs(tool, tmp_path):
             said = mqadmin(line)
             assert said.count("success") == 4, said
 
+        # On a busy machine a new JVM may need all of mqadmin's 5 s for its first TLS handshake.
+        wait_for(lambda: "Exception" not in mqadmin("listUser"), "mqadmin's first answer")
         change("createUser -u ada -p first-secret -t Normal")
         change("updateUser -u ada -p second-secret")
         listed = mqadmin("listUser")
