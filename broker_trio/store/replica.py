@@ -240,19 +240,24 @@ class ReplicaLog:
         self._dispatcher.cut(end, newest_ms)
         store.queues.hide(end)
         hidden: list[Entry] = []
-        scan = await scans.scan(
-            self._log.segments,
-            end,
-            doubt_from=NO_BOUND,
-            on_entries=hidden.extend,
-            progress=scans.RecoveryProgress(),
-        )
+        scan = await self.scan_from(end, hidden.extend)
         if scan.end < log_end:
             problem = f"no record any more ({scan.stop}); recovery had read on to {log_end}"
             raise StoreCorrupt(f"{self._disk.root}/commitlog", scan.end, problem)
         self._dispatcher.pending.extend(hidden)
         store.queues.assigned(hidden)
         return len(hidden)
+
+    async def scan_from(self, begin: int, on_entries: scans.OnEntries) -> scans.Scan:
+        """Report the records from `begin` to the log's end or first damage. Raises `OSError`."""
+        self._log.write_out()
+        return await scans.scan(
+            self._log.segments,
+            begin,
+            doubt_from=NO_BOUND,
+            on_entries=on_entries,
+            progress=scans.RecoveryProgress(),
+        )
 
     # -- cutting ----------------------------------------------------------------------------------
 

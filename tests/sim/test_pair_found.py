@@ -2,6 +2,7 @@
 
 import msgspec
 import trio
+from structlog.testing import capture_logs
 
 from broker_trio.client.admin.pairs.plans import plan_promote
 from broker_trio.client.admin.pairs.verdict import verdict
@@ -112,6 +113,28 @@ async def test_a_slave_may_come_back_without_what_it_never_had_on_disk(world: Wo
     await pair.up("b1")
     assert pair.apps["b1"].parts.store.log.max_offset < before
     await pair.whole()
+
+
+@simulated(1)
+async def test_delay_offsets_go_back_with_a_log_that_is_cut(world: World) -> None:
+    """pair_eio, seed 74700848333383: a replica cut a tail with a delivered delayed message, and was
+    promoted before its master's offsets applied. Its own offset skipped that message."""
+    pair = Pair(world, MODES[3])
+    await pair.whole()
+    producer = SimProducer(pair, "p", "t", pause_s=0.0, delays=(1,))
+    producer.go(1)
+    await producer.done()
+    await trio.sleep(0.3)
+    await pair.end("b1")
+    await trio.sleep(5.0)  # the master delivers it alone, and saves its offset
+    await pair.end("b0")
+    await pair.up("b1")
+    await Operator(pair).promote("b1")
+    with capture_logs() as logs:
+        await pair.up("b0")
+        await pair.whole()
+    events = [one["event"] for one in logs]
+    assert events.index("schedule.rewound") < events.index("replica.cut")
 
 
 @simulated(1)

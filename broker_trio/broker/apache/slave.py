@@ -270,6 +270,7 @@ class ClassicSlave:
             text += ", from this log's first record on: follow with an empty data folder"
         else:
             log.warning("classic.diverged", common=common, end=end, bytes=end - common)
+            await self._all.delays.rewind(common)
             await self._replica_log.cut(common)
             self._all.offsets.clamp(self._store.queues.next_offset)
             self.watch.cuts += 1

@@ -16,6 +16,8 @@ Each message is delivered at least once:
   full, busy), the level tries again a moment later.
 * An offset is saved in delayOffset.json only once the delivered message is on disk. A power loss
   may repeat the messages delivered since the last save, and cannot lose one.
+* Before a slave's log is cut, the offsets go back over the deliveries in its tail. The master sends
+  its own offsets afterwards, but the slave may be promoted before they apply.
 * A level waits for a record that is not visible yet: a new master shows the records of earlier
   epochs only when its slave has confirmed them.
 * A record that is unreadable or names no real topic is counted and skipped, so it blocks no level.
@@ -23,7 +25,7 @@ Each message is delivered at least once:
   end, where the level would wait for ever, and retention can leave it below the beginning.
 """
 
-from collections import deque
+from collections import Counter, deque
 from operator import itemgetter
 from typing import Final, NamedTuple, final
 
@@ -61,7 +63,7 @@ from broker_trio.wire.files.tables import (
     encode_delay_offsets_file,
 )
 from broker_trio.wire.records.properties import format_properties, parse_properties
-from broker_trio.wire.records.record import decode_record
+from broker_trio.wire.records.record import RECORD_SIZE_MIN, decode_record
 
 log = structlog.get_logger()
 
@@ -71,6 +73,8 @@ LEVELS: Final = range(1, len(DELAY_LEVELS_S) + 1)
 BATCH_MAX: Final = 256  # messages of a level that are delivered before other tasks run
 RETRY_S: Final = 0.1  # after a refused append
 _TOPIC_OF: Final = itemgetter(Entry._fields.index("topic"))
+_DELAY_NAME: Final = PROPERTY_DELAY.encode()
+_LEVEL_BY_TEXT: Final = {str(level): level for level in LEVELS}
 IDLE_S: Final = 3600.0  # longest sleep while nothing waits; an arrival wakes it
 LOOK_S: Final = 1.0  # longest sleep while messages wait, since the wall clock may jump
 HALF_TOPICS: Final = frozenset({names.TRANS_HALF_TOPIC, names.TRANS_OP_HALF_TOPIC})
@@ -143,6 +147,16 @@ def real_queue(properties: dict[str, str]) -> tuple[str, int]:
     return topic, int(queue_id)
 
 
+def _level_delivered(entry: Entry) -> int:
+    """The delay level from which this record was delivered, or 0."""
+    if _DELAY_NAME not in entry.properties:
+        return 0
+    properties = parse_properties(entry.properties)
+    if properties.get(PROPERTY_REAL_TOPIC) != entry.topic:
+        return 0
+    return _LEVEL_BY_TEXT.get(properties.get(PROPERTY_DELAY, ""), 0)
+
+
 def copy_of(message: MessageExt, topic: str, queue_id: int, properties: dict[str, str]) -> Draft:
     """A stored message as a draft for another queue, with new properties."""
     tags = properties.get(PROPERTY_TAGS)
@@ -177,6 +191,7 @@ class Schedule:
         self._positions: dict[int, int] = {}
         self._durable: dict[int, int] = {}
         self._steps: deque[_Step] = deque()
+        self._rewound: tuple[int, int] | None = None  # the tail of the log that was last undone
         begun = clock.monotonic()
         self._since = [WaitingSince(delay_s, begun) for delay_s in DELAY_LEVELS_S]
         self._wake = trio.Event()
@@ -239,6 +254,7 @@ class Schedule:
         if active and not self._active:
             self._settle()
             self._steps.clear()
+            self._rewound = None
             self._positions = dict(self._durable)
             self._wake.set()
         self._active = active
@@ -246,6 +262,7 @@ class Schedule:
     def adopt(self, positions: dict[int, int], physical_end: int) -> None:
         """On a slave, take the offsets that the master had when its log ended at `physical_end`."""
         self._settle()
+        self._rewound = None
         self._steps = deque(step for step in self._steps if step.physical_end < physical_end)
         self._steps.extend(
             _Step(physical_end, level, offset)
@@ -254,6 +271,59 @@ class Schedule:
         )
         self._settle()
         self.file.touch()
+
+    async def rewind(self, physical_end: int) -> None:
+        """On a slave, forget the deliveries behind the offset up to which its master agrees.
+
+        Call this before the log is cut there. Raises `OSError` for a full disk, and `StoreFailed`.
+        """
+        self._steps = deque(step for step in self._steps if step.physical_end <= physical_end)
+        tail = (physical_end, self._store.log.max_offset)
+        # A cut that fails is tried again, and its tail must not be counted twice.
+        if tail[0] < tail[1] and tail != self._rewound and any(self._durable.values()):
+            await self._rewind_over(*tail)
+            self._rewound = tail
+        if tail == self._rewound:
+            await self.file.persist_if_dirty()
+
+    async def _rewind_over(self, begin: int, end: int) -> None:
+        replica_log, lost = self._store.replica(), Counter[int]()
+        scan = await replica_log.scan_from(
+            begin, lambda entries: lost.update(map(_level_delivered, entries))
+        )
+        unreadable = max(0, end - scan.end) // RECORD_SIZE_MIN  # each could be a delivery
+        end_of = replica_log.ends_before(begin)
+        for level in LEVELS:
+            before = self._durable.get(level, 0)
+            after = await self._back_over(level, before, lost[level] + unreadable)
+            after = min(after, end_of(names.SCHEDULE_TOPIC, level - 1))
+            if after < before:
+                log.warning("schedule.rewound", delay_level=level, before=before, after=after)
+                self._durable[level] = self._positions[level] = after
+                self.file.touch()
+
+    async def _back_over(self, level: int, offset: int, deliveries: int) -> int:
+        """The level's offset so many deliveries earlier. Records that were skipped do not count."""
+        if not deliveries:
+            return offset
+        queues = self._store.queues
+        low = queues.min_offset(names.SCHEDULE_TOPIC, level - 1)
+        offset = min(offset, queues.max_offset(names.SCHEDULE_TOPIC, level - 1))
+        while deliveries and offset > low:
+            offset -= 1
+            deliveries -= await self._is_deliverable(level, offset)
+        return offset
+
+    async def _is_deliverable(self, level: int, offset: int) -> bool:
+        (unit,) = await self._units(level, offset, 1)
+        data = None if unit is None else await self._store.reader.record_at(unit.physical_offset)
+        if data is None:
+            return False
+        try:
+            from_schedule(data)
+        except RemoteProtocolError:
+            return False
+        return True
 
     # -- delivery ------------------------------------------------------------------------------
 
@@ -293,7 +363,7 @@ class Schedule:
             if pause > 0:
                 break
             offset += 1
-        if offset > begin:
+        if offset > begin and self._active:  # a former master's log may have been cut meanwhile
             self._store.write_out()
             self._positions[level] = offset
             self._steps.append(_Step(self._store.log.max_offset, level, offset))
@@ -337,12 +407,14 @@ class Schedule:
             self.refused += 1
             if level not in self._standing:
                 self._standing.add(level)
-                log.warning("schedule.stands", level=level, offset=offset, reason=refusal.remark)
+                log.warning(
+                    "schedule.stands", delay_level=level, offset=offset, reason=refusal.remark
+                )
             return RETRY_S
         self.delivered += 1
         if level in self._standing:
             self._standing.remove(level)
-            log.info("schedule.goes_on", level=level, offset=offset)
+            log.info("schedule.goes_on", delay_level=level, offset=offset)
         return 0.0
 
     def _make_readable(self, draft: Draft) -> None:
@@ -354,7 +426,7 @@ class Schedule:
 
     def _pass(self, level: int, offset: int, problem: str) -> float:
         self.passed += 1
-        log.warning("schedule.passed", level=level, offset=offset, problem=problem)
+        log.warning("schedule.passed", delay_level=level, offset=offset, problem=problem)
         return 0.0
 
     def _clamped(self, level: int) -> int:
@@ -365,7 +437,12 @@ class Schedule:
         clamped = min(max(offset, low), high)
         if clamped != offset:
             log.warning(
-                "schedule.clamped", level=level, before=offset, after=clamped, min=low, max=high
+                "schedule.clamped",
+                delay_level=level,
+                before=offset,
+                after=clamped,
+                min=low,
+                max=high,
             )
             self._positions[level] = clamped
             self._steps = deque(one for one in self._steps if one.level != level)

@@ -296,3 +296,66 @@ async def test_power_loss_at_any_operation_loses_no_delayed_message(autojump_clo
         assert set(acknowledged) <= set(found), f"power off at operation {operation}"
         repeated += len(found) - len(set(found))
     assert repeated, "no run was cut between a delivery and its persisted position"
+
+
+# -- a log that is cut ---------------------------------------------------------------------------
+
+
+async def delivered(broker, *names):
+    """Deliver these from level 1, and let the offset be saved."""
+    for name in names:
+        broker.put("T", 0, name, level=1)
+    await trio.sleep(10)
+
+
+async def cut_and_promote(broker, end, attempts=1):
+    """Do what a slave does with a tail that its master lacks, then become master."""
+    schedule = broker.parts.schedule
+    schedule.set_active(active=False)
+    for _ in range(attempts):
+        await schedule.rewind(end)
+    saved = broker.disk.read(PATH)
+    await broker.store.replica().cut(end)
+    schedule.set_active(active=True)
+    await trio.sleep(10)
+    return saved
+
+
+@pytest.mark.parametrize("attempts", [1, 3])
+async def test_deliveries_that_are_cut_away_come_again(autojump_clock, attempts):
+    """Only those, however often the cut is tried. The file is lowered before the cut."""
+    async with running("schedule", "persister") as broker:
+        await delivered(broker, b"kept", b"kept too")
+        broker.put("T", 0, b"again", level=1)
+        end = broker.store.log.max_offset
+        await delivered(broker, b"cut")
+        assert b"{1:2\n" in await cut_and_promote(broker, end, attempts)
+        await delivered(broker, b"new")
+        assert bodies(broker) == [b"kept", b"kept too", b"again", b"new"]
+
+
+async def test_a_skipped_record_does_not_hide_a_delivery_that_is_cut(autojump_clock):
+    async with running("schedule", "persister") as broker:
+        broker.put("T", 0, b"again", level=1)
+        broker.put(SCHEDULE_TOPIC, 0, b"names no topic")
+        end = broker.store.log.max_offset
+        await delivered(broker)
+        assert broker.parts.schedule.passed == 1
+        await cut_and_promote(broker, end)
+        assert bodies(broker) == [b"again"]
+
+
+async def test_offsets_of_an_earlier_master_do_not_apply_to_the_log_of_the_next(autojump_clock):
+    """The slave never got the delivery, and its log grows past that place with other records."""
+    async with running("schedule", "persister") as broker:
+        schedule = broker.parts.schedule
+        schedule.set_active(active=False)
+        broker.put("T", 0, b"waits", level=1)
+        end = broker.store.log.max_offset
+        schedule.adopt({1: 1}, end + 1)
+        await schedule.rewind(end)
+        broker.put("T", 1, b"other")
+        await trio.sleep(10)
+        schedule.set_active(active=True)
+        await trio.sleep(10)
+        assert bodies(broker) == [b"waits"]

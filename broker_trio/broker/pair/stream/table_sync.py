@@ -60,6 +60,8 @@ class Delays(Protocol):
 
     def adopt(self, positions: dict[int, int], physical_end: int) -> None: ...
 
+    async def rewind(self, physical_end: int) -> None: ...
+
 
 class SyncedLog(Protocol):
     """The replication of tables needs this much of the store."""
