@@ -79,20 +79,25 @@ def _tried_holes(
 ) -> Iterator[Hole]:
     """A hole is where a value of another size changes its field and nothing else."""
     replace = msgspec.structs.replace
-    opaque = 2**31 - 1 if command.opaque < 70_000 else 1
+    opaque = _of_other_size(command.opaque)
     if place := _place(header, command.opaque, opaque, replace(command, opaque=opaque)):
         yield Hole(*place, OPAQUE, HoleKind.NUMBER)
     for column, name in enumerate(names, 1):
         value = command.ext[name]
-        other = value * 1_000 + 1_001 if isinstance(value, int) else f"{value}{'1' * 30}"
+        other = _of_other_size(value) if isinstance(value, int) else f"{value}{'1' * 30}"
         changed = replace(command, ext={**command.ext, name: other})
         kind = HoleKind.DIGITS if name in numbers else HoleKind.TEXT
         if place := _place(header, value, other, changed):
             yield Hole(*place, column, HoleKind.NUMBER if isinstance(value, int) else kind)
         elif name in numbers and command.serialize is Serialize.JSON:
-            changed.ext[name] = f"1{value}"  # the decoder makes a text of a number without quotes
-            if place := _place(header, int(value), int(f"1{value}"), changed):
+            other = _of_other_size(int(value))
+            changed.ext[name] = str(other)  # the decoder makes a text of a number without quotes
+            if place := _place(header, int(value), other, changed):
                 yield Hole(*place, column, HoleKind.NUMBER)
+
+
+def _of_other_size(number: int) -> int:
+    return 2**31 - 1 if number < 70_000 else 1
 
 
 def _place(
