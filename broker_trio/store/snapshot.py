@@ -14,11 +14,14 @@ from zlib import crc32
 import cbor2
 import msgspec
 import structlog
+import trio
 
 from broker_trio.runtime.seams import Disk
 
 SNAPSHOT_BYTES_MAX: Final = 64 << 20
 """Larger files are not read: ten thousand queues take less than a megabyte."""
+ONE_STEP_BYTES_MAX: Final = 256 << 10
+"""A larger value is encoded in one step of the event loop, and gets its checksum in the next."""
 
 T = TypeVar("T")
 log = structlog.get_logger()
@@ -26,8 +29,11 @@ log = structlog.get_logger()
 
 def encode(value: msgspec.Struct) -> bytes:
     """The file's content. Equal values give equal bytes."""
-    payload = cbor2.dumps(msgspec.to_builtins(value, builtin_types=(bytes,)), canonical=True)
-    return with_checksum(payload)
+    return with_checksum(_payload(value))
+
+
+def _payload(value: msgspec.Struct) -> bytes:
+    return cbor2.dumps(msgspec.to_builtins(value, builtin_types=(bytes,)), canonical=True)
 
 
 def with_checksum(payload: bytes) -> bytes:
@@ -72,4 +78,7 @@ def load(disk: Disk, path: str, kind: type[T]) -> T | None:
 
 async def save(disk: Disk, path: str, value: msgspec.Struct) -> None:
     """Replace the file at `path`, durably. Raises `OSError`, and the old content stays then."""
-    await disk.replace(path, encode(value))
+    payload = _payload(value)
+    if len(payload) > ONE_STEP_BYTES_MAX:
+        await trio.lowlevel.checkpoint()
+    await disk.replace(path, with_checksum(payload))

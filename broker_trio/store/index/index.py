@@ -27,6 +27,7 @@ import structlog
 import trio
 
 from broker_trio.runtime.seams import Disk
+from broker_trio.runtime.slices import in_slices
 from broker_trio.store import snapshot
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
@@ -207,7 +208,10 @@ class Index:
         applied = False
         try:
             await self._open.flush_touched()
-            parts = [journal_file(file.name, header, changes) for file, header, changes in taken]
+            parts = [
+                await in_slices(journal_file(file.name, header, changes))
+                for file, header, changes in taken
+            ]
             await trio.lowlevel.checkpoint()
             self._journal = IndexJournal(
                 physical_end=end,

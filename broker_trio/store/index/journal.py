@@ -32,6 +32,7 @@ from typing import Final
 
 import msgspec
 
+from broker_trio.runtime.slices import Slices
 from broker_trio.store.index.file import HEADER, IndexFile, IndexHeader
 from broker_trio.store.index.slots import Changes, packed, unpacked
 
@@ -60,9 +61,9 @@ class IndexJournal(msgspec.Struct, frozen=True, kw_only=True):
     dropped: list[str] = []
 
 
-def journal_file(name: str, header: IndexHeader, changes: Changes) -> JournalFile:
+def journal_file(name: str, header: IndexHeader, changes: Changes) -> Slices[JournalFile]:
     """A file's part of the journal."""
-    return JournalFile(name, HEADER.pack(*header), *packed(changes))
+    return JournalFile(name, HEADER.pack(*header), *(yield from packed(changes)))
 
 
 def is_whole(journal: IndexJournal, files: Sequence[IndexFile]) -> bool:

@@ -14,11 +14,13 @@ from sys import byteorder
 from typing import Final, final
 
 from broker_trio.native import compiled
+from broker_trio.runtime.slices import Slices
 
 CHUNK_SHIFT: Final = 14
 CHUNK: Final = 1 << CHUNK_SHIFT
 SLOT_BYTES: Final = 4
 CHANGE: Final = Struct(">ii")
+PACKED_BYTES: Final = 32_768 * CHANGE.size  # in one slice, about a millisecond
 
 Changes = list[bytearray]
 """The `changed` of several chunks."""
@@ -77,10 +79,15 @@ def patched(old: bytes, changed: bytearray) -> bytes:
     return swapped(values).tobytes()
 
 
-def packed(changes: Changes) -> tuple[bytes, bytes]:
+def packed(changes: Changes) -> Slices[tuple[bytes, bytes]]:
     """Slots and values for a journal: big-endian i32, in the same order. Later ones win."""
-    both = array("i", b"".join(changes))
-    return both[::2].tobytes(), both[1::2].tobytes()
+    joined, slots, values = b"".join(changes), [], []
+    for at in range(0, len(joined), PACKED_BYTES):
+        yield
+        both = array("i", joined[at : at + PACKED_BYTES])
+        slots.append(both[::2])
+        values.append(both[1::2])
+    return b"".join(slots), b"".join(values)
 
 
 def unpacked(data: bytes) -> "array[int]":
