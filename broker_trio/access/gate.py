@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from hmac import compare_digest
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
 
 import trio
 
@@ -41,6 +41,8 @@ from broker_trio.wire.access.signing import (
     REFUSAL,
     SIGNATURE,
     RefusalKind,
+    SigningKey,
+    signatures_of,
     signed_fields,
 )
 from broker_trio.wire.frames.command import Command
@@ -92,6 +94,15 @@ class RequestSender:
             self.account = active.account
         else:
             self.account, self.cause = None, "signature"
+
+
+class BurstSender(NamedTuple):
+    """The sender of a burst, and what its check found."""
+
+    sender: RequestSender
+    active: ActiveAccount | None
+    key: SigningKey | None  # None if the frames name no account
+    is_allowed: bool
 
 
 @final
@@ -163,32 +174,41 @@ class AccessGate:
             self.is_enforcing and not (session.user and self._file.is_complete)
         )
 
-    def sender_of_burst(self, session: Session, cut: Cut) -> RequestSender | None:
-        """Check every frame. After None each must be handled singly. Counts nothing."""
-        form = cut.form
-        sender = RequestSender(
-            self, str(form.command.ext.get(ACCESS_KEY, "")), session.peer_address
-        )
-        active = self.judge.active(sender.claimed or ANONYMOUS)
+    def sender_of_burst(
+        self, session: Session, cut: Cut, last: BurstSender | None = None
+    ) -> BurstSender | None:
+        """Check every frame. After None each must be handled singly. Counts nothing.
+
+        `last` is the result for the previous burst of this connection and form. Its rights hold
+        until the table of accounts changes, but each frame needs a signature of its own.
+        """
+        if last is not None and last.is_allowed:
+            name = last.sender.claimed or ANONYMOUS
+            if self.judge.active(name) is last.active and _all_signed(last.key, cut):
+                session.user = name
+                return last
+        command = cut.form.command
+        sender = RequestSender(self, str(command.ext.get(ACCESS_KEY, "")), session.peer_address)
+        active, key = self.judge.active(sender.claimed or ANONYMOUS), None
         if sender.claimed:
-            fields, given = form.signed_fields(cut), b" ".join(cut.signatures)
             for secret, key in active.keys if active else ():
-                if compare_digest(b" ".join(map(key.signature, fields, cut.bodies)), given):
+                if _all_signed(key, cut):
                     sender.secret = secret
                     break
             else:
                 return None
         self._believe(sender, active, session.is_tls)
-        sender.needs = rights.rule_of(RequestCode.SEND_MESSAGE_V2)(form.command, self._cluster)
-        if self.is_enforcing and not self.allows(sender, sender.needs):
+        sender.needs = rights.rule_of(RequestCode.SEND_MESSAGE_V2)(command, self._cluster)
+        is_allowed = self.allows(sender, sender.needs)
+        if self.is_enforcing and not is_allowed:
             return None
         if sender.account is not None:
             session.user = sender.account.name
-        return sender
+        return BurstSender(sender, active, key, is_allowed)
 
-    def count_burst(self, sender: RequestSender, count: int) -> None:
+    def count_burst(self, burst: BurstSender, count: int) -> None:
         """Count the sends of a burst, once it is stored."""
-        self._admit(sender, count)
+        self._admit(burst.sender, count, is_allowed=burst.is_allowed)
 
     def admits_reader(self, user: str, secret: str, peer: str, is_tls: bool) -> bool:
         """Whether HTTP may show metrics to the sender of this Basic authentication."""
@@ -228,8 +248,8 @@ class AccessGate:
         self._audit.results["gap"] += count
         return False
 
-    def _admit(self, sender: RequestSender, count: int) -> None:
-        if self.decide(sender, sender.needs, count):
+    def _admit(self, sender: RequestSender, count: int, *, is_allowed: bool = False) -> None:
+        if is_allowed or self.decide(sender, sender.needs, count):
             self._audit.results["ok" if sender.claimed else "anonymous"] += count
         if sender.has_old_secret:
             self._audit.old_secrets[sender.claimed] += count
@@ -307,6 +327,12 @@ class AccessGate:
                 write(response)
 
         request.watch(answered)
+
+
+def _all_signed(key: SigningKey | None, cut: Cut) -> bool:
+    return key is None or compare_digest(
+        signatures_of(key, cut.form.signed_fields(cut), cut.bodies), b" ".join(cut.signatures)
+    )
 
 
 def _refusal(sender: RequestSender, need: Need | None) -> Refused:

@@ -15,10 +15,7 @@ enum { CODE, OPAQUE, FLAG, EXT, BODY, REMARK, LANGUAGE, VERSION, SERIALIZE, COMM
 /* -- requests: each writer returns the position behind what it wrote, or NULL to give up -- */
 
 static uint8_t *put_item(uint8_t *to, const uint8_t *end, int kind, uint64_t value) {
-    if (!to || end - to < ITEM_BYTES_MAX) return NULL;
-    if (value < 24) return put(to, 1, kind << 5 | value);
-    int power = value >> 32 ? 3 : value >> 16 ? 2 : value >> 8 ? 1 : 0;
-    return put(put(to, 1, kind << 5 | (24 + power)), 1 << power, value);
+    return to && end - to >= ITEM_BYTES_MAX ? put_cbor_head(to, kind, value) : NULL;
 }
 
 static uint8_t *put_number(uint8_t *to, const uint8_t *end, PyObject *number) {
@@ -80,16 +77,6 @@ FUNCTION(request_frame) {
 
 /* -- answers: each reader takes its bytes from `rest`, and gives up with false or NULL -- */
 
-static bool take_item(Span *rest, int kind, uint64_t *value) {
-    if (!rest->size || rest->at[0] >> 5 != kind) return false;
-    int small = rest->at[0] & 31;
-    Size width = small < 24 ? 0 : 1 << (small - 24);
-    if (small > 27 || width >= rest->size) return false;
-    *value = width ? get(rest->at + 1, width) : (uint64_t)small;
-    *rest = part(*rest, 1 + width, rest->size - 1 - width);
-    return true;
-}
-
 /* The answers of a read repeat their names and most values, so each place keeps its last text. */
 typedef struct {
     PyObject *text;
@@ -108,7 +95,7 @@ static void forget(Texts *texts) {
 
 static PyObject *take_text(Span *rest, Last *last) {
     uint64_t size;
-    if (!take_item(rest, STRING, &size) || size > (uint64_t)rest->size) return NULL;
+    if (!take_cbor_head(rest, STRING, &size) || size > (uint64_t)rest->size) return NULL;
     Span raw = part(*rest, 0, size);
     *rest = part(*rest, size, rest->size - size);
     if (!last->text || raw.size != last->raw.size || !begins(raw, last->raw)) {
@@ -120,7 +107,7 @@ static PyObject *take_text(Span *rest, Last *last) {
 
 static PyObject *take_value(Span *rest, Last *last) {
     uint64_t number;
-    if (take_item(rest, UNSIGNED, &number))
+    if (take_cbor_head(rest, UNSIGNED, &number))
         return number >> 63 ? NULL : PyLong_FromLongLong(number);
     if (!rest->size || (rest->at[0] | 1) != TRUE_BYTE) return take_text(rest, last);
     bool is_true = rest->at[0] == TRUE_BYTE;
@@ -130,7 +117,7 @@ static PyObject *take_value(Span *rest, Last *last) {
 
 static bool take_fields(Span *rest, Texts *texts, PyObject *ext) {
     uint64_t count;
-    if (!take_item(rest, MAP, &count) || count > FIELDS_MAX) return false;
+    if (!take_cbor_head(rest, MAP, &count) || count > FIELDS_MAX) return false;
     for (uint64_t n = 0; n < count; n++) {
         Owned name = take_text(rest, &texts->names[n]);
         Owned value = name ? take_value(rest, &texts->values[n]) : NULL;
@@ -142,15 +129,15 @@ static bool take_fields(Span *rest, Texts *texts, PyObject *ext) {
 /* Takes a header with its five numbers in order, and with fields or nothing behind them. */
 static PyObject *command_of(Span rest, Texts *texts, PyObject *type, PyObject *cbor) {
     uint64_t count, key, numbers[K_REMARK];
-    if (!take_item(&rest, MAP, &count) || count < 5 || count > 6) return NULL;
+    if (!take_cbor_head(&rest, MAP, &count) || count < 5 || count > 6) return NULL;
     for (uint64_t n = 0; n < K_REMARK; n++)
-        if (!take_item(&rest, UNSIGNED, &key) || key != n
-            || !take_item(&rest, UNSIGNED, &numbers[n]) || numbers[n] >> 31)
+        if (!take_cbor_head(&rest, UNSIGNED, &key) || key != n
+            || !take_cbor_head(&rest, UNSIGNED, &numbers[n]) || numbers[n] >> 31)
             return NULL;
     Owned ext = PyDict_New();
     if (!ext) return NULL;
     if (count == 6
-        && (!take_item(&rest, UNSIGNED, &key) || key != K_EXT || !take_fields(&rest, texts, ext)))
+        && (!take_cbor_head(&rest, UNSIGNED, &key) || key != K_EXT || !take_fields(&rest, texts, ext)))
         return NULL;
     return PyObject_CallFunction(type, "iiiOyOiiO", (int)numbers[K_CODE], (int)numbers[K_OPAQUE],
                                  (int)numbers[K_FLAG], ext, "", Py_None, (int)numbers[K_LANGUAGE],

@@ -15,7 +15,7 @@
 #define FUNCTION(name) static PyObject *name(PyObject *Py_UNUSED(module), PyObject *args)
 #define EXPORT(name) {#name, name, METH_VARARGS, NULL}
 extern PyMethodDef header_functions[], send_functions[], record_functions[], index_functions[],
-    pull_functions[], client_functions[];
+    pull_functions[], client_functions[], signature_functions[];
 
 /* A reference and a buffer that are released when their variable goes out of scope. */
 static inline void release(PyObject **object) { Py_XDECREF(*object); }
@@ -82,6 +82,23 @@ static inline uint8_t *copy(uint8_t *to, Span from) {
     return to + from.size;
 }
 
+/* The head of a CBOR item: its major type, and its value or length. */
+static inline bool take_cbor_head(Span *rest, int major, uint64_t *value) {
+    if (!rest->size || rest->at[0] >> 5 != major) return false;
+    int small = rest->at[0] & 31;
+    Size width = small < 24 ? 0 : 1 << (small - 24);
+    if (small > 27 || width >= rest->size) return false;
+    *value = width ? get(rest->at + 1, width) : (uint64_t)small;
+    *rest = part(*rest, 1 + width, rest->size - 1 - width);
+    return true;
+}
+
+static inline uint8_t *put_cbor_head(uint8_t *to, int major, uint64_t value) {
+    if (value < 24) return put(to, 1, major << 5 | value);
+    int power = value >> 32 ? 3 : value >> 16 ? 2 : value >> 8 ? 1 : 0;
+    return put(put(to, 1, major << 5 | (24 + power)), 1 << power, value);
+}
+
 /* -- objects -- */
 
 static inline Span span_of(PyObject *bytes) {
@@ -142,5 +159,5 @@ static inline PyObject *blank_tuple(PyObject *type, Size count) {
 }
 
 /* The names of the attributes that the module uses. */
-enum { A_BUFFER, A_MAX_OFFSET, A_PHYSICAL_END, A_VALUES, A_CHANGED, A_PATTERN, ATTRIBUTES };
+enum { A_BUFFER, A_MAX_OFFSET, A_PHYSICAL_END, A_VALUES, A_CHANGED, A_PATTERN, A_PADS, ATTRIBUTES };
 extern PyObject *attributes[ATTRIBUTES];

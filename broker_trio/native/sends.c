@@ -48,12 +48,6 @@ static bool take_binary(Span *rest, Size width, uint64_t *number) {
     return take(rest, width, &bytes) && (*number = get(bytes.at, width), true);
 }
 
-static bool take_cbor_head(Span *rest, int major, uint64_t *number) {
-    if (!take_binary(rest, 1, number) || *number >> 5 != (uint64_t)major) return false;
-    *number &= 31;
-    return *number < 24 || (*number < 28 && take_binary(rest, 1 << (*number - 24), number));
-}
-
 static bool take_digits(Span *rest, uint64_t *number) {
     Size count = 0;
     for (*number = 0; count < rest->size && (uint8_t)(rest->at[count] - '0') < 10; count++)
@@ -303,12 +297,6 @@ FUNCTION(message_ids) {
     for (Size n = 0; room && n < count; n++)
         *put_message_id(ids + n * size, prefix, number_at(positions, n)) = ',';
     return PyErr_Occurred() ? NULL : PyUnicode_DecodeUTF8((char *)ids, count * size - !!count, NULL);
-}
-
-static uint8_t *put_cbor_head(uint8_t *to, int major, uint32_t number) {
-    if (number < 24) return put(to, 1, major << 5 | number);
-    int shift = (number > 0xFF) + (number > 0xFFFF);
-    return put(put(to, 1, major << 5 | (24 + shift)), 1 << shift, number);
 }
 
 /* The two writers return NULL for a value that they leave to Python. */

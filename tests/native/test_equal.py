@@ -1,17 +1,20 @@
 """Each C function gives the result of its Python reference, for good and for damaged input."""
 
+import hmac
 import os
 import re
 import struct
+from base64 import b64encode
 from importlib import import_module
 from pathlib import Path
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from broker_trio import native
 from broker_trio.broker.produce.properties import NOTICED
+from broker_trio.model.access.secret import Secret
 from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
 from broker_trio.model.sql.matching import matcher, verdict_of
 from broker_trio.store.entry import Entry, run_entries
@@ -29,6 +32,7 @@ from broker_trio.store.log.window import (
 from broker_trio.store.queues.adding import add_next_units
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.units import UNIT
+from broker_trio.wire.access.signing import SigningKey, signatures_of
 from broker_trio.wire.frames.binary_header import decode, decode_entries, encode_entries
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX, encode, encode_head
@@ -130,6 +134,7 @@ SEND = st.tuples(
 
 
 @given(st.sampled_from(Serialize), st.lists(SEND, min_size=1, max_size=5), st.sampled_from((1, 99)))
+@example(Serialize.CBOR, [(0, 0, 10**18 - 1, "", b"x")], 1)
 def test_bursts(serialize, sends, times):
     """Each varying value may have any size, and the form may come from any frame."""
     frames = [send(serialize, *one) for one in sends] * times
@@ -169,6 +174,15 @@ def test_sends_with_every_field_twice_form_a_burst():
 
     frames = twice(1, 1) + twice(2, 2) + twice(9, 3)
     assert same(cut_frames, [form_of(frames, 0)], frames, 0).queue_ids == [1, 2, 3]
+
+
+@given(st.text(max_size=80), st.lists(st.tuples(st.binary(max_size=200), st.binary(max_size=200))))
+def test_signatures(secret, requests):
+    """Both are also compared with the standard library's HMAC."""
+    fields, bodies = [one[0] for one in requests], [one[1] for one in requests]
+    digests = [hmac.digest(secret.encode(), b"".join(one), "sha1") for one in requests]
+    signatures = same(signatures_of, SigningKey(Secret(secret)), fields, bodies)
+    assert signatures == b" ".join(map(b64encode, digests))
 
 
 def test_damaged_batches():

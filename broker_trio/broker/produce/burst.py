@@ -18,7 +18,7 @@ single send, and then after twice as many each time, up to `PATIENCE_MAX`.
 from collections.abc import Callable
 from typing import Final, final
 
-from broker_trio.access.gate import AccessGate
+from broker_trio.access.gate import AccessGate, BurstSender
 from broker_trio.broker.produce.send import Plain, Send
 from broker_trio.model.errors import Refused
 from broker_trio.native import WHY_MISSING
@@ -46,11 +46,12 @@ TakeCommits = Callable[[bytes | bytearray, int, int], Burst | None]
 class KnownForms:
     """The forms of one connection, newest first, each with the checked facts of its messages."""
 
-    __slots__ = ("forms", "misses", "patience", "plains", "singles")
+    __slots__ = ("forms", "misses", "patience", "plains", "senders", "singles")
 
     def __init__(self) -> None:
         self.forms: list[SendForm] = []
         self.plains: dict[SendForm, Plain] = {}
+        self.senders: dict[SendForm, BurstSender] = {}
         self.misses = self.singles = 0
         self.patience = PATIENCE_MIN
 
@@ -63,6 +64,7 @@ class KnownForms:
     def drop(self, form: SendForm) -> None:
         self.forms.remove(form)
         del self.plains[form]
+        self.senders.pop(form, None)
 
 
 @final
@@ -90,7 +92,7 @@ class Bursts:
         if known is None or (cut := cut_frames(known.forms, data, at)) is None:
             return self._take_other(session, data, at)
         try:
-            burst = self._append(session, known.plains[cut.form], cut)
+            burst = self._append(session, known, cut)
         except Refused:
             return ONE_BY_ONE
         if burst is not None:
@@ -101,12 +103,14 @@ class Bursts:
             known.drop(cut.form)
         return ONE_BY_ONE
 
-    def _append(self, session: Session, plain: Plain, cut: Cut) -> Burst | None:
-        gate = self._gate
-        sender = None if gate is None else gate.sender_of_burst(session, cut)
-        if gate is not None and sender is None:
-            return None
-        replies = self._send.append_plain(session, plain, cut)
+    def _append(self, session: Session, known: KnownForms, cut: Cut) -> Burst | None:
+        gate, form, sender = self._gate, cut.form, None
+        if gate is not None:
+            sender = gate.sender_of_burst(session, cut, known.senders.get(form))
+            if sender is None:
+                return None
+            known.senders[form] = sender
+        replies = self._send.append_plain(session, known.plains[form], cut)
         if replies is None:
             return None
         if gate is not None and sender is not None:
@@ -142,6 +146,6 @@ class Bursts:
         self._learnt += 1
         if self._learnt % FORMS_MAX == 0:
             for other in self._known.values():
-                other.forms, other.plains = [], {}
+                other.forms, other.plains, other.senders = [], {}, {}
         known.add(form, plain)
         return True
