@@ -7,7 +7,9 @@ import pytest
 import trio
 
 from broker_trio.broker.apache.follower import STATE_PATH
+from broker_trio.broker.apache.slave import ClassicSlave
 from broker_trio.broker.config import BrokerConfig, ClassicSection, check
+from broker_trio.broker.pair.stream.refusals import RefusedPeerError
 from broker_trio.client.admin.pairs.plans import plan_classic
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.apache_promotion import guards, loss
@@ -176,6 +178,30 @@ async def diverged(world: World) -> None:
 @pytest.mark.parametrize("seed", range(8))
 def test_a_master_that_lost_its_tail_is_found_out(seed: int) -> None:
     simulate(seed, diverged)
+
+
+@simulated(4)
+async def test_delay_offsets_are_taken_only_while_the_logs_agree(world: World, monkeypatch) -> None:
+    """Otherwise they could count deliveries that this log will never have."""
+    programs = await started(world, sent=5)
+    await programs.level()
+    taken = []
+    monkeypatch.setattr(programs.parts("b").schedule, "adopt", lambda *told: taken.append(told))
+
+    async def differs(_slave, _data):
+        raise RefusedPeerError("log", "the logs differ")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(ClassicSlave, "_compare", differs)
+        await programs.end("a")
+        await trio.sleep(1)
+        taken.clear()
+        await programs.up("a")
+        await trio.sleep(20)
+        assert programs.follower.slave.watch.tables_at > trio.current_time() - 10
+        assert taken == []
+    await trio.sleep(20)
+    assert [end for _, end in taken][:1] == [programs.parts("b").store.log.max_offset]
 
 
 @pytest.mark.parametrize("seed", range(4))

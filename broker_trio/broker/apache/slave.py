@@ -185,12 +185,14 @@ class ClassicSlave:
             check_plaintext(self._network.settings, getattr(stream, "peer_address", door))
             await self._follow(stream, found)
         finally:
+            self._splitter = None
             await trio.aclose_forcefully(stream)
 
     async def _follow(self, stream: trio.abc.Stream, found: Beginning) -> None:
         self._heard = trio.Event()
         self._splitter, self._began, self._next = None, found.at, found.at
         self.watch.sessions += 1
+        await self._all.delays.rewind(self._store.log.max_offset)  # the master may have lost more
         await stream.send_all(wire.encode_report(found.first_report))
         if found.at == 0:
             await self._take(FIRST_BYTE)
@@ -300,7 +302,7 @@ class ClassicSlave:
             facts = self.watch.facts
             if facts is not None and facts.broker_name == self._name:
                 try:
-                    end = await self._master.round()
+                    end = await self._master.round(lambda: self._splitter)
                 except (*LOST, Refused) as error:
                     self.watch.away = True
                     if str(error) != problem:

@@ -5,10 +5,11 @@ ones after a reset. The exception is an offset that a consumer committed here wh
 away: the larger one counts until the master has caught up.
 
 Delay offsets apply once this disk holds the log up to the end that the master reported after them
-(see delays.py). Otherwise a delivered message could be skipped.
+(see delays.py). Otherwise a delivered message could be skipped. They and the progress of timers are
+taken only while one connection shows that both logs agree, because a master may have lost its tail.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final, final
 
 import structlog
@@ -45,6 +46,7 @@ class MasterTables:
         self._client, self.address, self._tables = client, address, tables
         self._bodies: dict[int, bytes] = {}  # the body last applied, by request code
         self._versions: dict[int, object] = {}  # our versions then, to undo local changes
+        self._delays: tuple[bytes, object] | None = None  # last taken, and under which agreement
         self._changed: set[str] = set()  # offset keys that changed since the last round
         self._own: set[str] = set()  # those that a consumer changed, not the master
         self._told_of_timers = False
@@ -76,8 +78,12 @@ class MasterTables:
             await self._client.drop(self.address)
             raise
 
-    async def round(self) -> int:
-        """Copy all tables once, and return the master's log end. Raises like `ask`."""
+    async def round(self, agreement: Callable[[], object | None]) -> int:
+        """Copy all tables once, and return the master's log end. Raises like `ask`.
+
+        `agreement` returns one object for as long as a connection extends this log, else None.
+        """
+        agreed = agreement()
         topics, groups = self._tables.topics, self._tables.groups
         code = RequestCode.GET_ALL_TOPIC_CONFIG
         body = (await self.ask(code)).body
@@ -95,18 +101,20 @@ class MasterTables:
         delays = await self._maybe(RequestCode.GET_ALL_DELAY_OFFSET)
         timers = await self._call(RequestCode.GET_TIMER_CHECK_POINT)  # refused without timers
         _, end = ends_of(await self._runtime())
+        if agreed is None or agreed is not agreement():
+            return end
         if timers.code == ResponseCode.SUCCESS and self._tables.adopt_timers is not None:
             self._tables.adopt_timers(timers.body, end)
         elif timers.code == ResponseCode.NO_PERMISSION and not self._told_of_timers:
             self._told_of_timers = True
             hint = "allow request 60, or a promotion repeats all timers in the commit log"
             log.warning("classic.timer_progress_refused", remark=timers.remark, hint=hint)
-        if delays and delays != self._bodies.get(RequestCode.GET_ALL_DELAY_OFFSET):
+        if delays and (delays, agreed) != self._delays:
             positions = decode_delay_offsets_file(delays).offset_table
             if any(at < 0 for at in positions.values()):
                 raise RemoteProtocolError(f"delay positions below 0: {positions}"[:200])
             self._tables.delays.adopt(positions, end)
-            self._bodies[RequestCode.GET_ALL_DELAY_OFFSET] = delays
+            self._delays = (delays, agreed)
         return end
 
     async def _maybe(self, code: int) -> bytes:

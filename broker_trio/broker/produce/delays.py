@@ -283,6 +283,7 @@ class Schedule:
         if tail[0] < tail[1] and tail != self._rewound and any(self._durable.values()):
             await self._rewind_over(*tail)
             self._rewound = tail
+        self._positions = dict(self._durable)
         if tail == self._rewound:
             await self.file.persist_if_dirty()
 
@@ -299,7 +300,7 @@ class Schedule:
             after = min(after, end_of(names.SCHEDULE_TOPIC, level - 1))
             if after < before:
                 log.warning("schedule.rewound", delay_level=level, before=before, after=after)
-                self._durable[level] = self._positions[level] = after
+                self._durable[level] = after
                 self.file.touch()
 
     async def _back_over(self, level: int, offset: int, deliveries: int) -> int:

@@ -67,6 +67,17 @@ def test_one_change_is_one_entry_whatever_the_tables_hold(master):
     assert [len(one.watched) for one in (master.topics, master.groups, master.offsets)] == [1] * 3
 
 
+def test_delay_offsets_come_with_a_log_end_that_covers_their_deliveries(master):
+    """A message is delivered while the other tables are sent. With the earlier log end the slave
+    would count it as delivered without having it."""
+    frames = Outbox(master).collect()
+    next(frames)
+    master.delays.adopt({1: 1}, 0)
+    master.store.log.max_offset = 300
+    delays = parts(frames)[-1]
+    assert (delays.put, delays.log_end) == ({"1": 1}, 300)
+
+
 def test_a_slave_has_what_its_master_had_in_one_moment(master):
     """What changes while the parts leave comes with the next ones; what is gone goes."""
     slave = tables()

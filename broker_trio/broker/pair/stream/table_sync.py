@@ -154,15 +154,16 @@ class Outbox:
 
     def collect(self) -> Iterator[bytes]:
         """Yield frames with the changes since the last call, or the whole tables at first."""
-        tables, log_end = self._tables, self._tables.store.log.max_offset
+        tables = self._tables
         topics, groups = tables.topics, tables.groups
         if self._versions.get(TOPICS) != topics.data_version:
             yield from self._configs(TOPICS, topics.table, topics.data_version, {})
         if self._versions.get(GROUPS) != groups.data_version:
             barred = {"": groups.forbidden}  # no group has that name
             yield from self._configs(GROUPS, groups.table, groups.data_version, barred)
-        yield from self._collect_offsets(log_end)
-        delays = tables.delays.offsets()
+        yield from self._collect_offsets(tables.store.log.max_offset)
+        # Both are read in one step: while a frame was sent, more may have been delivered.
+        delays, log_end = tables.delays.offsets(), tables.store.log.max_offset
         if delays != self._delays:
             put = {str(level): offset for level, offset in delays.items()}
             yield from parts_of(DELAYS, put, (), NO_VERSION, log_end, full=True)
