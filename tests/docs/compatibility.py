@@ -183,7 +183,7 @@ def row(code: RequestCode, tables: dict[str, Dispatcher]) -> str:
         if route is not None:
             who.append(name)
             support = route.support
-            notes += [route.note] if route.note else []
+            notes += [route.note] if route.note and route.note not in notes else []
     if code in IN_PAIRS:
         who.insert(0, "broker of a pair")
         support = "full"
