@@ -1,4 +1,4 @@
-"""Compares the broker's processor time for a message with that of an earlier commit.
+"""Compares the processor time of a message and the memory with those of an earlier commit.
 
     uv run python -m tests.bench.before_after COMMIT [--pairs 10] [--only LOAD]
 
@@ -26,7 +26,10 @@ LOADS = {
 
 
 def measure(checkout, names):
-    """Microseconds a message under each load. `python -m` finds the package in its folder."""
+    """Microseconds a message under each load, and MiB of anonymous memory after them.
+
+    `python -m` finds the package in its folder.
+    """
     with tempfile.TemporaryDirectory() as data, contextlib.chdir(checkout):
         broker = peers.start_ours(Path(data))
         try:
@@ -34,7 +37,7 @@ def measure(checkout, names):
                 name: peers.load(broker, kind, topic="Bench", **options)["broker_cpu_us"]
                 for name, (kind, options) in LOADS.items()
                 if name in names
-            }
+            } | {"memory": broker.memory() / 2**20}
         finally:
             broker.stop()
 
@@ -46,18 +49,21 @@ def main():
     parser.add_argument("--only", choices=list(LOADS)[:-1], action="append", help="such sends")
     options, say = parser.parse_args(), Console().print
     ratios = {name: [] for name in options.only or LOADS}
+    more_mib = []
     with tempfile.TemporaryDirectory() as before:
         tar = subprocess.check_output(["git", "archive", options.commit], cwd=peers.ROOT)
         subprocess.run(["tar", "-xC", before], input=tar, check=True)
         for number in range(options.pairs):
             order = (before, peers.ROOT) if number % 2 else (peers.ROOT, before)
             found = {checkout: measure(checkout, ratios) for checkout in order}
+            more_mib.append(found[peers.ROOT]["memory"] - found[before]["memory"])
             for name, each in ratios.items():
                 old, new = found[before][name], found[peers.ROOT][name]
                 each.append(new / old)
                 say(f"{number + 1}: {name}: {old:.1f} µs before, {new:.1f} now")
     for name, each in ratios.items():
         say(f"{name}: now/before {statistics.median(each):.3f} ({min(each):.2f}–{max(each):.2f})")
+    say(f"memory: now less before {statistics.median(more_mib):+.1f} MiB")
 
 
 if __name__ == "__main__":
