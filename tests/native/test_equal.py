@@ -185,6 +185,18 @@ def test_signatures(secret, requests):
     assert signatures == b" ".join(map(b64encode, digests))
 
 
+@pytest.mark.skipif(
+    not Path("/proc/self/maps").exists()
+    or "/libcrypto.so.3" not in Path("/proc/self/maps").read_text(),
+    reason="this Python has not loaded OpenSSL 3 as a library",
+)
+def test_signatures_are_computed_without_the_reference():
+    key = SigningKey(Secret("secret"))
+    expected = native.REFERENCES[signatures_of](key, [b"a"], [b"b"])
+    del key.inner, key.outer
+    assert signatures_of(key, [b"a"], [b"b"]) == expected
+
+
 def test_damaged_batches():
     batch = encode_batch([(-7, b"one", b"K\x01Ab1\x02"), (-7, b"two", b"K\x01Ab2\x02")])
     assert {type(same(cut_batch, data)) for data in damaged(batch)} == {tuple, str}

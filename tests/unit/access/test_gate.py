@@ -9,6 +9,7 @@ from structlog.testing import capture_logs
 
 from broker_trio.access import audit
 from broker_trio.access.gate import AccessGate
+from broker_trio.access.judge import signed_with
 from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.metrics.collector import Identity, MetricsCollector
 from broker_trio.model.access.account import Account
@@ -28,7 +29,7 @@ from broker_trio.sim.scenarios.access.secured import (
     user_command,
 )
 from broker_trio.wire.access.reports import AccessReport
-from broker_trio.wire.access.signing import Signer
+from broker_trio.wire.access.signing import Signer, SigningKey
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.records.record import decode_record, encode_record
@@ -200,6 +201,51 @@ async def test_each_frame_of_a_burst_is_checked(world, serialize, monkeypatch):
     assert await codes() == [0] * 20 + [16] + [0] * 19
     await line.ask(AS_ADMIN(acl_command("app", read_entry("Topic:t", ["Sub"]))))
     assert (await codes(), set(map(bool, verdicts)), stored(secured)) == ([16] * 40, {False}, 79)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        user_command(3003, "app"),
+        user_command(3002, "app", user_status="disable"),
+        user_command(3002, "app", old_password=""),
+    ],
+)
+@simulated(8)
+async def test_the_next_burst_meets_a_changed_account(world, change):
+    """The bursts before it were signed with the old secret, and allowed."""
+    secured = await started(world)
+    line = await Line.to(secured)
+    both = user_command(3002, "app", password="another secret", old_password=APP.secret.reveal())
+    for command, code in ((both, 0), (change, 16)):
+        assert (await line.ask(AS_ADMIN(command))).code == 0
+        for _ in range(1 if code else 3):
+            await line.write(*[AS_APP(send("t", n)) for n in range(8)])
+            assert [answer.code for answer in await line.read(8)] == [code] * 8
+    assert (stored(secured), secured.access("b0").audit.old_secrets["app"]) == (24, 24)
+
+
+@pytest.mark.parametrize("count", [0, 1, 2])
+def test_a_failure_takes_two_signatures_however_many_secrets_there_are(count, monkeypatch):
+    """So its time does not tell whether an account exists."""
+    made = []
+    monkeypatch.setattr(SigningKey, "signature", lambda *given: made.append(given) or b"right")
+    assert signed_with([(APP.secret, SigningKey(APP.secret))] * count, b"", b"", b"wrong") is None
+    assert len(made) == 2
+
+
+@simulated(8)
+async def test_handshakes_and_tls_connections_are_counted(world):
+    secured = await started(world)
+
+    def counts():
+        samples = list(secured.app("b0")._samples())
+        names = ("brokertrio_tls_handshakes_total", "brokertrio_connections_tls")
+        return [sum(one.value for one in samples if one.name == name) for name in names]
+
+    before = counts()
+    await (await Line.to(secured)).ask(AS_APP(send()))
+    assert counts() == [count + 1 for count in before]
 
 
 @simulated(9)
