@@ -103,10 +103,12 @@ def advice_of(error: "BrokerTrioError", user: str) -> str:
     from broker_trio.model.access.account import INNER  # noqa: PLC0415
 
     if isinstance(error, TlsRefused) and any(cause in error.cause for cause in CA_CAUSES):
-        return "--ca-file FILE, with the cluster's CA (tls/ca.pem of its inventory)"
+        return (
+            "--ca-file FILE, with the cluster's CA (an inventory's tls/ca.pem, up's secure/ca.pem)"
+        )
     if isinstance(error, NotSignedIn) and user not in {"", INNER}:
         renew = f"broker-trio account secret {shlex.quote(user)}"
-        return f"check the name and the file; an administrator replaces a lost secret: {renew}"
+        return f"check the name and the file; or replace the secret for all its clients: {renew}"
     if isinstance(error, NotSignedIn):
         return "--user NAME --secret-file FILE, or --profile NAME, or sudo on a host of the cluster"
     if isinstance(error, NoSuchAccount):

@@ -198,7 +198,8 @@ def test_the_command_in_a_refusal_grants_the_right_and_takes_none_away(site):
     site.run("account", "create", "app", code=1)
     site.run("account", "allow", "app", "Topic:orders", "Sub")
     send = ("message", "send", "orders", "x", "--user", "app", "--secret-file", "secret")
-    site.run(*shlex.split(site.run(*send, code=1).output.split(": broker-trio ")[1]))
+    granted = site.run(*shlex.split(site.run(*send, code=1).output.split(": broker-trio ")[1]))
+    assert "no longer" not in granted.output
     site.run(*send)
     assert "app may not Get" in site.run("pair", "status", "broker-a", *send[4:], code=1).output
     assert "revoke" in site.run("account", "deny", "app", "Topic:orders", "Pub", code=1).output
