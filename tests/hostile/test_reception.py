@@ -1,5 +1,6 @@
 """On real sockets unfinished TLS handshakes wait without tasks, and their memory comes back."""
 
+import random
 import socket
 import sys
 import time
@@ -8,6 +9,7 @@ from contextlib import ExitStack, asynccontextmanager
 import pytest
 import trio
 
+from broker_trio.model.access.secret import Secret
 from broker_trio.remoting import server as servers
 from broker_trio.remoting.client import PROBE, TLS_ONLY
 from broker_trio.remoting.dispatch import Dispatcher
@@ -16,9 +18,12 @@ from broker_trio.remoting.tls.network import RELOAD_S
 from broker_trio.runtime.host import raise_open_files
 from broker_trio.runtime.network import RealNetwork, split_address
 from broker_trio.runtime.tls.stream import HandshakeTurns, TlsStream
+from broker_trio.wire.access.signing import Signer
 from broker_trio.wire.frames.command import Command
+from broker_trio.wire.frames.serialize import encode
 from tests.bench import peers
-from tests.bench.secured import Access
+from tests.bench.secured import SECRET, USER, Access
+from tests.fuzz.mutate import mutate
 from tests.hostile.programs import Peer
 from tests.hostile.test_cycles import no_cycles
 from tests.sim.clients import until
@@ -147,6 +152,29 @@ def test_memory_comes_back_after_a_thousand_half_handshakes(tmp_path):
                 one = strangers.enter_context(socket.create_connection(split_address(ours.broker)))
                 one.sendall(hello)
                 assert one.recv(1)
+        deadline = time.monotonic() + 3 * RELOAD_S
+        while (kept := ours.memory() - before) > 5 << 20 and time.monotonic() < deadline:
+            time.sleep(0.5)
+        assert kept <= 5 << 20
+        trio.run(access.add_account, ours)
+
+
+@pytest.mark.slow
+def test_memory_comes_back_after_cut_changed_and_replayed_bytes(tmp_path):
+    """To within 5 MiB, in a secured broker's own process, which serves a good client afterwards."""
+    ours = peers.start_ours(tmp_path, "--secure")
+    with ExitStack() as running:
+        running.callback(ours.stop)
+        access, before, rng = Access(ours), ours.memory(), random.Random(1)
+        hello, frame = hello_of(access.tls), encode(Signer(USER, Secret(SECRET))(Command(310)))
+        cut = [hello[:size] for size in range(1, len(hello))]
+        changed = [
+            mutate(rng, data, [hello, frame]) for data in (hello, frame) for _ in range(1_000)
+        ]
+        for data in (*cut, *changed, *[frame] * 200):
+            with socket.create_connection(split_address(ours.broker)) as stranger:
+                stranger.sendall(data)
+            time.sleep(0.002)  # so that they stay below the limit of one address
         deadline = time.monotonic() + 3 * RELOAD_S
         while (kept := ours.memory() - before) > 5 << 20 and time.monotonic() < deadline:
             time.sleep(0.5)
