@@ -85,7 +85,8 @@ def test_one_run_at_a_time_and_a_killed_one_leaves_no_lock(grown: Growth, small:
 def test_it_is_refused_while_a_delay_is_pending(grown: Growth, small: Small) -> None:
     """Everything read, and messages that come due later: they would be lost."""
     read_unread(small)
-    small.program("produce", TOPIC, "--delay", "1m", text="".join(f"due {n}\n" for n in range(8)))
+    # On a busy machine the playbook takes over a minute until it looks.
+    small.program("produce", TOPIC, "--delay", "3m", text="".join(f"due {n}\n" for n in range(8)))
     abandon = [each["topic"] for each in small.holdings("broker-b")["unowned"]]
     waits = {"pair": "broker-b", "decommission_abandon": abandon, "decommission_timeout": 5}
     early = small.play("decommission", good=False, **waits)
