@@ -57,6 +57,7 @@ from broker_trio.model.topic import DataVersion
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.entry import Entry
 from broker_trio.store.queues.units import UNIT_BYTES, Unit, decode_unit
+from broker_trio.store.replica import ReplicaLog
 from broker_trio.store.store import Draft, Store
 from broker_trio.wire.files.tables import (
     decode_delay_offsets_file,
@@ -272,7 +273,7 @@ class Schedule:
         self._settle()
         self.file.touch()
 
-    async def rewind(self, physical_end: int) -> None:
+    async def rewind(self, replica_log: ReplicaLog, physical_end: int) -> None:
         """On a slave, forget the deliveries behind the offset up to which its master agrees.
 
         Call this before the log is cut there. Raises `OSError` for a full disk, and `StoreFailed`.
@@ -281,14 +282,14 @@ class Schedule:
         tail = (physical_end, self._store.log.max_offset)
         # A cut that fails is tried again, and its tail must not be counted twice.
         if tail[0] < tail[1] and tail != self._rewound and any(self._durable.values()):
-            await self._rewind_over(*tail)
+            await self._rewind_over(replica_log, *tail)
             self._rewound = tail
         self._positions = dict(self._durable)
         if tail == self._rewound:
             await self.file.persist_if_dirty()
 
-    async def _rewind_over(self, begin: int, end: int) -> None:
-        replica_log, lost = self._store.replica(), Counter[int]()
+    async def _rewind_over(self, replica_log: ReplicaLog, begin: int, end: int) -> None:
+        lost = Counter[int]()
         scan = await replica_log.scan_from(
             begin, lambda entries: lost.update(map(_level_delivered, entries))
         )

@@ -313,7 +313,7 @@ async def cut_and_promote(broker, end, attempts=1):
     schedule = broker.parts.schedule
     schedule.set_active(active=False)
     for _ in range(attempts):
-        await schedule.rewind(end)
+        await schedule.rewind(broker.store.replica(), end)
     saved = broker.disk.read(PATH)
     await broker.store.replica().cut(end)
     schedule.set_active(active=True)
@@ -353,7 +353,7 @@ async def test_offsets_of_an_earlier_master_do_not_apply_to_the_log_of_the_next(
         broker.put("T", 0, b"waits", level=1)
         end = broker.store.log.max_offset
         schedule.adopt({1: 1}, end + 1)
-        await schedule.rewind(end)
+        await schedule.rewind(broker.store.replica(), end)
         broker.put("T", 1, b"other")
         await trio.sleep(10)
         schedule.set_active(active=True)

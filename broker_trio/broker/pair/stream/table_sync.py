@@ -35,6 +35,7 @@ from broker_trio.model.pair import NO_EPOCH, Epoch
 from broker_trio.model.topic import DataVersion, TopicConfig
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.queues.queues import ConsumeQueues
+from broker_trio.store.replica import ReplicaLog
 from broker_trio.wire.replication import FRAME_BYTES_MAX, Metadata, encode
 
 PART_ENTRIES: Final = 500
@@ -60,7 +61,7 @@ class Delays(Protocol):
 
     def adopt(self, positions: dict[int, int], physical_end: int) -> None: ...
 
-    async def rewind(self, physical_end: int) -> None: ...
+    async def rewind(self, replica_log: ReplicaLog, physical_end: int) -> None: ...
 
 
 class SyncedLog(Protocol):
