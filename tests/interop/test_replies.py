@@ -1,7 +1,7 @@
 """Request and reply between the Java, Go and Python clients, at our broker and at Apache's."""
 
 import subprocess
-import time
+import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -39,11 +39,15 @@ def go(cluster: Cluster, _driver: Driver, topic: str) -> Iterator[None]:
 
 @contextmanager
 def python(cluster: Cluster, _driver: Driver, topic: str) -> Iterator[None]:
+    is_over, busy = threading.Event(), threading.Lock()
+
     def serve() -> None:
         for request in requests:
-            with requests.handling(request):
+            with busy, requests.handling(request):
+                # Go's requester may register very late, or end before it confirms its reply.
                 while not mq.reply(request, b"python:" + request.body):
-                    time.sleep(0.5)  # on a busy machine Go's requester registers very late
+                    if is_over.wait(0.5):
+                        break
 
     with (
         ThreadPoolExecutor() as threads,
@@ -52,6 +56,9 @@ def python(cluster: Cluster, _driver: Driver, topic: str) -> Iterator[None]:
     ):
         serving = threads.submit(serve)
         yield
+        is_over.set()
+        with busy:
+            pass  # the last request is settled before the client closes
     serving.result()
 
 

@@ -43,9 +43,15 @@ async def test_cold_reads_block_only_a_thread(disk: RealDisk, tmp_path: Path) ->
     data = os.urandom(1 << 20)
     file.write_at(0, data)
     assert file.read_at_nowait(0, 1 << 20) == data
-    drop_from_cache(tmp_path / "log")
+
+    def read_dropped() -> None:
+        # The kernel may keep the pages, or read them ahead before the call looks at them.
+        for _ in range(20):
+            drop_from_cache(tmp_path / "log")
+            file.read_at_nowait(0, 1 << 20)
+
     with pytest.raises(trio.WouldBlock):
-        file.read_at_nowait(0, 1 << 20)
+        read_dropped()
     assert await file.read_at(0, 1 << 20) == data
     assert file.read_at_nowait(0, 1 << 20) == data
 
