@@ -4,7 +4,7 @@ import random
 import socket
 import sys
 import time
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 
 import pytest
 import trio
@@ -138,20 +138,17 @@ async def test_they_leave_no_cycle(tmp_path):
             await port.leave()
 
 
-@pytest.mark.slow
-def test_memory_comes_back_after_a_thousand_half_handshakes(tmp_path):
-    """To within 5 MiB, in a secured broker's own process, which serves a good client afterwards."""
-    raise_open_files()
-    ours = peers.start_ours(tmp_path, "--secure")
+@contextmanager
+def memory_comes_back(folder):
+    """To within 5 MiB, in a secured broker's own process, which serves a good client afterwards.
+
+    Yields the broker's address and a ClientHello.
+    """
+    ours = peers.start_ours(folder, "--secure")
     with ExitStack() as running:
         running.callback(ours.stop)
         access, before = Access(ours), ours.memory()
-        hello = hello_of(access.tls)
-        with ExitStack() as strangers:
-            for _ in range(1_000):
-                one = strangers.enter_context(socket.create_connection(split_address(ours.broker)))
-                one.sendall(hello)
-                assert one.recv(1)
+        yield split_address(ours.broker), hello_of(access.tls)
         deadline = time.monotonic() + 3 * RELOAD_S
         while (kept := ours.memory() - before) > 5 << 20 and time.monotonic() < deadline:
             time.sleep(0.5)
@@ -160,23 +157,24 @@ def test_memory_comes_back_after_a_thousand_half_handshakes(tmp_path):
 
 
 @pytest.mark.slow
+def test_memory_comes_back_after_a_thousand_half_handshakes(tmp_path):
+    raise_open_files()
+    with memory_comes_back(tmp_path) as (address, hello), ExitStack() as strangers:
+        for _ in range(1_000):
+            one = strangers.enter_context(socket.create_connection(address))
+            one.sendall(hello)
+            assert one.recv(1)
+
+
+@pytest.mark.slow
 def test_memory_comes_back_after_cut_changed_and_replayed_bytes(tmp_path):
-    """To within 5 MiB, in a secured broker's own process, which serves a good client afterwards."""
-    ours = peers.start_ours(tmp_path, "--secure")
-    with ExitStack() as running:
-        running.callback(ours.stop)
-        access, before, rng = Access(ours), ours.memory(), random.Random(1)
-        hello, frame = hello_of(access.tls), encode(Signer(USER, Secret(SECRET))(Command(310)))
+    rng, frame = random.Random(1), encode(Signer(USER, Secret(SECRET))(Command(310)))
+    with memory_comes_back(tmp_path) as (address, hello):
         cut = [hello[:size] for size in range(1, len(hello))]
         changed = [
             mutate(rng, data, [hello, frame]) for data in (hello, frame) for _ in range(1_000)
         ]
         for data in (*cut, *changed, *[frame] * 200):
-            with socket.create_connection(split_address(ours.broker)) as stranger:
+            with socket.create_connection(address) as stranger:
                 stranger.sendall(data)
             time.sleep(0.002)  # so that they stay below the limit of one address
-        deadline = time.monotonic() + 3 * RELOAD_S
-        while (kept := ours.memory() - before) > 5 << 20 and time.monotonic() < deadline:
-            time.sleep(0.5)
-        assert kept <= 5 << 20
-        trio.run(access.add_account, ours)
