@@ -104,7 +104,7 @@ class ClassicSlave:
         self._news, self._heard = trio.Event(), trio.Event()
         self._began = 0  # the offset at which the comparison began
         self._next = 0  # the offset that the next byte of the stream must have
-        self._splitter: Splitter | None = None  # None while own bytes are compared
+        self._splitter: Splitter | None = None  # None until a session has compared own bytes
         self.watch = MasterWatch()
         self.on_source: list[Callable[[], None]] = []  # called after attaching to the master
 
@@ -190,7 +190,7 @@ class ClassicSlave:
 
     async def _follow(self, stream: trio.abc.Stream, found: Beginning) -> None:
         self._heard = trio.Event()
-        self._splitter, self._began, self._next = None, found.at, found.at
+        self._began = self._next = found.at
         self.watch.sessions += 1
         # The master may have lost deliveries that it had told of.
         await self._all.delays.rewind(self._replica_log, self._store.log.max_offset)
