@@ -142,7 +142,8 @@ def differences(present: Account, wanted: Account) -> list[str]:
         names = ("secret", "old_secret")
         found += [name for name in names if getattr(present, name) != getattr(wanted, name)]
     found += [entry_text(one) for one in wanted.entries if one not in present.entries]
-    gone = [one for one in present.entries if not any(_widens(new, one) for new in wanted.entries)]
+    changed = [one for one in present.entries if one not in wanted.entries]
+    gone = [one for one in changed if not any(_widens(new, one) for new in wanted.entries)]
     return found + [f"no longer {entry_text(one)}" for one in gone]
 
 
