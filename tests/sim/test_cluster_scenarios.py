@@ -76,6 +76,12 @@ def test_promises_hold(name: str, seed: int) -> None:
     assert verdict.stored >= verdict.acked or name in MAY_LOSE
 
 
+def test_a_disk_without_a_free_byte_keeps_its_oldest_segment() -> None:
+    """pair_full, seed 14: retention deleted for space, and the checker missed those messages."""
+    verdict = run("pair_full", 14).value
+    assert verdict.stored >= verdict.acked > 0
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", SOAK)
 @pytest.mark.parametrize("name", SCENARIOS)

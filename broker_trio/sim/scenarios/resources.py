@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 import trio
 
+from broker_trio.broker.app import BrokerApp
 from broker_trio.model.codes import ResponseCode
 from broker_trio.runtime.seams import Entropy
 from broker_trio.sim.checkers.store_files import DERIVED
@@ -33,20 +34,34 @@ BROKER: Final = "b0"
 
 ENDLESS: Final = 1_000_000
 ROUND_FSYNCS: Final = 3  # of the flusher: two segments and their folder
-NEVER_DELETES: Final = {
+USES_ALL_SPACE: Final = {
     "disk_used_ratio_delete": 0.999_999_7,
     "disk_used_ratio_force": 0.999_999_8,
     "disk_used_ratio_refuse": 0.999_999_9,
     "retention_interval_ms": 1_000,
 }
-"""With these the broker deletes nothing for space, and its commit log meets the full disk."""
+"""With these the broker refuses no send for space until its commit log meets the full disk."""
+
+
+def never_deleting(plant: Plant) -> Plant:
+    """Adds a hold on the whole log, because a disk without a free byte is above every ratio.
+
+    The broker would be right to delete its oldest segment then, but the checkers want all messages.
+    """
+
+    def held(app: BrokerApp) -> None:
+        assert app.parts is not None
+        app.parts.store.retention.holds.append(lambda: 0)
+        plant(app)
+
+    return held
 
 
 async def disk_full(world: World, *, plant: Plant = sound) -> PassedRun:
     """Every write may meet ENOSPC; in half of the runs the broker is killed meanwhile."""
     rng = world.rng("faults")
     sync = rng.random() < 0.5
-    store = msgspec.structs.replace(SYNC if sync else SMALL, **NEVER_DELETES)
+    store = msgspec.structs.replace(SYNC if sync else SMALL, **USES_ALL_SPACE)
     cluster, producers, consumers = await _traffic(world, store, plant)
     await trio.sleep(rng.uniform(0.2, 1.0))
     disk = cluster.node(BROKER).disk
@@ -61,7 +76,7 @@ async def queues_full(world: World, *, plant: Plant = sound) -> PassedRun:
     """Only derived files or marks meet ENOSPC; in half of the runs the broker is killed."""
     rng = world.rng("faults")
     sync = rng.random() < 0.5
-    store = msgspec.structs.replace(SYNC if sync else SMALL, **NEVER_DELETES)
+    store = msgspec.structs.replace(SYNC if sync else SMALL, **USES_ALL_SPACE)
     cluster, producers, consumers = await _traffic(world, store, plant)
     await trio.sleep(rng.uniform(0.2, 1.0))
     disk = cluster.node(BROKER).disk
@@ -75,7 +90,7 @@ async def _traffic(
     world: World, store: StoreConfig, plant: Plant
 ) -> tuple[SimCluster, list[SimProducer], list[SimConsumer]]:
     """One broker with two busy producers and a consumer."""
-    cluster = SimCluster(world, store=store, plant=plant)
+    cluster = SimCluster(world, store=store, plant=never_deleting(plant))
     producers = [SimProducer(cluster, f"p{number}", TOPIC, pause_s=0.02) for number in range(2)]
     consumers = [SimConsumer(cluster, "c0", (TOPIC,))]
     await cluster.start()

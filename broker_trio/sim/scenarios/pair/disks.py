@@ -19,7 +19,7 @@ from broker_trio.sim.cluster.pair import mode_of
 from broker_trio.sim.device import CAPACITY_BYTES
 from broker_trio.sim.scenarios.crashes import FAILING
 from broker_trio.sim.scenarios.pair.run import PairRun, chance, trouble
-from broker_trio.sim.scenarios.resources import NEVER_DELETES
+from broker_trio.sim.scenarios.resources import USES_ALL_SPACE, never_deleting
 from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 from broker_trio.store.config import KIB
@@ -54,8 +54,8 @@ async def pair_eio(world: World, *, plant: Plant = sound) -> PassedRun:
 
 async def pair_full(world: World, *, plant: Plant = sound) -> PassedRun:
     """ENOSPC on master or slave: sends are refused, reads go on, and all works with space again."""
-    store = msgspec.structs.replace(mode_of(world).store, **NEVER_DELETES)
-    async with trouble(world, plant, store=store) as run:
+    store = msgspec.structs.replace(mode_of(world).store, **USES_ALL_SPACE)
+    async with trouble(world, never_deleting(plant), store=store) as run:
         pair, rng = run.pair, run.rng
         for _ in range(ROUNDS):
             name = run.master() if chance(rng, 0.5) else rng.choice(pair.broker_names)
