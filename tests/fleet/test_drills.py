@@ -57,7 +57,9 @@ def drilled(fleet: Fleet, name: str, *words: str, **more: object) -> dict[str, A
         pair="broker-a", confirm=CLUSTER, drill_keep=str(keep),
         drill_poweron_command=shlex.join(power), **more,
     )  # fmt: skip
-    (folder,) = set(keep.glob("*")) - before
+    fetched = set(keep.glob("*")) - before
+    assert fetched, play.output[-3000:]
+    (folder,) = fetched
     made = write_report(Path(folder))
     figure(f"drill {name}", **{key: made[key] for key in FIGURES}, reasons=made["reasons"])
     assert (made["verdict"], made["reasons"]) == ("pass", []), play.output[-3000:]

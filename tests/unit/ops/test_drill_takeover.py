@@ -161,7 +161,8 @@ async def test_tickets_about_the_past_refuse_no_drill(monkeypatch: pytest.Monkey
     """Other tickets do."""
 
     async def firing(*_: str) -> dict[str, str]:
-        return dict.fromkeys(("PairTookOver", "PairWentOnAlone", "ClockSkew"), "ticket")
+        raised = ("PairTookOver", "PairWentOnAlone", "DivergentTailCut")
+        return dict.fromkeys((*raised, "ClockSkew"), "ticket")
 
     monkeypatch.setattr(preconditions, "firing", firing)
     assert await preconditions.alerts_of("prometheus", "c1") == ["ClockSkew"]

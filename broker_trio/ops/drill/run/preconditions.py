@@ -32,7 +32,9 @@ from broker_trio.runtime.clock import RealClock
 TOPIC: Final = "broker-trio-drill"
 OF_THE_ROLE: Final = frozenset({"brokerId", "brokerRole"})
 """Each failover swaps these settings, so the fingerprint of a configuration leaves them out."""
-OWN: Final = frozenset({"DrillProofOld", "Watchdog", "PairTookOver", "PairWentOnAlone"})
+OWN: Final = frozenset(
+    {"DrillProofOld", "Watchdog", "PairTookOver", "PairWentOnAlone", "DivergentTailCut"}
+)
 """These alerts do not prevent a drill: they always fire, or tell of the past."""
 
 
