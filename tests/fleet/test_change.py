@@ -113,6 +113,8 @@ def test_what_only_the_old_master_had_is_counted_and_saved(whole: Fleet) -> None
     lab, old = whole.lab, whole.master()
     (other,) = MEMBERS.keys() - {old}
     faults = Faults(lab)
+    # The play names all tails of a member, also those that an earlier test has left by chance.
+    earlier = lab.execute(old, "find", "/var/lib/broker-trio", "-path", "*/divergent/*").stdout
     with whole.load("tail") as ledger:
         faults.cut(old, other)
         wait_until(lambda: ahead(whole, old) > 0, "what only the master has", 60)
@@ -123,12 +125,13 @@ def test_what_only_the_old_master_had_is_counted_and_saved(whole: Fleet) -> None
     assert report["lost"]["count"] == report["duplicated"]["count"] == 0, report["reasons"]
     lab.power_on(old)
     rejoin = whole.play("rejoin", pair="broker-a")
-    found = re.search(
-        r"(\d+) messages that only this member had .*?saved in ([^\s\",]+)", rejoin.output
+    told = re.findall(
+        r'[1-9]\d* messages that only this member had .*?saved in ([^"\n]+)', rejoin.output
     )
-    assert found is not None, rejoin.output[-2000:]
-    assert int(found[1]) >= 1
-    assert TOPIC in lab.execute(old, "grep", "-ao", TOPIC, found[2]).stdout
+    named = {path for paths in told for path in paths.split(", ") if f"/{MEMBERS[old]}/" in path}
+    new = named - set(earlier.split())
+    assert new, rejoin.output[-2000:]
+    assert TOPIC in lab.execute(old, "grep", "-aho", TOPIC, *new).stdout
     whole.wait_until_whole()
 
 
