@@ -23,7 +23,7 @@ def build(name: str, digest: int, folder: str) -> Path:
     """Compile for Python's stable ABI. Equal sources give equal bytes, wherever they lie."""
     sources = sorted(path.name for path in HERE.glob("*.c"))
     flags = ["-O3", "-g0", "-fwrapv", "-fvisibility=hidden", "-fstack-protector-strong"]
-    flags.append(f"-DSOURCES={digest}")
+    flags += ["-fno-plt", f"-DSOURCES={digest}"]
     extension = Extension(name, sources, extra_compile_args=flags, py_limited_api=True)
     # Python's own command may add a search path for libraries, which must not reach other hosts.
     os.environ.setdefault("LDSHARED", f"{os.environ.get('CC', 'cc')} -shared")

@@ -158,6 +158,10 @@ static inline PyObject *blank_tuple(PyObject *type, Size count) {
     return PyType_GenericAlloc((PyTypeObject *)type, count);
 }
 
+/* checksums.c: the CRC-32 of a body as a record holds it. `crc32` is that of Python's zlib. */
+void make_crc_tables(void);
+Number body_crc(PyObject *crc32, Span body);
+
 /* The names of the attributes that the module uses. */
 enum { A_BUFFER, A_MAX_OFFSET, A_PHYSICAL_END, A_VALUES, A_CHANGED, A_PATTERN, A_PADS, ATTRIBUTES };
 extern PyObject *attributes[ATTRIBUTES];

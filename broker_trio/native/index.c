@@ -3,11 +3,12 @@
 #include "common.h"
 
 enum { ROLLBACK = 0xC, CHUNK = 1 << 14, SLOT_BYTES = 4, CHANGE_BYTES = 8, ITEM_BYTES = 20 };
+enum { ROW_BYTES = 20, ROWS_AT_ONCE = 256 };
 
 /* The hash of `topic#`, a prefix and a key. Texts beyond ASCII go to the Python function. */
-static PyObject *hash_of(PyObject *topic_key_hash, PyObject *topic, Span prefix, Span key) {
+static Number hash_of(PyObject *topic_key_hash, PyObject *topic, Span prefix, Span key) {
     Span texts[] = {{0}, TEXT("#"), prefix, key};
-    if (!(texts->at = (const uint8_t *)PyUnicode_AsUTF8AndSize(topic, &texts->size))) return NULL;
+    if (!(texts->at = (const uint8_t *)PyUnicode_AsUTF8AndSize(topic, &texts->size))) return 0;
     uint32_t hash = 0, bits = 0;
     for (Span *text = texts; text < texts + 4; text++)
         for (const uint8_t *at = text->at, *end = at + text->size; at < end;)
@@ -19,29 +20,43 @@ static PyObject *hash_of(PyObject *topic_key_hash, PyObject *topic, Span prefix,
                 hash = hash * 923521 + at[0] * 29791 + at[1] * 961 + at[2] * 31 + at[3];
                 at += 4;
             }
-    if (bits < 128) return PyLong_FromLong((hash >> 31 ? -hash : hash) & INT32_MAX);
+    if (bits < 128) return (hash >> 31 ? -hash : hash) & INT32_MAX;
     uint8_t *to;
     Owned whole = blank(prefix.size + key.size, &to);
-    if (!whole) return NULL;
+    if (!whole) return 0;
     copy(copy(to, prefix), key);
-    return PyObject_CallFunctionObjArgs(topic_key_hash, topic, whole, NULL);
+    Owned number = PyObject_CallFunctionObjArgs(topic_key_hash, topic, whole, NULL);
+    return number_of(number);
 }
 
-static bool add_row(PyObject **columns, PyObject *function, PyObject *entry, Span prefix, Span key) {
-    if (!key.size) return true;
-    PyObject *hash = hash_of(function, PyTuple_GetItem(entry, TOPIC), prefix, key);
-    return append(columns[0], hash) && !PyList_Append(columns[1], PyTuple_GetItem(entry, POSITION))
-        && !PyList_Append(columns[2], PyTuple_GetItem(entry, STORED_MS));
+/* Rows that are being written to memory which grows. */
+typedef struct {
+    uint8_t *at;
+    Size size, room;
+} Rows;
+
+static void free_rows(Rows *rows) { PyMem_Free(rows->at); }
+
+static void add_row(Rows *rows, PyObject *function, PyObject *entry, Span prefix, Span key) {
+    if (!key.size || PyErr_Occurred()) return;
+    if (rows->size == rows->room) {
+        Size room = 2 * rows->room + ROWS_AT_ONCE * ROW_BYTES;
+        uint8_t *larger = PyMem_Realloc(rows->at, room);
+        if (!larger) return (void)PyErr_NoMemory();
+        *rows = (Rows){larger, rows->size, room};
+    }
+    Number hash = hash_of(function, PyTuple_GetItem(entry, TOPIC), prefix, key);
+    uint8_t *to = put(rows->at + rows->size, 4, hash);
+    put(put(to, 8, number_at(entry, POSITION)), 8, number_at(entry, STORED_MS));
+    rows->size += ROW_BYTES;
 }
 
 FUNCTION(rows_of) {
-    PyObject *type, *hash, *sequence;
-    if (!PyArg_ParseTuple(args, "OOO", &type, &hash, &sequence)) return NULL;
+    PyObject *hash, *sequence;
+    if (!PyArg_ParseTuple(args, "OO", &hash, &sequence)) return NULL;
     Owned entries = PySequence_Tuple(sequence);
-    Owned rows = Py_BuildValue("[][][]");
-    if (!entries || !rows) return NULL;
-    PyObject *columns[3];
-    for (Size k = 0; k < 3; k++) columns[k] = PyTuple_GetItem(rows, k);
+    if (!entries) return NULL;
+    __attribute__((cleanup(free_rows))) Rows rows = {0};
     for (Size n = 0, count = PyTuple_Size(entries); n < count; n++) {
         PyObject *entry = PyTuple_GetItem(entries, n);
         Span rest = span_at(entry, PROPERTIES), unique = TEXT(""), keys = unique, tags = unique;
@@ -54,12 +69,11 @@ FUNCTION(rows_of) {
             note_value(pair, TEXT("KEYS"), &keys);
             note_value(pair, TEXT("TAGS"), &tags);
         }
-        if (!add_row(columns, hash, entry, TEXT(""), unique)) return NULL;
-        while (keys.size)
-            if (!add_row(columns, hash, entry, TEXT(""), split(&keys, ' '))) return NULL;
-        if (!add_row(columns, hash, entry, TEXT("T#"), tags)) return NULL;
+        add_row(&rows, hash, entry, TEXT(""), unique);
+        while (keys.size) add_row(&rows, hash, entry, TEXT(""), split(&keys, ' '));
+        add_row(&rows, hash, entry, TEXT("T#"), tags);
     }
-    return named_tuple(type, Py_NewRef(rows));
+    return PyErr_Occurred() ? NULL : bytes_of((Span){rows.at, rows.size});
 }
 
 /* The chunk of slots that the last row used. Keys of one producer mostly have neighbouring slots. */
@@ -88,21 +102,20 @@ static bool open_chunk(PyObject *type, PyObject *chunks, Number number, Chunk *o
 }
 
 FUNCTION(link_rows) {
-    PyObject *type, *chunks, *hashes, *positions, *times;
+    PyObject *type, *chunks;
+    Span rows;
     Number slots, begin_ms;
     int number;
-    if (!PyArg_ParseTuple(args, "OO!L(O!OO)iL", &type, &PyList_Type, &chunks, &slots, &PyList_Type,
-                          &hashes, &positions, &times, &number, &begin_ms))
+    if (!PyArg_ParseTuple(args, "OO!Ly#iL", &type, &PyList_Type, &chunks, &slots, &rows.at,
+                          &rows.size, &number, &begin_ms))
         return NULL;
-    Size count = PyList_Size(hashes), begun = 0;
+    Size count = rows.size / ROW_BYTES, begun = 0;
     uint8_t *to;
     Owned items = blank(count * ITEM_BYTES, &to);
     __attribute__((cleanup(close_chunk))) Chunk chunk = {.number = -1};
-    for (Size n = 0; items && n < count; n++) {
-        Number hash = number_of(PyList_GetItem(hashes, n));
-        Number position = number_of(PyList_GetItem(positions, n));
-        Number stored_ms = number_of(PyList_GetItem(times, n));
-        if (PyErr_Occurred() || hash < 0 || slots <= 0) return misuse("no slot for a hash");
+    for (const uint8_t *row = rows.at; items && count--; row += ROW_BYTES) {
+        Number hash = (int32_t)get(row, 4), position = get(row + 4, 8), stored_ms = get(row + 12, 8);
+        if (hash < 0 || slots <= 0) return misuse("no slot for a hash");
         Number seconds = begin_ms <= 0 || stored_ms <= begin_ms ? 0 : (stored_ms - begin_ms) / 1000;
         Number slot = hash % slots;
         if (slot / CHUNK != chunk.number && !open_chunk(type, chunks, slot / CHUNK, &chunk))

@@ -12,6 +12,7 @@ PyMODINIT_FUNC PyInit__broker_trio_native(void) {
         "buffer", "max_offset", "physical_end", "values", "changed", "pattern", "pads"};
     for (int n = 0; n < ATTRIBUTES; n++)
         if (!(attributes[n] = PyUnicode_InternFromString(names[n]))) return NULL;
+    make_crc_tables();
     PyMethodDef *files[] = {
         header_functions, send_functions, record_functions, index_functions, pull_functions,
         client_functions, signature_functions, NULL};

@@ -189,8 +189,7 @@ static bool is_intact(PyObject *crc32, const uint8_t *head, Parts parts) {
     Size sealed_at = parts.properties.size - 20;
     if (sealed_at >= 0 && begins(part(parts.properties, sealed_at, 20), TEXT("__CRC32#")))
         return false;
-    Owned checksum = call_with(crc32, parts.body);
-    return checksum && (number_of(checksum) & INT32_MAX) == (Number)get(head + 8, 4);
+    return body_crc(crc32, parts.body) == (Number)get(head + 8, 4) && !PyErr_Occurred();
 }
 
 FUNCTION(read_record) {
@@ -220,15 +219,17 @@ FUNCTION(read_record) {
 }
 
 FUNCTION(all_good) {
-    PyObject *plainly, *crc32, *records;
-    Span units, topic;
+    PyObject *plainly, *crc32;
+    Span rest, units, topic;
     Number queue_id, offset;
-    if (!PyArg_ParseTuple(args, "OOO!y#s#LL", &plainly, &crc32, &PyList_Type, &records, &units.at,
+    if (!PyArg_ParseTuple(args, "OOy#y#s#LL", &plainly, &crc32, &rest.at, &rest.size, &units.at,
                           &units.size, &topic.at, &topic.size, &queue_id, &offset))
         return NULL;
     bool is_good = true;
     for (Size n = 0; is_good && n < units.size / UNIT_BYTES; n++) {
-        Span record = span_of(PyList_GetItem(records, n));
+        Size size = (int32_t)get(units.at + n * UNIT_BYTES + 8, 4);
+        Span record = part(rest, 0, 0 < size && size <= rest.size ? size : 0);
+        rest = part(rest, record.size, rest.size - record.size);
         Parts parts;
         is_good = locate(record, &parts) && (Size)get(record.at, 4) == record.size
             && (int32_t)get(record.at + 12, 4) == queue_id

@@ -74,10 +74,9 @@ FUNCTION(run_records) {
         Size size = empty_size + body.size + text.size;
         if (PyErr_Occurred() || text.size > INT16_MAX || largest > INT32_MAX)
             return misuse("too large for a record");
-        Owned checksum = PyObject_CallFunctionObjArgs(crc32, PyTuple_GetItem(bodies, n), NULL);
         to = put(to, 4, size);
         to = put(to, 4, name.size <= NAME_V1_MAX ? MAGIC_V1 : MAGIC_V2);
-        to = put(to, 4, number_of(checksum) & 0x7FFFFFFF);
+        to = put(to, 4, body_crc(crc32, body));
         to = put(to, 4, number_at(queue_ids, n));
         to = put(to, 4, number_at(flags, n));
         to = put(to, 8, number_at(offsets, n));

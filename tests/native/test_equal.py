@@ -2,10 +2,12 @@
 
 import hmac
 import os
+import random
 import re
 import struct
 from base64 import b64encode
 from importlib import import_module
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -19,7 +21,7 @@ from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
 from broker_trio.model.sql.matching import matcher, verdict_of
 from broker_trio.store.entry import Entry, run_entries
 from broker_trio.store.index.file import link_rows
-from broker_trio.store.index.rows import Rows, rows_of
+from broker_trio.store.index.rows import ROW, rows_of
 from broker_trio.store.index.slots import CHANGE, CHUNK, patched
 from broker_trio.store.log.verify import all_good
 from broker_trio.store.log.window import (
@@ -282,7 +284,7 @@ def test_index_rows(rows):
 def test_index_items(rows, slots, begin_ms):
     def linked(link):
         chunks = [None] * 3
-        items = link(chunks, slots, Rows(*map(list, zip(*rows, strict=True))), 5, begin_ms)
+        items = link(chunks, slots, b"".join(ROW.pack(*row) for row in rows), 5, begin_ms)
         return items, [one and (one.values, one.changed) for one in chunks]
 
     assert linked(link_rows) == linked(native.REFERENCES[link_rows])
@@ -331,11 +333,27 @@ def test_damaged_records(sys_flag, is_sealed):
     parts = (
         seal(record_parts(*head, with_crc_property(raw))) if is_sealed else record_parts(*head, raw)
     )
-    place = (UNIT.pack(3, 0, 0), "T", 1, 2)
-    assert {same(all_good, [data], *place) for data in damaged(b"".join(parts))} == {True, False}
+    verdicts = {
+        same(all_good, data, UNIT.pack(3, len(data), 0), "T", 1, 2)
+        for data in damaged(b"".join(parts))
+    }
+    assert verdicts == {True, False}
     for verify in (True, False):
         found = [same(read_record, b"x" + data, 1, 3, verify) for data in damaged(b"".join(parts))]
         assert {type(one).__name__ for one in found} == {"RecordInfo", "Damage"}
+
+
+@pytest.mark.parametrize("size", [*range(18), 511, 512, 513, 6_000])
+def test_checksums_of_short_and_long_bodies(size):
+    bodies, (born, store) = [random.Random(n).randbytes(size) for n in range(40)], hosts(0)
+    zeros = [0] * len(bodies)
+    run = MessageRun("T", zeros, zeros, 0, zeros, born, bodies, [b"x" * 30] * len(bodies), zeros)
+    records, bounds = same(run_records, run, range(len(bodies)), 0, 0, store)
+    units = b"".join(UNIT.pack(begin, end - begin, 0) for begin, end in pairwise(bounds))
+    assert same(all_good, records, units, "T", 0, 0)
+    damaged_last = bytearray(records)
+    damaged_last[bounds[-2] + 88] ^= 1
+    assert not same(all_good, bytes(damaged_last), units, "T", 0, 0)
 
 
 @given(PROPERTIES, NAME.filter(bool))

@@ -24,7 +24,7 @@ import trio
 
 from broker_trio.native import compiled
 from broker_trio.runtime.seams import File
-from broker_trio.store.index.rows import Rows
+from broker_trio.store.index.rows import ROW, ROW_BYTES
 from broker_trio.store.index.slots import (
     CHANGE,
     CHUNK,
@@ -78,10 +78,10 @@ def seconds_between(begin_ms: int, stored_ms: int) -> int:
 
 @compiled(SlotChunk)
 def link_rows(
-    chunks: list[SlotChunk | None], slots: int, rows: Rows, number: int, begin_ms: int
+    chunks: list[SlotChunk | None], slots: int, rows: bytes, number: int, begin_ms: int
 ) -> tuple[bytes, int]:
     """Point slots at new items from `number` on; returns those, and the count of new buckets."""
-    hashes, positions, times = rows
+    hashes, positions, times = zip(*ROW.iter_unpack(rows), strict=True)
     previous = [set_slot(chunks, key_hash % slots, n) for n, key_hash in enumerate(hashes, number)]
     seconds = {stored_ms: seconds_between(begin_ms, stored_ms) for stored_ms in set(times)}
     items = map(ITEM.pack, hashes, positions, map(seconds.get, times), previous)
@@ -166,24 +166,24 @@ class IndexFile:
 
     # -- putting ----------------------------------------------------------------------------------
 
-    def put(self, rows: Rows) -> None:
-        """Add at most `room` keys, in log order. Raises `OSError`, and nothing changed then.
+    def put(self, rows: bytes) -> None:
+        """Add at most `room` packed rows, in log order. Raises `OSError`, and nothing changed then.
 
         The items go to the page cache with one write.
         """
-        hashes, positions, times = rows
-        assert 0 < len(hashes) <= self.room, "a full file"
-        self._reserve(self.header.item_count + len(hashes))
+        count = len(rows) // ROW_BYTES
+        assert 0 < count <= self.room, "a full file"
+        self._reserve(self.header.item_count + count)
         begin_ms, _, begin_physical, _, used, number = self.header
         if number == 1:
-            begin_physical, begin_ms = positions[0], times[0]
-        position = self._item_at(number)
+            _, begin_physical, begin_ms = ROW.unpack_from(rows)
+        _, end_physical, end_ms = ROW.unpack_from(rows, len(rows) - ROW_BYTES)
         assert self._chunks is not None, "the slots are not in memory"
         data, begun = link_rows(self._chunks, self._slots, rows, number, begin_ms)
-        used, number = used + begun, number + len(hashes)
-        self._files.open_to_write(self.path).write_at(position, data)
-        self.header = IndexHeader(begin_ms, times[-1], begin_physical, positions[-1], used, number)
-        self.changed_count += len(hashes)
+        self._files.open_to_write(self.path).write_at(self._item_at(number), data)
+        used, number = used + begun, number + count
+        self.header = IndexHeader(begin_ms, end_ms, begin_physical, end_physical, used, number)
+        self.changed_count += count
 
     def _reserve(self, number: int) -> None:
         if number > self._reserved:

@@ -1,7 +1,9 @@
 """Maintains the key index of a store, after messages are acknowledged, and queries it.
 
-    dispatched entries ─▶ pending ─▶ rows (key hash, offset, time) ─▶ the newest file ─▶ journal
-                          in memory    one for each key                page cache         durable
+    dispatched entries ─▶ pending rows (key hash, offset, time) ─▶ the newest file ─▶ journal
+                          one for each key, packed in memory        page cache         durable
+
+Rows are made at once, while their entries are in the processor's cache, and no entry is kept.
 
 When a file is full, the next key goes to a new file, even in the middle of a record. A file is
 named by the local wall time of its first record, yyyyMMddHHmmssSSS, so that a rebuilt index has the
@@ -15,7 +17,7 @@ Offsets:
 Records below `indexed_offset` are skipped when they are dispatched again. (Apache's broker compares
 with the offset of the last record, and indexes that one twice.)
 
-Limits: up to `PENDING_MAX` entries wait for `run`, with more `put_all` indexes them itself; `run`
+Limits: up to `PENDING_MAX` rows wait for `run`, with more `put_all` writes them itself; `run`
 flushes after `CHANGED_MAX` changed slots.
 """
 
@@ -36,19 +38,17 @@ from broker_trio.store.index.journal import INDEX_JOURNAL_PATH, IndexJournal, jo
 from broker_trio.store.index.key_hash import topic_key_hash
 from broker_trio.store.index.opening import IndexStart
 from broker_trio.store.index.query import OFFSET_MAX, KeyQuery, find
-from broker_trio.store.index.rows import Rows, rows_of
+from broker_trio.store.index.rows import ROW, ROW_BYTES, rows_of
 from broker_trio.store.open_files import OpenFiles
 
-PENDING_MAX: Final = 2_048  # entries, about a megabyte
-LINGER_S: Final = 0.05  # wait for more entries: many keys cost little more than one
-BATCH: Final = 256  # entries indexed before other tasks run
+PENDING_MAX: Final = 8_192  # rows
+LINGER_S: Final = 0.05  # wait for more rows: many keys cost little more than one
+BATCH: Final = 1_024  # rows written before other tasks run
 CHANGED_MAX: Final = 131_072  # slots; a journal of a megabyte
 OPEN_INDEX_FILES_MAX: Final = 16
 NO_SPACE_RETRY_S: Final = 1.0
 YEAR_10000_MS: Final = 253_402_300_800_000 - 86_400_000
 NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
-
-NO_ROWS: Final = Rows([], [], [])
 
 log = structlog.get_logger()
 
@@ -72,21 +72,23 @@ class Index:
         self._open = OpenFiles(disk, OPEN_INDEX_FILES_MAX)
         self._files: list[IndexFile] = []  # oldest first; puts go to the last one
         self._dropped: list[IndexFile] = []  # deleted after the next journal names them
-        self._pending: list[Entry] = []
-        self._rows = NO_ROWS  # of records that are no longer pending
+        self._pending = bytearray()  # the rows that are in no file yet
         self._start = IndexStart(disk, self._open, self._files, self._slots, self._items)
         self._wanted = trio.Event()
         self._flushing = trio.Lock()
         self._journal = IndexJournal()
-        self._accepted_offset = 0
-        self.indexed_offset = self.durable_offset = 0
+        self._accepted_offset = self.durable_offset = 0
         self.settled_ms = 0  # files that end at or before it are complete without the journal
         self.key_count = 0
 
     @property
     def behind_count(self) -> int:
-        """The number of entries that are dispatched and not indexed yet."""
-        return len(self._pending)
+        """The number of keys that are dispatched and not indexed yet."""
+        return len(self._pending) // ROW_BYTES
+
+    @property
+    def indexed_offset(self) -> int:
+        return int(ROW.unpack_from(self._pending)[1]) if self._pending else self._accepted_offset
 
     @property
     def file_count(self) -> int:
@@ -107,49 +109,37 @@ class Index:
     def put_all(self, entries: list[Entry]) -> None:
         """Add dispatched records, in log order; records that the index has already are skipped.
 
-        Raises `OSError` if too many wait and cannot be indexed; the entries stay pending.
+        Raises `OSError` if too many keys wait and cannot be indexed; they stay pending.
         """
-        if entries and entries[-1].physical_offset >= self._accepted_offset:
+        pending = self._pending
+        if entries and (last := entries[-1]).physical_offset >= self._accepted_offset:
             if entries[0].physical_offset < self._accepted_offset:
                 accepted = self._accepted_offset
                 entries = [entry for entry in entries if entry.physical_offset >= accepted]
-            last = entries[-1]
-            self._pending += entries
+            if not pending:
+                self._wanted.set()
+            pending += rows_of(entries)
             self._accepted_offset = last.physical_offset + last.size
-            self._wanted.set()
-        while len(self._pending) > PENDING_MAX:
-            self._drain(BATCH)
+        while len(pending) > PENDING_MAX * ROW_BYTES:
+            self._drain()
 
     def catch_up(self) -> None:
-        """Index all pending entries. Raises `OSError`; the rest stays pending then."""
-        while self._pending or self._rows.hashes:
-            self._drain(PENDING_MAX)
+        """Index all pending keys. Raises `OSError`; the rest stays pending then."""
+        while self._pending:
+            self._drain()
 
-    def _drain(self, count: int) -> None:
-        """Index up to `count` entries, after the rows that a full disk left."""
-        if self._rows.hashes:
-            self._put_rows()
-        batch = self._pending[:count]
-        if batch:
-            self._rows = rows_of(batch)
-            del self._pending[:count]
-            end = batch[-1].physical_offset + batch[-1].size
-        else:
-            end = self._accepted_offset
-        self._put_rows()
-        self.indexed_offset = end
-
-    def _put_rows(self) -> None:
-        while self._rows.hashes:
-            file = self._files[-1] if self._files else None
-            if file is None or file.is_full:
-                file = self._new_file(self._rows.times_ms[0])
-            part, rest = self._rows, NO_ROWS
-            if len(part.hashes) > file.room:
-                part, rest = part.cut(file.room)
-            file.put(part)
-            self.key_count += len(part.hashes)
-            self._rows = rest
+    def _drain(self) -> None:
+        """Move up to `BATCH` pending rows into the newest file, or into a new one."""
+        pending = self._pending
+        if not pending:
+            return
+        file = self._files[-1] if self._files else None
+        if file is None or file.is_full:
+            file = self._new_file(ROW.unpack_from(pending)[2])
+        rows = bytes(pending[: min(BATCH, file.room) * ROW_BYTES])
+        file.put(rows)
+        del pending[: len(rows)]
+        self.key_count += len(rows) // ROW_BYTES
 
     def _new_file(self, stored_ms: int) -> IndexFile:
         # After a cut the dropped files exist until the next journal, and new records come earlier.
@@ -161,14 +151,14 @@ class Index:
         return file
 
     async def run(self) -> None:
-        """Index pending entries in small steps, until cancelled. Raises `OSError`."""
+        """Index pending keys in small steps, until cancelled. Raises `OSError`."""
         while True:
-            if not self._pending and not self._rows.hashes:
+            if not self._pending:
                 self._wanted = trio.Event()
                 await self._wanted.wait()
                 await trio.sleep(LINGER_S)
             try:
-                self._drain(BATCH)
+                self._drain()
             except OSError as error:
                 if error.errno not in NO_SPACE:
                     raise
@@ -184,11 +174,11 @@ class Index:
 
         `settle`: also fsync the slots, so that the files are complete without the journal, for
         Apache's broker (`settled_ms`). After a cancellation, or if there is no space for pending
-        entries, the next flush begins again.
+        keys, the next flush begins again.
         """
         async with self._flushing:
-            for _ in range(len(self._pending) // BATCH):
-                self._drain(BATCH)
+            for _ in range(self.behind_count // BATCH):
+                self._drain()
                 await trio.lowlevel.checkpoint()
             self.catch_up()
             moved = self.indexed_offset != self._journal.physical_end
@@ -253,7 +243,7 @@ class Index:
         Blocks; raises `OSError`.
         """
         begin, self._journal = self._start.recover(clean=clean, marks_hold=marks_hold)
-        self.indexed_offset = self.durable_offset = self._accepted_offset = begin
+        self.durable_offset = self._accepted_offset = begin
         log.info("index.recovered", begin=begin, durable=durable, files=len(self._files))
         return begin
 
@@ -272,7 +262,6 @@ class Index:
             self._dropped.append(self._files.pop())
             if self._files:
                 self._files[-1].load_slots()
-        self.indexed_offset = min(self.indexed_offset, physical_end)
         self.durable_offset = min(self.durable_offset, physical_end)
         self._accepted_offset = min(self._accepted_offset, physical_end)
 

@@ -16,7 +16,8 @@ hash: 0.6 µs instead of 2.5. Timers and transactions also differ in later prope
 
 from collections.abc import Sequence
 from functools import lru_cache
-from typing import Final, NamedTuple, final
+from struct import Struct
+from typing import Final, final
 
 from broker_trio.model.hashes import TAGS_CACHED_MAX, TAGS_KEPT_MAX
 from broker_trio.native import compiled
@@ -31,24 +32,12 @@ from broker_trio.store.index.key_hash import (
 )
 from broker_trio.wire.records.properties import find_property
 
+ROW: Final = Struct(">iqq")  # key hash, physical offset and store time of the record
+ROW_BYTES: Final = 20
 ROLLBACK: Final = 0xC
 TAGS_KEY: Final = b"T#"  # prefix of TAGS as a key
 NO_TAGS: Final = -1  # no hash is negative
 _UNIQ_KEY: Final = b"UNIQ_KEY\x01"
-
-
-class Rows(NamedTuple):
-    """Columns of equal length with one entry for each key, in log order."""
-
-    hashes: list[int]
-    positions: list[int]  # physical offset of the record
-    times_ms: list[int]  # its store time
-
-    def cut(self, count: int) -> tuple["Rows", "Rows"]:
-        """The first `count` rows, and the rest."""
-        return Rows(*(column[:count] for column in self)), Rows(
-            *(column[count:] for column in self)
-        )
 
 
 @final
@@ -95,11 +84,11 @@ class Neighbour:
         )
 
 
-@compiled(Rows, topic_key_hash)
-def rows_of(entries: Sequence[Entry]) -> Rows:
-    """The rows of these records, in log order."""
-    rows = hashes, positions, times = Rows([], [], [])
-    known = Neighbour()
+@compiled(topic_key_hash)
+def rows_of(entries: Sequence[Entry]) -> bytes:
+    """The packed rows of these records, in log order."""
+    rows: list[bytes] = []
+    known, pack = Neighbour(), ROW.pack
     last, head, after, middle, end, shifted, tags_hash = "", b"", b"", 0, 0, 0, NO_TAGS
     for topic, _, _, position, _, _, stored_ms, sys_flag, properties in entries:
         tail = properties[middle:end]
@@ -113,13 +102,9 @@ def rows_of(entries: Sequence[Entry]) -> Rows:
             a, b, c, d, e, f, g, h = tail
             value = ((((((a * 31 + b) * 31 + c) * 31 + d) * 31 + e) * 31 + f) * 31 + g) * 31 + h
             value = (shifted + value) & 0xFFFFFFFF
-            hashes.append(value if value < MIN_INT else absolute(value))
-            positions.append(position)
-            times.append(stored_ms)
+            rows.append(pack(value if value < MIN_INT else absolute(value), position, stored_ms))
             if tags_hash != NO_TAGS:
-                hashes.append(tags_hash)
-                positions.append(position)
-                times.append(stored_ms)
+                rows.append(pack(tags_hash, position, stored_ms))
         elif sys_flag & ROLLBACK != ROLLBACK:
             keys = keys_of(properties)
             found = [topic_key_hash(topic, key) for key in keys]
@@ -127,14 +112,12 @@ def rows_of(entries: Sequence[Entry]) -> Rows:
             if tags is not None:
                 hash_of = _kept_tags_hash if len(tags) <= TAGS_KEPT_MAX else _tags_hash
                 found.append(hash_of(topic, tags))
-            hashes += found
-            positions += [position] * len(found)
-            times += [stored_ms] * len(found)
+            rows += [pack(key_hash, position, stored_ms) for key_hash in found]
             if len(keys) == 1:
                 known.remember(topic, properties, keys[0], found[1] if found[1:] else NO_TAGS)
                 last, head, after, tags_hash = known.topic, known.head, known.after, known.tags_hash
                 middle, end, shifted = known.middle, known.end, known.shifted
-    return rows
+    return b"".join(rows)
 
 
 def _tags_hash(topic: str, tags: bytes) -> int:

@@ -166,15 +166,13 @@ class StoreReader:
         base, last, span = close_span(units)
         if not 0 < span <= limits.size:
             return None
-        window, trusted = self._log.read_nowait(base, span), self._is_trusted(base)
-        if joined and trusted and (data := join_records(window, base, units)):
-            records, size = [data], len(data)
-        elif (cut := cut_records(window, base, units)) and (
-            trusted or all_good(cut, units, queue.topic, queue.queue_id, offset)
+        window = self._log.read_nowait(base, span)
+        data = join_records(window, base, units)
+        if not data or not (
+            self._is_trusted(base) or all_good(data, units, queue.topic, queue.queue_id, offset)
         ):
-            records, size = cut, sum(map(len, cut))
-        else:
             return None
+        records, size = [data] if joined else cut_records(window, base, units) or [], len(data)
         count = len(units) // UNIT_BYTES
         return GetResult(
             FOUND, offset + count, queue.min_offset, queue.max_offset, records, count, size, last

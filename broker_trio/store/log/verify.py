@@ -66,10 +66,14 @@ def good_records(
 
 
 @compiled(crc32, falls_back=True)
-def all_good(records: list[bytes], units: bytes, topic: str, queue_id: int, offset: int) -> bool:
-    """Whether the record of each unit is valid."""
-    places = enumerate(zip(records, UNIT.iter_unpack(units), strict=True), offset)
-    return all(good_records([one], topic, queue_id, n, unit[0])[0] for n, (one, unit) in places)
+def all_good(records: bytes, units: bytes, topic: str, queue_id: int, offset: int) -> bool:
+    """Whether the record of each unit is valid; `records` is the result of `join_records`."""
+    at = 0
+    for n, (position, size, _) in enumerate(UNIT.iter_unpack(units), offset):
+        if not good_records([records[at : at + size]], topic, queue_id, n, position)[0]:
+            return False
+        at += size
+    return True
 
 
 def _ends_well(record: bytes, begin: int, length: int, tail: bytes | None, crc: int) -> bool:

@@ -53,8 +53,8 @@ COPY_BYTES: Final = 1 << 20  # of the tail, written again before other tasks run
 NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 UNITS_MAX: Final = 2_000_000
 """Units that may wait in memory for space on a full disk: 40 MB."""
-ENTRIES_MAX: Final = 200_000
-"""Records that may wait for the index: some 60 MB."""
+KEYS_MAX: Final = 2_000_000
+"""Keys that may wait for the index: 40 MB."""
 
 log = structlog.get_logger()
 
@@ -275,7 +275,7 @@ class Recovery:
             except OSError as error:  # the entries stay in memory
                 self._tolerate_full(error)
         waiting = self._queues.buffered_count, self._index.behind_count
-        if self._full is not None and (waiting[0] > UNITS_MAX or waiting[1] > ENTRIES_MAX):
+        if self._full is not None and (waiting[0] > UNITS_MAX or waiting[1] > KEYS_MAX):
             raise self._full
 
     def _tolerate_full(self, error: OSError) -> None:

@@ -17,7 +17,7 @@ from broker_trio.store.index.file import HEADER, HEADER_BYTES, ITEM, IndexHeader
 from broker_trio.store.index.index import Index, file_name
 from broker_trio.store.index.journal import INDEX_JOURNAL_PATH
 from broker_trio.store.index.key_hash import index_hash, topic_key_hash
-from broker_trio.store.index.rows import rows_of
+from broker_trio.store.index.rows import ROW, rows_of
 from tests.sim.store_workload import arm, reboot
 
 SIZE = 100
@@ -90,12 +90,16 @@ def test_default_size_is_apaches() -> None:
     assert file_size(5_000_000, 20_000_000) == 420_000_040
 
 
+def rows_in(entries):
+    return list(ROW.iter_unpack(rows_of(entries)))
+
+
 def test_keys_in_order() -> None:
     """UNIQ_KEY first, then each word of KEYS; runs of spaces make no key."""
-    rows = rows_of([entry(3, "U", " x  y "), entry(4), entry(5, keys="z")])
+    rows = rows_in([entry(3, "U", " x  y "), entry(4), entry(5, keys="z")])
     names = ["T#U", "T#x", "T#y", "T#z"]
-    assert rows.hashes == [index_hash(name) for name in names]
-    assert rows.positions == [300, 300, 300, 500]
+    assert [row[0] for row in rows] == [index_hash(name) for name in names]
+    assert [row[1] for row in rows] == [300, 300, 300, 500]
 
 
 @pytest.mark.parametrize(
@@ -109,13 +113,13 @@ def test_keys_in_order() -> None:
 def test_odd_properties(raw: bytes) -> None:
     """A missing separator, a name within a value or at the end of another name fools nobody."""
     odd = Entry("T", 0, 0, 0, SIZE, 0, START_MS, 0, raw)
-    assert rows_of([odd]) == ([index_hash("T#U")], [0], [START_MS])
+    assert rows_in([odd]) == [(index_hash("T#U"), 0, START_MS)]
 
 
 @pytest.mark.parametrize(("sys_flag", "count"), [(0, 1), (4, 1), (8, 1), (12, 0)])
 def test_rollback_is_not_indexed(sys_flag: int, count: int) -> None:
     """Half messages and commits are found by key, rollbacks are not."""
-    assert len(rows_of([entry(0, "U", sys_flag=sys_flag)]).hashes) == count
+    assert len(rows_in([entry(0, "U", sys_flag=sys_flag)])) == count
 
 
 def test_items_chain_and_count_seconds(index: Index, disk: SimDisk) -> None:
@@ -167,20 +171,28 @@ def test_put_again_is_ignored(index: Index) -> None:
     index.put_all(entries[5:])
     index.put_all(entries[:3])
     index.catch_up()
-    assert index.key_count == len(rows_of(entries).hashes)
+    assert index.key_count == len(rows_in(entries))
     assert index.indexed_offset == 20 * SIZE
 
 
 def test_works_behind_the_acknowledgement(disk: SimDisk) -> None:
-    """A put only takes entries; past the limit it does the work itself."""
+    """A put only makes rows; past the limit it does the work itself."""
     index = Index(disk, msgspec.structs.replace(TINY, index_items=10_000))
-    index.put_all(log_of(50))
+    entries = [entry(n, f"U{n}") for n in range(index_module.PENDING_MAX + 1)]
+    index.put_all(entries[:50])
     assert (index.behind_count, index.indexed_offset) == (50, 0)
-    index.put_all(log_of(index_module.PENDING_MAX + 1))
+    index.put_all(entries)
     assert (index.behind_count, index.indexed_offset) == (
         index_module.PENDING_MAX + 1 - index_module.BATCH,
         SIZE * index_module.BATCH,
     )
+
+
+def test_records_without_keys_count_as_indexed(index: Index) -> None:
+    index.put_all([entry(0), entry(1, "U"), entry(2)])
+    assert index.indexed_offset == SIZE
+    index.catch_up()
+    assert index.indexed_offset == 3 * SIZE
 
 
 async def test_runs_in_small_steps(index: Index) -> None:

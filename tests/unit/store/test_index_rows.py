@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from broker_trio.store.entry import Entry
 from broker_trio.store.index.key_hash import index_hash
-from broker_trio.store.index.rows import Rows, rows_of
+from broker_trio.store.index.rows import ROW, rows_of
 
 HEAD = "7F0000010A5C18B4AAC2332F"
 tails = st.sampled_from(
@@ -40,11 +40,7 @@ def test_alone_or_together(drawn: list[tuple[str, str, str, str, int]]) -> None:
         Entry(topic, 0, n, n * 100, 100, 0, n, flag, form.format(key=head + tail).encode())
         for n, (form, head, tail, topic, flag) in enumerate(drawn)
     ]
-    together, alone = rows_of(entries), Rows([], [], [])
-    for entry in entries:
-        for column, more in zip(alone, rows_of([entry]), strict=True):
-            column.extend(more)
-    assert together == alone
+    assert rows_of(entries) == b"".join(rows_of([entry]) for entry in entries)
 
 
 def test_a_record_s_keys_are_indexed_in_apaches_order() -> None:
@@ -52,7 +48,7 @@ def test_a_record_s_keys_are_indexed_in_apaches_order() -> None:
     properties = b"KEYS\x01one two\x02TAGS\x01TagA\x02UNIQ_KEY\x01u\x02"
     rows = rows_of([Entry("T", 0, 0, 7, 100, 0, 9, 0, properties)])
     keys = ["T#u", "T#one", "T#two", "T#T#TagA"]
-    assert rows == Rows([index_hash(key) for key in keys], [7] * 4, [9] * 4)
+    assert list(ROW.iter_unpack(rows)) == [(index_hash(key), 7, 9) for key in keys]
 
 
 def test_neighbours_may_differ_behind_their_keys():
@@ -63,4 +59,4 @@ def test_neighbours_may_differ_behind_their_keys():
     entries = [Entry("T", 0, 0, 7, 100, 0, 9, 0, key + a + b) for a in pairs for b in pairs]
     for one in entries:
         for two in entries:
-            assert rows_of([one, two]).hashes == rows_of([one]).hashes + rows_of([two]).hashes
+            assert rows_of([one, two]) == rows_of([one]) + rows_of([two])
