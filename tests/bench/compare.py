@@ -14,7 +14,6 @@ import sys
 import tempfile
 import time
 import traceback
-from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -26,8 +25,7 @@ from tests.bench.turns import Effort
 
 FOLDER = peers.ROOT / "docs" / "benchmarks"
 GROUPS = {
-    "open": java_load.rows,
-    "secured": partial(java_load.rows, secure=True),
+    "java": java_load.rows,
     "start": lifecycle.rows,
     "features": features.rows,
     "light": light.rows,

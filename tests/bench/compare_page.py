@@ -52,7 +52,9 @@ def cells(row: Row, rows: list[Row]) -> list[str]:
         f"{median(row.ours, cost):.1f} / {median(row.theirs, cost):.1f}"
         for cost in ("broker_us", "loader_us")
     ]
-    return [*first, f"{row.ratio():.2f}", goals(row, rows), *(costs if row.unit == "/s" else "––")]
+    each = row.ratios()
+    ratio = f"{row.ratio():.2f}" + (f" ({min(each):.2f}–{max(each):.2f})" if each[1:] else "")
+    return [*first, ratio, goals(row, rows), *(costs if row.unit == "/s" else "––")]
 
 
 def table(groups: dict[str, Group]) -> str:

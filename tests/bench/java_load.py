@@ -1,6 +1,7 @@
-"""Measures sends and catch-up consuming beside Apache with its Java client, open or secured.
+"""Measures sends and catch-up consuming beside Apache with its Java client, open and secured.
 
-One JVM loads both brokers in all rounds, because a new one spends a short run on compiling itself.
+One JVM loads the brokers of a kind in all rounds, because a new one spends a short run on compiling
+itself. Each secured run follows its open one at once, so that both meet the same machine.
 """
 
 import json
@@ -9,20 +10,22 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from tests.bench import peers, secured
+from tests.bench import hollow, peers, secured
 from tests.bench.turns import APACHE, OURS, Effort, Row, Run, in_turns, timed
 
-CATCH_UP = 1_000_000
+CATCH_UP = 600_000
 # The lowest ratio, the messages of a run, and the arguments of the load generator.
 LOADS = {
-    "64 threads, 128 B": (1.5, 120_000, "produce topic=Small threads=64"),
-    "64 threads, 1 KiB": (1.3, 100_000, "produce topic=Large threads=64 size=1024"),
-    "batches of 32, 4 threads": (1.2, 640_000, "produce topic=Batches threads=4 batch=32"),
-    "one thread": (1.1, 12_000, "produce topic=Single threads=1"),
+    "64 threads, 128 B": (1.5, 80_000, "produce topic=Small threads=64"),
+    "64 threads, 1 KiB": (1.3, 60_000, "produce topic=Large threads=64 size=1024"),
+    "batches of 32, 4 threads": (1.2, 320_000, "produce topic=Batches threads=4 batch=32"),
+    "one thread": (1.1, 8_000, "produce topic=Single threads=1"),
     "catch-up consuming": (1.2, CATCH_UP, "consume topic=Catch"),
 }
 SECURED = ", TLS and accounts"
-WARM_ROUNDS = 2
+HOLLOW = ", answers only repeated"
+HOLLOW_LOADS = ("batches of 32, 4 threads", "catch-up consuming")
+WARM_ROUNDS = 3
 
 
 class JavaClient:
@@ -73,27 +76,45 @@ def run(client: JavaClient, broker: peers.Contender, load: str, count: int, _tur
     return timed(broker, count, rate, client.cpu_s)
 
 
-def rows(folder: Path, effort: Effort, *, secure: bool = False) -> list[Row]:
-    with ExitStack() as stack:
-        ours, apache = stack.enter_context((secured.both if secure else peers.both)(folder))
-        client = start_client(stack, folder, ours.load_environment)
-        brokers = {OURS: ours, APACHE: apache}
-        for broker in brokers.values():
-            # A cold JVM may time out on its first connection, so these sends are not checked.
-            client.ask(f"produce topic=Warm threads=1 namesrv={broker.nameserver} count=9 warmup=0")
-            run(client, broker, "produce topic=Catch threads=4 batch=32", effort.count(CATCH_UP))
-        loads = {
-            what: {
-                side: partial(run, client, broker, load, effort.count(count))
-                for side, broker in brokers.items()
-            }
-            for what, (_, count, load) in LOADS.items()
+def sides_of(client: JavaClient, brokers: dict[str, peers.Contender], effort: Effort) -> dict:
+    """Fill the topic that is consumed; returns the run of each load at each broker."""
+    for broker in brokers.values():
+        # A cold JVM may time out on its first connection, so these sends are not checked.
+        client.ask(f"produce topic=Warm threads=1 namesrv={broker.nameserver} count=9 warmup=0")
+        run(client, broker, "produce topic=Catch threads=4 batch=32", effort.count(CATCH_UP))
+    return {
+        what: {
+            side: partial(run, client, broker, load, effort.count(count))
+            for side, broker in brokers.items()
+            if side != HOLLOW or what in HOLLOW_LOADS
         }
+        for what, (_, count, load) in LOADS.items()
+    }
+
+
+def rows(folder: Path, effort: Effort) -> list[Row]:
+    with ExitStack() as stack:
+        kinds = {}
+        for suffix, both in (("", peers.both), (SECURED, secured.both)):
+            (home := folder / str(len(kinds))).mkdir()
+            ours, apache = stack.enter_context(both(home))
+            brokers = {OURS: ours, APACHE: apache}
+            if not suffix:
+                measured = ours, apache
+                brokers[HOLLOW] = hollow.start(home / "hollow")
+                stack.callback(brokers[HOLLOW].stop)
+            client = start_client(stack, home, ours.load_environment)
+            kinds[suffix] = sides_of(client, brokers, effort)
+        loads = {what + suffix: sides[what] for what in LOADS for suffix, sides in kinds.items()}
         runs = in_turns(loads, effort.rounds, WARM_ROUNDS)
-        memory = [[Run(round(broker.memory() / 1e6, 1))] for broker in (ours, apache)]
-    if secure:
-        return [Row(what + SECURED, APACHE, *runs[what].values(), ratio_min=1.0) for what in runs]
+        memory = [[Run(round(broker.memory() / 1e6, 1))] for broker in measured]
+
+    def row(what: str, ratio_min: float) -> Row:
+        return Row(what, APACHE, runs[what][OURS], runs[what][APACHE], ratio_min=ratio_min)
+
     return [
-        *(Row(what, APACHE, *runs[what].values(), ratio_min=LOADS[what][0]) for what in runs),
+        *(row(what, LOADS[what][0]) for what in LOADS),
         Row("anonymous memory after these loads", APACHE, *memory, unit=" MB", ours_max=100),
+        *(row(what + SECURED, 1.0) for what in LOADS),
+        *(Row(one + HOLLOW, APACHE, runs[one][HOLLOW], runs[one][APACHE]) for one in HOLLOW_LOADS),
     ]

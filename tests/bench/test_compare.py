@@ -44,6 +44,11 @@ def test_goals_are_judged_before_rounding_and_in_the_direction_of_their_unit():
     assert goals(row(101, 900, unit=" MB", ours_max=100), []) == "≤ 100 MB **missed**"
 
 
+def test_the_ratio_is_the_median_of_the_rounds_and_shows_their_range():
+    drifting = Row("sends", "peer", [Run(12), Run(20), Run(48)], [Run(10), Run(25), Run(40)])
+    assert cells(drifting, [])[4] == "1.20 (0.80–1.20)"
+
+
 def test_a_secured_row_is_held_against_its_open_row():
     secured = row(130, 100, "sends" + SECURED, ratio_min=1.0)
     assert goals(secured, [row(135, 100)]) == "1.0 reached, open − 0.1 reached"

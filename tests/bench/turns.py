@@ -38,10 +38,14 @@ class Row(msgspec.Struct, omit_defaults=True):
         runs = (*self.ours, *self.theirs, *self.other_loader)
         return [run.failure for run in runs if run.failure]
 
+    def ratios(self) -> list[float]:
+        """Of each round. Above 1 where ours is better: a higher rate, or less time or memory."""
+        sides = (self.ours, self.theirs) if self.unit == "/s" else (self.theirs, self.ours)
+        return [one.figure / other.figure for one, other in zip(*sides, strict=True)]
+
     def ratio(self) -> float:
-        """Above 1 where ours is better: a higher rate, or less time or memory."""
-        ours, theirs = median(self.ours), median(self.theirs)
-        return ours / theirs if self.unit == "/s" else theirs / ours
+        """The median of the rounds: the machine changes less within a round than between two."""
+        return statistics.median(self.ratios())
 
 
 @dataclass(frozen=True)
