@@ -23,7 +23,7 @@ LOADS = {
     "catch-up consuming": (1.2, CATCH_UP, "consume topic=Catch"),
 }
 SECURED = ", TLS and accounts"
-HOLLOW = ", answers only repeated"
+HOLLOW = "answers only repeated"
 HOLLOW_LOADS = ("batches of 32, 4 threads", "catch-up consuming")
 WARM_ROUNDS = 3
 
@@ -116,5 +116,8 @@ def rows(folder: Path, effort: Effort) -> list[Row]:
         *(row(what, LOADS[what][0]) for what in LOADS),
         Row("anonymous memory after these loads", APACHE, *memory, unit=" MB", ours_max=100),
         *(row(what + SECURED, 1.0) for what in LOADS),
-        *(Row(one + HOLLOW, APACHE, runs[one][HOLLOW], runs[one][APACHE]) for one in HOLLOW_LOADS),
+        *(
+            Row(f"{what}, {HOLLOW}", APACHE, runs[what][HOLLOW], runs[what][APACHE])
+            for what in HOLLOW_LOADS
+        ),
     ]
