@@ -185,7 +185,7 @@ class BrokerApp:
         parts.access = self.access
         parts.load(self._config)
         tables = Tables(
-            parts.topics, parts.groups, parts.offsets, parts.schedule, store, parts.timers.adopt
+            parts.topics, parts.groups, parts.offsets, parts.schedule, store, parts.timers
         )
         if self._config.replication.is_on:
             await self._open_pair(parts, tables)

@@ -10,6 +10,8 @@ from broker_trio.broker.apache.follower import STATE_PATH
 from broker_trio.broker.apache.slave import ClassicSlave
 from broker_trio.broker.config import BrokerConfig, ClassicSection, check
 from broker_trio.broker.pair.stream.refusals import RefusedPeerError
+from broker_trio.broker.timers import apache_files
+from broker_trio.broker.timers.progress import DoneBefore
 from broker_trio.client.admin.pairs.plans import plan_classic
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.apache_promotion import guards, loss
@@ -154,7 +156,9 @@ async def diverged(world: World) -> None:
     """`a` loses its unflushed tail, which `b` has, and writes something else there."""
     programs = await started(world, sent=10)
     await programs.level()
+    programs.parts("b").timers.adopt(apache_files.checkpoint_of(DoneBefore(1, 0, 1)), 0)
     await trio.sleep(2)
+    assert world.nodes["b"].disk.exists(apache_files.CHECKPOINT_PATH)
     lost = 0
     with trio.fail_after(300):
         while lost <= 0:  # a tail may survive, or not be with `b` yet
@@ -173,6 +177,7 @@ async def diverged(world: World) -> None:
         programs.parts("a").store.queues.max_offset(TOPIC, queue) for queue in range(8)
     )
     assert watch.cuts == len(world.nodes["b"].disk.list("divergent")) > 0
+    assert not world.nodes["b"].disk.exists(apache_files.CHECKPOINT_PATH)
 
 
 @pytest.mark.parametrize("seed", range(8))

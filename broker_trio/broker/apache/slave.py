@@ -193,7 +193,7 @@ class ClassicSlave:
         self._began = self._next = found.at
         self.watch.sessions += 1
         # The master may have lost deliveries that it had told of.
-        await self._all.delays.rewind(self._replica_log, self._store.log.max_offset)
+        await self._all.rewind(self._replica_log, self._store.log.max_offset)
         await stream.send_all(wire.encode_report(found.first_report))
         if found.at == 0:
             await self._take(FIRST_BYTE)
@@ -273,7 +273,7 @@ class ClassicSlave:
             text += ", from this log's first record on: follow with an empty data folder"
         else:
             log.warning("classic.diverged", common=common, end=end, bytes=end - common)
-            await self._all.delays.rewind(self._replica_log, common)
+            await self._all.rewind(self._replica_log, common)
             await self._replica_log.cut(common)
             self._all.offsets.clamp(self._store.queues.next_offset)
             self.watch.cuts += 1

@@ -103,8 +103,8 @@ class MasterTables:
         _, end = ends_of(await self._runtime())
         if agreed is None or agreed is not agreement():
             return end
-        if timers.code == ResponseCode.SUCCESS and self._tables.adopt_timers is not None:
-            self._tables.adopt_timers(timers.body, end)
+        if timers.code == ResponseCode.SUCCESS and self._tables.timers is not None:
+            self._tables.timers.adopt(timers.body, end)
         elif timers.code == ResponseCode.NO_PERMISSION and not self._told_of_timers:
             self._told_of_timers = True
             hint = "allow request 60, or a promotion repeats all timers in the commit log"

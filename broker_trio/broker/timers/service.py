@@ -134,6 +134,20 @@ class TimerService:
             self._adopted.append((reached, physical_end))
             self._wake.set()
 
+    async def rewind(self, physical_end: int) -> None:
+        """Forget Apache's progress if it may count deliveries behind this offset.
+
+        Its checkpoint does not say where they are, so all of it goes before a cut, until the master
+        sends it again. Raises `OSError`.
+        """
+        kept = (one for one in self._adopted if one[1] <= physical_end)
+        self._adopted = deque(kept, ADOPTED_MAX)
+        is_cut = physical_end < self._store.log.max_offset
+        if is_cut and (self._apaches or apache_files.load(self._disk)):
+            async with self._working:
+                await apache_files.remove(self._disk)
+                self._apaches = None
+
     async def stop(self, within_s: float) -> None:
         """End all delivery, and leave the files that Apache's broker needs to go on."""
         with trio.move_on_after(within_s) as waiting:

@@ -269,7 +269,7 @@ class Slave:
             await self._cut(common, attached.begin)
         else:
             # An earlier master may have told of deliveries behind this end.
-            await self._tables.delays.rewind(self._replica_log, end)
+            await self._tables.rewind(self._replica_log, end)
         if attached.begin > common:
             await self._show_at_most(0)
             await role.cut(0)
@@ -289,7 +289,7 @@ class Slave:
             )
             raise RefusedPeerError("log", text)
         log.warning("replication.diverged", common=common, end=end, bytes=end - common)
-        await self._tables.delays.rewind(self._replica_log, max(common, low))
+        await self._tables.rewind(self._replica_log, max(common, low))
         await self._show_at_most(common)
         await self._role.cut(common)
         await self._replica_log.cut(max(common, low))

@@ -64,6 +64,14 @@ class Delays(Protocol):
     async def rewind(self, replica_log: ReplicaLog, physical_end: int) -> None: ...
 
 
+class Timers(Protocol):
+    """Keeps the progress of an Apache master's timers, which its commit log does not have."""
+
+    def adopt(self, checkpoint: bytes, physical_end: int) -> None: ...
+
+    async def rewind(self, physical_end: int) -> None: ...
+
+
 class SyncedLog(Protocol):
     """The replication of tables needs this much of the store."""
 
@@ -79,7 +87,16 @@ class Tables(NamedTuple):
     offsets: ConsumerOffsets
     delays: Delays
     store: SyncedLog
-    adopt_timers: Callable[[bytes, int], None] | None = None  # takes an Apache master's checkpoint
+    timers: Timers | None = None
+
+    async def rewind(self, replica_log: ReplicaLog, physical_end: int) -> None:
+        """Forget the deliveries behind the offset up to which the master's log agrees.
+
+        Call this before the log is cut there. Raises `OSError` and `StoreFailed`.
+        """
+        await self.delays.rewind(replica_log, physical_end)
+        if self.timers is not None:
+            await self.timers.rewind(physical_end)
 
 
 Place = tuple[dict[int, int], int]

@@ -189,6 +189,38 @@ async def test_a_follower_takes_progress_only_with_the_log(autojump_clock):
         assert bodies(broker) == [b"b"]
 
 
+async def test_a_cut_forgets_the_progress_of_apache(autojump_clock, disk):
+    """The master lost the tail with a delivery, and is gone before it has delivered again."""
+    async with running("timers", disk=disk) as broker:
+        timers, log = broker.parts.timers, broker.store.log
+        timers.owns = lambda: False
+        stored(broker, b"a", -9)
+        common = log.max_offset
+        send(broker, b"stands for its delivery")
+        timers.adopt(apache_files.checkpoint_of(DoneBefore(START_S, 0, 1)), log.max_offset)
+        await trio.sleep(3)
+        assert pending(broker) == 0
+        await timers.rewind(common)
+        assert not disk.exists(apache_files.CHECKPOINT_PATH)
+        await broker.store.replica().cut(common)
+        timers.owns = lambda: True
+        await trio.sleep(3)
+        assert bodies(broker) == [b"a"]
+
+
+async def test_progress_that_waits_for_a_lost_tail_is_dropped(autojump_clock):
+    """Other records take the place of the deliveries that it counts."""
+    async with running("timers") as broker:
+        timers, log = broker.parts.timers, broker.store.log
+        timers.owns = lambda: False
+        stored(broker, b"a", -9)
+        timers.adopt(apache_files.checkpoint_of(DoneBefore(START_S, 0, 1)), log.max_offset + 1)
+        await timers.rewind(log.max_offset)
+        send(broker, b"another record")
+        await trio.sleep(3)
+        assert pending(broker) == 1
+
+
 async def test_a_stop_leaves_apache_exactly_the_pending_timers(autojump_clock, disk, monkeypatch):
     """Units of one second are linked across segments, and our next start removes the files."""
     monkeypatch.setattr(apache_files, "SEGMENT_BYTES", 130)
