@@ -89,7 +89,6 @@ class Send:
         self._pair: PairReceipts | None = None
         self.id_prefix = store_host.hex().upper()
         self._id_bytes = self.id_prefix.encode()
-        self._store_v6 = SysFlag.STOREHOST_V6 if len(store_host) == 20 else 0
         trace = "true" if config.trace_on else "false"
         self._memory_suffix = SendSuffix(config.region_id, trace, "memory")
         self._durable_suffix = SendSuffix(config.region_id, trace, "disk")
@@ -145,7 +144,7 @@ class Send:
             body,
             b"",
             header.flag,
-            header.sys_flag & KEPT_FLAGS | self._store_v6 | host[1],
+            header.sys_flag & KEPT_FLAGS | host[1],
             header.born_timestamp,
             host[0],
             0,
