@@ -64,7 +64,7 @@ class Delays(Protocol):
     async def rewind(self, replica_log: ReplicaLog, physical_end: int) -> None: ...
 
 
-class Timers(Protocol):
+class AdoptedTimers(Protocol):
     """Keeps the progress of an Apache master's timers, which its commit log does not have."""
 
     def adopt(self, checkpoint: bytes, physical_end: int) -> None: ...
@@ -87,7 +87,7 @@ class Tables(NamedTuple):
     offsets: ConsumerOffsets
     delays: Delays
     store: SyncedLog
-    timers: Timers | None = None
+    timers: AdoptedTimers | None = None
 
     async def rewind(self, replica_log: ReplicaLog, physical_end: int) -> None:
         """Forget the deliveries behind the offset up to which the master's log agrees.
