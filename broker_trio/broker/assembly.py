@@ -150,6 +150,7 @@ class BrokerParts:
         self.locks = Locks(clock)
         self.held = HeldPulls(clock, config.pull.held_pulls_max)
         self.store.arrivals.append(self.held.arrived)
+        self.store.tell_of_batches(self.held.has_filter)
         self.sql = SqlFilters(self.store.reader)
         self.replies = ReplyRelay(
             self.sessions, self.admission, self.stats, clock, config, self.identity.address

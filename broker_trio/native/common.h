@@ -15,7 +15,7 @@
 #define FUNCTION(name) static PyObject *name(PyObject *Py_UNUSED(module), PyObject *args)
 #define EXPORT(name) {#name, name, METH_VARARGS, NULL}
 extern PyMethodDef header_functions[], send_functions[], record_functions[], index_functions[],
-    pull_functions[], client_functions[], signature_functions[];
+    batch_functions[], pull_functions[], client_functions[], signature_functions[];
 
 /* A reference and a buffer that are released when their variable goes out of scope. */
 static inline void release(PyObject **object) { Py_XDECREF(*object); }
@@ -48,6 +48,15 @@ static inline Span part(Span whole, Size at, Size size) { return (Span){whole.at
 
 static inline bool begins(Span whole, Span start) {
     return whole.size >= start.size && !memcmp(whole.at, start.at, start.size);
+}
+
+static inline bool is_same(Span one, Span other) {
+    return one.size == other.size && begins(one, other);
+}
+
+/* The separator that must stand between these properties and further ones, if they lack it. */
+static inline Span closing(Span text) {
+    return text.size && text.at[text.size - 1] == 2 ? TEXT("") : TEXT("\x02");
 }
 
 /* Takes from `rest` the bytes before the next separator, and the separator. */
@@ -161,6 +170,34 @@ static inline PyObject *blank_tuple(PyObject *type, Size count) {
 /* checksums.c: the CRC-32 of a body as a record holds it. `crc32` is that of Python's zlib. */
 void make_crc_tables(void);
 Number body_crc(PyObject *crc32, Span body);
+
+/* sends.c: recognises plain properties, and writes message ids. */
+enum { NOTICED_MAX = 16, HEX_DIGITS = 16 };
+typedef struct {
+    Size count;
+    Span beginnings[NOTICED_MAX];
+} Noticed;
+bool read_noticed(PyObject *beginnings, Noticed *noticed);
+bool is_plain(Span text, const Noticed *noticed, Span *key, Span *tags);
+uint8_t *put_message_id(uint8_t *to, Span prefix, uint64_t position);
+
+/* records.c: writes one record. `name` is its topic with the length, `text` its properties. */
+typedef struct {
+    PyObject *crc32;
+    Number queue_id, flag, queue_offset, position, sys_flag, born_ms, stored_ms, reconsumed, prepared;
+    Span born_host, store_host, name, body, text;
+} Record;
+Size size_when_empty(const Record *record); /* also checks its hosts against sysFlag */
+uint8_t *put_record(uint8_t *to, const Record *record);
+
+/* index.c: adds the rows of one record of `topic` to memory that grows, and returns its TAGS. */
+typedef struct {
+    PyObject *topic_key_hash, *topic;
+    uint8_t *at;
+    Size size, room;
+} Rows;
+static inline void free_rows(Rows *rows) { PyMem_Free(rows->at); }
+Span add_rows(Rows *rows, Span text, Number position, Number stored_ms);
 
 /* The names of the attributes that the module uses. */
 enum { A_BUFFER, A_MAX_OFFSET, A_PHYSICAL_END, A_VALUES, A_CHANGED, A_PATTERN, A_PADS, ATTRIBUTES };

@@ -29,49 +29,48 @@ static Number hash_of(PyObject *topic_key_hash, PyObject *topic, Span prefix, Sp
     return number_of(number);
 }
 
-/* Rows that are being written to memory which grows. */
-typedef struct {
-    uint8_t *at;
-    Size size, room;
-} Rows;
-
-static void free_rows(Rows *rows) { PyMem_Free(rows->at); }
-
-static void add_row(Rows *rows, PyObject *function, PyObject *entry, Span prefix, Span key) {
+static void add_row(Rows *rows, Span prefix, Span key, Number position, Number stored_ms) {
     if (!key.size || PyErr_Occurred()) return;
     if (rows->size == rows->room) {
         Size room = 2 * rows->room + ROWS_AT_ONCE * ROW_BYTES;
         uint8_t *larger = PyMem_Realloc(rows->at, room);
         if (!larger) return (void)PyErr_NoMemory();
-        *rows = (Rows){larger, rows->size, room};
+        rows->at = larger;
+        rows->room = room;
     }
-    Number hash = hash_of(function, PyTuple_GetItem(entry, TOPIC), prefix, key);
-    uint8_t *to = put(rows->at + rows->size, 4, hash);
-    put(put(to, 8, number_at(entry, POSITION)), 8, number_at(entry, STORED_MS));
+    Number hash = hash_of(rows->topic_key_hash, rows->topic, prefix, key);
+    put(put(put(rows->at + rows->size, 4, hash), 8, position), 8, stored_ms);
     rows->size += ROW_BYTES;
 }
 
+Span add_rows(Rows *rows, Span rest, Number position, Number stored_ms) {
+    Span unique = TEXT(""), keys = unique, tags = unique;
+    while (rest.size) {
+        Span pair = split(&rest, 2);
+        note_value(pair, TEXT("UNIQ_KEY"), &unique);
+        note_value(pair, TEXT("KEYS"), &keys);
+        note_value(pair, TEXT("TAGS"), &tags);
+    }
+    add_row(rows, TEXT(""), unique, position, stored_ms);
+    while (keys.size) add_row(rows, TEXT(""), split(&keys, ' '), position, stored_ms);
+    add_row(rows, TEXT("T#"), tags, position, stored_ms);
+    return tags;
+}
+
 FUNCTION(rows_of) {
-    PyObject *hash, *sequence;
-    if (!PyArg_ParseTuple(args, "OO", &hash, &sequence)) return NULL;
+    PyObject *sequence;
+    __attribute__((cleanup(free_rows))) Rows rows = {0};
+    if (!PyArg_ParseTuple(args, "OO", &rows.topic_key_hash, &sequence)) return NULL;
     Owned entries = PySequence_Tuple(sequence);
     if (!entries) return NULL;
-    __attribute__((cleanup(free_rows))) Rows rows = {0};
     for (Size n = 0, count = PyTuple_Size(entries); n < count; n++) {
         PyObject *entry = PyTuple_GetItem(entries, n);
-        Span rest = span_at(entry, PROPERTIES), unique = TEXT(""), keys = unique, tags = unique;
+        rows.topic = PyTuple_GetItem(entry, TOPIC);
+        Span text = span_at(entry, PROPERTIES);
+        Number position = number_at(entry, POSITION), stored_ms = number_at(entry, STORED_MS);
         Number sys_flag = number_at(entry, SYS_FLAG);
         if (PyErr_Occurred()) return NULL;
-        if ((sys_flag & ROLLBACK) == ROLLBACK) continue;
-        while (rest.size) {
-            Span pair = split(&rest, 2);
-            note_value(pair, TEXT("UNIQ_KEY"), &unique);
-            note_value(pair, TEXT("KEYS"), &keys);
-            note_value(pair, TEXT("TAGS"), &tags);
-        }
-        add_row(&rows, hash, entry, TEXT(""), unique);
-        while (keys.size) add_row(&rows, hash, entry, TEXT(""), split(&keys, ' '));
-        add_row(&rows, hash, entry, TEXT("T#"), tags);
+        if ((sys_flag & ROLLBACK) != ROLLBACK) add_rows(&rows, text, position, stored_ms);
     }
     return PyErr_Occurred() ? NULL : bytes_of((Span){rows.at, rows.size});
 }

@@ -14,8 +14,8 @@ PyMODINIT_FUNC PyInit__broker_trio_native(void) {
         if (!(attributes[n] = PyUnicode_InternFromString(names[n]))) return NULL;
     make_crc_tables();
     PyMethodDef *files[] = {
-        header_functions, send_functions, record_functions, index_functions, pull_functions,
-        client_functions, signature_functions, NULL};
+        header_functions, send_functions, record_functions, index_functions, batch_functions,
+        pull_functions, client_functions, signature_functions, NULL};
     Owned module = PyModule_Create(&definition);
     for (PyMethodDef **functions = files; module && *functions; functions++)
         if (PyModule_AddFunctions(module, *functions)) return NULL;

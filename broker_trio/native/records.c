@@ -9,6 +9,32 @@ enum { HEAD_BYTES = 72, NAME_V1_MAX = 128, HIDDEN = 0x4 }; /* the head without i
 enum { RUN_TOPIC, QUEUE_IDS, FLAGS, RUN_SYS_FLAG, BORN_TIMES, BORN_HOST, BODIES, TEXTS, TAGS_CODES,
        PREPARED, RECONSUMED };
 
+Size size_when_empty(const Record *record) {
+    Size born = record->born_host.size, store = record->store_host.size;
+    if (born != (record->sys_flag & 0x10 ? 20 : 8) || store != (record->sys_flag & 0x20 ? 20 : 8))
+        misuse("a host disagrees with sysFlag");
+    return HEAD_BYTES + born + store + record->name.size + 2;
+}
+
+uint8_t *put_record(uint8_t *begin, const Record *given) {
+    const Record record = *given; /* so that the compiler need not read it again after each byte */
+    uint8_t *to = put(begin + 4, 4, record.name.size <= NAME_V1_MAX ? MAGIC_V1 : MAGIC_V2);
+    to = put(to, 4, body_crc(record.crc32, record.body));
+    to = put(to, 4, record.queue_id);
+    to = put(to, 4, record.flag);
+    to = put(to, 8, record.queue_offset);
+    to = put(to, 8, record.position);
+    to = put(to, 4, record.sys_flag);
+    to = copy(put(to, 8, record.born_ms), record.born_host);
+    to = copy(put(to, 8, record.stored_ms), record.store_host);
+    to = put(to, 4, record.reconsumed);
+    to = put(to, 8, record.prepared);
+    to = copy(put(to, 4, record.body.size), record.body);
+    to = copy(put(copy(to, record.name), 2, record.text.size), record.text);
+    put(begin, 4, to - begin);
+    return to;
+}
+
 static PyObject *column_of(PyObject *run, Size field) {
     PyObject *column = PyTuple_GetItem(run, field);
     return column ? PySequence_Tuple(column) : NULL;
@@ -38,11 +64,11 @@ FUNCTION(run_size) {
 }
 
 FUNCTION(run_records) {
-    PyObject *astuple, *crc32, *topic_field, *given, *given_offsets;
-    Span store_host;
-    Number position, stored_ms;
-    if (!PyArg_ParseTuple(args, "OOOOOLLy#", &astuple, &crc32, &topic_field, &given, &given_offsets,
-                          &position, &stored_ms, &store_host.at, &store_host.size))
+    PyObject *astuple, *topic_field, *given, *given_offsets;
+    Record record;
+    if (!PyArg_ParseTuple(args, "OOOOOLLy#", &astuple, &record.crc32, &topic_field, &given,
+                          &given_offsets, &record.position, &record.stored_ms,
+                          &record.store_host.at, &record.store_host.size))
         return NULL;
     Owned run = PyObject_CallFunctionObjArgs(astuple, given, NULL);
     if (!run) return NULL;
@@ -55,13 +81,12 @@ FUNCTION(run_records) {
     Owned bodies = column_of(run, BODIES);
     Owned texts = column_of(run, TEXTS);
     Owned prepared = column_of(run, PREPARED);
-    Span name = span_of(topic), born_host = span_at(run, BORN_HOST);
-    Number sys_flag = number_at(run, RUN_SYS_FLAG), reconsumed = number_at(run, RECONSUMED);
+    record.name = span_of(topic);
+    record.born_host = span_at(run, BORN_HOST);
+    record.sys_flag = number_at(run, RUN_SYS_FLAG);
+    record.reconsumed = number_at(run, RECONSUMED);
+    Size empty_size = size_when_empty(&record);
     if (PyErr_Occurred()) return NULL;
-    if (born_host.size != (sys_flag & 0x10 ? 20 : 8)
-        || store_host.size != (sys_flag & 0x20 ? 20 : 8))
-        return misuse("a host disagrees with sysFlag");
-    Size empty_size = HEAD_BYTES + born_host.size + store_host.size + name.size + 2;
     Size largest, total = total_size(bodies, texts, empty_size, &largest);
     Size count = PyTuple_Size(bodies);
     bool are_commits = PyTuple_Size(prepared);
@@ -70,28 +95,20 @@ FUNCTION(run_records) {
     Owned bounds = records ? PyList_New(count + 1) : NULL;
     if (!bounds) return NULL;
     for (Size n = 0; n < count; n++) {
-        Span body = span_at(bodies, n), text = span_at(texts, n);
-        Size size = empty_size + body.size + text.size;
-        if (PyErr_Occurred() || text.size > INT16_MAX || largest > INT32_MAX)
+        record.body = span_at(bodies, n);
+        record.text = span_at(texts, n);
+        record.queue_id = number_at(queue_ids, n);
+        record.flag = number_at(flags, n);
+        record.queue_offset = number_at(offsets, n);
+        record.born_ms = number_at(born_ms, n);
+        record.prepared = are_commits ? number_at(prepared, n) : 0;
+        if (PyErr_Occurred() || record.text.size > INT16_MAX || largest > INT32_MAX)
             return misuse("too large for a record");
-        to = put(to, 4, size);
-        to = put(to, 4, name.size <= NAME_V1_MAX ? MAGIC_V1 : MAGIC_V2);
-        to = put(to, 4, body_crc(crc32, body));
-        to = put(to, 4, number_at(queue_ids, n));
-        to = put(to, 4, number_at(flags, n));
-        to = put(to, 8, number_at(offsets, n));
-        to = put(to, 8, position);
-        to = put(to, 4, sys_flag);
-        to = copy(put(to, 8, number_at(born_ms, n)), born_host);
-        to = copy(put(to, 8, stored_ms), store_host);
-        to = put(to, 4, reconsumed);
-        to = put(to, 8, are_commits ? number_at(prepared, n) : 0);
-        to = copy(put(to, 4, body.size), body);
-        to = copy(put(copy(to, name), 2, text.size), text);
-        PyList_SetItem(bounds, n, PyLong_FromLongLong(position));
-        position += size;
+        PyList_SetItem(bounds, n, PyLong_FromLongLong(record.position));
+        to = put_record(to, &record);
+        record.position += empty_size + record.body.size + record.text.size;
     }
-    PyList_SetItem(bounds, count, PyLong_FromLongLong(position));
+    PyList_SetItem(bounds, count, PyLong_FromLongLong(record.position));
     return PyErr_Occurred() ? NULL : PyTuple_Pack(2, records, bounds);
 }
 

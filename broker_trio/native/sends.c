@@ -1,5 +1,4 @@
-/* Cuts bursts and batches, reads their properties, and writes their answers: wire/sends/ and
-   wire/records/batch.py. */
+/* Cuts bursts, reads their properties, and writes their answers: wire/sends/. */
 
 #include "common.h"
 
@@ -182,29 +181,7 @@ FUNCTION(cut_frames) {
     return PyErr_Occurred() ? NULL : Py_NewRef(Py_None);
 }
 
-FUNCTION(cut_batch) {
-    PyObject *plainly, *given;
-    Size count_max;
-    if (!PyArg_ParseTuple(args, "OnS", &plainly, &count_max, &given)) return NULL;
-    Owned flags = PyList_New(0);
-    Owned bodies = PyList_New(0);
-    Owned properties = PyList_New(0);
-    Span rest = span_of(given), unread, body, text;
-    for (uint64_t flag, size; rest.size;) {
-        if (count_max-- <= 0 || !take(&rest, 12, &unread) || !take_binary(&rest, 4, &flag)
-            || !take_binary(&rest, 4, &size) || !take(&rest, size, &body)
-            || !take_binary(&rest, 2, &size) || size > INT16_MAX || !take(&rest, size, &text))
-            return PyObject_CallFunctionObjArgs(plainly, given, NULL);
-        if (!append(flags, PyLong_FromLong((int32_t)flag)) || !append(bodies, bytes_of(body))
-            || !append(properties, bytes_of(text)))
-            return NULL;
-    }
-    return PyErr_Occurred() ? NULL : PyTuple_Pack(3, flags, bodies, properties);
-}
-
 /* -- properties -- */
-
-enum { NOTICED_MAX = 16 };
 
 static bool is_alphanumeric(Span text) {
     uint8_t others = !text.size;
@@ -213,9 +190,14 @@ static bool is_alphanumeric(Span text) {
     return !others;
 }
 
-static bool is_same(Span one, Span other) { return one.size == other.size && begins(one, other); }
+bool read_noticed(PyObject *beginnings, Noticed *noticed) {
+    noticed->count = PyTuple_Size(beginnings);
+    if (noticed->count > NOTICED_MAX) return misuse("too many noticed names");
+    for (Size n = 0; n < noticed->count; n++) noticed->beginnings[n] = span_at(beginnings, n);
+    return !PyErr_Occurred();
+}
 
-static bool is_plain(Span rest, const Span *noticed, Size count, Span *key, Span *tags) {
+bool is_plain(Span rest, const Noticed *noticed, Span *key, Span *tags) {
     *key = *tags = TEXT("");
     while (rest.size) {
         Span pair = split(&rest, 2), value = pair, name = split(&value, 1);
@@ -223,8 +205,8 @@ static bool is_plain(Span rest, const Span *noticed, Size count, Span *key, Span
         if (is_same(name, TEXT("WAIT")) && !is_same(value, TEXT("true"))) return false;
         if (is_same(name, TEXT("UNIQ_KEY"))) *key = value;
         if (is_same(name, TEXT("TAGS"))) *tags = value;
-        for (Size n = 0; n < count; n++)
-            if (*pair.at == *noticed[n].at && begins(pair, noticed[n])) return false;
+        for (const Span *one = noticed->beginnings; one < noticed->beginnings + noticed->count; one++)
+            if (*pair.at == *one->at && begins(pair, *one)) return false;
     }
     return is_alphanumeric(*key);
 }
@@ -232,13 +214,12 @@ static bool is_plain(Span rest, const Span *noticed, Size count, Span *key, Span
 FUNCTION(plain_properties) {
     PyObject *type, *tags_code_of, *sequence, *beginnings;
     Size size_max;
-    Span added, noticed[NOTICED_MAX], key, tags, last_tags = TEXT("");
+    Span added, key, tags, last_tags = TEXT("");
+    Noticed noticed;
     if (!PyArg_ParseTuple(args, "OOnOO!y#", &type, &tags_code_of, &size_max, &sequence,
-                          &PyTuple_Type, &beginnings, &added.at, &added.size))
+                          &PyTuple_Type, &beginnings, &added.at, &added.size)
+        || !read_noticed(beginnings, &noticed))
         return NULL;
-    Size noticed_count = PyTuple_Size(beginnings);
-    if (noticed_count > NOTICED_MAX) return misuse("too many noticed names");
-    for (Size n = 0; n < noticed_count; n++) noticed[n] = span_at(beginnings, n);
     Owned raws = PySequence_Tuple(sequence);
     Size count = raws ? PyTuple_Size(raws) : 0;
     Owned stored = PyTuple_New(count);
@@ -248,9 +229,9 @@ FUNCTION(plain_properties) {
     for (Size n = 0; n < count && !PyErr_Occurred(); n++) {
         Span raw = span_at(raws, n);
         if (PyErr_Occurred()) return NULL;
-        Span end = raw.size && raw.at[raw.size - 1] == 2 ? TEXT("") : TEXT("\x02");
+        Span end = closing(raw);
         Size size = raw.size + end.size + added.size;
-        if (size > size_max || !is_plain(raw, noticed, noticed_count, &key, &tags)) Py_RETURN_NONE;
+        if (size > size_max || !is_plain(raw, &noticed, &key, &tags)) Py_RETURN_NONE;
         if (!is_same(tags, last_tags)) {
             Py_DECREF(code);
             code = tags.size ? PyObject_CallFunction(tags_code_of, "y#", tags.at, tags.size)
@@ -270,10 +251,10 @@ FUNCTION(plain_properties) {
 
 /* -- answers -- */
 
-enum { POSITIONS = 1, KEYS = 4, REPLY_COLUMNS = 6, HEX_DIGITS = 16, DECIMAL_MAX = 20 };
+enum { POSITIONS = 1, KEYS = 4, REPLY_COLUMNS = 6, DECIMAL_MAX = 20 };
 enum { PREFIX_MAX = 40, VALUE_MAX = 1024, CONSTANTS_MAX = 1024, VALUE_HEAD_MAX = 4 };
 
-static uint8_t *put_message_id(uint8_t *to, Span prefix, uint64_t position) {
+uint8_t *put_message_id(uint8_t *to, Span prefix, uint64_t position) {
     uint8_t *digits = copy(to, prefix);
     for (int n = HEX_DIGITS; n--; position >>= 4) digits[n] = "0123456789ABCDEF"[position & 15];
     return digits + HEX_DIGITS;
@@ -284,19 +265,6 @@ static Span decimal(uint8_t room[DECIMAL_MAX], uint64_t number) {
     do room[--at] = '0' + number % 10;
     while (number /= 10);
     return (Span){room + at, DECIMAL_MAX - at};
-}
-
-FUNCTION(message_ids) {
-    Span prefix;
-    PyObject *sequence;
-    if (!PyArg_ParseTuple(args, "y#O", &prefix.at, &prefix.size, &sequence)) return NULL;
-    Owned positions = PySequence_Tuple(sequence);
-    Size count = positions ? PyTuple_Size(positions) : 0, size = prefix.size + HEX_DIGITS + 1;
-    uint8_t *ids;
-    Owned room = positions ? blank(count * size, &ids) : NULL;
-    for (Size n = 0; room && n < count; n++)
-        *put_message_id(ids + n * size, prefix, number_at(positions, n)) = ',';
-    return PyErr_Occurred() ? NULL : PyUnicode_DecodeUTF8((char *)ids, count * size - !!count, NULL);
 }
 
 /* The two writers return NULL for a value that they leave to Python. */
@@ -365,5 +333,5 @@ FUNCTION(encode_replies) {
     return Py_XNewRef(replies);
 }
 
-PyMethodDef send_functions[] = {EXPORT(cut_frames),  EXPORT(cut_batch),      EXPORT(plain_properties),
-                                EXPORT(message_ids), EXPORT(encode_replies), {0}};
+PyMethodDef send_functions[] = {
+    EXPORT(cut_frames), EXPORT(plain_properties), EXPORT(encode_replies), {0}};

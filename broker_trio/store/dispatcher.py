@@ -11,6 +11,9 @@ start dispatches the record again. Only a full disk does not end the process. Th
 pending, appends are refused, and the same entries are dispatched again (queues and index ignore
 records that they have) until queues and index can be flushed, which calls `resume`.
 
+A batch waits behind the entries as one `PackedBatch`. It becomes entries if only a part of it is
+confirmed, if it does not simply continue its queue and the index, or if anybody reads `pending`.
+
 `pending` has at most `unflushed_bytes_max` bytes of records, the log's limit.
 """
 
@@ -23,6 +26,7 @@ import structlog
 
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
+from broker_trio.store.batches import PackedBatch
 from broker_trio.store.entry import Entry
 from broker_trio.store.index.index import Index
 from broker_trio.store.log.commit_log import CommitLog
@@ -41,11 +45,21 @@ class LogDispatcher:
         self, commit_log: CommitLog, queues: ConsumeQueues, index: Index, stats: StoreStats
     ) -> None:
         self._log, self._queues, self._index, self._stats = commit_log, queues, index, stats
-        self.pending: deque[Entry] = deque()
+        self._entries: deque[Entry] = deque()
+        self.batches: deque[PackedBatch] = deque()
         self.dispatched_offset = 0
         self.newest_ms = 0  # store time of the last record dispatched
         self.arrivals: list[Arrival] = []
+        self.wants_each: Callable[[str, int], bool] = lambda _topic, _queue_id: True
+        """Whether `arrivals` need each entry of a batch for this queue. Else they get its last."""
         self.stalled = False
+
+    @property
+    def pending(self) -> deque[Entry]:
+        """The entries of all records that wait, in log order."""
+        while self.batches:
+            self._entries += self.batches.popleft().entries()
+        return self._entries
 
     def open_at(self, physical_end: int, newest_ms: int) -> None:
         """Begin at `physical_end`, up to which recovery has dispatched."""
@@ -56,9 +70,14 @@ class LogDispatcher:
 
         Raises `StoreFailed`.
         """
-        pending = self.pending
-        if not pending or pending[0].physical_offset >= confirm_offset:
-            return
+        while self._entries or self.batches:
+            dispatch_next = self._dispatch_entries if self._entries else self._dispatch_batch
+            if not dispatch_next(confirm_offset):
+                return
+
+    def _dispatch_entries(self, confirm_offset: int) -> bool:
+        """Return whether any was dispatched."""
+        pending = self._entries
         last = pending[-1]
         if last.physical_offset + last.size <= confirm_offset:
             entries = list(pending)
@@ -68,8 +87,30 @@ class LogDispatcher:
                 if entry.physical_offset + entry.size > confirm_offset:
                     break
                 entries.append(entry)
-        if entries and self._put(entries):
-            self._passed(entries)
+        if not entries or not self._put(entries):
+            return False
+        if len(entries) == len(pending):
+            pending.clear()
+        else:
+            for _ in entries:
+                pending.popleft()
+        self._passed(entries, len(entries))
+        return True
+
+    def _dispatch_batch(self, confirm_offset: int) -> bool:
+        """Dispatch the first batch or turn it into entries; False if none of it is confirmed."""
+        batch = self.batches[0]
+        if batch.head.physical_offset >= confirm_offset:
+            return False
+        is_put = batch.end <= confirm_offset and self._put_batch(batch)
+        self.batches.popleft()
+        if not is_put:
+            self._entries += batch.entries()
+        elif self.wants_each(batch.head.topic, batch.head.queue_id):
+            self._passed(batch.entries(), len(batch.properties))
+        else:
+            self._passed([batch.last()], len(batch.properties))
+        return True
 
     def cut(self, physical_end: int, newest_ms: int) -> None:
         """Forget the records from `physical_end` on; the caller cuts queues and index."""
@@ -88,13 +129,20 @@ class LogDispatcher:
             return False
         return True
 
+    def _put_batch(self, batch: PackedBatch) -> bool:
+        try:
+            return self._queues.put_batch(batch) and self._index.put_batch(batch)
+        except OSError as error:
+            self.stall(error)
+            return False
+
     def stall(self, error: OSError) -> None:
         """Refuse appends until `resume`, if the disk is full. Raises `StoreFailed` otherwise."""
         if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
             raise self._log.fail(error) from error
         if not self.stalled:
             self.stalled = True
-            log.error("dispatch.no_space", path=error.filename, behind=len(self.pending))
+            log.error("dispatch.no_space", path=error.filename, behind=self._pending_count())
             remark = f"the disk is full: cannot extend {error.filename}: {error.strerror}"
             self._log.refuse("derived", Refused(ResponseCode.SERVICE_NOT_AVAILABLE, remark))
 
@@ -103,17 +151,15 @@ class LogDispatcher:
         if self.stalled:
             self.stalled = False
             self._log.refuse("derived", None)
-            log.info("dispatch.resumed", behind=len(self.pending))
+            log.info("dispatch.resumed", behind=self._pending_count())
 
-    def _passed(self, entries: list[Entry]) -> None:
-        last, pending = entries[-1], self.pending
-        if len(entries) == len(pending):
-            pending.clear()
-        else:
-            for _ in entries:
-                pending.popleft()
+    def _pending_count(self) -> int:
+        return len(self._entries) + sum(len(batch.properties) for batch in self.batches)
+
+    def _passed(self, entries: list[Entry], count: int) -> None:
+        last = entries[-1]
         self.dispatched_offset = last.physical_offset + last.size
         self.newest_ms = last.store_timestamp_ms
-        self._stats.dispatched_count += len(entries)
+        self._stats.dispatched_count += count
         for listener in self.arrivals:
             listener(entries)

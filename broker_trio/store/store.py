@@ -101,6 +101,10 @@ class Store:
         self.on_progress: Callable[[], None] | None = None
         self.reader.visible_end = lambda: min(self.log.max_offset, self.bound)
 
+    def tell_of_batches(self, wants_each: Callable[[str, int], bool]) -> None:
+        """Tell `arrivals` only of the last record of a batch, unless its queue `wants_each`."""
+        self._dispatcher.wants_each = wants_each
+
     def replica(self) -> ReplicaLog:
         """The interface by which a slave appends its master's bytes; the store must be open."""
         return ReplicaLog(

@@ -26,6 +26,7 @@ from broker_trio.namesrv.app import NameserverApp
 from broker_trio.namesrv.config import NameserverConfig, NameserverHttp
 from broker_trio.remoting.client import ByteStream
 from broker_trio.remoting.limits import RemotingLimits
+from broker_trio.store.batches import PackedBatch
 from broker_trio.store.config import KIB, MIB, StoreConfig
 from broker_trio.store.entry import Appended
 from broker_trio.store.log.appender import AppendedRun
@@ -293,6 +294,7 @@ class Duplicates:
         """Wrap the append methods of a store that has just been opened."""
         appender = store.appender
         append, append_run = appender.append, appender.append_run
+        append_batch = appender.append_batch
 
         def append_twice(draft: Draft) -> Appended:
             if self.left > 0 and draft.properties:  # the progress of timers has none
@@ -300,11 +302,11 @@ class Duplicates:
                 append(draft)
             return append(draft)
 
-        def append_batch_twice(run: MessageRun) -> AppendedRun:
+        def append_batch_twice(draft: Draft) -> PackedBatch:
             if self.left > 0:
                 self.left -= 1
-                append_run(run)
-            return append_run(run)
+                append_batch(draft)
+            return append_batch(draft)
 
         def append_burst_twice(run: MessageRun) -> AppendedRun:
             if count := min(self.left, len(run.bodies)):

@@ -19,6 +19,7 @@ from broker_trio.broker.produce.properties import NOTICED
 from broker_trio.model.access.secret import Secret
 from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
 from broker_trio.model.sql.matching import matcher, verdict_of
+from broker_trio.store.batches import BatchHead, batch_size, message_ids, pack_batch
 from broker_trio.store.entry import Entry, run_entries
 from broker_trio.store.index.file import link_rows
 from broker_trio.store.index.rows import ROW, rows_of
@@ -38,18 +39,19 @@ from broker_trio.wire.access.signing import SigningKey, signatures_of
 from broker_trio.wire.frames.binary_header import decode, decode_entries, encode_entries
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX, encode, encode_head
-from broker_trio.wire.records.batch import cut_batch, encode_batch
+from broker_trio.wire.records.batch import ITEMS_MAX, encode_batch
 from broker_trio.wire.records.burst_records import MessageRun, run_records, run_size
 from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.records.record import (
     read_record,
     record_parts,
+    record_size,
     seal,
     with_crc_property,
 )
 from broker_trio.wire.sends.burst import BURST_MAX, cut_frames, form_of
-from broker_trio.wire.sends.burst_replies import encode_replies, message_ids, reply_form
-from broker_trio.wire.sends.plain import plain_properties
+from broker_trio.wire.sends.burst_replies import encode_replies, reply_form
+from broker_trio.wire.sends.plain import is_plain_batch, plain_properties
 from broker_trio.wire.sends.reply import SendSuffix
 
 pytestmark = pytest.mark.skipif(
@@ -199,9 +201,38 @@ def test_signatures_are_computed_without_the_reference():
     assert signatures_of(key, [b"a"], [b"b"]) == expected
 
 
+def packed(body, added, topic="T", begin=0, sys_flag=0, now=0):
+    born, store = hosts(sys_flag)
+    head = BatchHead(topic, 3, begin // 2, begin, sys_flag, now // 2, born, now, store, -5)
+    records, units, _, _ = same(pack_batch, head, body, added)
+    assert same(batch_size, body, added, record_size(topic, 0, 0, sys_flag))[0] == len(records)
+    same(message_ids, b"7F00", units)
+
+
+@given(
+    st.lists(st.tuples(I32, st.binary(max_size=600), PROPERTIES), min_size=1, max_size=4),
+    st.sampled_from((b"", b"a\x01b\x02")),
+    st.tuples(TOPIC, OFFSET, st.sampled_from((0, 0x10, 0x20, 0x731)), OFFSET),
+)
+def test_batches(items, added, head):
+    same(is_plain_batch, encode_batch(items), NOTICED, added)
+    packed(encode_batch(items), added, *head)
+
+
 def test_damaged_batches():
-    batch = encode_batch([(-7, b"one", b"K\x01Ab1\x02"), (-7, b"two", b"K\x01Ab2\x02")])
-    assert {type(same(cut_batch, data)) for data in damaged(batch)} == {tuple, str}
+    items = [(-7, b"one", b"UNIQ_KEY\x01Ab1\x02TAGS\x01t"), (1, b"", b"UNIQ_KEY\x01Ab2\x02")]
+    bodies = list(damaged(encode_batch(items)))
+    plain_ones = [body for body in bodies if same(is_plain_batch, body, NOTICED, b"added")]
+    assert 0 < len(plain_ones) < len(bodies)
+    for body in plain_ones:
+        packed(body, b"added")
+
+
+@pytest.mark.parametrize("more", [0, 1])
+def test_the_limits_of_a_plain_batch(more):
+    item = encode_batch([(0, b"x", b"UNIQ_KEY\x01a")])
+    assert same(is_plain_batch, item * (ITEMS_MAX + more), NOTICED, b"") is not bool(more)
+    assert same(is_plain_batch, item, NOTICED, bytes(32_756 + more)) is not bool(more)
 
 
 @given(st.lists(PROPERTIES.map(b"UNIQ_KEY\x01Ab1\x02".__add__) | PROPERTIES, max_size=3))
@@ -229,7 +260,6 @@ def test_replies(serialize, rows, width):
     for some in (rows, rows[:1]):
         columns = tuple(zip(*some, strict=True))[:width]
         same(encode_replies, form, b"7F00", columns)
-        same(message_ids, b"7F00", columns[1])
 
 
 BYTES = st.binary(max_size=9)

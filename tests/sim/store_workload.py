@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import pairwise
 from typing import Any
 
 import msgspec
@@ -21,7 +20,7 @@ from broker_trio.store.config import TINY, StoreConfig
 from broker_trio.store.entry import Appended
 from broker_trio.store.log.appender import Appender
 from broker_trio.store.store import Draft, Recovered, Store
-from broker_trio.wire.records.burst_records import MessageRun
+from broker_trio.wire.records.batch import encode_batch
 
 HOST = b"\x7f\x00\x00\x01\x00\x00\x2a\x9f"
 # Everything happens within a run of a second: flushes, checkpoints, rolls of every kind of file.
@@ -38,16 +37,12 @@ def draft(name: str, topic: str = "T", queue_id: int = 0, *, body: bytes = b"hel
 
 
 def append_batch(appender: Appender, like: Draft, items: list[tuple]) -> list[Appended]:
-    """Append items (flag, body, properties, tags code) to the queue of `like`."""
-    flags, bodies, properties, codes = zip(*items, strict=True)
-    count = len(items)
-    run = appender.append_batch(MessageRun(
-        like.topic, [like.queue_id] * count, flags, like.sys_flag,
-        [like.born_timestamp_ms] * count, like.born_host, bodies, properties, codes,
-    ))  # fmt: skip
+    """Append items (flag, body, properties) to the queue of `like`."""
+    body = encode_batch(items)
+    batch = appender.append_batch(msgspec.structs.replace(like, body=body, properties=b""))
     return [
-        Appended(begin, offset, end - begin, appender.newest_ms, end)
-        for offset, (begin, end) in zip(run.queue_offsets, pairwise(run.bounds), strict=True)
+        Appended(position, offset, size, stored_ms, position + size)
+        for _, _, offset, position, size, _, stored_ms, _, _ in batch.entries()
     ]
 
 
@@ -117,7 +112,7 @@ class Workload:
             body = self.rng.randbytes(self.rng.choice((1, 60, 300)))
             one = draft(name, "batches", first.queue_id, body=body)
             drafts.append((name, one))
-            items.append((one.flag, one.body, one.properties, one.tags_code))
+            items.append((one.flag, one.body, one.properties))
         return [
             (at.next_physical_offset, self.journal.add(name, one, at))
             for (name, one), at in zip(

@@ -20,6 +20,7 @@ from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.store.recovery.recovery import Recovery
+from broker_trio.wire.records.batch import decode_batch, encode_batch
 
 SEEDS_MAX = 40
 
@@ -102,10 +103,16 @@ def tears_batches(app: BrokerApp) -> None:
     store = app.parts.store
     append_batch = store.appender.append_batch
 
-    def torn(run: Any) -> Any:
-        first, *rest = run.queue_ids
-        run.queue_ids = [first, *((queue_id + 1) % 4 for queue_id in rest)]
-        return append_batch(run)
+    def torn(draft: Any) -> Any:
+        first, *rest = decode_batch(draft.body)
+        batch = append_batch(msgspec.structs.replace(draft, body=encode_batch([first])))
+        if rest:
+            other = (draft.queue_id + 1) % 4
+            tail = append_batch(
+                msgspec.structs.replace(draft, body=encode_batch(rest), queue_id=other)
+            )
+            return msgspec.structs.replace(batch, units=batch.units + tail.units, end=tail.end)
+        return batch
 
     store.appender.append_batch = torn
 

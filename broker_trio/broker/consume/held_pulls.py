@@ -95,6 +95,13 @@ class HeldPulls:
             self._sooner.set()
         heapq.heappush(self._deadlines, (held.deadline, number))
 
+    def has_filter(self, topic: str, queue_id: int) -> bool:
+        """Whether a pull waits at this queue that not every new message wakes."""
+        waiting = self._by_queue.get((topic, queue_id))
+        return waiting is not None and any(
+            held.codes is not None or held.may_match is not None for held in waiting.values()
+        )
+
     def arrived(self, entries: list[Entry]) -> None:
         """Wake the pulls that want these messages; an unwanted one costs one dict look-up."""
         table = self._by_queue

@@ -22,7 +22,7 @@ from broker_trio.model.message import DELAY_LEVELS_S, OUR_PREFER_TIMER, PROPERTI
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.runtime.seams import Entropy
 from broker_trio.wire.records.properties import tags_code_of
-from broker_trio.wire.sends.plain import PlainProperties, plain_properties
+from broker_trio.wire.sends.plain import PlainProperties, is_plain_batch, plain_properties
 
 TRANSIENT_PREFIX: Final = "__RMQ.TRANSIENT."
 TIMER_NAMES: Final = frozenset({"TIMER_DELAY_SEC", "TIMER_DELAY_MS", "TIMER_DELIVER_MS"})
@@ -113,6 +113,10 @@ class Scanner:
             return None
         stored = [shape.before + one + shape.after for one in keys]
         return PlainProperties(stored, [shape.tags_code] * len(keys), keys), shape.diverted_to
+
+    def added_to_batch(self, body: bytes) -> bytes | None:
+        """What is stored behind the properties of each item, if they are all plain."""
+        return self._suffix if is_plain_batch(body, NOTICED, self._suffix) else None
 
     def _remember(self, rest: bytes, found: Scanned) -> None:
         if len(rest) > SHAPE_BYTES_MAX:

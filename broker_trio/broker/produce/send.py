@@ -34,17 +34,18 @@ from broker_trio.model.names import NOT_SENDABLE, TRANS_HALF_TOPIC, check_topic,
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import PARKED, Burst, Parked, Request, Response, Route, Session
 from broker_trio.runtime.seams import Entropy
+from broker_trio.store.batches import message_ids
 from broker_trio.store.entry import Appended
-from broker_trio.store.log.appender import AppendedRun, Appender
+from broker_trio.store.log.appender import Appender
 from broker_trio.store.store import Draft, Store
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.base import from_ext
 from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
-from broker_trio.wire.records.batch import cut_batch
+from broker_trio.wire.records.batch import BatchItem, decode_batch, encode_batch
 from broker_trio.wire.records.burst_records import MessageRun
 from broker_trio.wire.records.properties import parse_properties
 from broker_trio.wire.sends.burst import Cut
-from broker_trio.wire.sends.burst_replies import RunReplies, message_ids
+from broker_trio.wire.sends.burst_replies import RunReplies
 from broker_trio.wire.sends.reply import SendReply, SendSuffix
 
 NOT_FLUSHED: Final = REMARKS[AckOutcome.NOT_FLUSHED]
@@ -240,8 +241,10 @@ class Send:
             appended, handles = self.diversions[diverted_to].append_run(appender, run, uniq_keys)
         else:
             appended = appender.append_run(run)
-        self._count_run(target, appended)
         bounds, offsets = appended.bounds, appended.queue_offsets
+        self._count(target, count, bounds[-1] - bounds[0])
+        if appended.size_max > SMALL_BYTES:
+            self._count_large(target, appended.sizes())
         return RunReplies(cut, uniq_keys, bounds, offsets, self._id_bytes, handles)
 
     def answer_plain(self, burst: Burst, replies: RunReplies) -> None:
@@ -332,46 +335,39 @@ class Send:
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, f"no batches to topic {draft.topic}")
         if target.config.attributes.get("queue.type") == "BatchCQ":
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, "inner batches (BatchCQ) are not supported")
-        flags, bodies, raws = cut_batch(draft.body)
-        count = len(bodies)
-        if not count:
-            raise Refused(ResponseCode.MESSAGE_ILLEGAL, "the batch is empty")
-        stored, tags_codes, wait = self._scan_items(target, raws)
-        run = MessageRun(
-            draft.topic, (draft.queue_id,) * count, flags, draft.sys_flag,
-            (draft.born_timestamp_ms,) * count, draft.born_host, bodies, stored, tags_codes, (),
-            draft.reconsume_times,
-        )  # fmt: skip
-        appended = appender.append_batch(run)
-        self._count_run(target, appended)
-        bounds = appended.bounds
-        whole = Appended(bounds[0], appended.queue_offsets[0], 0, 0, bounds[-1])
-        ids = message_ids(self._id_bytes, bounds[:-1])
+        added = None if target.needs_keys else self._scanner.added_to_batch(draft.body)
+        wait = True
+        if added is None:
+            draft.body, wait = self._rewritten(target, draft.body)
+        else:
+            draft.properties = added
+        batch = appender.append_batch(draft)
+        begin, queue_offset = batch.head.physical_offset, batch.head.queue_offset
+        self._count(target, len(batch.properties), batch.end - begin)
+        if batch.size_max > SMALL_BYTES:
+            self._count_large(target, batch.sizes())
+        whole = Appended(begin, queue_offset, 0, 0, batch.end)
+        ids = message_ids(self._id_bytes, batch.units)
         return self._answer(request, draft.queue_id, whole, ids, Scanned(wait=wait))
 
-    def _scan_items(
-        self, target: SendTarget, raws: Sequence[bytes]
-    ) -> tuple[Sequence[bytes], Sequence[int], bool]:
-        """Stored properties and tags codes of a batch, and whether its answer waits for a flush."""
-        together = None if target.needs_keys else self._scanner.scan_run(raws)
-        if together is not None and not together[1]:
-            return together[0].stored, together[0].tags_codes, True
-        items = []
-        for raw in raws:
-            items.append(one := self._scan(target, raw))
+    def _rewritten(self, target: SendTarget, body: bytes) -> tuple[bytes, bool]:
+        """A batch with its properties as they are stored, and whether its answer waits."""
+        items, wait = [], True
+        for item in decode_batch(body):
+            one = self._scan(target, item.properties)
             if one.special or one.diverted_to:
                 remark = "a batch takes no delayed messages and no transactions"
                 raise Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
-        wait = all(one.wait for one in items)
-        return [one.stored for one in items], [one.tags_code for one in items], wait
+            items.append(BatchItem(item.flag, item.body, one.stored))
+            wait = wait and one.wait
+        if not items:
+            raise Refused(ResponseCode.MESSAGE_ILLEGAL, "the batch is empty")
+        return encode_batch(items), wait
 
-    def _count_run(self, target: SendTarget, appended: AppendedRun) -> None:
-        bounds = appended.bounds
-        self._count(target, len(bounds) - 1, bounds[-1] - bounds[0])
-        if appended.size_max > SMALL_BYTES:
-            for size, count in Counter(appended.sizes()).items():
-                if size > SMALL_BYTES:
-                    target.stats.note_large(count, size)
+    def _count_large(self, target: SendTarget, sizes: list[int]) -> None:
+        for size, count in Counter(sizes).items():
+            if size > SMALL_BYTES:
+                target.stats.note_large(count, size)
 
     def _count(self, target: SendTarget, count: int, size: int) -> None:
         stats, totals = target.stats, self._stats.totals

@@ -31,6 +31,7 @@ import trio
 from broker_trio.runtime.seams import Disk
 from broker_trio.runtime.slices import in_slices
 from broker_trio.store import snapshot
+from broker_trio.store.batches import PackedBatch
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
 from broker_trio.store.index.file import HEADER, INDEX_FOLDER, IndexFile
@@ -111,15 +112,25 @@ class Index:
 
         Raises `OSError` if too many keys wait and cannot be indexed; they stay pending.
         """
+        accepted = self._accepted_offset
+        if entries and entries[0].physical_offset < accepted:
+            entries = [entry for entry in entries if entry.physical_offset >= accepted]
+        end = entries[-1].physical_offset + entries[-1].size if entries else accepted
+        self._accept(rows_of(entries), end)
+
+    def put_batch(self, batch: PackedBatch) -> bool:
+        """As `put_all`; or False, without any change, if the index has a part of the batch."""
+        is_new = batch.head.physical_offset >= self._accepted_offset
+        if is_new:
+            self._accept(batch.rows, batch.end)
+        return is_new
+
+    def _accept(self, rows: bytes, physical_end: int) -> None:
         pending = self._pending
-        if entries and (last := entries[-1]).physical_offset >= self._accepted_offset:
-            if entries[0].physical_offset < self._accepted_offset:
-                accepted = self._accepted_offset
-                entries = [entry for entry in entries if entry.physical_offset >= accepted]
-            if not pending:
-                self._wanted.set()
-            pending += rows_of(entries)
-            self._accepted_offset = last.physical_offset + last.size
+        if not pending and physical_end > self._accepted_offset:
+            self._wanted.set()
+        pending += rows
+        self._accepted_offset = physical_end
         while len(pending) > PENDING_MAX * ROW_BYTES:
             self._drain()
 

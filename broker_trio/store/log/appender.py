@@ -18,6 +18,7 @@ import msgspec
 
 from broker_trio.model.names import SCHEDULE_TOPIC
 from broker_trio.runtime.seams import Clock
+from broker_trio.store.batches import BatchHead, PackedBatch, batch_size, pack_batch
 from broker_trio.store.dispatcher import LogDispatcher
 from broker_trio.store.entry import Appended, Entry, run_entries
 from broker_trio.store.log.commit_log import CommitLog
@@ -145,5 +146,30 @@ class Appender:
         self._stats.appended_bytes += total
         return AppendedRun(bounds, queue_offsets, size_max)
 
-    # Batches come by a name of their own, so that tests can give them faults as a whole.
-    append_batch = append_run
+    def append_batch(self, draft: Draft) -> PackedBatch:
+        """Append the items of a valid batch, which is the draft's body, as `append_run` does.
+
+        The draft's `properties` are stored behind those of each item, and its `flag` is not used.
+        """
+        topic, queue_id, log = draft.topic, draft.queue_id, self._log
+        sys_flag = draft.sys_flag & ~STORE_HOST_V6 | self._host_flag
+        assert not sys_flag & UNQUEUED
+        assert topic != SCHEDULE_TOPIC
+        empty_size = record_size(topic, 0, 0, sys_flag)
+        total, size_max = batch_size(draft.body, draft.properties, empty_size)
+        begin = log.place(total)
+        now = self.newest_ms = max(self._clock.wall_ms(), self.newest_ms)
+        fields = (
+            topic, queue_id, self._queues.next_offset(topic, queue_id), begin, sys_flag,
+            draft.born_timestamp_ms, draft.born_host, now, self._store_host, draft.reconsume_times,
+        )  # fmt: skip
+        head: BatchHead = _new(BatchHead, fields)
+        records, units, rows, properties = pack_batch(head, draft.body, draft.properties)
+        self._queues.advance(topic, queue_id, len(properties))
+        log.stage((records,), total)
+        batch = PackedBatch(head, begin + total, size_max, units, rows, properties)
+        log.newest = batch.last()
+        self._dispatcher.batches.append(batch)
+        self._stats.appended_count += len(properties)
+        self._stats.appended_bytes += total
+        return batch

@@ -21,6 +21,7 @@ from typing import Final, final
 
 import trio
 
+from broker_trio.store.batches import PackedBatch
 from broker_trio.store.open_files import OpenFiles
 from broker_trio.store.queues.files import QueueFiles
 from broker_trio.store.queues.units import (
@@ -93,6 +94,16 @@ class ConsumeQueue:
         self.buffer += UNIT.pack(physical_offset, size, tags_code)
         self.max_offset += 1
         self.physical_end = physical_offset + size
+        return True
+
+    def extend(self, batch: PackedBatch) -> bool:
+        """Add the units of a batch if they are the next ones, and return whether they are."""
+        head = batch.head
+        if head.queue_offset != self.max_offset or head.physical_offset < self.physical_end:
+            return False
+        self.buffer += batch.units
+        self.max_offset += len(batch.properties)
+        self.physical_end = batch.end
         return True
 
     def begin_at(self, queue_offset: int) -> None:

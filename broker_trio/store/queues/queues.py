@@ -26,6 +26,7 @@ import trio
 
 from broker_trio.runtime.seams import Disk
 from broker_trio.runtime.slices import Slices, for_each, in_slices
+from broker_trio.store.batches import PackedBatch
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
 from broker_trio.store.open_files import OPEN_FILES_MAX, OpenFiles
@@ -197,9 +198,23 @@ class ConsumeQueues:
             last = entries[-1]
             self.dispatched_offset = max(self.dispatched_offset, last.physical_offset + last.size)
         self.ignored_count += ignored
-        self._buffered_units += len(entries) - ignored
-        while dirty and self._buffered_units > self._buffered_units_max:
-            for oldest in list(islice(dirty, WRITTEN_A_SLICE)):
+        self._buffer(len(entries) - ignored)
+
+    def put_batch(self, batch: PackedBatch) -> bool:
+        """As `put_all`; or False, without any change, unless the batch continues its queue."""
+        queue = self.get(batch.head.topic, batch.head.queue_id)
+        if queue is None or not queue.extend(batch):
+            return False
+        self._dirty[queue] = None
+        self.dispatched_offset = max(self.dispatched_offset, batch.end)
+        self._buffer(len(batch.properties))
+        return True
+
+    def _buffer(self, count: int) -> None:
+        """Count new units in the buffers, and write the oldest if they are too many."""
+        self._buffered_units += count
+        while self._dirty and self._buffered_units > self._buffered_units_max:
+            for oldest in list(islice(self._dirty, WRITTEN_A_SLICE)):
                 self._write(oldest)
 
     def _begin_anew(self, topic: str, position: int) -> None:

@@ -8,13 +8,12 @@ RocketMQ, readers use the two lengths and ignore the first three fields, which s
 zero.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from struct import Struct
 from typing import Final, NamedTuple
 
 from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
 from broker_trio.model.message import PROPERTIES_SIZE_MAX
-from broker_trio.native import compiled
 
 ITEM_OVERHEAD: Final = 22  # bytes around an item's body and properties
 ITEMS_MAX: Final = 65_536  # a larger batch is refused
@@ -51,13 +50,6 @@ def decode_batch(body: bytes, items_max: int = ITEMS_MAX) -> list[BatchItem]:
             raise RemoteProtocolError(f"batch item {len(items)}: {properties_size} property bytes")
         items.append(_new(BatchItem, (flag, body[begin:middle], body[middle + 2 : at])))
     return items
-
-
-@compiled(ITEMS_MAX, falls_back=True)
-def cut_batch(body: bytes) -> tuple[Sequence[int], Sequence[bytes], Sequence[bytes]]:
-    """As `decode_batch`, in columns: flags, bodies and properties."""
-    items = decode_batch(body)
-    return [one[0] for one in items], [one[1] for one in items], [one[2] for one in items]
 
 
 def encode_batch(items: Iterable[BatchItem]) -> bytes:

@@ -81,12 +81,6 @@ class RunReplies:
         return tuple(column[:count] for column in taken)
 
 
-@compiled()
-def message_ids(prefix: bytes, physical_offsets: Sequence[int]) -> str:
-    """The ids of the records at these offsets, as the reply to a batch lists them."""
-    return b",".join([b"%b%016X" % (prefix, at) for at in physical_offsets]).decode()
-
-
 @compiled(falls_back=True)
 def encode_replies(form: ReplyForm, prefix: bytes, columns: Columns) -> list[bytes]:
     """Encode a whole frame for each row of these columns."""

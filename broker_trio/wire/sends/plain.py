@@ -3,7 +3,7 @@
     name 0x01 value 0x02 name 0x01 value 0x02 …      (the last 0x02 may be missing)
 
 They are well-formed, have an alphanumeric UNIQ_KEY, no WAIT but "true", and no name that the broker
-notices. Single sends, bursts and batches all ask this one function.
+notices. Single sends, bursts and batches all ask by this one rule.
 """
 
 import re
@@ -11,8 +11,10 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
+from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.message import PROPERTIES_SIZE_MAX
 from broker_trio.native import compiled
+from broker_trio.wire.records.batch import ITEMS_MAX, decode_batch
 from broker_trio.wire.records.properties import find_property, tags_code_of
 
 
@@ -47,3 +49,13 @@ def plain_properties(
         tags_codes.append(0 if tags is None else tags_code_of(tags))
         uniq_keys.append(key)
     return PlainProperties(stored, tags_codes, uniq_keys)
+
+
+@compiled(ITEMS_MAX, PROPERTIES_SIZE_MAX)
+def is_plain_batch(body: bytes, noticed: tuple[bytes, ...], added: bytes) -> bool:
+    """Whether this is a valid batch that has items, and whose properties are all plain."""
+    try:
+        raws = [item.properties for item in decode_batch(body)]
+    except RemoteProtocolError:
+        return False
+    return bool(raws) and plain_properties(raws, noticed, added) is not None

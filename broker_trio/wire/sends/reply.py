@@ -1,6 +1,6 @@
 """The reply to a single send or a batch, whose durability may be known only later.
 
-    msgId  queueId  queueOffset | MSG_REGION  TRACE_ON  durability  epoch | transactionId …
+msgId  queueId  queueOffset | MSG_REGION  TRACE_ON  durability  epoch | transactionId …
 """
 
 from typing import final

@@ -14,7 +14,7 @@ from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode
-from broker_trio.wire.records.batch import BatchItem, cut_batch, encode_batch
+from broker_trio.wire.records.batch import BatchItem, encode_batch
 from broker_trio.wire.sends.burst import form_of
 from tests.unit.broker.fakes import Producer, running
 
@@ -253,18 +253,6 @@ async def test_a_lower_limit_of_frames_holds_for_known_forms_too(autojump_clock)
 
 
 PLAIN = "UNIQ_KEY\x01{}\x02WAIT\x01true\x02"
-items = st.builds(
-    BatchItem,
-    st.sampled_from([0, 0, 0, 7]),
-    st.sampled_from([b"body", b"BODY", b"longer body"]),
-    st.integers(0, 0xFFFF).map(lambda n: PLAIN.format(KEY.format(n)).encode())
-    | st.sampled_from([b"", b"UNIQ_KEY\x01\x02WAIT\x01true\x02", b"TAGS\x01t\x02"]),
-)
-
-
-@given(st.lists(items, max_size=40))
-def test_a_batch_cut_at_once_is_the_batch(drawn: list[BatchItem]) -> None:
-    assert list(zip(*cut_batch(encode_batch(drawn)), strict=True)) == drawn
 
 
 @pytest.mark.parametrize(
@@ -283,7 +271,7 @@ async def test_a_batch_as_its_items_alone(
     """The quick way of a batch stores and answers what the long way does."""
     reads = [frame(n, m="true", properties="", body=encode_batch(batch)) for n in range(3)]
     quick = await feed(reads, bursts=True)
-    monkeypatch.setattr(Scanner, "scan_run", lambda *_: None)
+    monkeypatch.setattr(Scanner, "added_to_batch", lambda *_: None)
     long = await feed(reads, bursts=True)
     assert quick.log == long.log
     assert quick.answers == long.answers

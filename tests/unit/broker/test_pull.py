@@ -1,5 +1,6 @@
-"""Pulls that have to ask the device first, and find nothing after all."""
+"""Pulls that wait: for the device, or for a message that they want."""
 
+import pytest
 import trio
 
 from broker.fakes import FakeSession, ask_later, request, running
@@ -7,6 +8,7 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import Parked
 from broker_trio.store.log.read_plan import GetStatus
 from broker_trio.store.log.reader import GetResult
+from tests.sim.store_workload import append_batch, draft
 
 
 def pull_fields(**changes: str) -> dict[str, str]:
@@ -74,3 +76,19 @@ async def test_no_pull_is_held_beyond_the_connection_s_limit(autojump_clock, bro
     full = FakeSession(parked_full=True)
     hot = await ask_later(broker.dispatcher, 11, pull_fields(), session=full)
     assert (hot.code, "remoting.parked_max" in hot.remark) == (2, True)
+
+
+@pytest.mark.parametrize(
+    ("kind", "subscription", "woken"),
+    [("TAG", "*", 1), ("TAG", "first", 1), ("TAG", "other", 0), ("SQL92", "TAGS = 'first'", 1)],
+)
+async def test_any_message_of_a_batch_wakes_its_pull(autojump_clock, kind, subscription, woken):
+    async with running("held") as broker:
+        broker.parts.topics.put_many([TopicConfig("T")])
+        broker.put()
+        fields = pull_fields(queueOffset="1", subscription=subscription, expressionType=kind)
+        assert isinstance(broker.dispatcher.dispatch(request(11, fields)), Parked)
+        items = [(0, b"x", b"TAGS\x01first\x02"), (0, b"y", b"TAGS\x01last\x02")]
+        append_batch(broker.store.appender, draft("b"), items)
+        broker.store.write_out()
+        assert broker.parts.held.woken == woken

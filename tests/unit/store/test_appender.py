@@ -76,7 +76,7 @@ def test_store_time_never_goes_back() -> None:
     first = rig.appender.append(draft("a" * 32))
     rig.clock.step(-5000)
     second = rig.appender.append(draft("b" * 32))
-    batch = append_batch(rig.appender, draft("c" * 32), [(0, b"x", b"", 0)] * 2)
+    batch = append_batch(rig.appender, draft("c" * 32), [(0, b"x", b"")] * 2)
     times = {one.store_timestamp_ms for one in (first, second, *batch)}
     assert times == {START_MS}
     rig.clock.step(6000)
@@ -91,7 +91,7 @@ def test_a_refused_append_leaves_no_trace() -> None:
     rig.disk.capacity_bytes = 0
     for attempt in (
         lambda: rig.appender.append(draft("b" * 32, body=bytes(1500))),
-        lambda: append_batch(rig.appender, draft("c"), [(0, bytes(600), b"", 0)] * 3),
+        lambda: append_batch(rig.appender, draft("c"), [(0, bytes(600), b"")] * 3),
         lambda: rig.appender.append(draft("b" * 32, body=bytes(5000))),
     ):
         with pytest.raises(Refused):
@@ -106,14 +106,14 @@ def test_a_batch_is_one_run_in_one_segment() -> None:
     """Consecutive queue offsets and places; a batch that does not fit moves on as a whole."""
     rig = Rig()
     rig.appender.append(draft("a" * 32, body=bytes(2000)))
-    items = [(n, bytes(n * 30), b"KEYS\x01k\x02", n) for n in range(10)]
+    items = [(n, bytes(n * 30), b"KEYS\x01k\x02") for n in range(10)]
     batch = append_batch(rig.appender, draft("b"), items)
     assert batch[0].physical_offset == 4096
     assert [one.queue_offset for one in batch] == list(range(1, 11))
     for one, following in pairwise(batch):
         assert one.next_physical_offset == following.physical_offset
     rig.log.write_out()
-    for (flag, body, properties, _), one in zip(items, batch, strict=True):
+    for (flag, body, properties), one in zip(items, batch, strict=True):
         message = decode_record(rig.log.read_nowait(one.physical_offset, one.size), verify_crc=True)
         assert (message.flag, message.body, message.queue_offset) == (flag, body, one.queue_offset)
         assert message.properties == {"KEYS": properties[5:-1].decode()}
@@ -176,7 +176,7 @@ async def test_live_entries_equal_recovered_ones(sent: list[Draft]) -> None:
             one.tags_code = ord("a")
         rig.appender.append(one)
         if one.topic == "T" and not one.sys_flag & 4:
-            items = [(1, b"x", b"TAGS\x01a\x02", ord("a")), (2, b"", b"", 0)]
+            items = [(1, b"x", b"TAGS\x01a\x02"), (2, b"", b"")]
             append_batch(rig.appender, one, items)
         rig.clock.advance(0.001)
     live = list(rig.dispatcher.pending)

@@ -1,0 +1,140 @@
+/* Checks the items of a batch, and packs their records, units and index rows: store/batches.py and
+   wire/sends/plain.py. */
+
+#include "common.h"
+
+enum { ITEM_HEAD_BYTES = 20, FLAG_AT = 12, BODY_SIZE_AT = 16 };
+
+typedef struct {
+    Number flag;
+    Span body, text;
+} Item;
+
+/* Takes the next item from `rest`; false if its lengths do not fit. */
+static bool take_item(Span *rest, Item *item) {
+    Size left = rest->size - ITEM_HEAD_BYTES - 2;
+    if (left < 0 || get(rest->at + BODY_SIZE_AT, 4) > (uint64_t)left) return false;
+    item->flag = (int32_t)get(rest->at + FLAG_AT, 4);
+    item->body = part(*rest, ITEM_HEAD_BYTES, get(rest->at + BODY_SIZE_AT, 4));
+    Size at = ITEM_HEAD_BYTES + item->body.size + 2, size = get(rest->at + at - 2, 2);
+    if (size > INT16_MAX || size > rest->size - at) return false;
+    item->text = part(*rest, at, size);
+    *rest = part(*rest, at + size, rest->size - at - size);
+    return true;
+}
+
+FUNCTION(is_plain_batch) {
+    PyObject *beginnings;
+    Size count_max, size_max;
+    Span rest, added, key, tags;
+    Noticed noticed;
+    if (!PyArg_ParseTuple(args, "nny#O!y#", &count_max, &size_max, &rest.at, &rest.size,
+                          &PyTuple_Type, &beginnings, &added.at, &added.size)
+        || !read_noticed(beginnings, &noticed))
+        return NULL;
+    Item item;
+    do
+        if (count_max-- <= 0 || !take_item(&rest, &item)
+            || item.text.size + closing(item.text).size + added.size > size_max
+            || !is_plain(item.text, &noticed, &key, &tags))
+            Py_RETURN_FALSE;
+    while (rest.size);
+    Py_RETURN_TRUE;
+}
+
+static Span between(Span text, Span added) { return added.size ? closing(text) : TEXT(""); }
+
+typedef struct {
+    Size count, total, largest;
+} Sizes;
+
+static bool measure(Span rest, Span added, Size empty_size, Sizes *sizes) {
+    *sizes = (Sizes){0};
+    Item item;
+    do {
+        if (!take_item(&rest, &item)) return misuse("no batch");
+        Size text_size = item.text.size + between(item.text, added).size + added.size;
+        Size size = empty_size + item.body.size + text_size;
+        if (text_size > INT16_MAX || size > INT32_MAX) return misuse("too large for a record");
+        sizes->count++;
+        sizes->total += size;
+        if (size > sizes->largest) sizes->largest = size;
+    } while (rest.size);
+    return true;
+}
+
+FUNCTION(batch_size) {
+    Span body, added;
+    int empty_size;
+    Sizes sizes;
+    if (!PyArg_ParseTuple(args, "y#y#i", &body.at, &body.size, &added.at, &added.size, &empty_size)
+        || !measure(body, added, empty_size, &sizes))
+        return NULL;
+    return Py_BuildValue("nn", sizes.total, sizes.largest);
+}
+
+FUNCTION(pack_batch) {
+    PyObject *topic_field, *tags_code_of, *head;
+    Span rest, added, last_tags = TEXT("");
+    Record record = {0};
+    __attribute__((cleanup(free_rows))) Rows rows = {0};
+    if (!PyArg_ParseTuple(args, "OOOOO!y#y#", &record.crc32, &topic_field, &tags_code_of,
+                          &rows.topic_key_hash, &PyTuple_Type, &head, &rest.at, &rest.size,
+                          &added.at, &added.size)
+        || !PyArg_ParseTuple(head, "ULLLLLy#Ly#L", &rows.topic, &record.queue_id,
+                             &record.queue_offset, &record.position, &record.sys_flag,
+                             &record.born_ms, &record.born_host.at, &record.born_host.size,
+                             &record.stored_ms, &record.store_host.at, &record.store_host.size,
+                             &record.reconsumed))
+        return NULL;
+    Owned name = PyObject_CallFunctionObjArgs(topic_field, rows.topic, NULL);
+    record.name = span_of(name);
+    Size empty_size = size_when_empty(&record);
+    Sizes sizes;
+    if (PyErr_Occurred() || !measure(rest, added, empty_size, &sizes)) return NULL;
+    uint8_t *to, *unit;
+    Owned records = blank(sizes.total, &to);
+    Owned units = records ? blank(sizes.count * UNIT_BYTES, &unit) : NULL;
+    Owned texts = units ? PyList_New(sizes.count) : NULL;
+    if (!texts) return NULL;
+    Item item;
+    for (Number n = 0, code = 0; take_item(&rest, &item); n++, record.queue_offset++) {
+        Span end = between(item.text, added);
+        uint8_t *at;
+        PyObject *text = blank(item.text.size + end.size + added.size, &at);
+        if (!text || PyList_SetItem(texts, n, text)) return NULL;
+        record.text = (Span){at, copy(copy(copy(at, item.text), end), added) - at};
+        record.flag = item.flag;
+        record.body = item.body;
+        uint8_t *next = put_record(to, &record);
+        Span tags = add_rows(&rows, record.text, record.position, record.stored_ms);
+        if (PyErr_Occurred()) return NULL;
+        if (!is_same(tags, last_tags)) {
+            Owned number = PyObject_CallFunction(tags_code_of, "y#", tags.at, tags.size);
+            code = number_of(number);
+            last_tags = tags;
+            if (PyErr_Occurred()) return NULL;
+        }
+        unit = put(put(put(unit, 8, record.position), 4, next - to), 8, code);
+        record.position += next - to;
+        to = next;
+    }
+    Owned packed_rows = bytes_of((Span){rows.at, rows.size});
+    return packed_rows ? PyTuple_Pack(4, records, units, packed_rows, texts) : NULL;
+}
+
+FUNCTION(message_ids) {
+    Span prefix, units;
+    if (!PyArg_ParseTuple(args, "y#y#", &prefix.at, &prefix.size, &units.at, &units.size))
+        return NULL;
+    Size count = units.size / UNIT_BYTES, size = prefix.size + HEX_DIGITS + 1;
+    uint8_t *ids;
+    Owned room = blank(count * size, &ids);
+    if (!room) return NULL;
+    for (Size n = 0; n < count; n++)
+        *put_message_id(ids + n * size, prefix, get(units.at + n * UNIT_BYTES, 8)) = ',';
+    return PyUnicode_DecodeUTF8((char *)ids, count * size - !!count, NULL);
+}
+
+PyMethodDef batch_functions[] = {
+    EXPORT(is_plain_batch), EXPORT(batch_size), EXPORT(pack_batch), EXPORT(message_ids), {0}};
