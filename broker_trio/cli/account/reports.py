@@ -108,7 +108,10 @@ def connections_watch(*, tls: bool) -> Watch[dict[str, Any]]:
         keys = ("address", "user", "client_id", "program")
         rows = [[one[key] for key in keys] for one in tree["connections"]]
         columns = (Column("address", "whole"), "account", "client id", Column("at", "whole"))
-        empty = f"no client is connected {'with' if tls else 'without'} TLS"
+        empty = "no client is connected with TLS"
+        if not tls:
+            empty = "no client is connected without TLS"
+            empty += "; refused ones are logged as tls.plaintext_refused"
         problems = map(Text, problem_lines(tree["problems"]))
         return Group(make_table("", columns, rows, empty=empty), *problems)
 

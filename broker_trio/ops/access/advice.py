@@ -107,8 +107,7 @@ def advice_of(error: "BrokerTrioError", user: str) -> str:
             "--ca-file FILE, with the cluster's CA (an inventory's tls/ca.pem, up's secure/ca.pem)"
         )
     if isinstance(error, NotSignedIn) and user not in {"", INNER}:
-        renew = f"broker-trio account secret {shlex.quote(user)}"
-        return f"check the name and the file; or replace the secret for all its clients: {renew}"
+        return "check the name and the file; an administrator sees why in: broker-trio account gaps"
     if isinstance(error, NotSignedIn):
         return "--user NAME --secret-file FILE, or --profile NAME, or sudo on a host of the cluster"
     if isinstance(error, NoSuchAccount):

@@ -49,7 +49,7 @@ def test_a_missing_ca_and_a_wrong_secret_have_their_own_advice(site, command, mo
     for url in (site.nameserver, f"rocketmqs://{site.nameserver}"):
         assert "next: --ca-file" in invoke(*command.split(), "-n", url, code=1, input="x").output
     said = site.run(*command.split(), "--user", "other", code=1, stdin="x").output
-    assert said.endswith("broker-trio account secret other\n")
+    assert said.endswith("broker-trio account gaps\n")
 
 
 def test_files_may_be_none_below_the_home_folder_or_in_utf_16(site, monkeypatch):
