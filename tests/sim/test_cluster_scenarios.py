@@ -89,3 +89,8 @@ def test_promises_hold_for_long(name: str, seed: int) -> None:
     """The same for thousands of seeds, 50 in one test."""
     for each in range(seed, seed + SOAK.step):
         run(name, each)
+
+
+def test_an_owner_that_saves_a_proposal_still_counts_as_working() -> None:
+    """It reported no lease during that fsync, so the old master announced its stale record."""
+    assert run("pair_auto_courses", 97007051947992).value.acked > 0
