@@ -45,8 +45,8 @@ from broker_trio.wire.access.signing import (
     signatures_of,
     signed_fields,
 )
+from broker_trio.wire.forms.requests import OfForm
 from broker_trio.wire.frames.command import Command
-from broker_trio.wire.sends.burst import Cut
 
 NOT_ALLOWED: Final = "not allowed"
 FAILURE_WAIT_S: Final = 1.0
@@ -97,7 +97,7 @@ class RequestSender:
 
 
 class BurstSender(NamedTuple):
-    """The sender of a burst, and what its check found."""
+    """The sender of requests that have one form, and what its check found."""
 
     sender: RequestSender
     active: ActiveAccount | None
@@ -169,13 +169,13 @@ class AccessGate:
         return replace(route, check=check)
 
     def is_stranger(self, session: Session) -> bool:
-        """Whether the connection's frames must be handled singly, and teach no form of a burst."""
+        """Whether the connection's frames must be handled singly, and teach no form."""
         return session.id in self._failures or (
             self.is_enforcing and not (session.user and self._file.is_complete)
         )
 
     def sender_of_burst(
-        self, session: Session, cut: Cut, last: BurstSender | None = None
+        self, session: Session, cut: OfForm, last: BurstSender | None = None
     ) -> BurstSender | None:
         """Check every frame. After None each must be handled singly. Counts nothing.
 
@@ -198,7 +198,7 @@ class AccessGate:
             else:
                 return None
         self._believe(sender, active, session.is_tls)
-        sender.needs = rights.rule_of(RequestCode.SEND_MESSAGE_V2)(command, self._cluster)
+        sender.needs = rights.rule_of(RequestCode(command.code))(command, self._cluster)
         is_allowed = self.allows(sender, sender.needs)
         if self.is_enforcing and not is_allowed:
             return None
@@ -207,7 +207,7 @@ class AccessGate:
         return BurstSender(sender, active, key, is_allowed)
 
     def count_burst(self, burst: BurstSender, count: int) -> None:
-        """Count the sends of a burst, once it is stored."""
+        """Count the requests of a burst, once they are served."""
         self._admit(burst.sender, count, is_allowed=burst.is_allowed)
 
     def admits_reader(self, user: str, secret: str, peer: str, is_tls: bool) -> bool:
@@ -329,10 +329,11 @@ class AccessGate:
         request.watch(answered)
 
 
-def _all_signed(key: SigningKey | None, cut: Cut) -> bool:
-    return key is None or compare_digest(
-        signatures_of(key, cut.form.signed_fields(cut), cut.bodies), b" ".join(cut.signatures)
-    )
+def _all_signed(key: SigningKey | None, cut: OfForm) -> bool:
+    if key is None:
+        return True
+    fields, bodies, signatures = cut.signed()
+    return compare_digest(signatures_of(key, fields, bodies), signatures)
 
 
 def _refusal(sender: RequestSender, need: Need | None) -> Refused:

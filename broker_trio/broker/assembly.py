@@ -24,12 +24,14 @@ from broker_trio.broker.announcer import Announcer
 from broker_trio.broker.apache.follower import Classic
 from broker_trio.broker.config import BrokerConfig, Settings
 from broker_trio.broker.consume.held_pulls import HeldPulls
+from broker_trio.broker.consume.known_pulls import PULL_CODES, KnownPulls
 from broker_trio.broker.consume.offset_requests import OffsetRequests
 from broker_trio.broker.consume.pull import PullRequests
 from broker_trio.broker.consume.query import Query
 from broker_trio.broker.consume.queue_locks import Locks
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
+from broker_trio.broker.learnt_forms import LearntForms
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.metrics.message_ages import Ages
 from broker_trio.broker.pair.pairing import Pairing
@@ -40,7 +42,7 @@ from broker_trio.broker.passing.link import PassLink
 from broker_trio.broker.passing.receiver import PassReceiver
 from broker_trio.broker.passing.replay import SendReplay
 from broker_trio.broker.produce.admission import Admission
-from broker_trio.broker.produce.burst import Bursts
+from broker_trio.broker.produce.burst import BATCH, Bursts, KnownBatches
 from broker_trio.broker.produce.delays import Schedule
 from broker_trio.broker.produce.replies import ReplyRelay
 from broker_trio.broker.produce.send import Send
@@ -57,7 +59,6 @@ from broker_trio.broker.timers.samples import timer_runtime
 from broker_trio.broker.timers.service import TimerService
 from broker_trio.broker.transactions.service import BrokerTransactions
 from broker_trio.model.addresses import neighbour
-from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import encode_host
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.remoting.client import RemotingClient
@@ -95,6 +96,7 @@ class BrokerParts:
         self.classic: Classic | None = None
         self.detour: Detour | None = None
         self.lingering: Lingering | None = None
+        self._learnt: list[LearntForms[Any, Any]] = []
         self._passing: tuple[Service, ...] = ()
         self.stats = BrokerStats(clock)
         self.stats.put_times = store.stats.put_times
@@ -330,10 +332,12 @@ class BrokerParts:
         )
 
     def closed(self, session: Session) -> None:
-        """Drop the held pulls, the cached address and the group members of a closed connection."""
+        """Drop the held pulls, the caches and the group members of a closed connection."""
         self.held.session_closed(session)
         self.send.session_closed(session)
         self.sessions.closed(session)
+        for forms in self._learnt:
+            forms.closed(session)
         if self.access is not None:
             self.access.closed(session)
 
@@ -343,7 +347,11 @@ class BrokerParts:
         if self.access is not None:
             routes, gate = self.access.guarded(routes), self.access.gate
         bursts = Bursts(self.send, gate, self.transactions.requests.take_commits, self._limits)
-        dispatcher = Dispatcher(routes, bursts.take, RequestCode.SEND_MESSAGE_V2)
+        batches = KnownBatches(self.send, gate, self._limits)
+        pulls = KnownPulls(self.pull, gate, self._limits)
+        self._learnt += bursts, batches, pulls
+        dispatcher = Dispatcher(routes, bursts.take_burst)
+        dispatcher.take_after = {BATCH: batches.take, **dict.fromkeys(PULL_CODES, pulls.take)}
         dispatcher.reorder = self.transactions.reorder
         return dispatcher
 

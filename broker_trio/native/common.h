@@ -15,7 +15,7 @@
 #define FUNCTION(name) static PyObject *name(PyObject *Py_UNUSED(module), PyObject *args)
 #define EXPORT(name) {#name, name, METH_VARARGS, NULL}
 extern PyMethodDef header_functions[], send_functions[], record_functions[], index_functions[],
-    batch_functions[], pull_functions[], client_functions[], signature_functions[];
+    batch_functions[], pull_functions[], client_functions[], signature_functions[], form_functions[];
 
 /* A reference and a buffer that are released when their variable goes out of scope. */
 static inline void release(PyObject **object) { Py_XDECREF(*object); }
@@ -171,14 +171,17 @@ static inline PyObject *blank_tuple(PyObject *type, Size count) {
 void make_crc_tables(void);
 Number body_crc(PyObject *crc32, Span body);
 
-/* sends.c: recognises plain properties, and writes message ids. */
-enum { NOTICED_MAX = 16, HEX_DIGITS = 16 };
+/* sends.c: recognises plain properties. */
+enum { NOTICED_MAX = 16 };
 typedef struct {
     Size count;
     Span beginnings[NOTICED_MAX];
 } Noticed;
 bool read_noticed(PyObject *beginnings, Noticed *noticed);
 bool is_plain(Span text, const Noticed *noticed, Span *key, Span *tags);
+
+/* forms.c: writes the id of the record at `position`. */
+enum { HEX_DIGITS = 16 };
 uint8_t *put_message_id(uint8_t *to, Span prefix, uint64_t position);
 
 /* records.c: writes one record. `name` is its topic with the length, `text` its properties. */

@@ -441,7 +441,7 @@ class RemotingClient:
     async def _take_frames(self, link: _Link) -> None:
         """If this raises, `link.fail` wakes the callers, and those with an answer still get it."""
         answered: list[int] = []
-        together, size = cut_answers(*link.frames.window())
+        together, size = cut_answers(link.frames.data, link.frames.at)
         link.frames.skip(size)
         for command in chain(together, iter(link.frames.next_command, None)):
             if not command.flag & RESPONSE:

@@ -25,7 +25,7 @@ from typing import Final, final
 import structlog
 import trio
 
-from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import LocalProtocolError, Refused, RemoteProtocolError
 from broker_trio.remoting.dispatch import (
     ONE_BY_ONE,
@@ -35,6 +35,8 @@ from broker_trio.remoting.dispatch import (
     Parked,
     Request,
     Response,
+    Served,
+    Taken,
     settle,
 )
 from broker_trio.remoting.limits import RemotingLimits
@@ -49,7 +51,7 @@ REMARK_CHARS_MAX: Final = 1_024  # remarks may repeat text of the peer
 JOIN_BYTES_MAX: Final = 1 << 20  # the most bytes of answers that are joined for one send
 REQUESTS_AT_ONCE: Final = 64  # or bursts, before other connections get their turn
 AT_ONCE: Final = range(REQUESTS_AT_ONCE)
-NEVER_IN_BURSTS: Final = frozenset({RequestCode.PULL_MESSAGE, RequestCode.SEND_BATCH_MESSAGE})
+SUCCESS: Final = int(ResponseCode.SUCCESS)  # Python 3.11 looks up the members of an enum slowly
 PEER_LEFT: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
 """Caught inside a connection's nursery: an error that reaches it leaves a reference cycle."""
 
@@ -88,8 +90,8 @@ class Connection:
         self._dispatcher, self._limits, self._stats = dispatcher, limits, stats
         self._batch_done, self._batch_sent, self._relieve = batch_done, batch_sent, relieve
         self._frames = FrameBuffer(limits.frame_bytes_max, limits.header_bytes_max)
-        self._take_burst = dispatcher.take_burst  # None for the rest of a read with a refusal
-        self._may_burst = True  # a request is most likely of the same kind as the one before
+        self._take = dispatcher.take_burst
+        self._is_one_by_one = False  # for the rest of a read with an unusual request
         self._outbox: list[bytes] = []
         self._outbox_bytes = 0
         self.buffered = 0  # bytes of an unfinished frame
@@ -159,24 +161,23 @@ class Connection:
         now = self.last_active = self._now()
         frames, dispatcher = self._frames, self._dispatcher
         if data:
-            reorder, self._take_burst = dispatcher.reorder, dispatcher.take_burst
+            reorder, self._is_one_by_one = dispatcher.reorder, False
             frames.receive_data(data if reorder is None or frames.buffered else reorder(data))
         self._feeding = True
-        count, take_burst = 0, self._take_burst
+        count = 0
         try:
             for _ in AT_ONCE:
                 if not frames.buffered:
                     return False
-                burst = None
-                if self._may_burst and take_burst:
-                    data, at = frames.window()
-                    burst = take_burst(self, data, at)
-                if burst is ONE_BY_ONE:
-                    take_burst = self._take_burst = None
-                elif burst is not None:
-                    frames.skip(burst.size)
-                    count += burst.frames
-                    self._took(burst, now)
+                taken = None
+                if self._take and not self._is_one_by_one:
+                    taken = self._take(self, frames.data, frames.at)
+                if taken is ONE_BY_ONE:
+                    self._is_one_by_one = True
+                elif taken is not None:
+                    frames.skip(taken.size)
+                    count += taken.frames
+                    self._took(taken, now)
                 elif (command := frames.next_command()) is None:
                     return False
                 else:
@@ -192,18 +193,19 @@ class Connection:
             self._feeding = False
             self._note_frames(count, now)
 
-    def _took(self, burst: Burst, now: float) -> None:
+    def _took(self, taken: Taken, now: float) -> None:
         """Queue the answers of frames that were handled together, now or as they come."""
-        if burst.oneway is not None:
-            seconds = self._now() - now
-            self._stats.answered(burst.oneway, ResponseCode.SUCCESS, seconds, count=burst.frames)
+        if isinstance(taken, Served):
+            self._stats.answered(taken.code, SUCCESS, self._now() - now, count=taken.frames)
+            if not self._closed:
+                self._queue(taken.answers)
             return
-        burst.received = now
-        burst.deliver_to(self._answer_burst)
-        if burst.waiting:
-            burst.parked = True
-            self._parked += burst.waiting
-            self._stats.parked += burst.waiting
+        taken.received = now
+        taken.deliver_to(self._answer_burst)
+        if taken.waiting:
+            taken.parked = True
+            self._parked += taken.waiting
+            self._stats.parked += taken.waiting
 
     def _answer_burst(self, burst: Burst, code: int, answers: list[bytes]) -> None:
         """Count and queue the answers of several frames, as `_answer` does for one."""
@@ -212,8 +214,7 @@ class Connection:
             self._parked -= count
             stats.parked -= count
         seconds = self._now() - burst.received
-        burst_code = self._dispatcher.burst_code
-        stats.answered(burst_code, code, seconds, parked=burst.parked, count=count)
+        stats.answered(burst.code, code, seconds, parked=burst.parked, count=count)
         if not self._closed:
             self._queue(answers)
 
@@ -247,9 +248,10 @@ class Connection:
         if command.flag & RESPONSE:
             self._answered(command)
             return
-        self._may_burst = command.code not in NEVER_IN_BURSTS
+        dispatcher = self._dispatcher
+        self._take = dispatcher.take_after.get(command.code, dispatcher.take_burst)
         request = Request(self, command, now, self._answer)
-        result = self._dispatcher.dispatch(request)
+        result = dispatcher.dispatch(request)
         if isinstance(result, Response):
             request.answer(result)
         elif isinstance(result, Parked):

@@ -187,17 +187,27 @@ class Route(Generic[H]):
 
 
 @final
+class Served(msgspec.Struct, gc=False):
+    """Frames with one request code that were handled together, and have all succeeded."""
+
+    code: int
+    frames: int
+    size: int  # bytes of all frames
+    answers: list[bytes]  # the buffers of their answers; none for one-way requests
+
+
+@final
 class Burst:
     """Frames that were handled together. Their answers come in the same order, at once or later.
 
     The handler calls `answer` until each frame has an answer; the connection sends them.
     """
 
-    __slots__ = ("_deliver", "_early", "frames", "oneway", "parked", "received", "size", "waiting")
+    __slots__ = ("_deliver", "_early", "code", "frames", "parked", "received", "size", "waiting")
 
-    def __init__(self, frames: int, size: int, oneway: RequestCode | None = None) -> None:
-        """`size`: the bytes of all frames. `oneway`: their code, if they succeeded unanswered."""
-        self.oneway = oneway
+    def __init__(self, code: int, frames: int, size: int) -> None:
+        """The arguments are those of `Served`."""
+        self.code = code
         self.frames, self.size, self.waiting = frames, size, frames
         self.received, self.parked = 0.0, False
         self._early: list[tuple[int, list[bytes]]] = []
@@ -220,26 +230,27 @@ class Burst:
         self._early.clear()
 
 
-ONE_BY_ONE: Final = Burst(0, 0)
+ONE_BY_ONE: Final = Burst(0, 0, 0)
 """Instead of a burst: some frames are refused now, so that each needs an answer of its own."""
 
-TakeBurst = Callable[[Session, bytes | bytearray, int], Burst | None]
+Taken = Served | Burst
+Take = Callable[[Session, bytes | bytearray, int], Taken | None]
 
 
 class Dispatcher:
     """All routes of one program. Two routes for one code fail an assertion at start.
 
-    `take_burst`, if given, is called before each frame with the session, the bytes of the read and
-    the frame's position in them. It handles that frame together with following ones and returns
-    their `Burst`; None if the frame must be handled alone, `ONE_BY_ONE` if all frames of the read
-    must.
+    A `Take` is called before each frame with the session, the bytes of the read and the frame's
+    position in them. It handles that frame, perhaps together with following ones; or it returns
+    None if the frame must go to its route, and `ONE_BY_ONE` if all frames of the read must.
+
+    A request is most likely of the same kind as the one before. So the code of a connection's last
+    routed request chooses its next `Take`: one of `take_after`, or else `take_burst`.
     """
 
-    def __init__(
-        self, routes: Iterable[Route[Any]], take_burst: TakeBurst | None = None, burst_code: int = 0
-    ) -> None:
-        """`burst_code`: the request code under which bursts are counted."""
-        self.take_burst, self.burst_code = take_burst, burst_code
+    def __init__(self, routes: Iterable[Route[Any]], take_burst: Take | None = None) -> None:
+        self.take_burst = take_burst
+        self.take_after: dict[int, Take] = {}
         self.reorder: Callable[[bytes | bytearray], bytes | bytearray] | None = None
         """May change the order of the frames of a read that begins with a frame."""
         self.routes: dict[int, Route[Any]] = {}

@@ -143,7 +143,7 @@ def paired(parts, store):
 async def drive(parts, store, options, serialize):
     dispatcher = parts.dispatcher()
     if options.alone:
-        dispatcher.take_burst = None
+        dispatcher.take_burst, dispatcher.take_after = None, {}
     connection = Connection(
         1, Sink(), Sink.peer_address, dispatcher, RemotingLimits(), RemotingStats(),
         store.write_out, lambda: None, lambda: None,
@@ -217,7 +217,7 @@ def main():
     parser.add_argument("--batch", type=int, default=1)
     parser.add_argument("--codec", choices=["ROCKETMQ", "JSON", "CBOR"], default="ROCKETMQ")
     parser.add_argument("--mode", choices=["memory", "disk", "pair"], default="memory")
-    parser.add_argument("--alone", action="store_true", help="no bursts: one by one")
+    parser.add_argument("--alone", action="store_true", help="no forms: one by one")
     parser.add_argument("--varied", action="store_true", help="each has its own size and KEYS")
     parser.add_argument("--top", type=int, default=30)
     parser.add_argument("--dir", help="a folder on the file system to measure")

@@ -11,7 +11,7 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from hypothesis import example, given
+from hypothesis import given
 from hypothesis import strategies as st
 
 from broker_trio import native
@@ -49,10 +49,7 @@ from broker_trio.wire.records.record import (
     seal,
     with_crc_property,
 )
-from broker_trio.wire.sends.burst import BURST_MAX, cut_frames, form_of
-from broker_trio.wire.sends.burst_replies import encode_replies, reply_form
 from broker_trio.wire.sends.plain import is_plain_batch, plain_properties
-from broker_trio.wire.sends.reply import SendSuffix
 
 pytestmark = pytest.mark.skipif(
     bool(native.WHY_MISSING) and "BROKER_TRIO_CI" not in os.environ, reason=native.WHY_MISSING
@@ -128,58 +125,6 @@ def send(serialize, opaque, queue_id=12, born_ms=1_795_406_085_767, keys='ü/"',
     return encode(Command(310, opaque, 0, ext, body, serialize=serialize))
 
 
-SEND = st.tuples(
-    st.integers(0, 2**31 - 1),
-    st.integers(0, 70_000),
-    st.integers(0, 10**18 - 1),
-    st.text(st.characters(codec="utf-8", exclude_characters="\b\t\n\f\r"), max_size=300),
-    st.binary(min_size=1),
-)
-
-
-@given(st.sampled_from(Serialize), st.lists(SEND, min_size=1, max_size=5), st.sampled_from((1, 99)))
-@example(Serialize.CBOR, [(0, 0, 10**18 - 1, "", b"x")], 1)
-def test_bursts(serialize, sends, times):
-    """Each varying value may have any size, and the form may come from any frame."""
-    frames = [send(serialize, *one) for one in sends] * times
-    forms = [form_of(send(other, 7).replace(b"T", b"U", 1), 0) for other in Serialize]
-    forms = [*filter(None, forms), form_of(frames[-1], 0)]
-    cut = same(cut_frames, forms, bytearray(b"x" + b"".join(frames) + frames[0][:-1]), 1)
-    assert cut.form is forms[-1]
-    assert cut.born_timestamps_ms == ([one[2] for one in sends] * times)[:BURST_MAX]
-
-
-@pytest.mark.parametrize("serialize", Serialize)
-def test_damaged_bursts(serialize):
-    """C may leave a frame to the general decoder, but never reads one in another way."""
-    first = send(serialize, 300)
-    forms, counts = [form_of(first, 0)], set()
-    for data in damaged(first + send(serialize, 301), len(first)):
-        cut = cut_frames(forms, data, 0)
-        assert same(cut_frames, forms, data[: cut.size], 0) == cut
-        counts.add(len(cut.bodies))
-    assert counts == {1, 2}
-
-
-@pytest.mark.parametrize("serialize", Serialize)
-@pytest.mark.parametrize("how", [{"keys": "k" * 4_096}, {"body": bytes(16_385)}, {"body": b""}])
-def test_frames_beyond_the_sizes_of_a_burst(serialize, how):
-    assert same(cut_frames, [form_of(send(serialize, 1), 0)], send(serialize, 2, **how), 0) is None
-
-
-def test_sends_with_every_field_twice_form_a_burst():
-    """A Java client that signs writes them so. Only the second copy counts."""
-
-    def twice(first, second):
-        one, two = [send(Serialize.ROCKETMQ, 1, queue_id) for queue_id in (first, second)]
-        fields = one[29:-4] + two[29:-4]
-        header = one[8:25] + len(fields).to_bytes(4) + fields
-        return struct.pack(">ii", len(header) + 8, 1 << 24 | len(header)) + header + b"body"
-
-    frames = twice(1, 1) + twice(2, 2) + twice(9, 3)
-    assert same(cut_frames, [form_of(frames, 0)], frames, 0).queue_ids == [1, 2, 3]
-
-
 @given(st.text(max_size=80), st.lists(st.tuples(st.binary(max_size=200), st.binary(max_size=200))))
 def test_signatures(secret, requests):
     """Both are also compared with the standard library's HMAC."""
@@ -245,21 +190,6 @@ def test_damaged_properties(last):
     raw = b"TAGS\x01t\x02UNIQ_KEY\x01Ab1\x02" + last + b"\x011\x02"[last.count(b"\x01") :]
     for data in [raw[:-2], raw + b"A\x01" + bytes(9), *(damaged(raw) if len(raw) < 99 else ())]:
         same(plain_properties, [b"UNIQ_KEY\x01a\x02TAGS\x01u", data], NOTICED, b"added")
-
-
-KEY = st.sampled_from((b"AB12", b"a-_=" * 70, b"k" * 1_025, b'"', "ü".encode(), b""))
-
-
-@given(
-    st.sampled_from(Serialize),
-    st.lists(st.tuples(SMALL | I32, OFFSET, st.integers(0, 12), OFFSET, KEY, KEY), min_size=1),
-    st.sampled_from((5, 6)),
-)
-def test_replies(serialize, rows, width):
-    form = reply_form(serialize, SendSuffix("R", "true", "disk", "7"), width)
-    for some in (rows, rows[:1]):
-        columns = tuple(zip(*some, strict=True))[:width]
-        same(encode_replies, form, b"7F00", columns)
 
 
 BYTES = st.binary(max_size=9)

@@ -61,8 +61,8 @@ def test_no_warning_and_no_access_out_of_bounds(tmp_path):
     subprocess.run(["gcc", *flags.split(), "-I", sysconfig.get_path("include"), *files], check=True)
     library = subprocess.check_output(["gcc", "-print-file-name=libasan.so"], text=True).strip()
     python(
-        "-m", "pytest", "-sq", "-p", "no:cacheprovider", Path(__file__).with_name("test_equal.py"),
-        Path(__file__).with_name("test_client.py"),
+        "-m", "pytest", "-sq", "-p", "no:cacheprovider", Path(__file__).parent,
+        "--ignore", __file__,
         PYTHONPATH=str(tmp_path), LD_PRELOAD=library, PYTHONMALLOC="malloc",
         ASAN_OPTIONS="detect_leaks=0:malloc_context_size=0", BROKER_TRIO_CI="1",
     )  # fmt: skip

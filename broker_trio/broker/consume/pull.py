@@ -38,6 +38,8 @@ from broker_trio.runtime.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.log.reader import GetResult, GetStatus
 from broker_trio.store.store import Store
+from broker_trio.wire.frames.command import Ext
+from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX
 from broker_trio.wire.headers.pull import PullMessageRequestHeader
 
 COMMIT_OFFSET: Final = 1
@@ -47,8 +49,13 @@ MASTER: Final = "0"
 COUNT_MAX: Final = 1_024
 COLD_NOW_LOADED: Final = 8  # with so many pulls waiting for the disk, the broker counts as loaded
 KEPT_CHARS_MAX: Final = 256  # of an expression that is parsed once for many pulls
+BODY_MAX: Final = FRAME_SIZE_MAX - 1_024  # leaves room for the header of an answer
+ANSWER_NAMES: Final = ("suggestWhichBrokerId", "nextBeginOffset", "minOffset", "maxOffset")
+"""The fields that every answer needs, since clients do not check them for null."""
 BROKER, GROUP, TOPIC, BROADCASTING, SUBSCRIBED = 1, 2, 3, 4, 5  # forbiddenType of NO_PERMISSION
 
+Four = tuple[str, int, int, int]
+"""The values of `ANSWER_NAMES`."""
 Wanted = frozenset[int] | str | None
 """The filter of a pull: tag codes, an SQL92 expression, or None for all messages."""
 
@@ -114,6 +121,31 @@ class PullRequests:
         """Apply the rules of replicas from now on, since this broker may be a slave."""
         self._slave_service = service
 
+    def accepts(self, code: int) -> bool:
+        """Whether this is the code of a kind of pull that is switched on."""
+        is_lite = code == RequestCode.LITE_PULL_MESSAGE
+        return self._config.lite_pull_enable if is_lite else code == RequestCode.PULL_MESSAGE
+
+    def find_at_once(self, header: PullMessageRequestHeader) -> tuple[Four, GetResult] | None:
+        """Serve a pull without a filter that finds messages in memory. Raises `Refused`.
+
+        For any other pull it returns None, and has neither committed nor counted anything.
+        """
+        group, topic, queue_id = header.consumer_group, header.topic, header.queue_id
+        if self._checked(header) is not None or self._offsets.has_reset(group, topic, queue_id):
+            return None
+        try:
+            result = self._store.reader.get_nowait(
+                topic, queue_id, header.queue_offset,
+                count_max=_count_of(header), bytes_max=header.max_msg_bytes, joined=True,
+            )  # fmt: skip
+        except trio.WouldBlock:
+            return None
+        if not 0 < result.bytes <= BODY_MAX:
+            return None
+        self._commit(header, result.max_offset)
+        return self._count_found(header, result), result
+
     def _handle_lite(
         self, request: Request, header: PullMessageRequestHeader
     ) -> Response | Parked | Later:
@@ -131,11 +163,15 @@ class PullRequests:
         reset = self._offsets.take_reset(group, topic, queue_id)
         if reset is not None:
             return self._moved(header, reset)
-        if header.sys_flag & COMMIT_OFFSET and header.commit_offset >= 0:
-            end = self._store.queues.max_offset(topic, queue_id)  # more would skip new messages
-            self._offsets.commit_within(group, topic, queue_id, header.commit_offset, end)
+        self._commit(header, self._store.queues.max_offset(topic, queue_id))
         hold = header.sys_flag & SUSPEND != 0 and header.suspend_timeout_millis > 0
         return self._attempt(request, header, wanted, hold=hold)
+
+    def _commit(self, header: PullMessageRequestHeader, end: int) -> None:
+        """Commit the offset that the pull brings, if any; more than `end` would skip messages."""
+        if header.sys_flag & COMMIT_OFFSET and (offset := header.commit_offset) >= 0:
+            group, topic = header.consumer_group, header.topic
+            self._offsets.commit_within(group, topic, header.queue_id, offset, end)
 
     def _attempt(
         self,
@@ -145,9 +181,7 @@ class PullRequests:
         *,
         hold: bool,
     ) -> Response | Parked | Later:
-        count, size, reader = header.max_msg_nums, header.max_msg_bytes, self._store.reader
-        if not 1 <= count <= COUNT_MAX:
-            count = min(max(count, 1), COUNT_MAX)
+        count, size, reader = _count_of(header), header.max_msg_bytes, self._store.reader
         place = topic, queue_id, offset = header.topic, header.queue_id, header.queue_offset
         try:
             if isinstance(wanted, str):
@@ -237,11 +271,14 @@ class PullRequests:
         return self._slave_service is not None and self._slave_service.redirects
 
     def _found(self, header: PullMessageRequestHeader, result: GetResult) -> Response:
+        return Response(ext=_ext(*self._count_found(header, result)), body=result.records)
+
+    def _count_found(self, header: PullMessageRequestHeader, result: GetResult) -> Four:
+        """Count the messages as delivered, and return the fields of their answer."""
         self._stats.got(header.topic, header.consumer_group, result.count, result.bytes)
         service = self._slave_service
         suggested = MASTER if service is None else self._suggest(service, header, result)
-        ext = _four(result.next_begin_offset, result.min_offset, result.max_offset, suggested)
-        return Response(ext=ext, body=result.records)
+        return suggested, result.next_begin_offset, result.min_offset, result.max_offset
 
     def _missed(self, header: PullMessageRequestHeader, result: GetResult) -> Response:
         status, next_begin = result.status, result.next_begin_offset
@@ -253,7 +290,8 @@ class PullRequests:
             first = header.queue_offset == 0
             code = ResponseCode.PULL_NOT_FOUND if first else ResponseCode.PULL_OFFSET_MOVED
         self._stats.totals.get_misses += 1
-        return Response(code, status.name, _four(next_begin, result.min_offset, result.max_offset))
+        ext = _ext(MASTER, next_begin, result.min_offset, result.max_offset)
+        return Response(code, status.name, ext)
 
     def _placed(self, response: Response) -> Response:
         """On a slave without messages, make the consumer retry at once at the live master."""
@@ -280,7 +318,7 @@ class PullRequests:
         low = queues.min_offset(header.topic, header.queue_id)
         high = queues.max_offset(header.topic, header.queue_id)
         name = GetStatus.OFFSET_RESET.name
-        return Response(ResponseCode.PULL_OFFSET_MOVED, name, _four(offset, low, high))
+        return Response(ResponseCode.PULL_OFFSET_MOVED, name, _ext(MASTER, offset, low, high))
 
     def _checked(self, header: PullMessageRequestHeader) -> Wanted:
         """Check a pull before the store is read, and return its filter."""
@@ -361,16 +399,13 @@ def codes_of(subscription: SubscriptionData) -> frozenset[int] | None:
     return frozenset(subscription.code_set)
 
 
-def _four(
-    next_begin: int, low: int, high: int, suggested: str = MASTER
-) -> dict[str, str | int | bool]:
-    """The four fields that every pull answer needs, since clients do not check them for null."""
-    return {
-        "suggestWhichBrokerId": suggested,
-        "nextBeginOffset": f"{next_begin}",
-        "minOffset": f"{low}",
-        "maxOffset": f"{high}",
-    }
+def _count_of(header: PullMessageRequestHeader) -> int:
+    count = header.max_msg_nums
+    return count if 1 <= count <= COUNT_MAX else min(max(count, 1), COUNT_MAX)
+
+
+def _ext(*four: str | int) -> Ext:
+    return dict(zip(ANSWER_NAMES, map(str, four), strict=True))
 
 
 def _forbidden(kind: int, remark: str) -> Refused:

@@ -15,7 +15,7 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.remoting.dispatch import PARKED, Burst, Parked, Request, Response
 from broker_trio.store.entry import Appended
 from broker_trio.store.store import Store
-from broker_trio.wire.sends.burst_replies import RunReplies
+from broker_trio.wire.sends.burst_replies import Replies
 from broker_trio.wire.sends.reply import SendReply, SendSuffix
 
 DURABILITIES: Final = ("memory", "disk", "replicated", "replicated_disk")
@@ -72,7 +72,7 @@ class PairReceipts:
         self._acks.wait(end, done)
         return PARKED
 
-    def answer_run(self, burst: Burst, replies: RunReplies) -> None:
+    def answer_run(self, burst: Burst, replies: Replies) -> None:
         """Answer each message of a burst as `answer` does. All of them wait for copies."""
 
         def done(outcome: AckOutcome, count: int) -> None:

@@ -32,12 +32,23 @@ from broker_trio.model.hosts import encode_host
 from broker_trio.model.message import SysFlag
 from broker_trio.model.names import NOT_SENDABLE, TRANS_HALF_TOPIC, check_topic, is_dlq, is_retry
 from broker_trio.model.topic import TopicConfig
-from broker_trio.remoting.dispatch import PARKED, Burst, Parked, Request, Response, Route, Session
+from broker_trio.remoting.dispatch import (
+    PARKED,
+    Burst,
+    Parked,
+    Request,
+    Response,
+    Route,
+    Served,
+    Session,
+    Taken,
+)
 from broker_trio.runtime.seams import Entropy
-from broker_trio.store.batches import message_ids
+from broker_trio.store.batches import PackedBatch, message_ids
 from broker_trio.store.entry import Appended
 from broker_trio.store.log.appender import Appender
 from broker_trio.store.store import Draft, Store
+from broker_trio.wire.forms.requests import CutRequest
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.base import from_ext
 from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
@@ -45,7 +56,7 @@ from broker_trio.wire.records.batch import BatchItem, decode_batch, encode_batch
 from broker_trio.wire.records.burst_records import MessageRun
 from broker_trio.wire.records.properties import parse_properties
 from broker_trio.wire.sends.burst import Cut
-from broker_trio.wire.sends.burst_replies import RunReplies
+from broker_trio.wire.sends.burst_replies import BatchReply, Replies, RunReplies
 from broker_trio.wire.sends.reply import SendReply, SendSuffix
 
 NOT_FLUSHED: Final = REMARKS[AckOutcome.NOT_FLUSHED]
@@ -83,7 +94,6 @@ class Send:
         self._retry, self._stats, self._entropy = retry, stats, entropy
         self._targets: dict[str, SendTarget] = {}
         self.on_forget: list[Callable[[], None]] = []
-        self.on_close: list[Callable[[Session], object]] = []
         self.diversions: dict[str, Diversion] = {}  # by system topic
         self._hosts: dict[int, tuple[bytes, int]] = {}
         self._sync = config.store.flush_disk_type == "SYNC_FLUSH"
@@ -115,8 +125,6 @@ class Send:
     def session_closed(self, session: Session) -> None:
         """Forget what was cached for this connection."""
         self._hosts.pop(session.id, None)
-        for forget in self.on_close:
-            forget(session)
 
     def _forget(self, changed: list[TopicConfig]) -> None:
         for config in changed:
@@ -196,9 +204,9 @@ class Send:
         pair = self._hosts[session.id] = (host, SysFlag.BORNHOST_V6 if len(host) == 20 else 0)
         return pair
 
-    # -- bursts -----------------------------------------------------------------------------------
+    # -- known forms ------------------------------------------------------------------------------
 
-    def plain_of(self, command: Command) -> Plain | None:
+    def plain_of(self, command: Command, *, is_batch: bool) -> Plain | None:
         """The fields that all sends like this one share; None if it is special or refused."""
         try:
             header = from_ext(command.ext, SendMessageV2RequestHeader)
@@ -206,16 +214,20 @@ class Send:
             return None
         target = self._targets.get(header.topic)
         if (
-            target is None  # only a single send looks up or creates a topic
+            target is None  # only a request without a form looks up or creates a topic
             or target.is_retry
             or target.needs_keys
-            or header.batch
+            or bool(header.batch) != is_batch
             or header.reconsume_times
-            or self._scanner.scan_run([(header.properties or "").encode()]) is None
         ):
             return None
         is_half = bool(header.sys_flag & SysFlag.TRANSACTION_MASK)
-        return Plain(target, header.flag, header.sys_flag & KEPT_FLAGS, is_half)
+        if is_batch:
+            is_usual = not is_half and not _bars_batches(target)
+        else:
+            is_usual = self._scanner.scan_run([(header.properties or "").encode()]) is not None
+        plain = Plain(target, header.flag, header.sys_flag & KEPT_FLAGS, is_half)
+        return plain if is_usual else None
 
     def append_plain(self, session: Session, plain: Plain, cut: Cut) -> RunReplies | None:
         """Store a burst. Changes nothing if it raises `Refused`, or gives None for an unusual send.
@@ -247,20 +259,38 @@ class Send:
             self._count_large(target, appended.sizes())
         return RunReplies(cut, uniq_keys, bounds, offsets, self._id_bytes, handles)
 
-    def answer_plain(self, burst: Burst, replies: RunReplies) -> None:
-        """Answer a stored burst at the moment when `_answer` would answer a single send."""
-        count, receipts = burst.frames, self._stats.receipts
+    def append_plain_batch(
+        self, session: Session, plain: Plain, cut: CutRequest
+    ) -> BatchReply | None:
+        """Store a batch, on the terms of `append_plain`."""
+        target, flag, sys_flag, _ = plain
+        form, _, opaque, (queue_id, born_ms, *_), _, body = cut
+        added = self._scanner.added_to_batch(body)
+        if added is None or queue_id >= target.queue_id_max:
+            return None
+        host, host_flag = self.host_of(session)
+        topic = target.config.topic_name
+        draft = Draft(topic, queue_id, body, added, flag, sys_flag | host_flag, born_ms, host, 0)
+        batch = self._append_batch(self._admission.admit(target, 1, len(body), 0), target, draft)
+        values = message_ids(self._id_bytes, batch.units), queue_id, batch.head.queue_offset
+        return BatchReply(form.command.serialize, opaque, values, (batch.end,))
+
+    def answer_plain(self, code: int, size: int, replies: Replies) -> Taken:
+        """Answer stored frames of `size` bytes when `_answer` would answer a single send."""
+        count = len(replies.ends)
+        if self._pair is None and not self._sync:
+            self._stats.receipts.memory += count
+            return Served(code, count, size, replies.stored(self._memory_suffix, count))
+        burst = Burst(code, count, size)
         if self._pair is not None:
             self._pair.answer_run(burst, replies)
-        elif not self._sync:
-            receipts.memory += count
-            burst.answer(ResponseCode.SUCCESS, replies.stored(self._memory_suffix, count))
         else:
             self._store.when_durable(
                 replies.ends[-1], lambda durable: self._flushed_run(burst, replies, durable), count
             )
+        return burst
 
-    def _flushed_run(self, burst: Burst, replies: RunReplies, durable: bool) -> None:
+    def _flushed_run(self, burst: Burst, replies: Replies, durable: bool) -> None:
         """Answer a burst after its flush or its timeout, as `_flushed` answers a single send."""
         count, receipts = burst.frames, self._stats.receipts
         if durable:
@@ -331,24 +361,25 @@ class Send:
         self, request: Request, target: SendTarget, draft: Draft, appender: Appender
     ) -> Response | Parked:
         """Append all messages of a batch at consecutive offsets of one queue, or none of them."""
-        if len(draft.topic) > BATCH_TOPIC_BYTES_MAX or target.is_retry:
-            raise Refused(ResponseCode.MESSAGE_ILLEGAL, f"no batches to topic {draft.topic}")
-        if target.config.attributes.get("queue.type") == "BatchCQ":
-            raise Refused(ResponseCode.MESSAGE_ILLEGAL, "inner batches (BatchCQ) are not supported")
+        if remark := _bars_batches(target):
+            raise Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
         added = None if target.needs_keys else self._scanner.added_to_batch(draft.body)
         wait = True
         if added is None:
             draft.body, wait = self._rewritten(target, draft.body)
         else:
             draft.properties = added
-        batch = appender.append_batch(draft)
-        begin, queue_offset = batch.head.physical_offset, batch.head.queue_offset
-        self._count(target, len(batch.properties), batch.end - begin)
-        if batch.size_max > SMALL_BYTES:
-            self._count_large(target, batch.sizes())
-        whole = Appended(begin, queue_offset, 0, 0, batch.end)
+        batch = self._append_batch(appender, target, draft)
+        whole = Appended(batch.head.physical_offset, batch.head.queue_offset, 0, 0, batch.end)
         ids = message_ids(self._id_bytes, batch.units)
         return self._answer(request, draft.queue_id, whole, ids, Scanned(wait=wait))
+
+    def _append_batch(self, appender: Appender, target: SendTarget, draft: Draft) -> PackedBatch:
+        batch = appender.append_batch(draft)
+        self._count(target, len(batch.properties), batch.end - batch.head.physical_offset)
+        if batch.size_max > SMALL_BYTES:
+            self._count_large(target, batch.sizes())
+        return batch
 
     def _rewritten(self, target: SendTarget, body: bytes) -> tuple[bytes, bool]:
         """A batch with its properties as they are stored, and whether its answer waits."""
@@ -410,3 +441,11 @@ class Send:
         else:
             self._stats.receipts.disk += 1
         request.answer(response)
+
+
+def _bars_batches(target: SendTarget) -> str:
+    """Why the topic takes no batches; empty if it does."""
+    if len(topic := target.config.topic_name) > BATCH_TOPIC_BYTES_MAX or target.is_retry:
+        return f"no batches to topic {topic}"
+    is_inner = target.config.attributes.get("queue.type") == "BatchCQ"
+    return "inner batches (BatchCQ) are not supported" if is_inner else ""

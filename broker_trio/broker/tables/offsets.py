@@ -190,6 +190,10 @@ class ConsumerOffsets:
         self._touched(key)
         self._resets.setdefault(key, {})[queue_id] = offset
 
+    def has_reset(self, group: str, topic: str, queue_id: int) -> bool:
+        """Whether a reset waits for the queue's next pull."""
+        return bool(self._resets) and queue_id in self._resets.get(f"{topic}@{group}", ())
+
     def take_reset(self, group: str, topic: str, queue_id: int) -> int | None:
         """Remove and return a queue's pending reset, for the answer PULL_OFFSET_MOVED (21)."""
         if not self._resets:

@@ -26,12 +26,13 @@ from broker_trio.model.message import PROPERTY_REAL_TOPIC, MessageExt, SysFlag
 from broker_trio.remoting.dispatch import (
     ONE_BY_ONE,
     PARKED,
-    Burst,
     Diverted,
     Parked,
     Request,
     Response,
     Route,
+    Served,
+    Taken,
     answer_to,
     settle,
 )
@@ -129,7 +130,7 @@ class TransactionRequests:
         self._decide(header, one, one.draft)
         return self._answer(request)
 
-    def take_commits(self, data: bytes | bytearray, at: int, size: int) -> Burst | None:
+    def take_commits(self, data: bytes | bytearray, at: int, size: int) -> Taken | None:
         """Store the one-way commits from `at` on together, as far as `_end` would store them now.
 
         It checks no rights, and so serves only brokers without accounts. `Admission` checks the
@@ -151,7 +152,7 @@ class TransactionRequests:
             count = len(drafts)
         except Refused:
             count = sum(not self._writer.table.is_open(one) for one in drafts)
-        return Burst(count, count * size, RequestCode.END_TRANSACTION) if count else ONE_BY_ONE
+        return Served(RequestCode.END_TRANSACTION, count, count * size, []) if count else ONE_BY_ONE
 
     def _ready(self, header: EndTransactionRequestHeader) -> OpenTransaction | None:
         """Return the open transaction that a decision names, unless the decision has to wait."""

@@ -56,7 +56,7 @@ def of_http(length: int) -> str:
 class FrameBuffer:
     """The frames received on one connection; buffers at most one unfinished frame and one read."""
 
-    __slots__ = ("_at", "_data", "_failure", "_frame_size_max", "_header_size_max", "buffered")
+    __slots__ = ("_failure", "_frame_size_max", "_header_size_max", "at", "buffered", "data")
 
     def __init__(
         self, frame_size_max: int = FRAME_SIZE_MAX, header_size_max: int = HEADER_SIZE_MAX
@@ -64,9 +64,9 @@ class FrameBuffer:
         """Both limits in bytes; `frame_size_max` counts the length field too."""
         self._frame_size_max = frame_size_max
         self._header_size_max = header_size_max
-        self._data: bytes | bytearray = b""
-        self._at = 0
-        self.buffered = 0  # bytes received and not yet given out: those from `_at` on
+        self.data: bytes | bytearray = b""
+        self.at = 0  # of the next frame in `data`
+        self.buffered = 0  # bytes received and not yet given out: those from `at` on
         self._failure: RemoteProtocolError | None = None
 
     def receive_data(self, data: bytes | bytearray | memoryview) -> None:
@@ -77,32 +77,28 @@ class FrameBuffer:
         if self._failure is not None:
             return
         if not self.buffered:
-            self._data = data if type(data) is bytes else bytes(data)
-        elif type(self._data) is bytearray:
-            del self._data[: self._at]
-            self._data += data
+            self.data = data if type(data) is bytes else bytes(data)
+        elif type(self.data) is bytearray:
+            del self.data[: self.at]
+            self.data += data
         else:
-            self._data = bytearray(memoryview(self._data)[self._at :])
-            self._data += data
-        self._at, self.buffered = 0, len(self._data)
-
-    def window(self) -> tuple[bytes | bytearray, int]:
-        """The buffered bytes and the position of the next frame, for the cutter of bursts."""
-        return self._data, self._at
+            self.data = bytearray(memoryview(self.data)[self.at :])
+            self.data += data
+        self.at, self.buffered = 0, len(self.data)
 
     def skip(self, size: int) -> None:
-        """Pass over `size` bytes of the window: whole frames that were handled elsewhere."""
-        self._at += size
+        """Pass over `size` bytes: whole frames that were handled elsewhere."""
+        self.at += size
         self.buffered -= size
         assert self.buffered >= 0, "skipped what was not there"
         if not self.buffered:
-            self._data, self._at = b"", 0
+            self.data, self.at = b"", 0
 
     def next_command(self) -> Command | None:
         """The next command, or None until more is received. Raises RemoteProtocolError for good."""
         if self._failure is not None:
             raise copy(self._failure)
-        data, at, left = self._data, self._at, self.buffered
+        data, at, left = self.data, self.at, self.buffered
         if left < 8:
             if left >= 4:
                 self._check(_TOTAL.unpack_from(data, at)[0], 0)
@@ -128,9 +124,9 @@ class FrameBuffer:
             raise
         self.buffered = left
         if left:
-            self._at = end
+            self.at = end
         else:
-            self._data, self._at = b"", 0
+            self.data, self.at = b"", 0
         return command
 
     def _check(self, total: int, word: int) -> None:
@@ -156,4 +152,4 @@ class FrameBuffer:
 
     def _fail(self, failure: RemoteProtocolError) -> None:
         self._failure = copy(failure)  # the traceback of a raised one would make a cycle
-        self._data, self._at, self.buffered = b"", 0, 0
+        self.data, self.at, self.buffered = b"", 0, 0

@@ -1,7 +1,7 @@
-"""Encodes the replies to a burst of sends in one pass.
+"""Encodes the replies to a burst of sends in one pass, and the reply to a batch of a known form.
 
 Each is a `SendReply`. Replies of one serialisation and durability differ only in five values, and
-in the recall handle of a timer, so the C function fills them into a pattern (`pattern.py`):
+in the recall handle of a timer, so the C function fills them into a pattern (`wire/forms/`):
 
     … opaque … msgId … queueId … queueOffset … | MSG_REGION  TRACE_ON  durability | transactionId …
 """
@@ -11,11 +11,14 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any, Final, NamedTuple, final
 
+import msgspec
+
 from broker_trio.native import compiled
+from broker_trio.wire.forms.answers import AnswerForm, answer_form, fill_head
+from broker_trio.wire.forms.pattern import Pattern
 from broker_trio.wire.frames.command import RESPONSE, Command, Serialize
 from broker_trio.wire.frames.serialize import encode
-from broker_trio.wire.sends.burst import HEAD_BYTES, Cut
-from broker_trio.wire.sends.pattern import Pattern, decoded, pattern_of
+from broker_trio.wire.sends.burst import Cut
 from broker_trio.wire.sends.reply import SendReply, SendSuffix
 
 _FORMS_MAX: Final = 256
@@ -66,9 +69,8 @@ class RunReplies:
 
     def doubted(self, suffix: SendSuffix, count: int, code: int, remark: str) -> list[bytes]:
         """Encode the next `count` replies with a code that means "stored, maybe not durable"."""
-        serialize = self._serialize
         return [
-            encode(Command(code, opaque, RESPONSE, one.ext(), remark=remark, serialize=serialize))
+            _doubted(one, opaque, self._serialize, code, remark)
             for opaque, one in _replies(suffix, self._prefix, self._take(count))
         ]
 
@@ -79,6 +81,33 @@ class RunReplies:
             return taken
         self._left, self.ends = tuple(column[count:] for column in taken), self.ends[count:]
         return tuple(column[:count] for column in taken)
+
+
+@final
+class BatchReply(msgspec.Struct, gc=False):
+    """The reply to a stored batch. It is taken as `RunReplies` are, with a `count` of 1 or 0."""
+
+    serialize: Serialize
+    opaque: int
+    values: tuple[str, int, int]  # message ids, queue id, first queue offset
+    ends: tuple[int]
+
+    def ended_by(self, physical_end: int) -> int:
+        return bisect_right(self.ends, physical_end)
+
+    def stored(self, suffix: SendSuffix, count: int) -> list[bytes]:
+        return [fill_head(batch_form(self.serialize, suffix), self.opaque, self.values, 0)] * count
+
+    def doubted(self, suffix: SendSuffix, count: int, code: int, remark: str) -> list[bytes]:
+        reply = SendReply(suffix, *self.values, b"")
+        return [_doubted(reply, self.opaque, self.serialize, code, remark)] * count
+
+
+Replies = RunReplies | BatchReply
+
+
+def _doubted(reply: SendReply, opaque: int, serialize: Serialize, code: int, remark: str) -> bytes:
+    return encode(Command(code, opaque, RESPONSE, reply.ext(), remark=remark, serialize=serialize))
 
 
 @compiled(falls_back=True)
@@ -100,10 +129,11 @@ def _replies(suffix: SendSuffix, prefix: bytes, columns: Columns) -> list[tuple[
 
 @lru_cache(_FORMS_MAX)
 def reply_form(serialize: Serialize, suffix: SendSuffix, width: int) -> ReplyForm:
-    """The form of replies with `width` columns, made from one that the general encoder wrote."""
-    sample = SendReply(suffix, "id", 2, 3, *(b"key", b"handle")[: width - 4])
-    header = encode(Command(0, 1, RESPONSE, sample.ext(), serialize=serialize))[HEAD_BYTES:]
-    command = decoded(serialize, header)
-    pattern = command and pattern_of(header, command, _NAMES[: width - 1], _NAMES[1:3])
-    assert pattern, "our own reply has no pattern"
-    return ReplyForm(pattern, serialize, suffix)
+    """The form of replies with `width` columns."""
+    sample = SendReply(suffix, "id", 2, 3, *(b"key", b"handle")[: width - 4]).ext()
+    return ReplyForm(answer_form(serialize, sample, _NAMES[: width - 1]).pattern, serialize, suffix)
+
+
+@lru_cache(_FORMS_MAX)
+def batch_form(serialize: Serialize, suffix: SendSuffix) -> AnswerForm:
+    return answer_form(serialize, SendReply(suffix, "id", 2, 3, b"").ext(), _NAMES[:3])

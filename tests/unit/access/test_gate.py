@@ -40,6 +40,7 @@ from tests.unit.access.rig import (
     WRONG,
     Line,
     account,
+    batch,
     position_of,
     pull,
     send,
@@ -201,6 +202,38 @@ async def test_each_frame_of_a_burst_is_checked(world, serialize, monkeypatch):
     assert await codes() == [0] * 20 + [16] + [0] * 19
     await line.ask(AS_ADMIN(acl_command("app", read_entry("Topic:t", ["Sub"]))))
     assert (await codes(), set(map(bool, verdicts)), stored(secured)) == ([16] * 40, {False}, 79)
+
+
+@pytest.mark.parametrize("serialize", Serialize)
+@pytest.mark.parametrize(
+    ("usual", "field", "other_right"), [(pull(), "queueOffset", "Pub"), (batch(), "g", "Sub")]
+)
+@simulated(1)
+async def test_each_request_of_a_known_form_is_checked(
+    world, usual, field, other_right, serialize, monkeypatch
+):
+    verdicts, admits = [], AccessGate.sender_of_burst
+    monkeypatch.setattr(
+        AccessGate, "sender_of_burst", lambda *a: verdicts.append(admits(*a)) or verdicts[-1]
+    )
+    secured = await started(world)
+    line, signed = await Line.to(secured), AS_APP(usual)
+    signed.serialize = serialize
+    await line.write(*[AS_APP(send("t", n)) for n in range(2)])
+    await line.read(2)
+
+    async def outcome():
+        verdicts.clear()
+        return (await line.ask(signed)).code, list(map(bool, verdicts))
+
+    assert [await outcome() for _ in range(9)][-1] == (0, [True])
+    assert secured.access("b0").audit.results["ok"] == 11
+    signed.ext[field] += 1
+    assert await outcome() == (16, [False])
+    signed.ext[field] -= 1
+    assert [await outcome() for _ in range(2)] == [(0, []), (0, [True])]
+    await secured.call("b0", acl_command("app", read_entry("Topic:t", [other_right])), AS_ADMIN)
+    assert await outcome() == (16, [False])
 
 
 @pytest.mark.parametrize(

@@ -200,14 +200,17 @@ class Producer:
         broker.parts.topics.put(TopicConfig("T", queues, queues))
         self.stats = RemotingStats()
         self.attempts = []  # the result of each attempt to take a burst
-        take = broker.dispatcher.take_burst
-        assert take is not None
+        dispatcher = broker.dispatcher
 
-        def recorded(*asked):
-            self.attempts.append(take(*asked))
-            return self.attempts[-1]
+        def recorded(take):
+            def attempt(*asked):
+                self.attempts.append(take(*asked))
+                return self.attempts[-1]
 
-        broker.dispatcher.take_burst = recorded if bursts else None
+            return attempt if bursts else None
+
+        dispatcher.take_burst = recorded(dispatcher.take_burst)
+        dispatcher.take_after = {code: recorded(one) for code, one in dispatcher.take_after.items()}
         self._connection = Connection(
             1, trio.testing.MemorySendStream(), "10.9.9.9:4000", broker.dispatcher,
             RemotingLimits(), self.stats, broker.store.write_out, lambda: None, lambda: None,

@@ -15,7 +15,6 @@ from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode
 from broker_trio.wire.records.batch import BatchItem, encode_batch
-from broker_trio.wire.sends.burst import form_of
 from tests.unit.broker.fakes import Producer, running
 
 KEY = "7F0000010A5C18B4AAC2332F1E9C{:04X}"
@@ -205,14 +204,11 @@ def test_any_mixture_in_any_chunks(drawn: list[bytes], cuts: list[int]) -> None:
     compare([*reads, data])
 
 
-def test_a_frame_that_is_no_send_has_no_form() -> None:
-    """Only whole, answered, single sends with properties and a body become forms."""
-    assert form_of(frame(1), 0) is not None
-    for odd in (
-        frame(1, flag=2), frame(1, m="true"), frame(1, body=b""), frame(1, properties=""),
-        frame(1, queue="x"), frame(1)[:-1],
-    ):  # fmt: skip
-        assert form_of(odd, 0) is None
+@pytest.mark.parametrize(
+    "how", [{"flag": 2}, {"m": "true"}, {"body": b""}, {"properties": ""}, {"queue": "x"}]
+)
+def test_only_answered_single_sends_with_properties_and_a_body_have_a_form(how) -> None:
+    assert compare([learnt(**how)]).bursts == 0
 
 
 def varied(number: int, **how: Any) -> bytes:
@@ -249,7 +245,8 @@ async def test_a_lower_limit_of_frames_holds_for_known_forms_too(autojump_clock)
     async with running(remoting=limits) as broker:
         producer = Producer(broker)
         producer.send(learnt())
-        assert (producer.bursts(), len(broker.messages("T"))) == (0, 20)
+        producer.send(frame(1, body=bytes(2_000)) * 2)
+        assert (producer.bursts(), producer.attempts[-1]) == (1, None)
 
 
 PLAIN = "UNIQ_KEY\x01{}\x02WAIT\x01true\x02"

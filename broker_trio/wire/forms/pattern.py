@@ -7,7 +7,7 @@ so it may have another size in each header. Whatever has the same bytes between 
 well-formed value in each, is valid too and differs only in these values.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping
 from enum import IntEnum
 from typing import Final, NamedTuple
 
@@ -19,8 +19,9 @@ from broker_trio.wire.frames.binary_header import entry_places
 from broker_trio.wire.frames.command import Command, ExtValue, Serialize
 from broker_trio.wire.frames.serialize import decode_header
 
+HEAD_BYTES: Final = 8  # of a frame: its length, the serialisation and the length of the header
 PLACES_MAX: Final = 64  # occurrences of a value in a header that are tried as its hole
-OPAQUE: Final = 0  # its column; those of the named fields follow
+OPAQUE: Final = 0  # its column
 UNREAD: Final = -1  # the column of a value that a later entry replaces
 OPAQUE_AT, FIELDS_SIZE_AT = 5, 17  # in a ROCKETMQ header without a remark
 
@@ -42,15 +43,15 @@ class Hole(NamedTuple):
 
 
 def pattern_of(
-    header: bytes, command: Command, names: Sequence[str], numbers: Collection[str]
+    header: bytes, command: Command, names: Mapping[int, str], numbers: Collection[str]
 ) -> Pattern | None:
     """The pattern of a header without a remark; None if one of its values cannot be located.
 
-    Its holes are the opaque and the fields `names`, of which `numbers` are whole numbers.
+    Its holes are the opaque and the fields `names`, by their columns. `numbers` are whole numbers.
     """
     is_binary = command.serialize is Serialize.ROCKETMQ
     holes = sorted((_entry_holes if is_binary else _tried_holes)(header, command, names, numbers))
-    if {hole.column for hole in holes} - {UNREAD} != set(range(1 + len(names))):
+    if {hole.column for hole in holes} - {UNREAD} != {OPAQUE, *names}:
         return None
     pattern: list[int | bytes] = [int(command.serialize)]
     at = 0
@@ -61,13 +62,13 @@ def pattern_of(
 
 
 def _entry_holes(
-    header: bytes, _command: Command, names: Sequence[str], numbers: Collection[str]
+    header: bytes, _command: Command, names: Mapping[int, str], numbers: Collection[str]
 ) -> Iterator[Hole]:
     """A Java client that signs writes every field twice. The last one that has a value counts."""
     yield Hole(OPAQUE_AT, OPAQUE_AT + 4, OPAQUE, HoleKind.NUMBER)
     yield Hole(FIELDS_SIZE_AT, FIELDS_SIZE_AT + 4, UNREAD, HoleKind.FIELDS_SIZE)
     entries = list(entry_places(header))
-    for column, name in enumerate(names, 1):
+    for column, name in names.items():
         places = [(begin, end) for one, begin, end in entries if one == name.encode()]
         kind = HoleKind.DIGITS if name in numbers else HoleKind.TEXT
         for count, (begin, end) in enumerate(reversed([p for p in places if p[0] < p[1]])):
@@ -75,14 +76,14 @@ def _entry_holes(
 
 
 def _tried_holes(
-    header: bytes, command: Command, names: Sequence[str], numbers: Collection[str]
+    header: bytes, command: Command, names: Mapping[int, str], numbers: Collection[str]
 ) -> Iterator[Hole]:
     """A hole is where a value of another size changes its field and nothing else."""
     replace = msgspec.structs.replace
     opaque = _of_other_size(command.opaque)
     if place := _place(header, command.opaque, opaque, replace(command, opaque=opaque)):
         yield Hole(*place, OPAQUE, HoleKind.NUMBER)
-    for column, name in enumerate(names, 1):
+    for column, name in names.items():
         value = command.ext[name]
         other = _of_other_size(value) if isinstance(value, int) else f"{value}{'1' * 30}"
         changed = replace(command, ext={**command.ext, name: other})

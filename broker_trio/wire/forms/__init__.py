@@ -1,0 +1,1 @@
+"""Reads and writes frames that repeat an earlier one except for a few values."""

@@ -1,0 +1,137 @@
+"""The C functions for requests and answers of a known form give the results of their references."""
+
+import struct
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from broker_trio.broker.consume.known_pulls import IN_PULLS
+from broker_trio.wire.forms.answers import answer_form, fill_head
+from broker_trio.wire.forms.requests import cut_request, learn_form
+from broker_trio.wire.frames.command import Command, Serialize
+from broker_trio.wire.frames.serialize import encode
+from broker_trio.wire.sends.burst import BURST_MAX, FRAME_MAX, IN_SENDS, cut_frames
+from broker_trio.wire.sends.burst_replies import encode_replies, reply_form
+from broker_trio.wire.sends.reply import SendSuffix
+from tests.native.test_equal import I32, OFFSET, SMALL, damaged, same, send
+from tests.native.test_equal import pytestmark as pytestmark  # noqa: PLC0414
+
+
+def send_form(frame):
+    return learn_form(frame, 0, IN_SENDS)
+
+
+SEND = st.tuples(
+    st.integers(0, 2**31 - 1),
+    st.integers(0, 70_000),
+    st.integers(0, 10**18 - 1),
+    st.text(st.characters(codec="utf-8", exclude_characters="\b\t\n\f\r"), max_size=300),
+    st.binary(min_size=1),
+)
+
+
+@given(st.sampled_from(Serialize), st.lists(SEND, min_size=1, max_size=5), st.sampled_from((1, 99)))
+@example(Serialize.CBOR, [(0, 0, 10**18 - 1, "", b"x")], 1)
+def test_bursts(serialize, sends, times):
+    """Each varying value may have any size, and the form may come from any frame."""
+    frames = [send(serialize, *one) for one in sends] * times
+    forms = [send_form(send(other, 7).replace(b"T", b"U", 1)) for other in Serialize]
+    forms = [*filter(None, forms), send_form(frames[-1])]
+    cut = same(cut_frames, FRAME_MAX, forms, bytearray(b"x" + b"".join(frames) + frames[0][:-1]), 1)
+    assert cut.form is forms[-1]
+    assert cut.born_timestamps_ms == ([one[2] for one in sends] * times)[:BURST_MAX]
+
+
+@pytest.mark.parametrize("serialize", Serialize)
+def test_damaged_bursts(serialize):
+    """C may leave a frame to the general decoder, but never reads one in another way."""
+    first = send(serialize, 300)
+    forms, counts = [send_form(first)], set()
+    for data in damaged(first + send(serialize, 301), len(first)):
+        cut = cut_frames(FRAME_MAX, forms, data, 0)
+        assert same(cut_frames, FRAME_MAX, forms, data[: cut.size], 0) == cut
+        counts.add(len(cut.bodies))
+    assert counts == {1, 2}
+
+
+@pytest.mark.parametrize("serialize", Serialize)
+@pytest.mark.parametrize("how", [{"keys": "k" * 4_096}, {"body": bytes(FRAME_MAX)}, {"body": b""}])
+def test_frames_beyond_the_sizes_of_a_burst(serialize, how):
+    assert (
+        same(cut_frames, FRAME_MAX, [send_form(send(serialize, 1))], send(serialize, 2, **how), 0)
+        is None
+    )
+
+
+def test_sends_with_every_field_twice_form_a_burst():
+    """A Java client that signs writes them so. Only the second copy counts."""
+
+    def twice(first, second):
+        one, two = [send(Serialize.ROCKETMQ, 1, queue_id) for queue_id in (first, second)]
+        fields = one[29:-4] + two[29:-4]
+        header = one[8:25] + len(fields).to_bytes(4) + fields
+        return struct.pack(">ii", len(header) + 8, 1 << 24 | len(header)) + header + b"body"
+
+    frames = twice(1, 1) + twice(2, 2) + twice(9, 3)
+    assert same(cut_frames, FRAME_MAX, [send_form(frames)], frames, 0).queue_ids == [1, 2, 3]
+
+
+def pull(serialize, opaque, *numbers):
+    number = int if serialize is Serialize.CBOR else str
+    ext = {"topic": "T", **dict(zip(IN_PULLS.numbers, map(number, numbers), strict=True))}
+    return encode(Command(11, opaque, 0, ext, serialize=serialize))
+
+
+@given(
+    st.sampled_from(Serialize), SEND, st.lists(st.integers(0, 10**18 - 1), min_size=3, max_size=3)
+)
+def test_requests(serialize, one, numbers):
+    """With three numbers, with two and a text, and with two alone; each at its limit of size."""
+    bare = encode(
+        Command(320, one[0], 0, {"e": "1", "g": str(one[2])}, one[4], serialize=serialize)
+    )
+    forms = [
+        learn_form(pull(serialize, 1, 0, 0, 0), 0, IN_PULLS),
+        send_form(send(serialize, 1)),
+        send_form(bare),
+    ]
+    frames = pull(serialize, one[0], *numbers), send(serialize, *one), bare
+    for form, frame in zip(forms, frames, strict=True):
+        assert same(cut_request, len(frame), forms, bytearray(b"x" + frame * 2), 1).form is form
+        assert same(cut_request, len(frame) - 1, forms, frame, 0) is None
+
+
+@pytest.mark.parametrize("serialize", Serialize)
+def test_damaged_requests(serialize):
+    frame = pull(serialize, 300, 12, 3, 70_000)
+    forms = [learn_form(frame, 0, IN_PULLS)]
+    taken = [data for data in damaged(frame) if cut_request(999, forms, data, 0)]
+    assert len({same(cut_request, 999, forms, data, 0).values for data in taken}) > 3
+
+
+KEY = st.sampled_from((b"AB12", b"a-_=" * 70, b"k" * 9_000, b'"', "ü".encode(), b""))
+
+
+@given(
+    st.sampled_from(Serialize),
+    st.lists(st.tuples(SMALL | I32, OFFSET, st.integers(0, 12), OFFSET, KEY, KEY), min_size=1),
+    st.sampled_from((5, 6)),
+)
+def test_replies(serialize, rows, width):
+    form = reply_form(serialize, SendSuffix("R", "true", "disk", "7"), width)
+    for some in (rows, rows[:1]):
+        columns = tuple(zip(*some, strict=True))[:width]
+        same(encode_replies, form, b"7F00", columns)
+
+
+VALUE = OFFSET | I32 | KEY.map(bytes.decode)
+
+
+@given(
+    st.sampled_from(Serialize), SMALL | I32, st.tuples(VALUE, VALUE, VALUE), st.integers(0, 1 << 23)
+)
+@example(Serialize.ROCKETMQ, 1, ("a" * 8_140,) * 2 + ("b" * 40,), 0)
+def test_heads_of_answers(serialize, opaque, values, body_size):
+    form = answer_form(serialize, {"a": "0", "same": "0", "b": "0", "c": "0"}, "abc")
+    same(fill_head, form, opaque, values, body_size)
