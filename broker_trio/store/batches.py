@@ -51,14 +51,27 @@ class PackedBatch(msgspec.Struct, gc=False):
     units: bytes
     rows: bytes
     properties: Sequence[bytes]  # of each record, as stored
+    last: Entry  # that of its last record
 
-    def last(self) -> Entry:
-        topic, queue_id, offset, _, sys_flag, _, _, stored_ms, _, _ = self.head
-        at = len(self.properties) - 1
-        position, size, code = UNIT.unpack_from(self.units, at * UNIT_BYTES)
-        text = self.properties[at]
-        fields = topic, queue_id, offset + at, position, size, code, stored_ms, sys_flag, text
-        return _new(Entry, fields)
+    @classmethod
+    def of(
+        cls, head: BatchHead, size_max: int, units: bytes, rows: bytes, properties: Sequence[bytes]
+    ) -> "PackedBatch":
+        topic, queue_id, first, _, sys_flag, _, _, stored_ms, _, _ = head
+        at = len(properties) - 1
+        position, size, code = UNIT.unpack_from(units, at * UNIT_BYTES)
+        last = (
+            topic,
+            queue_id,
+            first + at,
+            position,
+            size,
+            code,
+            stored_ms,
+            sys_flag,
+            properties[at],
+        )
+        return cls(head, position + size, size_max, units, rows, properties, _new(Entry, last))
 
     def entries(self) -> list[Entry]:
         return _entries(self.head, self.units, self.properties)

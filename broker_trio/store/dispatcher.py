@@ -109,7 +109,7 @@ class LogDispatcher:
         elif self.wants_each(batch.head.topic, batch.head.queue_id):
             self._passed(batch.entries(), len(batch.properties))
         else:
-            self._passed([batch.last()], len(batch.properties))
+            self._passed([batch.last], len(batch.properties))
         return True
 
     def cut(self, physical_end: int, newest_ms: int) -> None:

@@ -167,8 +167,8 @@ class Appender:
         records, units, rows, properties = pack_batch(head, draft.body, draft.properties)
         self._queues.advance(topic, queue_id, len(properties))
         log.stage((records,), total)
-        batch = PackedBatch(head, begin + total, size_max, units, rows, properties)
-        log.newest = batch.last()
+        batch = PackedBatch.of(head, size_max, units, rows, properties)
+        log.newest = batch.last
         self._dispatcher.batches.append(batch)
         self._stats.appended_count += len(properties)
         self._stats.appended_bytes += total

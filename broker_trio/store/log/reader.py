@@ -172,8 +172,9 @@ class StoreReader:
             self._is_trusted(base) or all_good(data, units, queue.topic, queue.queue_id, offset)
         ):
             return None
-        records, size = [data] if joined else cut_records(window, base, units) or [], len(data)
-        count = len(units) // UNIT_BYTES
+        records = [data] if joined else cut_records(window, base, units)
+        assert records, "joined, but not cut"
+        count, size = len(units) // UNIT_BYTES, len(data)
         return GetResult(
             FOUND, offset + count, queue.min_offset, queue.max_offset, records, count, size, last
         )
