@@ -108,10 +108,8 @@ def connections_watch(*, tls: bool) -> Watch[dict[str, Any]]:
         keys = ("address", "user", "client_id", "program")
         rows = [[one[key] for key in keys] for one in tree["connections"]]
         columns = (Column("address", "whole"), "account", "client id", Column("at", "whole"))
-        empty = "no client is connected with TLS"
-        if not tls:
-            empty = "no client is connected without TLS"
-            empty += "; refused ones are logged as tls.plaintext_refused"
+        without = "without TLS; refused ones are logged as tls.plaintext_refused"
+        empty = f"no client is connected {'with TLS' if tls else without}"
         problems = map(Text, problem_lines(tree["problems"]))
         return Group(make_table("", columns, rows, empty=empty), *problems)
 
