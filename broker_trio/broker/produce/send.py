@@ -271,7 +271,8 @@ class Send:
         host, host_flag = self.host_of(session)
         topic = target.config.topic_name
         draft = Draft(topic, queue_id, body, added, flag, sys_flag | host_flag, born_ms, host, 0)
-        batch = self._append_batch(self._admission.admit(target, 1, len(body), 0), target, draft)
+        appender = self._admission.admit(target, 1, len(body), 0)
+        batch = self._append_batch(appender, target, draft)
         values = message_ids(self._id_bytes, batch.units), queue_id, batch.head.queue_offset
         return BatchReply(form.command.serialize, opaque, values, (batch.end,))
 
