@@ -20,11 +20,13 @@ LOADS = {
     "64 threads, 1 KiB": (1.3, 60_000, "produce topic=Large threads=64 size=1024"),
     "batches of 32, 4 threads": (1.2, 320_000, "produce topic=Batches threads=4 batch=32"),
     "one thread": (1.1, 8_000, "produce topic=Single threads=1"),
-    "catch-up consuming": (1.2, CATCH_UP, "consume topic=Catch"),
+    "catch-up, sent in batches": (1.2, CATCH_UP, "consume topic=Catch"),
+    "catch-up, sent singly": (1.2, CATCH_UP, "consume topic=CatchSingles"),
 }
+FILLS = ("produce topic=Catch threads=4 batch=32", "produce topic=CatchSingles threads=64")
 SECURED = ", TLS and accounts"
 HOLLOW = "answers only repeated"
-HOLLOW_LOADS = ("batches of 32, 4 threads", "catch-up consuming")
+HOLLOW_LOADS = ("catch-up, sent in batches", "catch-up, sent singly")
 WARM_ROUNDS = 3
 
 
@@ -77,11 +79,12 @@ def run(client: JavaClient, broker: peers.Contender, load: str, count: int, _tur
 
 
 def sides_of(client: JavaClient, brokers: dict[str, peers.Contender], effort: Effort) -> dict:
-    """Fill the topic that is consumed; returns the run of each load at each broker."""
+    """Fill the topics that are consumed; returns the run of each load at each broker."""
     for broker in brokers.values():
         # A cold JVM may time out on its first connection, so these sends are not checked.
         client.ask(f"produce topic=Warm threads=1 namesrv={broker.nameserver} count=9 warmup=0")
-        run(client, broker, "produce topic=Catch threads=4 batch=32", effort.count(CATCH_UP))
+        for fill in FILLS:
+            run(client, broker, fill, effort.count(CATCH_UP))
     return {
         what: {
             side: partial(run, client, broker, load, effort.count(count))
