@@ -3,12 +3,12 @@
     frame ─▶ of a known form? ─▶ signed and allowed? ─▶ usual and not refused? ─▶ answer
                   └─ no ──────────────┴─ no ─────────────────┴─ no ─▶ the dispatcher
 
-A request that is served by its form only ever succeeds. If one is unusual or refused, nothing has
-changed, and the rest of the read goes to the dispatcher, because a new attempt at each frame would
-take quadratic time.
+A request that is served by its form only ever succeeds. If it is unusual or refused, nothing has
+changed, and the dispatcher finds the reason again. Only a refusal for lack of space in the log, or
+a damaged record, is then counted twice.
 
-Learning a form takes as long as several requests. So a connection tries it at its `PATIENCE_MIN`th
-request without one, and then after twice as many each time, up to `PATIENCE_MAX`.
+Learning a form takes as long as several requests. So a connection tries it at the `PATIENCE_MIN`th
+frame that fits none of its forms, and then after twice as many each time, up to `PATIENCE_MAX`.
 """
 
 from abc import ABC, abstractmethod
@@ -17,7 +17,7 @@ from typing import Final, Generic, TypeVar, final
 
 from broker_trio.access.gate import AccessGate, BurstSender
 from broker_trio.model.errors import Refused
-from broker_trio.remoting.dispatch import ONE_BY_ONE, Session, Taken
+from broker_trio.remoting.dispatch import Burst, Session, Taken
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.wire.forms.requests import HEADER_MAX, OfForm, RequestForm, Varying, learn_form
 from broker_trio.wire.frames.command import Command
@@ -65,7 +65,9 @@ class ConnectionForms(Generic[Facts]):
 
 
 class LearntForms(ABC, Generic[Facts, C]):
-    """Does so for one kind of request, whose subclass says what a form tells and how to serve."""
+    """Learns and serves one kind of request. Its subclass says what a form tells, and serves."""
+
+    _after_miss: Burst | None = None  # the result of `take` if a form did not serve
 
     def __init__(
         self,
@@ -107,14 +109,14 @@ class LearntForms(ABC, Generic[Facts, C]):
                 if sender and taken:
                     gate.count_burst(sender, taken.frames)
         except Refused:
-            return ONE_BY_ONE
+            taken = None
         if taken:
             known.misses = 0
             return taken
         known.misses += 1
         if known.misses > MISSES_MAX:
             own.drop(cut.form)
-        return ONE_BY_ONE
+        return self._after_miss
 
     def _take_unknown(self, session: Session, data: bytes | bytearray, at: int) -> Taken | None:
         """Count a frame of no known form, and learn its form if that is due."""

@@ -231,7 +231,7 @@ class Burst:
 
 
 ONE_BY_ONE: Final = Burst(0, 0, 0)
-"""Instead of a burst: some frames are refused now, so that each needs an answer of its own."""
+"""Instead of a burst: some frames are unusual or refused, so that each must go to its route."""
 
 Taken = Served | Burst
 Take = Callable[[Session, bytes | bytearray, int], Taken | None]

@@ -58,19 +58,9 @@ class PackedBatch(msgspec.Struct, gc=False):
         cls, head: BatchHead, size_max: int, units: bytes, rows: bytes, properties: Sequence[bytes]
     ) -> "PackedBatch":
         topic, queue_id, first, _, sys_flag, _, _, stored_ms, _, _ = head
-        at = len(properties) - 1
+        at, text = len(properties) - 1, properties[-1]
         position, size, code = UNIT.unpack_from(units, at * UNIT_BYTES)
-        last = (
-            topic,
-            queue_id,
-            first + at,
-            position,
-            size,
-            code,
-            stored_ms,
-            sys_flag,
-            properties[at],
-        )
+        last = topic, queue_id, first + at, position, size, code, stored_ms, sys_flag, text
         return cls(head, position + size, size_max, units, rows, properties, _new(Entry, last))
 
     def entries(self) -> list[Entry]:

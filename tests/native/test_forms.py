@@ -102,6 +102,14 @@ def test_requests(serialize, one, numbers):
         assert same(cut_request, len(frame) - 1, forms, frame, 0) is None
 
 
+def test_a_number_is_no_boolean():
+    usual, odd = [
+        encode(Command(320, 1, 0, {"e": 1, "g": 2, "m": m}, serialize=Serialize.CBOR))
+        for m in (True, 1)
+    ]
+    assert same(cut_request, 999, [send_form(usual)], odd, 0) is None
+
+
 @pytest.mark.parametrize("serialize", Serialize)
 def test_damaged_requests(serialize):
     frame = pull(serialize, 300, 12, 3, 70_000)

@@ -1,6 +1,7 @@
 """Serves the requests of consumers.
 
 pull.py       pulls; held_pulls.py: long polling; offset_requests.py: consumer offsets
+known_pulls.py  pulls of a learnt form
 sessions.py   heartbeats and group members; queue_locks.py: locks for orderly consumers
 query.py      finds messages by key or id, and offsets by time
 """

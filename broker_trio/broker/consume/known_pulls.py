@@ -44,11 +44,11 @@ class KnownPulls(LearntForms[PullFacts, CutRequest]):
         self._answers = [answer_form(one, sample, ANSWER_NAMES) for one in Serialize]
 
     def _facts_of(self, command: Command) -> PullFacts | None:
-        if not self._pull.accepts(command.code):
-            return None
         try:
             header = from_ext(command.ext, PullMessageRequestHeader)
         except msgspec.ValidationError:
+            return None
+        if not self._pull.may_find_at_once(command.code, header):
             return None
         return PullFacts(command.code, header, self._answers[command.serialize])
 

@@ -32,7 +32,7 @@ from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.subscription import TAG, SubscriptionData, build_subscription
+from broker_trio.model.subscription import ALL, TAG, SubscriptionData, build_subscription
 from broker_trio.remoting.dispatch import PARKED, Later, Parked, Request, Response, Route
 from broker_trio.runtime.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock
@@ -121,15 +121,17 @@ class PullRequests:
         """Apply the rules of replicas from now on, since this broker may be a slave."""
         self._slave_service = service
 
-    def accepts(self, code: int) -> bool:
-        """Whether this is the code of a kind of pull that is switched on."""
+    def may_find_at_once(self, code: int, header: PullMessageRequestHeader) -> bool:
+        """Whether this is a kind of pull that is switched on, and its header has no filter."""
+        if header.sys_flag & SUBSCRIPTION and header.subscription not in {None, "", ALL}:
+            return False
         is_lite = code == RequestCode.LITE_PULL_MESSAGE
         return self._config.lite_pull_enable if is_lite else code == RequestCode.PULL_MESSAGE
 
     def find_at_once(self, header: PullMessageRequestHeader) -> tuple[Four, GetResult] | None:
         """Serve a pull without a filter that finds messages in memory. Raises `Refused`.
 
-        For any other pull it returns None, and has neither committed nor counted anything.
+        For any other pull it returns None, and has neither committed nor counted the pull.
         """
         group, topic, queue_id = header.consumer_group, header.topic, header.queue_id
         if self._checked(header) is not None or self._offsets.has_reset(group, topic, queue_id):
@@ -400,7 +402,7 @@ def codes_of(subscription: SubscriptionData) -> frozenset[int] | None:
 
 
 def _count_of(header: PullMessageRequestHeader) -> int:
-    count = header.max_msg_nums
+    count = header.max_msg_nums  # a comparison is faster than the two calls
     return count if 1 <= count <= COUNT_MAX else min(max(count, 1), COUNT_MAX)
 
 

@@ -1,6 +1,6 @@
 """Brings messages from requests into the commit log.
 
-send.py         single sends and batches; burst.py: many similar sends of one socket read
+send.py         single sends and batches; burst.py: those of a learnt form
 admission.py    the limits and permissions that all messages pass; properties.py: their properties
 diversion.py    the interface by which half messages and timers go to their system topics
 send_back.py    retries and dead letters

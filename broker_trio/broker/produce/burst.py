@@ -18,7 +18,7 @@ from broker_trio.broker.learnt_forms import LearntForms
 from broker_trio.broker.produce.send import Plain, Send
 from broker_trio.model.codes import RequestCode
 from broker_trio.native import WHY_MISSING
-from broker_trio.remoting.dispatch import Session, Take, Taken
+from broker_trio.remoting.dispatch import ONE_BY_ONE, Session, Take, Taken
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.wire.forms.pattern import HEAD_BYTES
 from broker_trio.wire.forms.requests import CutRequest, cut_request
@@ -32,6 +32,8 @@ SEND, BATCH = int(RequestCode.SEND_MESSAGE_V2), int(RequestCode.SEND_BATCH_MESSA
 @final
 class Bursts(LearntForms[Plain, Cut]):
     """Stores the single sends of a form together, and lets one-way commits form bursts too."""
+
+    _after_miss = ONE_BY_ONE  # a new attempt at each frame of the read would take quadratic time
 
     def __init__(
         self, send: Send, gate: AccessGate | None, take_commits: TakeCommits, limits: RemotingLimits

@@ -67,7 +67,7 @@ KEPT_FLAGS: Final = 0x70F & ~0xC
 
 
 class Plain(NamedTuple):
-    """The fields that all messages of one form (`burst.py`) share."""
+    """The fields that all messages of one form (`learnt_forms.py`) share."""
 
     target: SendTarget
     flag: int

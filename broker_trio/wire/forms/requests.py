@@ -59,12 +59,13 @@ class RequestForm:
     def fits(self, command: Command) -> bool:
         return self._blanked(command) == self._blank
 
-    def _blanked(self, command: Command) -> Command:
+    def _blanked(self, command: Command) -> tuple[Command, list[type]]:
+        """The command without its varying values, and the types of its fields, since 1 == True."""
         ext = command.ext.copy()
         for name in self._holes:
             if name in ext:
                 ext[name] = ""
-        return msgspec.structs.replace(command, opaque=0, ext=ext)
+        return msgspec.structs.replace(command, opaque=0, ext=ext), list(map(type, ext.values()))
 
 
 class OfForm(Protocol):

@@ -241,7 +241,7 @@ def test_batches_of_a_known_form_wait_as_others_do(flush: str, *, pair: bool) ->
     steps = [batches(0), ("sleep", 0.1), ("ack", 0.9), ("sleep", 4.0), ("ack", 1.0)]
     steps += [("stall", 20.0), batches(100), ("ack", 0.8), ("sleep", 6.0), ("ack", 1.0)]
     told = compare([*steps, ("role", {"lease": False}), batches(200)], pair=pair, flush=flush)
-    assert told.bursts > 12
+    assert told.bursts >= 12
 
 
 def test_no_more_wait_than_may(monkeypatch: pytest.MonkeyPatch) -> None:

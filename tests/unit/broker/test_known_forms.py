@@ -7,9 +7,9 @@ import trio.testing
 
 from broker_trio.broker import learnt_forms
 from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.consume.pull import PullRequests
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.topic import TopicConfig
-from broker_trio.remoting.dispatch import ONE_BY_ONE
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode
@@ -37,7 +37,7 @@ def batch(number, serialize=Serialize.ROCKETMQ, properties=PLAIN, size=4, body=N
 
 
 def served(client):
-    return sum(taken not in (None, ONE_BY_ONE) for taken in client.attempts)
+    return sum(taken is not None for taken in client.attempts)
 
 
 async def live(steps, by_form, **config):
@@ -195,17 +195,25 @@ async def test_a_pull_that_needs_the_device_is_left_to_its_handler(autojump_cloc
         answers, broker.disk.cold = client.answers(), 1.0
         async with trio.open_nursery() as client._connection._nursery:
             client.send(pull(0))
-        assert (served(client), client.attempts[-1]) == (1, ONE_BY_ONE)
+        assert (served(client), client.attempts[-1]) == (1, None)
         assert client.answers() == answers + answers[: len(answers) // LEARNT]
 
 
-async def test_a_form_that_does_not_serve_is_dropped(autojump_clock):
-    """Else each pull of a consumer that has caught up would be checked twice."""
+@pytest.mark.parametrize(
+    ("changes", "tries"),
+    [({}, range(1, 200)), ({"topic": "U"}, range(1, 200)), ({"subscription": "t1"}, [0])],
+)
+async def test_a_form_that_does_not_serve_is_dropped(autojump_clock, monkeypatch, changes, tries):
+    """Else each pull of a consumer that has caught up, or is refused, would be checked twice."""
+    tried, find = [], PullRequests.find_at_once
+    monkeypatch.setattr(PullRequests, "find_at_once", lambda *a: tried.append(a) or find(*a))
     async with running("held") as broker:
-        client = Producer(broker)
-        for _ in range(2_000):
-            client.send(pull(0, suspendTimeoutMillis="0"))
-        assert 0 < client.attempts.count(ONE_BY_ONE) < 200
+        Producer(broker).send(pull(0, suspendTimeoutMillis="0", **changes) * 2_000)
+    assert len(tried) in tries
+
+
+def test_a_pull_that_is_held_does_not_slow_the_rest_of_its_read():
+    assert compare(*learnt(pull), pull(0, queueOffset="100") + pull(1) * 9) == 10
 
 
 async def test_a_batch_above_the_limit_of_frames_is_not_served(autojump_clock):
