@@ -143,9 +143,10 @@ class ConsumeQueue:
 
     async def units(self, begin: int, count: int) -> bytes:
         """As `units_nowait`, but waits for the device; does not add units from the buffer."""
+        if begin >= self.written_offset:
+            await trio.lowlevel.checkpoint()  # meanwhile the buffer may be written
         ahead = self.written_offset - begin
         if ahead <= 0:
-            await trio.lowlevel.checkpoint()
             return self.units_nowait(begin, count)
         return await self._files.read(begin, min(count, ahead))
 

@@ -236,3 +236,15 @@ async def test_cold_units_are_waited_for(disk: SimDisk) -> None:
         queue.units_nowait(1, 2)
     assert queue.unit_at(1) is None
     assert [unit[2] for unit in UNIT.iter_unpack(await queue.units(1, 2))] == [1, 2]
+
+
+async def test_units_that_are_written_while_their_reader_waits(disk: SimDisk, monkeypatch) -> None:
+    queue = opened(disk)
+    put(queue, 0, 2)
+    expected, disk.cold = queue.units_nowait(0, 2), 1.0
+
+    async def flush_meanwhile():
+        queue.write_out()
+
+    monkeypatch.setattr("trio.lowlevel.checkpoint", flush_meanwhile)
+    assert await queue.units(0, 2) == expected
