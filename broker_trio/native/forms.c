@@ -151,22 +151,38 @@ static bool take_request(Span *frames, const Pattern *pattern, Size size_max, Re
     return true;
 }
 
-/* Takes the frame at `at` by the first form that fits it, and returns that form or else None.
-   `*tuple` keeps the pattern alive. */
-static PyObject *take_first(PyObject *forms, Py_buffer *data, Size at, Size header_max, Size size_max,
-                            PyObject **tuple, Pattern *pattern, Span *rest, Request *request) {
-    if (at < 0 || at > data->len || header_max != ROOM_BYTES) return misuse("no place of a frame");
-    *rest = part((Span){data->buf, data->len}, at, data->len - at);
-    for (Size n = 0; n < PyList_Size(forms) && !PyErr_Occurred(); n++) {
-        Owned form = Py_NewRef(PyList_GetItem(forms, n));
-        Py_XDECREF(*tuple);
-        *tuple = PyObject_GetAttr(form, attributes[A_PATTERN]);
-        if (*tuple && read_pattern(*tuple, BODY, pattern)
-            && take_request(rest, pattern, size_max, request))
-            return Py_NewRef(form);
-    }
-    return PyErr_Occurred() ? NULL : Py_NewRef(Py_None);
+/* A frame that was taken, its form, and the bytes behind it. `tuple` keeps the pattern alive. */
+typedef struct {
+    PyObject *form, *tuple;
+    Pattern pattern;
+    Span rest;
+    Request request;
+} Match;
+
+static void release_match(Match *match) {
+    Py_CLEAR(match->form);
+    Py_CLEAR(match->tuple);
 }
+#define Matched __attribute__((cleanup(release_match))) Match
+
+/* Takes the frame at `at` by the first form that fits it; false without one, or after an error. */
+static bool take_first(PyObject *forms, Py_buffer *data, Size at, Size header_max, Size size_max,
+                       Match *match) {
+    match->form = match->tuple = NULL;
+    if (at < 0 || at > data->len || header_max != ROOM_BYTES) return misuse("no place of a frame");
+    match->rest = part((Span){data->buf, data->len}, at, data->len - at);
+    for (Size n = 0; n < PyList_Size(forms) && !PyErr_Occurred(); n++) {
+        release_match(match);
+        match->form = Py_NewRef(PyList_GetItem(forms, n));
+        match->tuple = PyObject_GetAttr(match->form, attributes[A_PATTERN]);
+        if (match->tuple && read_pattern(match->tuple, BODY, &match->pattern)
+            && take_request(&match->rest, &match->pattern, size_max, &match->request))
+            return true;
+    }
+    return false;
+}
+
+static PyObject *none_or_error(void) { return PyErr_Occurred() ? NULL : Py_NewRef(Py_None); }
 
 static PyObject *value_of(const Request *request, Size column, bool is_text) {
     return is_text ? bytes_of(request->texts[column]) : PyLong_FromLongLong(request->numbers[column]);
@@ -179,26 +195,25 @@ FUNCTION(cut_request) {
     if (!PyArg_ParseTuple(args, "OnnO!y*n", &type, &header_max, &size_max, &PyList_Type, &forms,
                           &data, &at))
         return NULL;
-    Pattern pattern;
-    Span rest;
-    Request request;
-    Owned tuple = NULL;
-    Owned form = take_first(forms, &data, at, header_max, size_max, &tuple, &pattern, &rest, &request);
-    if (!form || form == Py_None) return Py_XNewRef(form);
+    Matched match;
+    if (!take_first(forms, &data, at, header_max, size_max, &match)) return none_or_error();
+    const Request *request = &match.request;
     Size end = VALUES;
-    for (Size n = 0; n < pattern.count; n++)
-        if (end <= pattern.columns[n] && pattern.columns[n] < SIGNATURE) end = pattern.columns[n] + 1;
+    for (Size n = 0; n < match.pattern.count; n++) {
+        Size column = match.pattern.columns[n];
+        if (end <= column && column < SIGNATURE) end = column + 1;
+    }
     Owned values = PyTuple_New(end - VALUES);
     Owned cut = values ? blank_tuple(type, 6) : NULL;
     if (!cut) return NULL;
     for (Size k = VALUES; k < end; k++)
-        PyTuple_SetItem(values, k - VALUES, value_of(&request, k, request.texts[k].size));
-    PyTuple_SetItem(cut, 0, Py_NewRef(form));
-    PyTuple_SetItem(cut, 1, PyLong_FromSsize_t(data.len - at - rest.size));
-    PyTuple_SetItem(cut, 2, value_of(&request, OPAQUE, false));
+        PyTuple_SetItem(values, k - VALUES, value_of(request, k, request->texts[k].size));
+    PyTuple_SetItem(cut, 0, Py_NewRef(match.form));
+    PyTuple_SetItem(cut, 1, PyLong_FromSsize_t(data.len - at - match.rest.size));
+    PyTuple_SetItem(cut, 2, value_of(request, OPAQUE, false));
     PyTuple_SetItem(cut, 3, Py_NewRef(values));
-    PyTuple_SetItem(cut, 4, value_of(&request, SIGNATURE, true));
-    PyTuple_SetItem(cut, 5, value_of(&request, BODY, true));
+    PyTuple_SetItem(cut, 4, value_of(request, SIGNATURE, true));
+    PyTuple_SetItem(cut, 5, value_of(request, BODY, true));
     return PyErr_Occurred() ? NULL : Py_NewRef(cut);
 }
 
@@ -209,24 +224,21 @@ FUNCTION(cut_frames) {
     if (!PyArg_ParseTuple(args, "OnnnO!y*n", &type, &count_max, &header_max, &size_max,
                           &PyList_Type, &forms, &data, &at))
         return NULL;
-    Pattern pattern;
-    Span rest;
-    Request send;
-    Owned tuple = NULL;
-    Owned form = take_first(forms, &data, at, header_max, size_max, &tuple, &pattern, &rest, &send);
-    if (!form || form == Py_None) return Py_XNewRef(form);
-    if (!send.texts[BODY].size) Py_RETURN_NONE;
+    Matched match;
+    Request *send = &match.request;
+    if (!take_first(forms, &data, at, header_max, size_max, &match) || !send->texts[BODY].size)
+        return none_or_error();
     Owned cut = blank_tuple(type, 2 + COLUMNS);
     if (!cut) return NULL;
     PyObject *columns[COLUMNS];
     for (Size k = 0; k < COLUMNS; k++) PyTuple_SetItem(cut, 2 + k, columns[k] = PyList_New(0));
     do {
         for (Size k = 0; k < COLUMNS; k++)
-            if (!append(columns[k], value_of(&send, k, k >= SEND_TEXTS))) return NULL;
-        size = data.len - at - rest.size;
-    } while (--count_max > 0 && take_request(&rest, &pattern, size_max, &send)
-             && send.texts[BODY].size);
-    PyTuple_SetItem(cut, 0, Py_NewRef(form));
+            if (!append(columns[k], value_of(send, k, k >= SEND_TEXTS))) return NULL;
+        size = data.len - at - match.rest.size;
+    } while (--count_max > 0 && take_request(&match.rest, &match.pattern, size_max, send)
+             && send->texts[BODY].size);
+    PyTuple_SetItem(cut, 0, Py_NewRef(match.form));
     PyTuple_SetItem(cut, 1, PyLong_FromSsize_t(size));
     return PyErr_Occurred() ? NULL : Py_NewRef(cut);
 }
