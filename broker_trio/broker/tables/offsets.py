@@ -107,9 +107,9 @@ class ConsumerOffsets:
 
     def commit(self, group: str, topic: str, queue_id: int, offset: int) -> bool:
         """Store an offset; False if a reset is pending. Raises `Refused` 1 for a full table."""
-        key = f"{topic}@{group}"
-        if self._resets and queue_id in self._resets.get(key, ()):
+        if self.has_reset(group, topic, queue_id):
             return False
+        key = f"{topic}@{group}"
         before = self._store(key, queue_id, offset)
         if offset < before:
             self._note_backwards(key, queue_id, before, offset)
