@@ -1,13 +1,14 @@
 """Implements the Tls seam with the module ssl, on buffers in memory."""
 
 import ssl
-from collections.abc import Callable, Iterator
+import sys
+from collections.abc import Iterator
 from contextlib import contextmanager
 from ssl import SSLContext
 from typing import Any, Final, final
 
 from broker_trio.model.errors import ConfigError
-from broker_trio.model.tls.certificate import Certificate, read_certificates
+from broker_trio.model.tls.certificate import Certificate, read_certificate, read_certificates
 from broker_trio.model.tls.settings import TlsSection
 from broker_trio.runtime.ambient import wall_ms
 from broker_trio.runtime.tls.seam import NO_TLS, NOT_ADMITTED, TlsError, TlsIdentity
@@ -45,10 +46,6 @@ class OpenSslSession:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._ssl = context.wrap_bio(self._incoming, self._outgoing, is_server, name)
         self._handshake_bytes = 0
-        # The public methods only pass the call on, which counts with tens of records in a read.
-        inner = getattr(self._ssl, "_sslobj", self._ssl)
-        self._read: Callable[[int], bytes] = inner.read
-        self._write: Callable[[bytes | memoryview], int] = inner.write
 
     def handshake(self, received: bytes) -> bool:
         self._handshake_bytes += self._incoming.write(received)
@@ -70,7 +67,7 @@ class OpenSslSession:
             return b"".join(map(self.decrypt, _slices(received)))
         if self.has_ended:
             return b""
-        incoming, read, parts = self._incoming, self._read, []
+        incoming, read, parts = self._incoming, self._ssl.read, []
         incoming.write(received)
         try:
             while incoming.pending:  # cheaper than reading until it raises
@@ -92,7 +89,7 @@ class OpenSslSession:
         if len(data) > SLICE_BYTES:
             return b"".join(map(self.encrypt, _slices(data)))
         try:
-            self._write(data)
+            self._ssl.write(data)
         except ssl.SSLError as error:
             raise ConnectionError(f"TLS failed: {_words(error)}") from error
         return self._outgoing.read()
@@ -116,8 +113,10 @@ class OpenSslSession:
 
     def _peer_chain(self) -> list[Certificate]:
         """The refused certificates, if they can be had: the method is public only from 3.13 on."""
-        wrapper: Any = self._ssl
         try:
+            if sys.version_info >= (3, 13):
+                return [read_certificate(der) for der in self._ssl.get_unverified_chain()]
+            wrapper: Any = self._ssl
             chain = wrapper._sslobj.get_unverified_chain() or ()  # noqa: SLF001
             return read_certificates("".join(each.public_bytes() for each in chain).encode())
         except (AttributeError, ValueError):
@@ -187,11 +186,15 @@ def _refuse_password() -> str:
 
 def _try_handshake(client: SSLContext, server: SSLContext) -> None:
     """Connect two contexts in memory, without checking a name. Raises `TlsError`."""
-    asking = OpenSslSession(client, is_server=False)
-    serving = OpenSslSession(server, is_server=True)
-    asking.handshake(b"")
-    while not serving.handshake(asking.output()):
-        asking.handshake(serving.output())
+    client.check_hostname = False  # with it, current Pythons refuse a session without a name
+    try:
+        asking = OpenSslSession(client, is_server=False)
+        serving = OpenSslSession(server, is_server=True)
+        asking.handshake(b"")
+        while not serving.handshake(asking.output()):
+            asking.handshake(serving.output())
+    finally:
+        client.check_hostname = True
 
 
 @contextmanager
