@@ -224,6 +224,7 @@ class Backup:
 
 
 def main():
+    os.umask(0o022)  # sudo keeps the umask of the ssh user
     text = {"type": "str", "default": ""}
     module = AnsibleModule(
         argument_spec={

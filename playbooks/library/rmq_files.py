@@ -287,6 +287,7 @@ def options():
 
 
 def main():
+    os.umask(0o022)  # sudo keeps the umask of the ssh user
     module = AnsibleModule(argument_spec=options(), supports_check_mode=True)
     params, changes = module.params, Changes(module)
     if params["user"]:

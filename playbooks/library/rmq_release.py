@@ -152,6 +152,7 @@ def install(module, folder):
 
 
 def main():
+    os.umask(0o022)  # sudo keeps the umask of the ssh user
     module = AnsibleModule(
         argument_spec={
             "release": {"type": "str", "required": True},

@@ -135,6 +135,7 @@ def restore(module, manifest, digest):
 
 
 def main():
+    os.umask(0o022)  # sudo keeps the umask of the ssh user
     module = AnsibleModule(
         argument_spec={
             "folder": {"type": "path", "default": ""},

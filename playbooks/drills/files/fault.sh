@@ -12,6 +12,7 @@
 # if the controller is dead. `nothing` runs on the other hosts, so that a drilled person cannot see in
 # the output which host is hit.
 set -eu
+umask 022 # sudo keeps the umask of the ssh user
 
 state=${DRILL_NOTES:-/run}/broker-trio-drill # tests have folders of their own
 lasting=${DRILL_LASTING:-/var/lib}/broker-trio-drill
