@@ -4,9 +4,9 @@
                               "changed": [[host, task], …], "failed": [[host, task, text], …],
                               "told": {name: …}}   data of set_stats, such as `status` of status.yml
 
-Each inventory (and lab) has a file lock on this controller. The kernel frees it when the run ends in any way.
-Worker processes close it when they start: a worker that outlives a killed run may hang for ever, and would
-block all later runs.
+Each file of hosts (and lab) has a file lock on this controller, whether -i names it or its directory.
+The kernel frees it when the run ends in any way. Worker processes close it when they start: a worker that
+outlives a killed run may hang for ever, and would block all later runs.
 
 An inventory without hosts ends the run with exit code 2. Ansible itself would skip everything and succeed.
 """
@@ -34,6 +34,15 @@ NOBODY = "no host in this inventory, so nothing was looked at: -i names another;
 SHOWN = 2000  # characters of a failure's text
 
 
+def lock_path(source):
+    """The lock file of a source of hosts."""
+    name = os.path.realpath(source)
+    if os.access(source, os.X_OK):  # the script of inventory/lab serves several labs
+        name += "\n" + (os.environ.get("BROKER_TRIO_LAB") or "lab")
+    digest = hashlib.sha256(os.fsencode(name)).hexdigest()[:16]
+    return os.path.join(tempfile.gettempdir(), "broker-trio-%d-%s.lock" % (os.getuid(), digest))
+
+
 class CallbackModule(CallbackBase):
     CALLBACK_VERSION = 2.0
     CALLBACK_TYPE = "notification"
@@ -42,64 +51,58 @@ class CallbackModule(CallbackBase):
 
     def __init__(self):
         super().__init__()
-        self.began, self.playbook, self.lock = time.monotonic(), "", None
+        self.began, self.playbook, self.locks = time.monotonic(), "", []
         self.changed, self.failed = [], []
 
     def v2_playbook_on_start(self, playbook):
         self.playbook = self.playbook or os.path.basename(playbook._file_name)
-        if (
-            self.lock is None
-            and self.playbook not in READ_ONLY
-            and not context.CLIARGS.get("check")
-        ):
-            self._take_lock()
 
     def v2_playbook_on_play_start(self, play):
-        if not play.get_variable_manager()._inventory.hosts:
-            self._display.error(NOBODY)
-            sys.stdout.flush()
-            os._exit(2)
+        hosts = play.get_variable_manager()._inventory.hosts
+        if not hosts:
+            self._end(2, NOBODY)
+        if self.locks or self.playbook in READ_ONLY or context.CLIARGS.get("check"):
+            return
+        sources = {host.vars.get("inventory_file") for host in hosts.values()} - {None}
+        for path in sorted({lock_path(source) for source in sources}):
+            self._take_lock(path)
 
-    def _take_lock(self):
-        sources = sorted(os.path.abspath(each) for each in context.CLIARGS.get("inventory") or ())
-        sources.append(os.environ.get("BROKER_TRIO_LAB", ""))  # inventory/lab serves several labs
-        name = hashlib.sha256("\n".join(sources).encode()).hexdigest()[:16]
-        path = os.path.join(tempfile.gettempdir(), "broker-trio-%d-%s.lock" % (os.getuid(), name))
-        self.lock = open(path, "a+")
+    def _end(self, code, text):
+        """End the run. Ansible would turn an exception of a callback into a warning."""
+        self._display.error(text)
+        sys.stdout.flush()
+        os._exit(code)
+
+    def _take_lock(self, path):
+        lock = open(path, "a+")
+        self.locks.append(lock)
         try:
-            fcntl.flock(self.lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
-            self.lock.seek(0)
-            who = self.lock.read().strip()
-            self._display.error("another run changes this cluster: %s; wait for its end" % who)
-            sys.stdout.flush()
-            os._exit(3)
-        os.register_at_fork(after_in_child=self.lock.close)
-        self.lock.truncate(0)
-        self.lock.write("process %d, %s\n" % (os.getpid(), self.playbook))
-        self.lock.flush()
+            lock.seek(0)
+            who = lock.read().strip()
+            self._end(3, "another run changes this cluster: %s; wait for its end" % who)
+        os.register_at_fork(after_in_child=lock.close)
+        lock.truncate(0)
+        lock.write("process %d, %s\n" % (os.getpid(), self.playbook))
+        lock.flush()
 
     def _note(self, result, notes, *more):
-        task = result.task if hasattr(result, "task") else result._task
-        host = result.host if hasattr(result, "host") else result._host
-        notes.append([host.get_name(), task.get_name(), *more])
-
-    def _outcome(self, result):
-        return result.result if hasattr(result, "result") else result._result
+        notes.append([result.host.get_name(), result.task.get_name(), *more])
 
     def v2_runner_on_ok(self, result):
-        if self._outcome(result).get("changed"):
+        if result.result.get("changed"):
             self._note(result, self.changed)
 
     def v2_runner_on_failed(self, result, ignore_errors=False):
         if not ignore_errors:
-            text = str(self._outcome(result).get("msg", ""))[:SHOWN]
+            text = str(result.result.get("msg", ""))[:SHOWN]
             self._note(result, self.failed, text)
 
     def v2_runner_on_unreachable(self, result):
-        if "skip_reason" in self._outcome(result):  # the playbook goes on without that host
+        if "skip_reason" in result.result:  # the playbook goes on without that host
             return
-        self._note(result, self.failed, "unreachable: %s" % self._outcome(result).get("msg", ""))
+        self._note(result, self.failed, "unreachable: %s" % result.result.get("msg", ""))
 
     def v2_playbook_on_stats(self, stats):
         path = os.environ.get("BROKER_TRIO_RECAP")

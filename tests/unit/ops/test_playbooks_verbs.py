@@ -13,6 +13,8 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from ansible.inventory.manager import InventoryManager
+from ansible.parsing.dataloader import DataLoader
 
 from tests.unit.ops.modules import NS, Played, run
 from tests.unit.ops.playbooks import PLAYBOOKS, filters, plugin, tree
@@ -481,19 +483,62 @@ def begins(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable
 
     monkeypatch.setattr(recap.os, "_exit", ended)
 
+    for name in ("mine/hosts.yml", "mine/staging.yml", "yours/hosts.yml"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(f"all: {{hosts: {{{Path(name).stem}1: }}}}")
+    (tmp_path / "link").symlink_to("mine")
+    (tmp_path / "lab").write_text("""#!/bin/sh\necho '{"all": ["ns1"]}'""")
+    (tmp_path / "lab").chmod(0o755)
+
     def begin(book: str, *, check: bool = False, inventory: str = "mine") -> Any:
+        hosts = InventoryManager(DataLoader(), [str(tmp_path / inventory)])
+        variables = types.SimpleNamespace(_inventory=hosts)
         options = types.SimpleNamespace(CLIARGS={"inventory": (inventory,), "check": check})
         monkeypatch.setattr(recap, "context", options)
         begun = recap.CallbackModule()
         all_begun.append(begun)
         begun._display = types.SimpleNamespace(error=said.append)
         begun.v2_playbook_on_start(types.SimpleNamespace(_file_name=f"/x/{book}.yml"))
+        for _ in range(2):
+            play = types.SimpleNamespace(get_variable_manager=lambda: variables)
+            begun.v2_playbook_on_play_start(play)
         return begun
 
     yield begin
     for each in all_begun:
-        if each.lock is not None:
-            each.lock.close()
+        unlock(each)
+
+
+def unlock(run: Any) -> None:
+    for lock in run.locks:
+        lock.close()
+
+
+@pytest.mark.parametrize("same", ["mine/hosts.yml", "link", "yours/../mine"])
+def test_lock_is_shared_by_all_paths_to_an_inventory(
+    same: str, begins: Callable[..., Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Also if only one of the two shells names a lab."""
+    begins("site")
+    monkeypatch.setenv("BROKER_TRIO_LAB", "other")
+    with pytest.raises(Exited):
+        begins("site", inventory=same)
+
+
+def test_inventory_files_in_one_directory_have_separate_locks(begins: Callable[..., Any]) -> None:
+    """Production and staging may lie side by side."""
+    assert begins("site", inventory="mine/hosts.yml").locks
+    assert begins("site", inventory="mine/staging.yml").locks
+
+
+def test_each_lab_has_one_lock(begins: Callable[..., Any], monkeypatch: pytest.MonkeyPatch) -> None:
+    """The default lab has the same lock with and without its name."""
+    for name in ("", "other"):
+        monkeypatch.setenv("BROKER_TRIO_LAB", name)
+        assert begins("site", inventory="lab").locks
+    monkeypatch.setenv("BROKER_TRIO_LAB", "lab")
+    with pytest.raises(Exited):
+        begins("site", inventory="lab")
 
 
 @pytest.mark.parametrize("book", sorted(path.stem for path in PLAYBOOKS.glob("*.yml")))
@@ -501,18 +546,18 @@ def test_one_run_at_a_time_changes_a_cluster(book: str, begins: Callable[..., An
     """Every verb but those that read; a look, and another cluster's run, are free."""
     first = begins("site")
     if book in READING:
-        assert begins(book).lock is None
+        assert not begins(book).locks
     else:
         with pytest.raises(Exited) as told:
             begins(book)
         text = f"another run changes this cluster: process {os.getpid()}, site.yml"
         assert told.value.args == (3, f"{text}; wait for its end")
-    assert begins(book, check=True).lock is None
+    assert not begins(book, check=True).locks
     other = begins(book, inventory="yours")
-    first.lock.close()
+    unlock(first)
     second = begins(book)
     for each in (other, second):
-        assert (each.lock is None) == (book in READING)
+        assert (not each.locks) == (book in READING)
 
 
 def test_nobody_to_look_at_is_no_success(tmp_path: Path) -> None:
@@ -538,8 +583,8 @@ def test_workers_do_not_keep_the_lock(begins: Callable[..., Any]) -> None:
         signal.pause()
     try:
         assert os.read(heard, 1) == b"."
-        first.lock.close()
-        assert begins("site").lock is not None
+        unlock(first)
+        assert begins("site").locks
     finally:
         os.kill(worker, signal.SIGKILL)
         os.waitpid(worker, 0)
