@@ -7,6 +7,13 @@
   vars_files: [vars/settings.yml]
   tags: [always]
   tasks:
+    - name: Refuse an Ansible that is too old # for runs without our ansible.cfg
+      ansible.builtin.assert:
+        that: ansible_version.full is version('2.19', '>=')
+        fail_msg: "these playbooks need ansible-core 2.19 or newer, not {{ ansible_version.full }}: run `uv run ansible-playbook` in the checkout"
+        quiet: true
+      run_once: true
+
     - name: Refuse an inventory with which no host can be asked
       ansible.builtin.assert:
         that: hostvars | bt_blocking_problems(groups) | length == 0

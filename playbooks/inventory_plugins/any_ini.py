@@ -36,6 +36,9 @@ class Decoding:
     def __init__(self, loader):
         self.loader = loader
 
+    def __getattr__(self, name):
+        return getattr(self.loader, name)  # the plugin also reads the values of -e with it
+
     def _get_file_contents(self, path):
         # Imported here, so that a missing package is reported as an error of the inventory.
         import rmq_inventory  # noqa: F401, PLC0415 - finds the package

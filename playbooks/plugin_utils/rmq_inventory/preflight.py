@@ -31,7 +31,7 @@ PUBLIC_KEY = (
 )
 UNJUDGED = (
     "broker_settings and nameserver_settings are judged by the hosts alone: Ansible's Python has no "
-    "msgspec (pip install 'broker-trio[ops]' brings it)"
+    "msgspec. Use the checkout's Ansible: uv run ansible-playbook"
 )
 
 
