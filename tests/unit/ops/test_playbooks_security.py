@@ -5,11 +5,22 @@ import json
 import shutil
 import tomllib
 from datetime import UTC, datetime
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    load_pem_private_key,
+)
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from broker_trio.model.access.secret import known_as
 from broker_trio.ops.security.certificates import Authority
@@ -24,6 +35,7 @@ secured = plugin("module_utils/rmq_secured.py")
 CA, OTHER = Authority.make("ours"), Authority.make("other")
 TEXTS = {"trust": CA.certificate, "key": CA.key}
 INNER, FLOATING, NOW = "the inner secret of it", "10.0.0.100", 1_000_000
+SERVER = ExtendedKeyUsageOID.SERVER_AUTH
 OWN = {"tls_certificate": "a.pem", "tls_key": "a.key"}
 
 
@@ -137,6 +149,46 @@ def test_another_ca_signs_only_after_all_trust_it() -> None:
     cluster.facts["security"]["ca"].append(OTHER.certificate)
     assert cluster.problems(texts={"trust": two, "key": OTHER.key}) == ""
     assert "in one step" in cluster.problems(texts={"trust": OTHER.certificate, "key": OTHER.key})
+
+
+def own_texts(*, bits: int = 2048, purpose: x509.ObjectIdentifier = SERVER) -> dict[str, str]:
+    """An operator's RSA certificate for the host a0, from the CA."""
+    key, signer = rsa.generate_private_key(65537, bits), load_pem_private_key(CA.key.encode(), None)
+    assert isinstance(signer, ec.EllipticCurvePrivateKey)
+    ca = x509.load_pem_x509_certificate(CA.certificate.encode())
+    leaf = x509.CertificateBuilder(
+        ca.subject, x509.Name.from_rfc4514_string("CN=a0"), key.public_key(), 1,
+        ca.not_valid_before_utc.replace(tzinfo=None), ca.not_valid_after_utc.replace(tzinfo=None),
+    )  # fmt: skip
+    names = x509.SubjectAlternativeName([x509.IPAddress(ip_address("10.0.0.3"))])
+    for extension in (names, x509.ExtendedKeyUsage([purpose])):
+        leaf = leaf.add_extension(extension, critical=False)
+    return {
+        "trust": CA.certificate,
+        "key": key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode(),
+        "certificate": leaf.sign(signer, SHA256()).public_bytes(Encoding.PEM).decode(),
+    }
+
+
+@pytest.mark.parametrize(
+    ("flaw", "cause"),
+    [({"bits": 1024}, "key too small"), ({"purpose": ExtendedKeyUsageOID.CLIENT_AUTH}, "purpose")],
+)
+def test_preflight_refuses_a_certificate_that_a_start_would(
+    flaw: dict[str, Any], cause: str
+) -> None:
+    """Key, chain, dates and names are right, and OpenSSL still does not take it."""
+    assert Running(**OWN).problems(texts=own_texts()) == ""
+    (line,) = Running(**OWN).problems(texts=own_texts(**flaw)).splitlines()
+    assert line.startswith("no server would start with its certificate")
+    assert cause in line
+
+
+def test_preflight_refuses_a_certificate_that_is_not_valid_yet() -> None:
+    """Servers would start with it, and clients would refuse them."""
+    pem = CA.issue(["10.0.0.3"], now=datetime(2099, 1, 2, tzinfo=UTC))
+    said = Running(**OWN).problems(texts={**TEXTS, "key": pem, "certificate": pem})
+    assert said == "tls_certificate is not valid before 2099-01-01 23:00 UTC: deploy it then"
 
 
 def test_certificates_of_ones_own_are_checked_and_served() -> None:

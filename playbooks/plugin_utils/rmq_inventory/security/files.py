@@ -4,6 +4,7 @@ Ansible reads the files of `tls_sources`, because they may be encrypted, and pas
 """
 
 import os
+import tempfile
 from collections import ChainMap
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
@@ -16,6 +17,7 @@ from rmq_secured import CA_FILE, CERTIFICATE_FILE, INNER_FILE, certificates_in
 
 from broker_trio.ops.security.certificates import Authority, is_valid_for, leads_to
 from rmq_inventory.instances import Facts, Groups, HostVars
+from rmq_inventory.programs import can_judge
 from rmq_inventory.security.modes import addresses_of, checked_names, mode, secure_command
 from rmq_inventory.variables import Variables, option
 
@@ -87,13 +89,16 @@ def secret_files(
 
 def _served(variables: Variables, texts: Texts, is_restarted: bool) -> str:
     if "certificate" in texts:
-        key = texts["key"].replace("\r", "").strip() + "\n"
-        chain = [each for each in certificates_in(texts["certificate"]) if each not in key]
-        return key + "".join(chain)
+        return _own_served(texts)
     authority = Authority(texts["trust"], texts["key"])
     names = names_of(variables) + ([] if is_restarted else leaving_addresses(variables))
     present = "".join(on_host(variables)["certificate"])
     return authority.issue(names) if authority.renewal_cause(present, names) else ""
+
+
+def _own_served(texts: Texts) -> str:
+    key = texts["key"].replace("\r", "").strip() + "\n"
+    return key + "".join(each for each in certificates_in(texts["certificate"]) if each not in key)
 
 
 def tls_problems(
@@ -124,11 +129,13 @@ def tls_problems(
 def _certificate_problems(
     variables: Variables, texts: Texts, checked: Mapping[str, str]
 ) -> Iterator[str]:
-    pem = texts.get("certificate")
-    if pem is None:
-        pem = Authority(texts["trust"], texts["key"]).issue(names_of(variables))
+    if "certificate" in texts:
+        pem, served = texts["certificate"], _own_served(texts)
+        found = list(_own_problems(texts, [checked.get(e, e) for e in addresses_of(variables)]))
     else:
-        yield from _own_problems(texts, [checked.get(e, e) for e in addresses_of(variables)])
+        pem = served = Authority(texts["trust"], texts["key"]).issue(names_of(variables))
+        found = []
+    yield from found or _start_problems(served, texts["trust"])
     there = on_host(variables)
     is_running = "active" in variables["host_now"].get("facts", {}).get("units", {}).values()
     if is_running and any(each["tls"] != "disabled" for each in there["programs"].values()):
@@ -148,6 +155,30 @@ def _own_problems(texts: Texts, names: list[str]) -> Iterator[str]:
         yield "no CA of tls_trust signed tls_certificate: append the certificates between them to it"
     if leaf.not_valid_after_utc < datetime.now(UTC):
         yield f"tls_certificate expired on {leaf.not_valid_after_utc:%Y-%m-%d}: get a new one"
+    if leaf.not_valid_before_utc > datetime.now(UTC):
+        begin = f"{leaf.not_valid_before_utc:%Y-%m-%d %H:%M} UTC"
+        yield f"tls_certificate is not valid before {begin}: deploy it then"
     for name in names:
         if not is_valid_for(leaf, name):
             yield f"tls_certificate is not for {name}: add that, or set tls_certificate_name"
+
+
+def _start_problems(served: str, trust: str) -> Iterator[str]:
+    """Load the files as a start does: OpenSSL also judges key sizes, purposes and constraints."""
+    if not can_judge():
+        return
+    # Imported here, because an Ansible that is installed apart from our package has no msgspec.
+    from broker_trio.model.errors import ConfigError  # noqa: PLC0415
+    from broker_trio.model.tls.settings import TlsSection  # noqa: PLC0415
+    from broker_trio.runtime.tls.openssl import load  # noqa: PLC0415
+
+    with tempfile.TemporaryDirectory() as folder:  # only its owner can enter it
+        server, ca = Path(folder, "server.pem"), Path(folder, "ca.pem")
+        server.write_text(served)
+        ca.write_text("".join(certificates_in(trust)))
+        settings = TlsSection(certificate_file=str(server), ca_file=str(ca))
+        try:
+            load(settings, server.read_bytes(), ca.read_bytes())
+        except ConfigError as error:
+            cause = str(error).replace(f"{folder}/", "")
+            yield f"no server would start with its certificate ({cause}): get another from the CA"
