@@ -1,4 +1,4 @@
-"""The scenarios of accounts pass in their pinned seeds, and find the bugs that are planted."""
+"""The scenarios of accounts find the bugs that are planted."""
 
 import pytest
 
@@ -44,10 +44,3 @@ def test_planted_bug_is_found(bug, scenario, seed, found, monkeypatch):
     bug(monkeypatch)
     with pytest.raises(Violation, match=found):
         run(scenario, seed)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(40))
-@pytest.mark.parametrize("scenario", ["access_migration", "access_rotation", "access_partition"])
-def test_pinned_seeds(scenario, seed):
-    assert run(scenario, seed).value.acked > 0

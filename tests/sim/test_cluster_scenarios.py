@@ -1,4 +1,4 @@
-"""Whole clusters under faults: some seeds of every scenario here, thousands in the soak.
+"""Whole clusters under faults: some seeds of every scenario here, many more in `sim all`.
 
 A failure says its seed, what happened last, and the command that runs it again. What a seed has
 found stands in test_cluster_found.py, as small as it could be made: scenarios change, and a seed
@@ -58,8 +58,6 @@ SEEDS = {
 
 MAY_LOSE = {"kill9", "fsync_error", "pair_loss", "pair_rules", "pair_promises"}
 
-SOAK = range(1_000, 3_000, 50)
-
 
 def test_every_scenario_is_run() -> None:
     """None is forgotten in the table above."""
@@ -80,15 +78,6 @@ def test_a_disk_without_a_free_byte_keeps_its_oldest_segment() -> None:
     """pair_full, seed 14: retention deleted for space, and the checker missed those messages."""
     verdict = run("pair_full", 14).value
     assert verdict.stored >= verdict.acked > 0
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize("seed", SOAK)
-@pytest.mark.parametrize("name", SCENARIOS)
-def test_promises_hold_for_long(name: str, seed: int) -> None:
-    """The same for thousands of seeds, 50 in one test."""
-    for each in range(seed, seed + SOAK.step):
-        run(name, each)
 
 
 def test_an_owner_that_saves_a_proposal_still_counts_as_working() -> None:
