@@ -18,6 +18,7 @@ from broker_trio import __version__
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.exits import CommandFailed
 from broker_trio.cli.common.text_arguments import take_text_alone
+from broker_trio.model.errors import ConfigError
 from broker_trio.ops.errors import Failure, sole_error
 
 COMMANDS: Final[dict[str, tuple[str, str]]] = {
@@ -98,7 +99,7 @@ class LazyGroup(click.Group):
             return super().invoke(ctx)
         except BaseExceptionGroup as group:
             raise shown(sole_error(group)) from group
-        except (Failure, OSError) as error:
+        except (Failure, ConfigError, OSError) as error:
             raise shown(error) from error.__cause__
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -111,12 +112,14 @@ class LazyGroup(click.Group):
 
 
 def shown(error: BaseException) -> BaseException:
-    """A failure, or a file that the system refuses, as Click prints it; other errors unchanged.
+    """A failure, a bad setting or a refused file, as Click prints it; other errors unchanged.
 
     EPIPE is one of these: Click ends a command silently when its output's reader has gone.
     """
     if isinstance(error, OSError) and error.filename and error.errno != errno.EPIPE:
         error = Failure(f"{error.filename}: {error.strerror}")
+    if isinstance(error, ConfigError):
+        error = Failure(str(error))
     return CommandFailed(error) if isinstance(error, Failure) else error
 
 

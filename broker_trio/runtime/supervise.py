@@ -104,7 +104,7 @@ class _Supervisor:
         self, name: str, grace_s: float, notifier: Notifier, on_ready: Callable[[], None]
     ) -> None:
         self.name, self.grace_s, self.notifier = name, grace_s, notifier
-        self.on_ready = on_ready
+        self.on_ready, self.was_ready = on_ready, False
         self.stopping = trio.Event()
         self.scope = trio.CancelScope()
         self.starting = trio.CancelScope()
@@ -151,6 +151,7 @@ class _Supervisor:
                             await program.start(role, self.stopping)
                             start.cancel_scope.cancel()
                     if not self.stopping.is_set():
+                        self.was_ready = True
                         self.on_ready()
                         self.notifier.ready()
                         _log.info("process.ready", role=self.name)
@@ -177,19 +178,23 @@ async def supervise(
 
     A program that returns by itself has done its work, and the code is 0.
     """
+    supervisor = _Supervisor(name, grace_s, notifier, on_ready)
     try:
-        return await _Supervisor(name, grace_s, notifier, on_ready).run(role)
+        return await supervisor.run(role)
     except Exception as error:  # noqa: BLE001 -- the process ends here, and logs the error
         cause = error
         while isinstance(cause, ExceptionGroup) and len(cause.exceptions) == 1:
             cause = cause.exceptions[0]
-        if isinstance(cause, ConfigError):  # a traceback would only hide which file to mend
+        code = exit_code(error)
+        # A port or a store that is taken is no defect: a traceback would only hide what to fix.
+        is_refused = isinstance(cause, OSError) and not supervisor.was_ready
+        if isinstance(cause, ConfigError) or (is_refused and code == EXIT_CRASHED):
             notifier.status(f"cannot start: {cause}")
             _log.critical("process.cannot_start", role=name, problem=str(cause))
             return EXIT_CRASHED
-        code = exit_code(error)
         notifier.status(f"crashed: {error}")
-        _log.critical("process.crashed", role=name, exit_code=code, exc_info=error)
+        problem = f"{type(cause).__name__}: {cause}"
+        _log.critical("process.crashed", role=name, exit_code=code, problem=problem, exc_info=error)
         return code
 
 

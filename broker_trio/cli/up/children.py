@@ -16,6 +16,7 @@ other child dies, when one dies before it was ready, and when a disk fails.
 """
 
 import os
+import re
 import secrets
 import subprocess
 import sys
@@ -38,6 +39,10 @@ CAPTURE: Final = subprocess.PIPE
 DISK_FAILED: Final = 74
 RESTARTED_S: Final = 0.5
 KEY_BYTES: Final = 32
+START_PROBLEM: Final = re.compile(
+    r'^error: (.+(?:\n .*)*)|level=critical .* problem="(.+)"$', re.MULTILINE
+)
+"""The two forms in which a child refuses to start: a command's error, and the supervisor's line."""
 PAIR_FILE: Final = "broker_trio/pair.cbor"  # in the store of each replica that was ever in a pair
 
 
@@ -56,6 +61,7 @@ class Child:
     process: trio.Process
     ready: trio.Event = field(default_factory=trio.Event)
     ended: trio.Event = field(default_factory=trio.Event)
+    log_start: int = 0  # earlier runs wrote the log up to this offset
 
     @property
     def pid(self) -> int:
@@ -83,6 +89,17 @@ class Child:
         except OSError as error:
             return [f"its log cannot be read: {error}"]
         return text.splitlines()[-TAIL_LINES:]
+
+    def start_problem(self) -> str:
+        """Why it could not start, in one line; empty if it was ready, or its log does not say."""
+        if self.ready.is_set() or not self.plan.log.is_file():
+            return ""
+        with self.plan.log.open("rb") as log:
+            log.seek(self.log_start)
+            found = START_PROBLEM.search(log.read().decode(errors="replace"))
+        if found is None:
+            return ""
+        return " ".join((found[1] or found[2].replace('\\"', '"').replace("\\n", " ")).split())
 
 
 Died = Callable[[Child, float], None]
@@ -136,6 +153,7 @@ class Fleet:
             toml_of(process, self.plan.nameservers, new=self._new, secure=self.plan.secure)
         )
         log = self._stack.enter_context(process.log.open("ab"))
+        log_start = log.tell()
         command = [sys.executable, "-m", "broker_trio", process.kind]
         running = await trio.lowlevel.open_process(
             [*command, "--config", str(process.config), "--child"],
@@ -145,7 +163,7 @@ class Fleet:
             env=environment_of(process, self._environ),
             start_new_session=True,
         )
-        child = Child(process, running)
+        child = Child(process, running, log_start=log_start)
         self.children.append(child)
         nursery.start_soon(self._watch, child, nursery)
         return child

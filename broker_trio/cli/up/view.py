@@ -244,6 +244,10 @@ class UpScreen:
                 self._say(f"Was it the master? {promote}")
             return
         self._end_line()
+        if problem := child.start_problem():
+            name, log = child.plan.instance, child.plan.log
+            click.echo(f"error: {name} cannot start: {problem} (its log: {log})", err=True)
+            return
         click.echo(f"{what}; the end of its log, {child.plan.log}:", err=True)
         for line in child.log_tail():
             click.echo(f"  {line}", err=True)

@@ -11,7 +11,9 @@ from trio.testing import MockClock
 
 from broker_trio.cli.up import run as up
 from broker_trio.cli.up.children import Child, Fleet
+from broker_trio.model.errors import ConfigError
 
+from .commands import invoke
 from .test_up_plan import plan_of
 
 A_DAY_S = 86_400.0
@@ -73,3 +75,14 @@ async def test_children_are_stopped_also_where_nobody_watches_them_any_more(tmp_
     with trio.fail_after(10):
         assert not await fleet.stop(), "sleep does not end with 0"
     assert sleeping.returncode == -signal.SIGTERM
+
+
+def test_configuration_error_in_a_task_is_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It leaves the nurseries inside exception groups."""
+
+    async def start(*_: object) -> None:
+        raise ConfigError("ca_file ca.pem: damaged")
+
+    monkeypatch.setattr(Fleet, "start", start)
+    result = invoke("up", "--ephemeral", "--nameserver-port", "0", "--broker-port", "0", code=1)
+    assert result.stderr == "error: ca_file ca.pem: damaged\n"

@@ -268,6 +268,26 @@ def test_a_death_is_shown_with_the_end_of_its_log(
     assert ending(-9) == "signal 9"
 
 
+@pytest.mark.parametrize(
+    "logged",
+    [
+        'error: mistake:\n  no "x"\n',
+        'timestamp=1 level=critical event=process.cannot_start problem="mistake: no \\"x\\""\n',
+        'level=critical event=process.crashed problem="mistake: no \\"x\\""\nTraceback\n  File\n',
+    ],
+)
+def test_child_that_cannot_start_is_reported_in_one_line(
+    child: Callable[..., Child], capsys: pytest.CaptureFixture[str], logged: str
+) -> None:
+    """The cause is that of this run, and a traceback stays in the log."""
+    dead, earlier = child("broker", exit_code=1), "error: of an earlier run\n"
+    dead.plan.log.write_text(earlier + logged)
+    dead.log_start = len(earlier)
+    UpScreen(live=False).died(dead, 0.0)
+    expected = f'error: broker-1 cannot start: mistake: no "x" (its log: {dead.plan.log})\n'
+    assert expected == capsys.readouterr().err
+
+
 def test_a_log_that_is_not_there_is_said(child: Callable[..., Child]) -> None:
     """No second error hides the first."""
     (line,) = child("broker").log_tail()

@@ -214,3 +214,21 @@ async def test_a_crash_is_an_exit_code(
         ("process.ready", "info"),
         ("process.crashed", "critical"),
     ]
+
+
+@pytest.mark.parametrize(
+    ("is_ready", "event"), [(False, "process.cannot_start"), (True, "process.crashed")]
+)
+async def test_os_error_has_a_traceback_only_after_the_start(is_ready: bool, event: str) -> None:
+    """A port that is taken is the operator's to fix; the same error later is a defect."""
+
+    async def role(stopping: trio.Event, *, task_status: trio.TaskStatus[None]) -> None:
+        if is_ready:
+            task_status.started()
+            await trio.testing.wait_all_tasks_blocked()
+        raise OSError("listen on 127.0.0.1:1: Address already in use")
+
+    with capture_logs() as logs:
+        assert await supervise("broker", role, grace_s=5, notifier=SILENT) == 1
+    assert (logs[-1]["event"], "exc_info" in logs[-1]) == (event, is_ready)
+    assert "Address already in use" in logs[-1]["problem"]
