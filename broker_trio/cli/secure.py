@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from broker_trio.cli.common.output import answer, json_option
-from broker_trio.ops.errors import Failure
+from broker_trio.ops.errors import INSTALL_CRYPTOGRAPHY, Failure
 
 
 @click.command()
@@ -17,7 +17,7 @@ from broker_trio.ops.errors import Failure
 def secure(inventory: Path, *, next_ca: bool, as_json: bool) -> None:
     """Make the CA and the secrets that the folder INVENTORY lacks. Replaces nothing."""
     if importlib.util.find_spec("cryptography") is None:
-        raise Failure("a CA needs the package cryptography", "pip install 'broker-trio[ops]'")
+        raise Failure("a CA needs the package cryptography", INSTALL_CRYPTOGRAPHY)
     from broker_trio.ops.security.inventory import secure_inventory, unencrypted  # noqa: PLC0415
 
     made = secure_inventory(inventory, next_ca=next_ca)

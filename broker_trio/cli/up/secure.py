@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from broker_trio.ops.access.identity import CommandIdentity, as_program
-from broker_trio.ops.errors import Failure
+from broker_trio.ops.errors import INSTALL_CRYPTOGRAPHY, Failure
 
 ADMIN: Final = "admin"
 NAMES: Final = ("127.0.0.1", "localhost")
@@ -29,8 +29,8 @@ class SecureFiles:
         try:
             from broker_trio.ops.security.certificates import Authority  # noqa: PLC0415
         except ImportError as error:
-            text = "--secure needs the extra `ops` to make certificates"
-            raise Failure(text, "install broker-trio[ops]") from error
+            text = "--secure needs the package cryptography to make certificates"
+            raise Failure(text, INSTALL_CRYPTOGRAPHY) from error
         self.folder.mkdir(mode=0o700, exist_ok=True)
         certificate, key = self.folder / "ca.pem", self.folder / "ca.key"
         if not certificate.exists():

@@ -264,7 +264,7 @@ def test_up_keeps_its_ca_and_secrets_and_prints_where_they_are(tmp_path, monkeyp
     assert "No accounts and no TLS" in advice([], "", "", "")
     monkeypatch.setitem(sys.modules, "broker_trio.ops.security.certificates", None)
     words = "up --secure --dir up --nameserver-port 0 --broker-port 0"
-    assert "broker-trio[ops]" in invoke(*words.split(), code=1).output
+    assert "next: pip install cryptography" in invoke(*words.split(), code=1).output
 
 
 def test_a_cluster_that_requires_a_certificate_admits_only_those_of_its_ca(tmp_path):
