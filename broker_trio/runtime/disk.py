@@ -24,6 +24,8 @@ Linux marks the pages clean, and a second fsync would succeed without having wri
 import errno
 import fcntl
 import os
+import struct
+import sys
 import threading
 from collections.abc import Sequence
 from contextlib import suppress
@@ -51,6 +53,19 @@ def _fsync_folder(path: str) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
+
+
+def _lock(descriptor: int) -> None:
+    """Take one lock that conflicts with the POSIX lock on byte 0, which Java brokers take.
+
+    It belongs to the descriptor, whereas a POSIX lock ends when the process closes any descriptor
+    of the file. A second kind of lock would conflict with the first on NFS and macOS.
+    """
+    if sys.platform == "linux":
+        first_byte = struct.pack("hhqqi0q", fcntl.F_WRLCK, os.SEEK_SET, 0, 1, 0)  # struct flock
+        fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, first_byte)
+    else:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
 def _write_if_room(descriptor: int, data: bytes) -> None:
@@ -297,16 +312,11 @@ class RealDisk:
             return ""
 
     def lock(self) -> None:
-        """Take two locks on one file.
-
-        `lockf` on byte 0 keeps a Java broker out. `flock` keeps out a second RealDisk of this very
-        process, which POSIX locks do not notice.
-        """
+        """Keep out a Java broker, another of ours, and a second RealDisk of this very process."""
         full = os.path.join(self._root, LOCK_NAME)
         descriptor = os.open(full, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
         try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, 0)
+            _lock(descriptor)
             if os.fstat(descriptor).st_size == 0:
                 _write_if_room(descriptor, LOCK_CONTENT)
         except OSError as error:

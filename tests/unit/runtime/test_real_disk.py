@@ -1,7 +1,9 @@
 """Tests the real disk's cold pages, its lock, and file systems without RWF_NOWAIT."""
 
+import fcntl
 import os
 import shutil
+import struct
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -142,6 +144,8 @@ def test_folders_of_unknown_past_are_synced_up_to_the_root(tmp_path: Path) -> No
 def test_other_processes_see_the_lock(disk: RealDisk, tmp_path: Path) -> None:
     """A program that locks byte 0 the POSIX way, as a Java broker does, is kept out."""
     disk.lock()
+    with pytest.raises(BlockingIOError):  # closes a descriptor of the file, which ends no lock
+        RealDisk(str(tmp_path)).lock()
     program = (
         "import fcntl, sys\n"
         "with open(sys.argv[1], 'r+') as file:\n"
@@ -152,6 +156,24 @@ def test_other_processes_see_the_lock(disk: RealDisk, tmp_path: Path) -> None:
     assert subprocess.check_output(command, text=True) == "kept out\n"
     disk.close()
     assert subprocess.check_output(command, text=True) == ""
+
+
+def test_lock_is_refused_while_a_posix_lock_is_held(disk: RealDisk, tmp_path: Path) -> None:
+    """A Java broker holds one on byte 0, and so do our earlier releases."""
+    with (tmp_path / "lock").open("w") as file:
+        fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, 0)
+        with pytest.raises(BlockingIOError, match="another process has this store"):
+            disk.lock()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="imitates the NFS client of Linux")
+def test_lock_does_not_conflict_with_itself_on_nfs(
+    disk: RealDisk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """There `flock` is a lock on the range of the whole file, owned by the descriptor."""
+    whole = struct.pack("hhqqi0q", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
+    monkeypatch.setattr(fcntl, "flock", lambda fd, _: fcntl.fcntl(fd, fcntl.F_OFD_SETLK, whole))
+    disk.lock()
 
 
 def test_errors_name_the_file(disk: RealDisk, tmp_path: Path) -> None:
