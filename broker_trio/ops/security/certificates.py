@@ -47,7 +47,9 @@ class Authority:
         issuer, signer = self._loaded()
         key = ec.generate_private_key(ec.SECP256R1())
         purposes = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
-        signed_by = x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())
+        # Verifiers compare it with the CA's own id, which need not be the usual SHA-1 of its key.
+        usual = x509.SubjectKeyIdentifier.from_public_key(signer.public_key()).digest
+        signed_by = x509.AuthorityKeyIdentifier(_key_id(issuer) or usual, None, None)
         draft = (
             _draft(names[0], key, now, days, ca=False)
             .issuer_name(issuer.subject)
@@ -88,7 +90,10 @@ class Authority:
 
 
 def issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
-    """Whether `issuer` signed `certificate`."""
+    """Whether `issuer` signed `certificate`, and OpenSSL would find it by its key id."""
+    named = _key_id(certificate, x509.AuthorityKeyIdentifier)
+    if named and _key_id(issuer) not in (None, named):
+        return False
     try:
         certificate.verify_directly_issued_by(issuer)
     except (ValueError, TypeError, InvalidSignature):
@@ -120,6 +125,14 @@ def names_in(certificate: x509.Certificate) -> set[str]:
         if isinstance(extension.value, x509.SubjectAlternativeName)
         for name in extension.value
     }
+
+
+def _key_id(
+    certificate: x509.Certificate,
+    kind: type[x509.SubjectKeyIdentifier | x509.AuthorityKeyIdentifier] = x509.SubjectKeyIdentifier,
+) -> bytes | None:
+    values = (extension.value for extension in certificate.extensions)
+    return next((each.key_identifier for each in values if isinstance(each, kind)), None)
 
 
 def _alternatives(names: Sequence[str]) -> list[x509.GeneralName]:

@@ -6,6 +6,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
 
 from broker_trio.ops.security.certificates import Authority
 
@@ -64,3 +66,35 @@ def test_a_key_of_another_authority_is_refused() -> None:
 
 def test_the_key_is_not_in_the_repr() -> None:
     assert "PRIVATE" not in repr(CA)
+
+
+def with_key_id(authority: Authority, key_id: bytes | None) -> Authority:
+    """The same name and key in a certificate with another subject key id, or with none."""
+    old = x509.load_pem_x509_certificate(authority.certificate.encode())
+    draft = x509.CertificateBuilder(
+        old.issuer, old.subject, old.public_key(), 1, old.not_valid_before_utc,
+        old.not_valid_after_utc,
+    )  # fmt: skip
+    for each in old.extensions:
+        if not isinstance(each.value, x509.SubjectKeyIdentifier):
+            draft = draft.add_extension(each.value, each.critical)
+    if key_id:
+        draft = draft.add_extension(x509.SubjectKeyIdentifier(key_id), critical=False)
+    key = serialization.load_pem_private_key(authority.key.encode(), None)
+    pem = draft.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
+    return Authority(pem.decode(), authority.key)
+
+
+def test_ca_whose_key_id_is_not_sha1_issues_trusted_certificates(tmp_path: Path) -> None:
+    """Go derives the id from SHA-256."""
+    company = with_key_id(CA, bytes(range(20)))
+    pem = company.issue(NAMES)
+    shake(tmp_path, pem, company.certificate, NAMES[0])
+    assert company.renewal_cause(pem, NAMES) == ""
+
+
+def test_certificate_with_a_wrong_authority_key_id_is_renewed() -> None:
+    """Its signature is good, but no handshake would succeed. A CA without an id matches any."""
+    pem = CA.issue(NAMES)
+    assert with_key_id(CA, bytes(range(20))).renewal_cause(pem, NAMES) == "the CA changed"
+    assert with_key_id(CA, None).renewal_cause(pem, NAMES) == ""
