@@ -9,7 +9,7 @@
 A broker that is cancelled ends as if it were killed, and the next start recovers its store.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import final
 
 import structlog
@@ -44,6 +44,7 @@ from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime import host
+from broker_trio.runtime.network import resolve
 from broker_trio.runtime.pauses.garbage import explain_memory
 from broker_trio.runtime.seams import Clock, Disk, Entropy, Listener, Network, ReadFile
 from broker_trio.runtime.supervise import Service
@@ -76,6 +77,7 @@ class BrokerApp:
         read_file: ReadFile = host.read_file,
         tls: Tls = openssl.load,
         accounts: Sequence[Account] = (),
+        resolve: Callable[[str], str] = resolve,
     ) -> None:
         """`pair_key` is a key that never changes, in place of the files of `[replication]`."""
         if problems := check(config):
@@ -98,7 +100,7 @@ class BrokerApp:
         )
         self._clock, self._disk, self._network = clock, disk, self.tls
         self._entropy, self._config = entropy, config
-        self._process_id = process_id
+        self._process_id, self._resolve = process_id, resolve
         self._server: RemotingServer | None = None
         self._store: Store | None = None
         self._not_ready = "starting"
@@ -172,7 +174,7 @@ class BrokerApp:
             self._clock,
             self._entropy,
             self._config.store,
-            encode_host(self.address),
+            encode_host(self._resolve(self.address)),  # clients get the name, message ids its IP
             process_id=self._process_id,
             accept_damage=self._config.accept_damage,
         )

@@ -59,7 +59,7 @@ from broker_trio.broker.timers.samples import timer_runtime
 from broker_trio.broker.timers.service import TimerService
 from broker_trio.broker.transactions.service import BrokerTransactions
 from broker_trio.model.addresses import neighbour
-from broker_trio.model.hosts import encode_host
+from broker_trio.model.hosts import decode_host
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Dispatcher, Route, Session
@@ -154,9 +154,8 @@ class BrokerParts:
         self.store.arrivals.append(self.held.arrived)
         self.store.tell_of_batches(self.held.has_filter)
         self.sql = SqlFilters(self.store.reader)
-        self.replies = ReplyRelay(
-            self.sessions, self.admission, self.stats, clock, config, self.identity.address
-        )
+        host = decode_host(self.store.store_host)
+        self.replies = ReplyRelay(self.sessions, self.admission, self.stats, clock, config, host)
         self.ages = Ages(clock, self.store, self.offsets)
         self.registrar = Registrar(
             self._client,
@@ -180,7 +179,7 @@ class BrokerParts:
         retry = self.retry = Retry(
             store, self.admission, topics, groups, self.locks, stats, entropy, config.store
         )
-        host = encode_host(self.identity.address)
+        host = store.store_host
         self.send = Send(store, self.admission, topics, retry, stats, entropy, config, host)
         pull = self.pull = PullRequests(
             store=store,
@@ -210,7 +209,7 @@ class BrokerParts:
             sessions=self.sessions,
             clock=clock,
             config=config,
-            host=encode_host(self.identity.address),
+            host=self.store.store_host,
         )
         self.send.diversions[TRANS_HALF_TOPIC] = self.transactions.writer
         return self.transactions.requests, self.transactions.listing

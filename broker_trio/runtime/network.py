@@ -37,6 +37,29 @@ def join_address(host: str, port: int) -> str:
     return addresses.join_address(host.partition("%")[0], port)
 
 
+def resolve(address: str) -> str:
+    """`ip:port` for `host:port`, IPv4 if the name has both. Blocks for a name. Raises `OSError`."""
+    host, port = split_address(address)
+    if addresses.is_ip(host):
+        return address
+    try:
+        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    except (OSError, ValueError) as error:
+        raise _named(error, f"resolve {host}") from error
+    *_, name = min(found, key=lambda one: one[0] != socket.AF_INET)
+    return join_address(str(name[0]), port)
+
+
+def check_local(address: str) -> None:
+    """Raises `OSError` unless this host has the IP of `host:port`. The port may be in use."""
+    ip, _ = split_address(resolve(address))
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in ip else socket.AF_INET) as sock:
+            sock.bind((ip, 0))
+    except OSError as error:
+        raise _named(error, f"listen on {address}") from error
+
+
 def _peer_address(sock: trio.socket.SocketType) -> str:
     try:
         name = sock.getpeername()

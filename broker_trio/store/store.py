@@ -61,6 +61,7 @@ class Store:
         With `accept_damage` an operator lets the store open although flushed messages are gone.
         """
         self._disk, self._clock, self.entropy = disk, clock, entropy
+        self.store_host = store_host
         self._put_count = 0  # messages whose write was timed
         self._sync = config.flush_disk_type == "SYNC_FLUSH"
         self.stats = StoreStats()

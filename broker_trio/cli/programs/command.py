@@ -10,6 +10,7 @@ stops at the end of its stdin, because its parent is gone then.
 """
 
 import os
+import shlex
 import signal
 import sys
 from collections.abc import Callable
@@ -92,11 +93,25 @@ def configured(path: Path, kind: type[C], check: Callable[[C], list[str]], *, on
     config = load_config(path, kind, check)
     if only:
         try_folder(config.data)
+        try_start(path, config)
         click.echo(f"{path}: ok")
         click.get_current_context().exit()
     log_to_stderr(as_json=config.log_json)
     make_folder(config.data)
     return within_open_files(config)
+
+
+def try_start(path: Path, config: "BrokerConfig | NameserverConfig") -> None:
+    """Raises `Failure` where a file or an address of the settings would stop a start."""
+    from broker_trio.cli.programs.start_check import check_start  # noqa: PLC0415
+    from broker_trio.model.errors import ConfigError  # noqa: PLC0415
+
+    try:
+        check_start(config)
+    except ConfigError as error:
+        role = click.get_current_context().info_name
+        again = f"broker-trio {role} --config {shlex.quote(str(path))} --check"
+        raise Failure(f"{path}: {error}", f"correct that, then: {again}") from error
 
 
 def within_open_files(config: C) -> C:

@@ -7,9 +7,13 @@ nameserver ── cluster_info ──▶ replicas            every registered ad
 
 from typing import NamedTuple, final
 
+import anyio
+
 from broker_trio.client.admin.problems import NoSuchBroker
 from broker_trio.client.errors import NoRoute
 from broker_trio.client.routes.nameservers import Nameservers, masters, readable_address
+from broker_trio.model.addresses import host_of, port_of
+from broker_trio.model.parse.addresses import is_ip
 from broker_trio.model.route import MASTER_ID, TopicRouteData
 
 
@@ -36,6 +40,18 @@ def headless(route: TopicRouteData) -> dict[str, NoRoute]:
     }
 
 
+async def _resolves_to(address: str, store_host: str) -> bool:
+    ip, _, port = store_host.rpartition(":")
+    name = host_of(address).strip("[]")
+    if port_of(address) != port or is_ip(name):
+        return False
+    try:
+        found = await anyio.getaddrinfo(name, None)
+    except (OSError, UnicodeError):  # a name that is unknown here leads to no broker
+        return False
+    return ip.strip("[]") in {each[4][0] for each in found}
+
+
 @final
 class Brokers:
     """The brokers that are registered at the nameservers."""
@@ -51,6 +67,14 @@ class Brokers:
             for name, data in sorted(info.broker_addr_table.items())
             for broker_id, address in sorted(data.broker_addrs.items())
         ]
+
+    async def replica_at(self, store_host: str) -> Replica | None:
+        """The replica at the `ip:port` of a message id, which may have registered a host name."""
+        replicas = await self.replicas()
+        for each in sorted(replicas, key=lambda one: one.address != store_host):
+            if each.address == store_host or await _resolves_to(each.address, store_host):
+                return each
+        return None
 
     async def masters(self, cluster: str = "", broker: str = "") -> dict[str, str]:
         """The masters' addresses by broker name, of one cluster or broker if given.

@@ -182,8 +182,8 @@ class Connections:
 
     async def tracks(self, message: MessageExt, groups: list[str]) -> list[Track]:
         """Whether each group has consumed the message, by its committed offset in the queue."""
-        replicas = await self._brokers.replicas()
-        names = {each.broker_name for each in replicas if each.address == message.store_host}
+        replica = await self._brokers.replica_at(message.store_host)
+        names = set() if replica is None else {replica.broker_name}
         return [
             judge(
                 message,

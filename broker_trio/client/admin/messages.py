@@ -68,7 +68,7 @@ class Messages:
         return decode_record(answer.body)
 
     async def place_of(self, message_id: str) -> tuple[str, int]:
-        """("ip:port", physical offset) of an offset message id of this cluster.
+        """(registered address, physical offset) of an offset message id of this cluster.
 
         Raises `ForeignMessageId`.
         """
@@ -76,9 +76,10 @@ class Messages:
             address, offset = decode_message_id(message_id)
         except RemoteProtocolError as error:
             raise ForeignMessageId(message_id, str(error)) from error
-        if address not in {each.address for each in await self._brokers.replicas()}:
+        replica = await self._brokers.replica_at(address)
+        if replica is None:
             raise ForeignMessageId(message_id, f"no broker is registered at {address}")
-        return address, offset
+        return replica.address, offset
 
     async def by_key(
         self,

@@ -100,12 +100,18 @@ def join_address(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def is_ipv6(host: str) -> bool:
-    """Whether a host without brackets is an IPv6 address."""
+def is_ip(host: str) -> bool:
+    """Whether a host without brackets is an IP address, and no name."""
     try:
-        return ip_address(host).version == 6
+        ip_address(host)
     except ValueError:
         return False
+    return True
+
+
+def is_ipv6(host: str) -> bool:
+    """Whether a host without brackets is an IPv6 address."""
+    return ":" in host and is_ip(host)
 
 
 def _parts(text: str) -> tuple[str, str, str]:

@@ -1,0 +1,73 @@
+"""Finds for `--check` what would stop a start although the settings are valid: files, addresses.
+
+It runs while the previous process still serves, so it takes no port and no lock.
+"""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from broker_trio.access.secret_file import SigningFile, inner_identity
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.pair.stream.keys import PairKeys
+from broker_trio.model.addresses import HA_OFFSET, VIP_OFFSET, neighbour
+from broker_trio.model.errors import ConfigError
+from broker_trio.model.parse.addresses import PORT_MAX
+from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime.host import read_file
+from broker_trio.runtime.network import RealNetwork, check_local, resolve
+
+if TYPE_CHECKING:
+    from broker_trio.namesrv.config import NameserverConfig
+
+CREDENTIALS: Final = "/run/credentials"  # systemd puts a unit's files there only while it runs
+
+
+def check_start(config: "BrokerConfig | NameserverConfig") -> None:
+    """Raises `ConfigError` for the first cause for which a start on this host would fail."""
+    TlsNetwork(RealNetwork(), config.tls)
+    inner_identity(config.auth, read_file)
+    listeners = [("listen", config.listen), ("http.address", config.http.address)]
+    if isinstance(config, BrokerConfig):
+        _check_broker(config)
+        listeners += _further_listeners(config)
+    _check_listeners([(name, address) for name, address in listeners if address])
+
+
+def _check_broker(config: BrokerConfig) -> None:
+    key = Path(config.replication.key_file)
+    if not key.is_relative_to(CREDENTIALS):
+        PairKeys().read(config.replication, read_file)
+    classic = config.classic
+    SigningFile(classic.user, "classic.secret_file", classic.secret_file, read_file)
+    if config.address:
+        try:
+            resolve(config.address)
+        except OSError as error:
+            raise ConfigError(f"address: {error.strerror}; message ids need its IP") from error
+
+
+def _further_listeners(config: BrokerConfig) -> Iterator[tuple[str, str]]:
+    """Without the floating address, which is bound even while another host has it."""
+    if config.vip_channel:
+        yield "vip_channel", neighbour(config.listen, VIP_OFFSET)
+    if config.replication.is_on:
+        yield "replication.listen", config.replication.listen or neighbour(config.listen, HA_OFFSET)
+    if config.classic.serve:
+        yield "classic.serve", neighbour(config.listen, HA_OFFSET)
+
+
+def _check_listeners(listeners: list[tuple[str, str]]) -> None:
+    taken: dict[tuple[str, str], str] = {}
+    for name, address in listeners:
+        if not 0 <= int(address.rpartition(":")[2]) <= PORT_MAX:
+            raise ConfigError(f"{name} would listen on {address}: choose another port for listen")
+        try:
+            ip, _, port = resolve(address).rpartition(":")
+            check_local(address)
+        except OSError as error:
+            raise ConfigError(f"{name}: {error.strerror}") from error
+        for (other_ip, other_port), other in taken.items():
+            if port == other_port != "0" and (ip == other_ip or "0.0.0.0" in (ip, other_ip)):  # noqa: S104
+                raise ConfigError(f"{other} and {name} both need port {port}")
+        taken[ip, port] = name
