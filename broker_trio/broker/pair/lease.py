@@ -156,6 +156,11 @@ class Lease:
         needed = pair.majority(len(replica.settings.witnesses))
         if blank < needed:
             text = f"{blank} of {needed} nameservers answered that they know no such pair"
+            if any(status.forgot for status in statuses):
+                text += (
+                    "; a nameserver without records counts only with [witness] new = true (the "
+                    "first start of a cluster), or after broker-trio pair adopt"
+                )
             raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, text)
         await replica.propose(Wish("first", min=replica.settings.copies))
 
