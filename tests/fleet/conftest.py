@@ -22,10 +22,21 @@ from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts, LabError, counts_of
 from tests.fleet.plays import PROGRAM, ROOT, Fleet, Play, booted
 from tests.fleet.verbs import grown, saved, small  # noqa: F401 - fixtures
-from tests.fleet.watched import watched  # noqa: F401 - a fixture
+from tests.fleet.watched import calm, watched  # noqa: F401 - fixtures
 from tests.interop.driver import Driver
 
 BUILD_SECONDS = 900
+COLLECTED: dict[pytest.Item, int] = {}
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    COLLECTED[item] = len(COLLECTED)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Undo the shuffling: a test that takes hosts from a shared lab comes last in its file."""
+    items.sort(key=lambda item: COLLECTED.get(item, -1))
 
 
 @pytest.fixture(scope="session")
@@ -100,6 +111,14 @@ def deployment(bare: Fleet, request: pytest.FixtureRequest) -> Play:
 def fleet(bare: Fleet, deployment: Play) -> Fleet:
     """The session's cluster, deployed and whole."""
     return bare
+
+
+@pytest.fixture
+def manual(fleet: Fleet) -> Iterator[Fleet]:
+    """The session's cluster, in sync, whose pair waits for an operator's commands."""
+    fleet.wait_until_whole()
+    with fleet.paused():
+        yield fleet
 
 
 @pytest.fixture

@@ -49,6 +49,14 @@ def figure(name: str, **values: object) -> None:
             out.write(line + "\n")
 
 
+def assignment(name: str, value: object) -> str:
+    """The argument of `-e` as people type it: Ansible makes a string of all but a list in JSON."""
+    if isinstance(value, list | dict):
+        return json.dumps({name: value})
+    text = str(value).lower() if isinstance(value, bool) else str(value)
+    return f'{name}="{text}"' if " " in text else f"{name}={text}"
+
+
 @contextmanager
 def booted(name: str, counts: HostCounts, **options: Any) -> Iterator[Lab]:
     """The hosts of a new lab, which also ends when this process is killed."""
@@ -125,8 +133,8 @@ class Fleet:
         """hosts.yml of the lab as it is now, with inventory/lab's variables and the test's."""
         place = self.folder / "inventory"
         shutil.copy(ROOT / "inventory/lab/group_vars/all/main.yml", place / "group_vars/all")
-        variables = {"broker_takeover": "manual", **self.variables}  # most tests give the orders
-        (place / "group_vars/all/with_test.yml").write_text("---\n" + yaml.safe_dump(variables))
+        variables = yaml.safe_dump(self.variables)
+        (place / "group_vars/all/with_test.yml").write_text("---\n" + variables)
         hosts = yaml.safe_load((self.lab.folder / "hosts.yml").read_text())
         for group in hosts["all"]["children"].values():
             for name in group["hosts"]:
@@ -135,17 +143,17 @@ class Fleet:
         return place
 
     def command(self, book: str, *words: str, **extra: object) -> tuple[list[str], dict[str, str]]:
-        """The command line and environment of a playbook, and where its recap will be."""
+        """The command line of a playbook in the form of the docs, and its environment."""
         self._number += 1
         recap = self.folder / f"{self._number:02}-{book.replace('/', '-')}.json"
         variables = {"runtime_bundle": str(self.bundle), **extra}
         program = str(Path(sys.executable).with_name("ansible-playbook"))
-        inventory = str(self.inventory() / "hosts.yml")
-        command = [program, "-i", inventory, str(ROOT / f"playbooks/{book}.yml")]
-        command += [*words, "-e", json.dumps(variables)]
+        command = [program, "-i", str(self.inventory()), f"playbooks/{book}.yml", *words]
+        for name, value in variables.items():
+            command += ["-e", assignment(name, value)]
         environment = {
             **os.environ,
-            "ANSIBLE_CONFIG": str(ROOT / "playbooks/ansible.cfg"),
+            "ANSIBLE_CONFIG": "playbooks/ansible.cfg",
             "ANSIBLE_HOME": str(self.folder / "ansible"),
             "ANSIBLE_FORCE_COLOR": "0",
             "LC_ALL": "C.UTF-8",
@@ -252,6 +260,16 @@ class Fleet:
             return bool(told) and json.loads(told)["instruction"]["verb"] == "ok"
 
         wait_until(whole, "broker-a to be whole", seconds)
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Without automatic failover, for tests of what an operator does by hand."""
+        self.program("pair", "pause", "broker-a", "--for", "1h")
+        try:
+            yield
+        finally:
+            self.wait_until_whole()  # a replica that misses the resume brings its pause back
+            self.program("pair", "resume", "broker-a")
 
     # -- load that proves something --------------------------------------------------------------
 

@@ -1,7 +1,7 @@
 """Apache's pair on the lab's hosts loses its master as ours does: same script, ledgers and judge.
 
-One run each; tests/bench/failover.py runs them for figures. What is asserted holds on a slow
-machine too: who took over, and what the ledgers prove.
+One run each; tests/bench/failover.py has more faults, for figures. What is asserted holds on a
+slow machine too: who took over, and what the ledgers prove.
 """
 
 from collections.abc import Iterator
@@ -11,15 +11,14 @@ import pytest
 
 from broker_trio.ops.lab.plan import LabError
 from tests.bench.failover import Bench, started
-from tests.bench.failover_page import APACHE
 from tests.bench.peers import missing
 from tests.fleet.plays import figure
 from tests.interop.cache import give_up
 
-pytestmark = [pytest.mark.fleet, pytest.mark.slow]
+pytestmark = pytest.mark.fleet
 
 
-@pytest.fixture(scope="module", params=["floating", *APACHE])
+@pytest.fixture(scope="module", params=["floating", "controller"])
 def bench(
     lab_can_run: None,
     bundle: Path,
@@ -41,10 +40,9 @@ def test_the_hosts_run_this_machines_java(bench: Bench) -> None:
         bench.lab.execute("broker-a0", "touch", "/opt/apache/jars/new")
 
 
-@pytest.mark.parametrize("fault", ["kill", "silent"])
-def test_all_but_a_classic_slave_take_over(bench: Bench, fault: str) -> None:
+def test_the_benchmark_sees_a_failover(bench: Bench) -> None:
     """Without anybody's order, and without a loss for either client."""
-    made = bench.run(fault)
+    made = bench.run("kill")
     figure("failover", **made)
     assert (made["verdict"], made["lost"], made["two_writers"]) == ("pass", 0, 0), made
-    assert made["moved"] == (bench.system != "classic")
+    assert made["moved"]

@@ -46,14 +46,14 @@ def test_a_switchover_under_load_costs_nothing(whole: Fleet) -> None:
     assert whole.master() != before
 
 
-def test_a_master_without_power_is_replaced_and_comes_back(whole: Fleet) -> None:
+def test_a_master_without_power_is_replaced_and_comes_back(manual: Fleet) -> None:
     """Nothing acknowledged is lost; the old one's tail is counted, saved, and it follows."""
-    lab, old = whole.lab, whole.master()
-    with whole.load("failover") as ledger:
+    lab, old = manual.lab, manual.master()
+    with manual.load("failover") as ledger:
         off = time.time()
         lab.power_off(old)
         began = time.time()
-        play = whole.play("failover", pair="broker-a")
+        play = manual.play("failover", pair="broker-a")
         done = time.time()
     report = ledger.judge("failover after power off", "--fault-at", str(round(off * 1000)))
     figure(
@@ -64,27 +64,27 @@ def test_a_master_without_power_is_replaced_and_comes_back(whole: Fleet) -> None
         power_off_seconds=round(began - off, 1),
     )
     assert report["lost"]["count"] == report["duplicated"]["count"] == 0, report["reasons"]
-    assert whole.master() != old
-    assert whole.play("failover", pair="broker-a").changed_tasks == set()  # again: done already
+    assert manual.master() != old
+    assert manual.play("failover", pair="broker-a").changed_tasks == set()  # again: done already
     lab.power_on(old)
-    whole.play("rejoin", pair="broker-a")
-    whole.wait_until_whole()
-    assert whole.master() != old
+    manual.play("rejoin", pair="broker-a")
+    manual.wait_until_whole()
+    assert manual.master() != old
 
 
 def test_a_java_producer_sends_again_after_its_look_at_the_routes(
-    whole: Fleet, java: Driver
+    manual: Fleet, java: Driver
 ) -> None:
     """As Apache ships it, a look each 30 s: that, and not the failover, is how long it waits."""
-    lab, old = whole.lab, whole.master()
-    load = java.start(whole, "send", "until", TOPIC, 0, defaults="yes", pause=100)
-    begun = whole.stored()
-    wait_until(lambda: whole.stored() > begun, "a Java producer's first sends", 60)
+    lab, old = manual.lab, manual.master()
+    load = java.start(manual, "send", "until", TOPIC, 0, defaults="yes", pause=100)
+    begun = manual.stored()
+    wait_until(lambda: manual.stored() > begun, "a Java producer's first sends", 60)
     lab.power_off(old)
-    play = whole.play("failover", pair="broker-a")
-    promoted = whole.stored()
-    wait_until(lambda: whole.stored() > promoted, "sends to the new master", 120)
-    java.ask(whole, "enough", TOPIC)
+    play = manual.play("failover", pair="broker-a")
+    promoted = manual.stored()
+    wait_until(lambda: manual.stored() > promoted, "sends to the new master", 120)
+    java.ask(manual, "enough", TOPIC)
     told = load.result(60)
     figure(
         "failover of a Java producer",
@@ -95,8 +95,8 @@ def test_a_java_producer_sends_again_after_its_look_at_the_routes(
     )
     assert told["acked"]
     lab.power_on(old)
-    whole.play("rejoin", pair="broker-a")
-    whole.wait_until_whole()
+    manual.play("rejoin", pair="broker-a")
+    manual.wait_until_whole()
 
 
 def ahead(fleet: Fleet, host: str) -> int:
@@ -108,23 +108,23 @@ def ahead(fleet: Fleet, host: str) -> int:
     return int(own[0] - others[0]) if own and others else 0
 
 
-def test_what_only_the_old_master_had_is_counted_and_saved(whole: Fleet) -> None:
+def test_what_only_the_old_master_had_is_counted_and_saved(manual: Fleet) -> None:
     """Stored by a master that its slave did not hear, then replaced: said with number and file."""
-    lab, old = whole.lab, whole.master()
+    lab, old = manual.lab, manual.master()
     (other,) = MEMBERS.keys() - {old}
     faults = Faults(lab)
     # The play names all tails of a member, also those that an earlier test has left by chance.
     earlier = lab.execute(old, "find", "/var/lib/broker-trio", "-path", "*/divergent/*").stdout
-    with whole.load("tail") as ledger:
+    with manual.load("tail") as ledger:
         faults.cut(old, other)
-        wait_until(lambda: ahead(whole, old) > 0, "what only the master has", 60)
+        wait_until(lambda: ahead(manual, old) > 0, "what only the master has", 60)
         lab.power_off(old)
         faults.heal()
-        whole.play("failover", pair="broker-a")
+        manual.play("failover", pair="broker-a")
     report = ledger.judge("what only the old master had")
     assert report["lost"]["count"] == report["duplicated"]["count"] == 0, report["reasons"]
     lab.power_on(old)
-    rejoin = whole.play("rejoin", pair="broker-a")
+    rejoin = manual.play("rejoin", pair="broker-a")
     told = re.findall(
         r'[1-9]\d* messages that only this member had .*?saved in ([^"\n]+)', rejoin.output
     )
@@ -132,7 +132,7 @@ def test_what_only_the_old_master_had_is_counted_and_saved(whole: Fleet) -> None
     new = named - set(earlier.split())
     assert new, rejoin.output[-2000:]
     assert TOPIC in lab.execute(old, "grep", "-aho", TOPIC, *new).stdout
-    whole.wait_until_whole()
+    manual.wait_until_whole()
 
 
 def releases(fleet: Fleet) -> set[str]:

@@ -14,7 +14,7 @@ from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.plays import AGAIN, Fleet, figure
 
-pytestmark = [pytest.mark.fleet, pytest.mark.slow]
+pytestmark = pytest.mark.fleet
 LAB = HostCounts(pairs=2, nameservers=3, monitors=1)
 
 

@@ -3,8 +3,8 @@
     fault ─▶ ALERTS{alertname=…}, pending or firing ─▶ each command of its runbook that asks the
     host's own systemd and kernel, in the order of the text ─▶ what one of them must say ─▶ undone
 
-The same alerts fire and resolve in test_monitoring.py or tests/interop/test_pages.py; this is about
-the commands, on Debian with its base system and what the playbooks install. Words in capitals are
+The same alerts fire and resolve in tests/interop/test_pages.py; this is about the commands,
+on Debian with its base system and what the playbooks install. Words in capitals are
 filled in as a person would.
 """
 
@@ -279,16 +279,17 @@ def test_a_runbook_is_typed_on_the_host_that_is_hurt(watched: Watched, name: str
     """Its commands are there, answer, and say what the fault is."""
     case = CASES[name]
     host, address = case.where(watched), watched.lab.plan.host(slave_of(watched)).address
-    try:
-        case.do(watched, host)
-        if case.seen:
-            wait_until(lambda: has(watched, name), f"{name}, pending or firing", SEEN_S)
-        said = type_all(watched, name, host, case.ours, HOST=address)
-        for text in case.finds:
-            assert text in said, said
-    finally:
-        case.undo(watched, host)
-        make_whole(watched)
+    with watched.paused():
+        try:
+            case.do(watched, host)
+            if case.seen:
+                wait_until(lambda: has(watched, name), f"{name}, pending or firing", SEEN_S)
+            said = type_all(watched, name, host, case.ours, HOST=address)
+            for text in case.finds:
+                assert text in said, said
+        finally:
+            case.undo(watched, host)
+            make_whole(watched)
 
 
 def test_what_runbooks_type_beside_a_fault_is_on_hosts_too(watched: Watched) -> None:

@@ -22,7 +22,7 @@ from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.plays import PLAY_SECONDS, ROOT, TOPIC, Fleet, Play, figure
 from tests.fleet.verbs import workers_gone
 
-pytestmark = [pytest.mark.fleet, pytest.mark.slow]
+pytestmark = pytest.mark.fleet
 LAB = HostCounts(pairs=1, nameservers=1)
 RUNS_MAX = 30
 SEED = int(os.environ.get("BROKER_TRIO_SEED", "6"))

@@ -151,7 +151,6 @@ def test_a_function_of_this_process_can_be_in_the_lab(lab: Lab) -> None:
     assert os.readlink("/proc/thread-self/ns/net") == outside
 
 
-@pytest.mark.skipif(not ANSIBLE.exists(), reason="ansible-core: uv sync --extra ops")
 def test_ansible_reaches_every_host_from_anywhere(lab: Lab) -> None:
     """The inventory of the lab needs no namespace, no agent and no question answered."""
     inventory = str(lab.folder / "hosts.yml")

@@ -9,7 +9,7 @@ from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.plays import AGAIN, TOPIC
 from tests.fleet.watched import Watched
 
-pytestmark = [pytest.mark.fleet, pytest.mark.slow]
+pytestmark = pytest.mark.fleet
 LAB = HostCounts(pairs=1, nameservers=2, monitors=1)
 SHOP = "the secret of the shop"
 

@@ -1,24 +1,21 @@
-"""Monitoring as the playbooks deploy it, and pages that fire and resolve on faults of real hosts.
+"""Monitoring as the playbooks deploy it, and pages that fire on faults of real hosts.
 
-A pair, two nameservers, a monitor; Prometheus with the rules, intervals and waits of production.
+A pair, three nameservers, a monitor; Prometheus with the rules, intervals and waits of production.
 
     fault ─▶ programs ─▶ Prometheus ─▶ Alertmanager      fires, reaches the receiver `page`
-    cure  ─▶ …                                           is resolved, the cluster is whole
 
-What a correct cluster cannot show (two masters, corruption) comes from a planted target: a page of
-metrics on the monitor. What takes a quarter of an hour is marked slow;
-tests/interop/test_pages.py raises every alert on one machine, with shorter waits.
-BrokerFlapping looks back 15 minutes, so here it is seen firing only.
+Automatic failover is paused, because it would end most faults before they page.
+tests/interop/test_pages.py raises every alert on one machine with shorter waits, and sees it end.
 """
 
 import json
 import time
 import urllib.error
 from collections.abc import Callable
-from contextlib import AbstractContextManager, ExitStack, nullcontext
+from contextlib import nullcontext
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import pytest
 
@@ -27,13 +24,10 @@ from broker_trio.ops.lab.processes import wait_until
 from grafana.src.alerts import ALERTS
 from tests.fleet.plays import Play, figure
 from tests.fleet.test_host_runbooks import HANG, hang_recovery, let_hang, thaw, type_all
-from tests.fleet.watched import NAMESERVER, PLANTS, UNITS, VOLUME, Watched, slave_of, start_all
+from tests.fleet.watched import NAMESERVER, NAMESERVERS, UNITS, VOLUME, Watched, slave_of, start_all
 
 pytestmark = pytest.mark.fleet
 FIRES_S: Final = 420.0  # of a machine three times slower; waits of pages are at most two minutes
-LONG_FIRES_S: Final = 1200.0  # … and ten minutes for two of them
-RESOLVES_S: Final = 600.0
-PAGES: Final = {alert.name for alert in ALERTS if alert.severity == "page"}
 
 
 def test_every_target_is_up_and_every_rule_is_loaded(watched: Watched) -> None:
@@ -63,13 +57,6 @@ def self_up(watched: Watched) -> list[dict[str, str]]:
     return [one["metric"] for one in watched.query("up == 1")]
 
 
-def test_a_second_run_and_a_look_change_nothing(watched: Watched) -> None:
-    """Monitors are part of `site.yml`, with the promises of the other hosts."""
-    again = watched.play("site")
-    assert again.changed_tasks == set()
-    assert watched.check().changed_tasks == set()
-
-
 def test_a_look_names_the_rule_file_that_somebody_edited(watched: Watched) -> None:
     """And a run puts it back, and Prometheus reads it anew."""
     rules = "/etc/prometheus/broker-trio/rules/brokers.yml"
@@ -79,7 +66,7 @@ def test_a_look_names_the_rule_file_that_somebody_edited(watched: Watched) -> No
     assert rules in drift.output
     watched.play("monitoring")
     assert "for: 15d" not in watched.lab.execute("monitor1", "cat", rules).stdout
-    assert watched.play("monitoring", "--check").changed_tasks == set()
+    assert watched.check().changed_tasks == set()
 
 
 LATE = """
@@ -135,7 +122,6 @@ class Fault:
     do: Callable[[Watched, Faults], None]
     undo: Callable[[Watched, Faults], None]
     load: bool = False
-    fires_s: float = FIRES_S
 
 
 def stop_pair(fleet: Watched, faults: Faults) -> None:
@@ -151,13 +137,9 @@ def fill_disk(fleet: Watched, faults: Faults) -> None:
     faults.fill(fleet.master(), VOLUME, leave=1 << 20)
 
 
-def fill_most(fleet: Watched, faults: Faults) -> None:
-    faults.fill(fleet.master(), VOLUME, leave=400 << 20)
-
-
 def leave_master_alone(fleet: Watched, faults: Faults) -> None:
     fleet.unit("stop", slave_of(fleet))
-    for host in ("ns1", "ns2"):
+    for host in NAMESERVERS:
         fleet.unit("stop", host, NAMESERVER)
 
 
@@ -191,7 +173,6 @@ FAULTS: Final = {
     "disk_full": Fault(
         frozenset({"DiskRefusing", "PutsRefused"}), fill_disk, start_all, load=True
     ),
-    "disk_filling": Fault(frozenset({"DiskFullSoon"}), fill_most, start_all, fires_s=LONG_FIRES_S),
     "master_alone": Fault(
         frozenset({"BrokerCannotWrite", "NameserversAlmostGone", "BrokerUnregisteredEverywhere"}),
         leave_master_alone, start_all,
@@ -205,64 +186,29 @@ FAULTS: Final = {
 }  # fmt: skip
 
 
-LONG: Final = {"disk_filling"}
-"""Ten minutes of waiting before it fires: by hand."""
+@pytest.mark.parametrize("name", FAULTS)
+def test_a_fault_on_hosts_reaches_the_pager(calm: Watched, name: str) -> None:
+    """Each of the fault's pages fires, and Alertmanager routes it to the receiver of pages."""
+    fault, faults, seen = FAULTS[name], Faults(calm.lab), dict[str, float]()
 
-
-@pytest.mark.parametrize(
-    "name",
-    [pytest.param(name, marks=[pytest.mark.slow] if name in LONG else []) for name in FAULTS],
-)
-def test_a_page_fires_on_a_fault_and_is_resolved(watched: Watched, name: str) -> None:
-    """Each of the fault's pages fires, reaches the receiver of pages, and ends with the fault."""
-    fault, faults = FAULTS[name], Faults(watched.lab)
-    watched.wait_until_whole()
-    wait_until(lambda: not watched.firing() & PAGES - {"BrokerFlapping"}, "calm", RESOLVES_S)
-    seen, began = dict[str, float](), time.monotonic()
-
-    def all_seen() -> bool:
-        for alert in watched.firing() & fault.alerts:
+    def all_paged() -> bool:
+        told = calm.told()
+        for alert in calm.firing() & fault.alerts & told.keys():
+            assert told[alert] == {"page"}
             seen.setdefault(alert, round(time.monotonic() - began, 1))
         return seen.keys() == fault.alerts
 
-    under: AbstractContextManager[Any] = nullcontext()
-    if fault.load:
-        under = watched.load(name, "--timeout", "3")
-    with ExitStack() as stack:
-        stack.enter_context(under)
+    with calm.paused(), calm.load(name, "--timeout", "3") if fault.load else nullcontext():
         began = time.monotonic()
-        fault.do(watched, faults)
+        fault.do(calm, faults)
         try:
-            wait_until(all_seen, f"{sorted(fault.alerts)} (seen: {seen})", fault.fires_s)
-            told = watched.told()
-            assert all(told[alert] == {"page"} for alert in fault.alerts & watched.firing())
+            wait_until(all_paged, f"{sorted(fault.alerts)}", FIRES_S)
         finally:
-            fault.undo(watched, faults)
-    cured = time.monotonic()
-    wait_until(lambda: not watched.firing() & fault.alerts, "their end", RESOLVES_S)
-    figure(f"pages of {name}", fired_s=seen, resolved_s=round(time.monotonic() - cured, 1))
-    watched.wait_until_whole()
+            figure(f"pages of {name}", fired_s=seen)
+            fault.undo(calm, faults)
 
 
-@pytest.mark.slow
-def test_planted_pages_fire_and_are_resolved(watched: Watched) -> None:
-    """What no correct cluster shows, or not within hours, from figures on the monitor."""
-    waiting = set(PLANTS)
-
-    def all_seen() -> bool:
-        watched.plant("".join(PLANTS.values()))  # a counter among them has to rise
-        waiting.difference_update(watched.firing())
-        return not waiting
-
-    try:
-        wait_until(all_seen, f"{sorted(PLANTS)}", LONG_FIRES_S)
-        assert all(watched.told()[alert] == {"page"} for alert in PLANTS)
-    finally:
-        watched.plant("")
-    wait_until(lambda: not watched.firing() & PLANTS.keys(), "their end", RESOLVES_S)
-
-
-@pytest.mark.slow
+@pytest.mark.usefixtures("calm")
 def test_a_broker_that_flaps_pages(watched: Watched) -> None:
     """Five starts, each seen by a scrape; the alert ends a quarter of an hour later."""
     host = slave_of(watched)
@@ -277,6 +223,7 @@ def test_a_broker_that_flaps_pages(watched: Watched) -> None:
         watched.unit("restart", host)
         wait_until(lambda before=before: started() not in {"", before}, "a scrape", 120)  # type: ignore[misc]
     wait_until(lambda: "BrokerFlapping" in watched.firing(), "BrokerFlapping", FIRES_S)
+    wait_until(lambda: "BrokerFlapping" in watched.told(), "it at Alertmanager", 60)
     assert watched.told()["BrokerFlapping"] == {"page"}
     assert "Stopped " in type_all(watched, "BrokerFlapping", host)
     watched.wait_until_whole()

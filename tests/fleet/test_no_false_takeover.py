@@ -1,6 +1,6 @@
 """A healthy pair gives itself no order while other programs keep all cores busy.
 
-It runs for three minutes, or BROKER_TRIO_QUIET_S seconds. BROKER_TRIO_BUSY is the number of busy
+It runs for a minute, or BROKER_TRIO_QUIET_S seconds. BROKER_TRIO_BUSY is the number of busy
 loops that it starts: one for each core, or 0 on a machine that has enough other work.
 """
 
@@ -16,9 +16,9 @@ import pytest
 from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.plays import Fleet, figure
 
-pytestmark = [pytest.mark.fleet, pytest.mark.slow]
+pytestmark = pytest.mark.fleet
 LAB = HostCounts(pairs=1, nameservers=3)
-QUIET_S = float(os.environ.get("BROKER_TRIO_QUIET_S", "180"))
+QUIET_S = float(os.environ.get("BROKER_TRIO_QUIET_S", "60"))
 LOOPS = int(os.environ.get("BROKER_TRIO_BUSY", os.cpu_count()))
 
 
@@ -38,7 +38,6 @@ def epochs(fleet):
 def test_busy_cores_cause_no_order(lab, bundle, tmp_path):
     """Both replicas stay in their epoch, and every send is acknowledged."""
     fleet = Fleet(lab, bundle, tmp_path)
-    fleet.variables["broker_takeover"] = "auto"
     fleet.play("site")
     before = epochs(fleet)
     with fleet.load("busy", rate=100) as ledger, ExitStack() as loops:

@@ -22,13 +22,11 @@ UNIT = "broker-trio-broker@broker-a-%d.service"
 
 
 @pytest.fixture
-def whole(fleet: Fleet) -> Iterator[Fleet]:
-    """The cluster, both members in force, before and after."""
-    fleet.wait_until_whole()
-    yield fleet
+def whole(manual: Fleet) -> Iterator[Fleet]:
+    """The cluster, in sync before and after. Its master does not run degraded by itself."""
+    yield manual
     for host, number in NUMBERS.items():
-        fleet.lab.execute(host, "systemctl", "start", UNIT % number, timeout=180)
-    fleet.wait_until_whole()
+        manual.lab.execute(host, "systemctl", "start", UNIT % number, timeout=180)
 
 
 def slave_of(fleet: Fleet) -> tuple[str, str]:

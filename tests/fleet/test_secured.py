@@ -31,7 +31,6 @@ PROGRAMS = ("ns1", "broker-a0", "broker-a1")
 SERVED = "/etc/broker-trio/tls/server.pem"
 SHOP = "canary-of-the-shop"
 VARIABLES = {
-    "broker_takeover": "auto",
     "broker_address": "10.86.0.200",
     "accounts": [{"name": "shop", "secret": SHOP, "allow": [{"topic": TOPIC, "actions": ["Pub"]}]}],
 }

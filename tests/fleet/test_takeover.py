@@ -20,7 +20,7 @@ from tests.interop.driver import Driver
 
 pytestmark = pytest.mark.fleet
 FLOATING = NETWORK + "200"
-AUTOMATIC = {"broker_takeover": "auto", "broker_address": FLOATING}
+ADDRESS = {"broker_address": FLOATING}
 HOSTS = HostCounts(pairs=1, nameservers=1)
 NUMBERS = {"broker-a0": 1, "broker-a1": 2}
 WITHOUT_TAKEOVER = "0a10e2e"  # the commit of release 0.4.0
@@ -32,7 +32,7 @@ def deployed(
 ) -> Iterator[Fleet]:
     with booted("takeover", HOSTS) as lab:
         fleet = Fleet(lab, bundle, tmp_path_factory.mktemp("takeover"))
-        fleet.variables |= AUTOMATIC
+        fleet.variables |= ADDRESS
         fleet.play("site")
         yield fleet
 
@@ -185,7 +185,6 @@ def test_the_address_expires_without_its_program(pair: Fleet) -> None:
     wait_for_holders(pair, host)
 
 
-@pytest.mark.slow
 def test_destroy_hands_nothing_over_and_removes_the_address(pair: Fleet) -> None:
     """Both replicas are paused before they stop."""
     pair.play("destroy", cluster="lab")
@@ -194,7 +193,6 @@ def test_destroy_hands_nothing_over_and_removes_the_address(pair: Fleet) -> None
         log = pair.lab.execute(host, "journalctl", "-o", "cat", "-u", unit("broker", host)).stdout
         assert '"suspend"' in log
         assert "pair.handed_over" not in log.rpartition('"suspend"')[2]
-    pair.play("site")  # for the other tests
 
 
 @pytest.fixture
@@ -209,7 +207,6 @@ def old_bundle(lab_can_run: None, tmp_path: Path) -> Path:
     return build_bundle(source, tmp_path / "bundle")
 
 
-@pytest.mark.slow
 def test_an_old_release_is_upgraded_to_auto_and_rolled_back(
     old_bundle: Path, bundle: Path, tmp_path: Path
 ) -> None:
@@ -217,7 +214,7 @@ def test_an_old_release_is_upgraded_to_auto_and_rolled_back(
     with booted("upgrade", HOSTS) as lab:
         fleet = Fleet(lab, old_bundle, tmp_path / "fleet", secured=False)
         more = {"broker_settings": {"replication": {"takeover_after_ms": 4_000}}}
-        fleet.variables |= AUTOMATIC | more
+        fleet.variables |= ADDRESS | more
         fleet.play("site")
         with fleet.load("upgrade", *AGAIN) as ledger:
             fleet.play("upgrade", runtime_bundle=str(bundle))

@@ -52,13 +52,13 @@ def by_hand(fleet: Fleet, module: str, *words: str, **values: object) -> tuple[d
     """`ansible ns1 -m MODULE -a …`, as the module's page shows it; its result, and all it said."""
     program = str(Path(sys.executable).with_name("ansible"))
     given = json.dumps({"nameservers": fleet.nameservers.split(";"), **values})
-    command = [program, "ns1", "-i", str(fleet.inventory() / "hosts.yml"), "-b", *words]
+    command = [program, "ns1", "-i", str(fleet.inventory()), "-b", *words]
     done = subprocess.run(
         [*command, "-m", module, "-a", given], cwd=ROOT, capture_output=True, text=True,
         check=False, timeout=COMMAND_SECONDS, stdin=subprocess.DEVNULL,
         env={
             **os.environ,
-            "ANSIBLE_CONFIG": str(ROOT / "playbooks/ansible.cfg"),
+            "ANSIBLE_CONFIG": "playbooks/ansible.cfg",
             "ANSIBLE_HOME": str(fleet.folder / "ansible"),
             "ANSIBLE_CALLBACK_RESULT_FORMAT": "json",
         },

@@ -247,10 +247,9 @@ def small(
     """Deployed, with messages of which nobody has read any."""
 
     def deploy() -> Small:
-        name = "verbs"
-        lab = Lab(f"{name}-{tmp_path_factory.getbasetemp().name}"[:30].rstrip("-"))
+        lab = Lab(f"verbs-{os.getpid()}")
         lab.up(make_plan(lab.name, HostCounts(pairs=1, nameservers=1)), tied=True)
-        fleet = Small(lab, bundle, tmp_path_factory.mktemp(name))
+        fleet = Small(lab, bundle, tmp_path_factory.mktemp("verbs"))
         fleet.variables = {"topics": [{"name": each, "queues": 4} for each in (TOPIC, KEPT)]}
         fleet.play("site")
         fleet.program("produce", KEPT, text="".join(each + "\n" for each in SENT))

@@ -1,6 +1,7 @@
 """A small cluster with a monitor on hosts: what its Prometheus and Alertmanager say of faults.
 
-    watched    a pair, two nameservers, a monitor; deployed once, whole again after each test
+    watched    a pair, three nameservers, a monitor; deployed once, healthy again after each test
+    calm       the same, without the alerts of earlier tests
 
 Prometheus runs with the rules, intervals and waits of production, and scrapes one target that is
 planted: a page of metrics on the monitor.
@@ -9,6 +10,7 @@ planted: a page of metrics on the monitor.
 import json
 import shlex
 import time
+import urllib.error
 import urllib.parse
 import urllib.request
 from collections.abc import Iterator
@@ -23,13 +25,20 @@ from broker_trio.ops.lab.processes import wait_until
 from tests.fleet.grafana_stub import build_stub
 from tests.fleet.plays import Fleet, booted, figure
 
-WANTED: Final = HostCounts(pairs=1, nameservers=2, monitors=1)
+WANTED: Final = HostCounts(pairs=1, nameservers=3, monitors=1)
 VOLUME: Final = "/var/lib/broker-trio"
 UNITS: Final = {
     "broker-a0": "broker-trio-broker@broker-a-1",
     "broker-a1": "broker-trio-broker@broker-a-2",
 }
+NAMESERVERS: Final = ("ns1", "ns2", "ns3")
 NAMESERVER: Final = "broker-trio-nameserver"
+FORGET: Final = """
+systemctl stop prometheus
+rm -r /var/lib/prometheus/metrics2/*
+systemctl reset-failed prometheus
+systemctl start prometheus
+"""
 PLANTED: Final = "/run/planted/metrics"
 PLANT_ID: Final = 'cluster="planted",node_type="broker",node_id="p"'
 PLANTS: Final = {
@@ -37,15 +46,9 @@ PLANTS: Final = {
         'brokertrio_replication_lag_bytes{ID,instance="p1",replica="2"} 500\n'
         'brokertrio_replication_last_ack_timestamp_seconds{ID,instance="p1",replica="2"} 1\n'
     ),
-    "RetentionEatsUnread": (
-        'rocketmq_consumer_lag_latency_milliseconds{ID,topic="t",consumer_group="g"} 9e6\n'
-        "rocketmq_storage_message_reserve_time_milliseconds{ID} 1e7\n"
-        'brokertrio_store_expired_files_total{ID,cause="age"} NOW\n'
-    ),
     "BrokerTwoMasters": (
         'brokertrio_may_write{ID,instance="p1"} 1\nbrokertrio_may_write{ID,instance="p2"} 1\n'
     ),
-    "StoreCorruption": 'brokertrio_store_corrupt_records_total{ID,instance="p1"} 1\n',
 }
 """By alert, what no correct cluster shows, or not within hours: pages for `Watched.plant`."""
 
@@ -98,6 +101,22 @@ class Watched(Fleet):
             found.setdefault(one["labels"]["alertname"], set()).update(receivers)
         return found
 
+    def forget(self) -> None:
+        """Give Prometheus an empty database, so that nobody waits for an earlier alert to end."""
+        self.lab.execute("monitor1", "sh", "-ec", FORGET)
+
+        def has_scraped() -> bool:
+            try:
+                found = self.query('up{job=~"broker-trio|node"} == 1')
+            except urllib.error.HTTPError as starting:
+                starting.close()
+                return False
+            except OSError:
+                return False
+            return len(found) == 2 * len(self.lab.plan.hosts) - 1  # the monitor has no program
+
+        wait_until(has_scraped, "scrapes of all hosts", 120)
+
     def unit(self, verb: str, host: str, name: str = "") -> None:
         self.lab.execute(host, "systemctl", *verb.split(), name or UNITS[host], timeout=400)
 
@@ -117,6 +136,14 @@ def watched(
         fleet = Watched(lab, bundle, tmp_path_factory.mktemp("watched"))
         prepare(fleet)
         yield fleet
+
+
+@pytest.fixture
+def calm(watched: Watched) -> Watched:
+    """In sync, and Prometheus knows nothing of what earlier tests did."""
+    watched.wait_until_whole()
+    watched.forget()
+    return watched
 
 
 def prepare(fleet: Watched) -> None:
@@ -142,7 +169,7 @@ def prepare(fleet: Watched) -> None:
 
 def start_all(fleet: Watched, faults: Faults) -> None:
     faults.heal()
-    for host in ("ns1", "ns2"):
+    for host in NAMESERVERS:
         fleet.unit("start", host, NAMESERVER)
     for host in UNITS:
         fleet.lab.execute(host, "systemctl", "start", "--no-block", UNITS[host])

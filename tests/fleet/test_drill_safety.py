@@ -1,0 +1,241 @@
+"""Around a drill on hosts: its safety checks, its healing, its proof, and drills by hand."""
+
+import json
+import os
+import signal
+import subprocess
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from broker_trio.ops.drill.records import DrillMark, marks_in
+from broker_trio.ops.drill.run.folders import write_report
+from broker_trio.ops.lab.processes import wait_until
+from tests.fleet.drills import CLUSTER, drilled, found_in, left
+from tests.fleet.plays import ROOT, figure
+from tests.fleet.watched import NAMESERVER, Watched, slave_of
+from tests.unit.ops.grafana import TOKEN, serving
+
+pytestmark = pytest.mark.fleet
+KEPT: Final = "/var/lib/broker-trio-drills"
+
+
+def test_a_look_at_kill_master_tells_the_plan_and_touches_nothing(calm: Watched) -> None:
+    """Hosts, duration, harm, revert, guards; the wrong name of the cluster is told, too."""
+    asked = {"pair": "broker-a", "drill_keep": str(calm.folder / "none")}
+    play = calm.play("drills/kill_master", "--check", confirm=CLUSTER, **asked)
+    for text in ("harm ", "revert ", "takes ", "hosts ", "the pair is in sync", "no freeze"):
+        assert text in play.output, play.output
+    assert play.changed_tasks == set()
+    refused = calm.play("drills/kill_master", "--check", good=False, confirm="other", **asked)
+    assert "the cluster is named" in refused.output
+    assert refused.code != 0
+    assert left(calm) == []
+
+
+def test_a_drill_without_the_clusters_name_is_refused(calm: Watched) -> None:
+    """The guard's words, and nothing is broken or left."""
+    play = calm.play("drills/kill_master", good=False, pair="broker-a", confirm="other")
+    assert play.code != 0
+    assert "the cluster is named" in play.output
+    assert left(calm) == []
+    assert calm.pair()["instruction"]["verb"] == "ok"
+
+
+def test_a_proof_comes_to_prometheus_and_over_grafanas_dashboards(watched: Watched) -> None:
+    """When the drill passed, its RTO and RPO, by the node exporter of ns1's host.
+
+    And an annotation, left by the controller with the token of the inventory, which nobody prints.
+    """
+    with serving() as grafana:
+        made = drilled(
+            watched, "lose_nameserver", drill_grafana=grafana.address, drill_grafana_token=TOKEN,
+            drill_prometheus="",
+        )  # fmt: skip
+        assert grafana.taken == [made["annotation"]]
+    assert TOKEN not in made["output"]
+
+    def told() -> float:
+        name = "brokertrio_drill_last_success_timestamp_seconds"
+        found = watched.query(f'{name}{{cluster="{CLUSTER}",drill="lose_nameserver"}}')
+        return float(found[0]["value"][1]) if found else 0.0
+
+    begun_s = made["run"]["begun_ms"] / 1_000
+    wait_until(lambda: told() >= begun_s - 0.001, "the proof at Prometheus", 180)
+    for name in ("rto_seconds", "rpo_messages"):
+        found = watched.query(f'brokertrio_drill_{name}{{drill="lose_nameserver"}}')
+        assert [one["value"][1] for one in found] == ["0"], name
+
+
+def test_a_firing_alert_refuses_a_drill(watched: Watched) -> None:
+    """A stopped nameserver is an alert; nothing is broken on top of it."""
+    watched.wait_until_whole()
+    watched.forget()
+    watched.lab.execute("ns3", "systemctl", "stop", "broker-trio-nameserver")
+    try:
+        wait_until(lambda: "NameserverDown" in watched.firing(), "an alert", 300)
+        play = watched.play(
+            "drills/kill_master", "--check", good=False, pair="broker-a", confirm=CLUSTER,
+        )  # fmt: skip
+        assert play.code != 0
+        assert "no alert fires: " in play.output
+    finally:
+        watched.lab.execute("ns3", "systemctl", "start", "broker-trio-nameserver")
+    watched.wait_until_whole()
+    assert left(watched) == []
+
+
+def folders(fleet: Watched) -> set[str]:
+    """Of all drills, on the first nameserver's host."""
+    told = fleet.lab.ssh("ns1", f"ls -d {KEPT}/*/ 2>/dev/null; true").stdout.split()
+    return {Path(path).name for path in told}
+
+
+def marks(fleet: Watched, folder: str) -> list[DrillMark]:
+    """Of a drill that runs."""
+    done = fleet.lab.ssh("ns1", f"cat {KEPT}/{folder}/marks.jsonl 2>/dev/null; true")
+    return marks_in(done.stdout.encode())
+
+
+def begun(fleet: Watched, book: str, **more: object) -> tuple["subprocess.Popen[bytes]", Path, str]:
+    """A drill in a session of its own: its process, its output, its folder's name on ns1's host."""
+    before = folders(fleet)
+    run, out = fleet.begin(
+        f"drills/{book}", pair="broker-a", confirm=CLUSTER, drill_prometheus="",
+        drill_keep=str(fleet.folder / "drills"), **more,
+    )  # fmt: skip
+
+    def running() -> str:
+        assert run.poll() is None, out.read_text()
+        return next(iter(folders(fleet) - before), "")
+
+    wait_until(lambda: bool(running()), "the drill's folder", 300)
+    return run, out, running()
+
+
+def noted(fleet: Watched, folder: str, name: str) -> Callable[[], bool]:
+    """Whether the drill has such a mark by now."""
+    return lambda: any(mark.name == name for mark in marks(fleet, folder))
+
+
+def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched) -> None:
+    """ansible-playbook is killed while the pair is cut: the host's own timer heals.
+
+    The ledger ends by itself later, inconclusive, with the restoration proven.
+    """
+    watched.wait_until_whole()
+    run, out, folder = begun(watched, "cut_pair", drill_revert=30, drill_steady=5)
+    slave = slave_of(watched)
+    try:
+        wait_until(noted(watched, folder, "fault"), out.read_text()[-2000:], 300)
+    finally:
+        os.killpg(run.pid, signal.SIGKILL)
+        run.wait()
+    rules = "nft list table inet broker_trio_drill"
+    timer = "systemctl is-active broker-trio-drill-revert.timer"
+
+    def cut() -> bool:
+        return not watched.lab.ssh(slave, rules, check=False).returncode
+
+    wait_until(cut, "the cut", 30)
+    assert watched.lab.ssh(slave, timer).stdout.strip() == "active"
+    died = time.monotonic()
+    wait_until(lambda: not cut(), "the host's own healing", 90)
+    figure("healed without a controller", seconds=round(time.monotonic() - died, 1))
+    watched.wait_until_whole()
+    wait_until(lambda: not left(watched), "the ledger's own end", 420)
+    told = json.loads(watched.lab.ssh("ns1", f"cat {KEPT}/{folder}/report.json").stdout)
+    assert told["verdict"] == "inconclusive"
+    assert "nobody ended it" in " ".join(told["reasons"])
+    assert (told["lost"], found_in(told)["whole again"]) == (0, True)
+
+
+def test_more_harm_than_planned_ends_a_drill(watched: Watched) -> None:
+    """A nameserver falls silent while the pair is cut: healed at once, whole again, not proved."""
+    watched.wait_until_whole()
+    run, out, folder = begun(watched, "cut_pair", drill_steady=12)
+    watched.unit("kill --signal=STOP", "ns3", NAMESERVER)
+    try:
+        wait_until(noted(watched, folder, "beyond"), out.read_text()[-2000:], 300)
+    finally:
+        watched.unit("kill --signal=CONT", "ns3", NAMESERVER)
+    assert run.wait(600) != 0
+    made = write_report(watched.folder / "drills" / folder)
+    assert made["verdict"] == "inconclusive", out.read_text()[-3000:]
+    assert "is silent for" in " ".join(made["reasons"])
+    assert (made["lost"], found_in(made)["whole again"]) == (0, True)
+    assert left(watched) == []
+
+
+def test_heal_undoes_what_a_reboot_left(watched: Watched) -> None:
+    """A wrong key, without the notes below /run; a second run changes nothing."""
+    watched.wait_until_whole()
+    slave = slave_of(watched)
+    instance = f"broker-a-{1 + int(slave[-1])}"
+    key = f"/etc/broker-trio/secrets/{instance}.pair-key"
+    script = (ROOT / "playbooks/drills/files/fault.sh").read_text()
+    watched.lab.execute(slave, "sh", "-c", "cat > /run/broker-trio-drill.sh", text=script)
+    words = f"key broker-trio-broker@{instance}.service {key}"
+    watched.lab.ssh(slave, f"sh /run/broker-trio-drill.sh {words}; rm -r /run/broker-trio-drill")
+    changed = watched.play("drills/heal").changed_tasks  # the script is new to some of them
+    assert {host for host, task in changed if "Undo" in task} == {slave}
+    watched.wait_until_whole()
+    assert watched.play("drills/heal").changed_tasks == set()
+    assert left(watched) == []
+
+
+def test_a_person_is_drilled(watched: Watched) -> None:
+    """The cause is hidden, a hint comes after a minute, the clock stops when sends go well."""
+    watched.wait_until_whole()
+    master = watched.pair()
+    (slave,) = (
+        f"broker-a/{replica['replica_id']}"
+        for replica in master["replicas"].values()
+        if replica["state"] == "slave"
+    )
+    run, out, folder = begun(watched, "human", drill_draw=["kill_master"])
+    assert folder.endswith("-human")
+    try:
+        wait_until(noted(watched, folder, "game"), out.read_text()[-2000:], 300)
+        hints = f"cat {KEPT}/{folder}/hints.txt 2>/dev/null; true"
+        wait_until(lambda: watched.lab.ssh("ns1", hints).stdout != "", "a hint", 120)
+        assert watched.lab.ssh("ns1", hints).stdout == "A process is gone.\n"
+        said = out.read_text()
+        wait_until(lambda: promoted(watched, slave), "the person's act", 60)
+        assert run.wait(600) == 0, out.read_text()[-3000:]
+    finally:
+        if run.poll() is None:
+            os.killpg(run.pid, signal.SIGKILL)
+            run.wait()
+    assert "kill" not in said
+    lines = [line for line in said.splitlines() if " -> " in line]
+    hosts = {host.name for host in watched.lab.plan.hosts} - {"monitor1", "ns1"}  # the play's own
+    assert all(sum(f" -> {host}" in line for line in lines) >= 3 for host in hosts), said
+    made = write_report(watched.folder / "drills" / folder)
+    figure("a person", person_s=made["person_s"], rto_s=made["rto_s"])
+    assert (made["verdict"], made["lost"]) == ("pass", 0)
+    assert made["person_s"] > 50
+    assert "hints" in {mark.name for mark in marks(watched, folder)}
+    assert left(watched) == []
+
+
+def promoted(fleet: Watched, slave: str) -> bool:
+    """What a person types."""
+    fleet.program("promote", slave, "--one-copy", "--yes", code=None)
+    return fleet.owner() is not None
+
+
+def test_a_manual_pair_gets_its_commands_from_the_drill(watched: Watched) -> None:
+    """A promotion and a switchover. The other drills differ in their faults only."""
+    watched.play("brokers", broker_takeover="manual")
+    try:
+        for name in ("kill_master", "rolling_restart"):
+            made = drilled(watched, name, drill_prometheus="")
+            assert made["run"]["takeover"] == "manual"
+            assert {one["who"] for one in made["decisions"]} <= {"the drill"}
+            assert left(watched) == []
+    finally:
+        watched.play("brokers")
