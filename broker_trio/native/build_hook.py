@@ -5,6 +5,8 @@ Hatchling runs this file while it builds; the package never imports it.
 
 import contextlib
 import os
+import platform
+import re
 import runpy
 import sys
 import sysconfig
@@ -17,13 +19,28 @@ from setuptools import Distribution, Extension
 from setuptools.errors import BaseError, CCompilerError
 
 HERE = Path(__file__).parent
+BASELINES = {"x86_64": "-march=x86-64", "aarch64": "-march=armv8-a"}
+CPU_FLAG = re.compile(r"(?<!\S)-m(?!(?:32|64)\b)\S+")
+
+
+def baseline_flags() -> list[str]:
+    """Flags for the oldest CPU of this architecture: the wheel may be installed on any host.
+
+    The last `-march` overrides the compiler's default, but not a flag such as `-mavx2`, so those
+    are removed from the environment.
+    """
+    for name in ("CC", "CFLAGS", "CPPFLAGS"):
+        if name in os.environ:
+            os.environ[name] = CPU_FLAG.sub("", os.environ[name])
+    baseline = BASELINES.get(platform.machine())
+    return [baseline] if baseline else []
 
 
 def build(name: str, digest: int, folder: str) -> Path:
     """Compile for Python's stable ABI. Equal sources give equal bytes, wherever they lie."""
     sources = sorted(path.name for path in HERE.glob("*.c"))
     flags = ["-O3", "-g0", "-fwrapv", "-fvisibility=hidden", "-fstack-protector-strong"]
-    flags += ["-fno-plt", f"-DSOURCES={digest}"]
+    flags += ["-fno-plt", f"-DSOURCES={digest}", *baseline_flags()]
     extension = Extension(name, sources, extra_compile_args=flags, py_limited_api=True)
     # Python's own command may add a search path for libraries, which must not reach other hosts.
     os.environ.setdefault("LDSHARED", f"{os.environ.get('CC', 'cc')} -shared")
