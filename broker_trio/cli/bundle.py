@@ -31,8 +31,10 @@ TOOL_TIMEOUT_S: Final = 600
 SHOWN_LINES: Final = 12  # of a tool's last words
 NOT_NATIVE: Final = (
     "note: this bundle lacks the native module, so its brokers are slower. To include it, build on "
-    "Linux with the hosts' Python and kind of processor, after: apt install gcc python3-dev"
+    "Linux with the hosts' CPU architecture, after: apt install gcc; uv python install {python}"
 )
+GLIBC_MIN: Final = 28  # cbor2 has no wheels for an older glibc 2.x
+GLIBC_2014: Final = 17
 
 
 @click.command()
@@ -96,7 +98,7 @@ def collect(source: Path, house: Path, python: str, platforms: tuple[str, ...]) 
     if uv is None:
         raise Failure("uv is not on the PATH, and it builds the wheel", "pip install uv")
     build = [uv, "build", "--quiet", "--wheel", "--out-dir", str(house), str(source)]
-    call(build, {})
+    call([*build, "--python", builder(uv, python)], {})
     (ours,) = house.glob("*.whl")
     if not suits(ours.name, python, platforms):
         ours.unlink()
@@ -104,12 +106,60 @@ def collect(source: Path, house: Path, python: str, platforms: tuple[str, ...]) 
         (ours,) = house.glob("*.whl")
     our_tag = ours.stem.rpartition("-")[2]
     if our_tag == "any":
-        click.echo(NOT_NATIVE, err=True)
+        click.echo(NOT_NATIVE.format(python=python), err=True)
     fetch = [uv, "tool", "run", "--quiet", "pip", "download", "--quiet", "--dest", str(house)]
     fetch += ["--disable-pip-version-check", "--only-binary", ":all:", "--python-version", python]
-    for tag in platforms and (*platforms, our_tag):
+    for tag in platforms and (*accepted_tags(platforms), our_tag):
         fetch += ["--platform", tag]
-    call([*fetch, str(ours), "pip"], {})
+    call([*fetch, str(ours), "pip", *required(uv, source, python)], {})
+
+
+def builder(uv: str, python: str) -> str:
+    """The interpreter that builds our wheel, whose native module does not load on older ones.
+
+    This one, unless it is newer than the hosts' and this machine also has theirs.
+    """
+    if sys.version_info.minor <= minor_of(python):
+        return sys.executable
+    find = [uv, "python", "find", "--no-project", f"cpython@3.{minor_of(python)}"]
+    found = subprocess.run(find, capture_output=True, text=True, check=False)
+    return sys.executable if found.returncode else found.stdout.strip()
+
+
+def required(uv: str, source: Path, python: str) -> list[str]:
+    """The names of all packages that we need on the hosts' Python.
+
+    pip judges a marker such as `python_version < "3.13"` by the Python that runs it, whatever
+    `--python-version` says, and would leave such packages out.
+    """
+    resolve = [uv, "pip", "compile", "--quiet", "--no-header", "--no-annotate"]
+    resolve += ["--python", sys.executable, "--python-version", f"3.{minor_of(python)}"]
+    pins = call([*resolve, "--python-platform", "linux", str(source / "pyproject.toml")], {})
+    return re.findall(r"^([\w.-]+)==", pins, re.MULTILINE)
+
+
+def accepted_tags(platforms: tuple[str, ...]) -> list[str]:
+    """The tags, and those of each older glibc: pip takes only the tags that it is given."""
+    tags = []
+    for tag in platforms:
+        found = re.fullmatch(r"manylinux(?:_2_(\d+)|2014)_(\w+)", tag)
+        if found is None:
+            tags.append(tag)
+            continue
+        glibc, machine = int(found[1] or GLIBC_2014), found[2]
+        if glibc < GLIBC_MIN:
+            click.echo(f"note: the hosts need glibc 2.{GLIBC_MIN}, newer than {tag}", err=True)
+        older = range(max(glibc, GLIBC_MIN), GLIBC_2014 - 1, -1)
+        tags += [*(f"manylinux_2_{each}_{machine}" for each in older), f"manylinux2014_{machine}"]
+    return tags
+
+
+def minor_of(python: str) -> int:
+    """11 for "3.11", "311" and "3.11.2". Raises `Failure`."""
+    found = re.match(r"3\.?(\d+)", python)
+    if found is None:
+        raise Failure(f"--python {python} is no version", "broker-trio bundle OUT --python 3.11")
+    return int(found[1])
 
 
 def suits(wheel: str, python: str, platforms: tuple[str, ...]) -> bool:
@@ -117,12 +167,9 @@ def suits(wheel: str, python: str, platforms: tuple[str, ...]) -> bool:
     built = re.search(r"-cp3(\d+)-abi3-linux(\w+)", wheel)
     if built is None:
         return True
-    wanted = re.match(r"3\.?(\d+)", python)
     kinds = ("linux", "manylinux" if platform.libc_ver()[0] == "glibc" else "musllinux")
-    return (
-        wanted is not None
-        and int(built[1]) <= int(wanted[1])
-        and all(tag.startswith(kinds) and tag.endswith(built[2]) for tag in platforms)
+    return int(built[1]) <= minor_of(python) and all(
+        tag.startswith(kinds) and tag.endswith(built[2]) for tag in platforms
     )
 
 
@@ -145,8 +192,8 @@ def bytecode(house: Path, folder: Path) -> bytes:
     return out.getvalue()
 
 
-def call(command: list[str], variables: dict[str, str]) -> None:
-    """Run a tool. Raises `Failure` with its last lines."""
+def call(command: list[str], variables: dict[str, str]) -> str:
+    """Run a tool; returns its output. Raises `Failure` with its last lines."""
     try:
         done = subprocess.run(
             command,
@@ -162,3 +209,4 @@ def call(command: list[str], variables: dict[str, str]) -> None:
         last = "\n".join((done.stdout + done.stderr).splitlines()[-SHOWN_LINES:])
         raise Failure(f"{' '.join(command)}: exit code {done.returncode}\n{last}")
     sys.stderr.write(done.stderr)
+    return done.stdout

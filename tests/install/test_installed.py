@@ -4,78 +4,17 @@ Each test makes an empty environment, installs into it, and runs a cluster, a se
 """
 
 import json
-import os
+import platform
 import re
-import subprocess
+import sys
 import tomllib
 from pathlib import Path
 
 import pytest
 
+from tests.install.environments import ROOT, bundled, installed, run, sends_and_reads
+
 pytestmark = pytest.mark.slow
-
-ROOT = Path(__file__).parents[2]
-WAIT_S = 300.0
-ALONE = {"PYTHONPATH": "", "VIRTUAL_ENV": "", "PYTHONSAFEPATH": "1"}
-"""Nothing of the checkout's environment reaches the programs."""
-
-BATCH = """
-import sys
-from broker_trio.client import blocking
-
-with blocking.connect(sys.argv[1]) as mq:
-    with mq.subscribe("hello", group="scripts", start="first") as messages:
-        with messages.handling(next(messages.batches(3, wait_s=0.1))) as batch:
-            print(batch[0].topic)
-"""
-
-
-def run(*words: str | Path, cwd: Path, stdin: str = "") -> str:
-    """What the command prints; its whole output where it fails."""
-    done = subprocess.run(
-        [str(word) for word in words], cwd=cwd, input=stdin, capture_output=True, text=True,
-        check=False, timeout=WAIT_S, env={**os.environ, **ALONE},
-    )  # fmt: skip
-    assert done.returncode == 0, f"{words}\n{done.stdout}\n{done.stderr}"
-    return done.stdout
-
-
-@pytest.fixture
-def source(tmp_path: Path) -> Path:
-    """The files that git has: what lies about in a checkout is not published."""
-    run("git", "clone", "-q", ROOT, tmp_path / "source", cwd=tmp_path)
-    return tmp_path / "source"
-
-
-def installed(folder: Path, *what: str) -> Path:
-    """The `broker-trio` of a new environment with nothing else in it."""
-    run("uv", "venv", "-q", folder / "env", cwd=folder)
-    python = folder / "env" / "bin" / "python"
-    run("uv", "pip", "install", "-q", "--python", python, *what, cwd=folder)
-    return folder / "env" / "bin" / "broker-trio"
-
-
-def sends_and_reads(command: Path, folder: Path) -> None:
-    """A pair and its nameserver start; what one command sends, another one and a script read."""
-    ports = ["--nameserver-port", "0", "--broker-port", "0"]
-    with subprocess.Popen(
-        [command, "up", "--ephemeral", "--json", *ports], stdout=subprocess.PIPE, text=True,
-        cwd=folder, env={**os.environ, **ALONE},
-    ) as up:  # fmt: skip
-        try:
-            assert up.stdout is not None
-            told = up.stdout.readline()
-            assert told, "up ended before it was ready"
-            there = ["-n", json.loads(told)["nameservers"][0]]
-            run(command, "produce", "hello", *there, cwd=folder, stdin="one\ntwo\n")
-            group = ["--group", "readers", "--from-first", "--count", "2"]
-            read = run(command, "consume", "hello", *group, *there, cwd=folder)
-            assert sorted(read.split()) == ["one", "two"]
-            python = command.with_name("python")
-            assert run(python, "-c", BATCH, there[1], cwd=folder) == "hello\n"
-        finally:
-            up.terminate()
-            assert up.wait(60) == 0
 
 
 @pytest.mark.parametrize(
@@ -108,3 +47,27 @@ def test_the_lowest_versions_that_are_allowed_work(source: Path, tmp_path: Path)
     for name, lowest in re.findall(r"([\w-]+)\S*>=([\d.]+)", "\n".join(project["dependencies"])):
         assert f"{versions[name]}.".startswith(f"{lowest}."), name
     sends_and_reads(command, tmp_path)
+
+
+@pytest.mark.skipif(platform.machine() != "x86_64", reason="the flags are those of x86")
+def test_native_module_is_compiled_for_the_baseline_cpu(source: Path, tmp_path: Path):
+    """Neither the compiler's default nor CFLAGS may switch on instructions that a host lacks."""
+    compiler, macros = tmp_path / "cc", tmp_path / "macros"
+    compiler.write_text(
+        "#!/bin/sh\n"
+        """flags=$(printf '%s\\n' "$@" | grep '^-m')\n"""
+        f"cc -march=haswell $flags -dM -E - </dev/null >{macros}\n"
+        "exit 1\n"
+    )
+    compiler.chmod(0o755)
+    variables = [f"CC={compiler}", "CFLAGS=-O2 -march=native -mavx2 -mbmi2"]
+    run("env", *variables, "uv", "build", "-q", "--wheel", "-o", tmp_path / "dist", cwd=source)
+    assert set(re.findall(r"__(SSE[2-4]|AVX|BMI|POPCNT)", macros.read_text())) == {"SSE2"}
+
+
+@pytest.mark.parametrize("glibc", [17, 36])
+def test_bundle_builds_for_aarch64(source: Path, tmp_path: Path, glibc: int):
+    """Each dependency has wheels for other versions of glibc. Debian 12 has 2.36."""
+    wheels = bundled(sys.executable, source, "--platform", f"manylinux_2_{glibc}_aarch64")
+    assert any(re.fullmatch(r"cbor2-.*aarch64\.whl", wheel.name) for wheel in wheels)
+    assert not [wheel for wheel in wheels if "x86_64" in wheel.name]

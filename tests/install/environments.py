@@ -1,0 +1,79 @@
+"""Installs the package into empty environments, and uses it there."""
+
+import json
+import os
+import subprocess
+import sys
+import tarfile
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+WAIT_S = 300.0
+ALONE = {"PYTHONPATH": "", "VIRTUAL_ENV": "", "PYTHONSAFEPATH": "1"}
+"""Nothing of the checkout's environment reaches the programs."""
+
+BATCH = """
+import json, sys
+from broker_trio.client import blocking
+
+with blocking.connect(sys.argv[1], **json.loads(sys.argv[2])) as mq:
+    with mq.subscribe("hello", group="scripts", start="first") as messages:
+        with messages.handling(next(messages.batches(3, wait_s=0.1))) as batch:
+            print(batch[0].topic)
+"""
+
+
+def run(*words: str | Path, cwd: Path, stdin: str = "") -> str:
+    """What the command prints; its whole output where it fails."""
+    done = subprocess.run(
+        [str(word) for word in words], cwd=cwd, input=stdin, capture_output=True, text=True,
+        check=False, timeout=WAIT_S, env={**os.environ, **ALONE},
+    )  # fmt: skip
+    assert done.returncode == 0, f"{words}\n{done.stdout}\n{done.stderr}"
+    return done.stdout
+
+
+def installed(folder: Path, *what: str, interpreter: str = sys.executable) -> Path:
+    """The `broker-trio` of a new environment with nothing else in it."""
+    run("uv", "venv", "-q", "--python", interpreter, folder / "env", cwd=folder)
+    python = folder / "env" / "bin" / "python"
+    run("uv", "pip", "install", "-q", "--python", python, *what, cwd=folder)
+    return folder / "env" / "bin" / "broker-trio"
+
+
+def bundled(python: str | Path, source: Path, *options: str) -> list[Path]:
+    """The wheels of a bundle that `python` builds from `source`, unpacked beside it."""
+    out = source.with_name("bundle")
+    run(python, "-m", "broker_trio", "bundle", out, "--project", source, *options, cwd=out.parent)
+    (file,) = out.iterdir()
+    with tarfile.open(file) as tar:
+        for name in tar.getnames():
+            if name.endswith(".whl"):
+                (out / Path(name).name).write_bytes(tar.extractfile(name).read())
+    return sorted(out.glob("*.whl"))
+
+
+def sends_and_reads(command: Path, folder: Path, *, secure: bool = False) -> None:
+    """A pair and its nameserver start; what one command sends, another one and a script read."""
+    options = ["--nameserver-port", "0", "--broker-port", "0", *(["--secure"] if secure else [])]
+    with subprocess.Popen(
+        [command, "up", "--ephemeral", "--json", *options], stdout=subprocess.PIPE, text=True,
+        cwd=folder, env={**os.environ, **ALONE},
+    ) as up:  # fmt: skip
+        try:
+            assert up.stdout is not None
+            told = up.stdout.readline()
+            assert told, "up ended before it was ready"
+            ready = json.loads(told)
+            there = ["-n", ready["nameservers"][0]]
+            access = ready["access"] if secure else {}
+            there += [f"--{key.replace('_', '-')}={value}" for key, value in access.items()]
+            run(command, "produce", "hello", *there, cwd=folder, stdin="one\ntwo\n")
+            group = ["--group", "readers", "--from-first", "--count", "2"]
+            read = run(command, "consume", "hello", *group, *there, cwd=folder)
+            assert sorted(read.split()) == ["one", "two"]
+            python = command.with_name("python")
+            assert run(python, "-c", BATCH, there[1], json.dumps(access), cwd=folder) == "hello\n"
+        finally:
+            up.terminate()
+            assert up.wait(60) == 0
