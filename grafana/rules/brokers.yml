@@ -55,7 +55,7 @@ groups:
           dashboard: bt-broker
           runbook_url: https://runbooks.example/BrokerFlapping
       - alert: PutsRefused
-        expr: "sum by (cluster, node_id, instance, reason) (rate(brokertrio_store_refused_total{reason=~\"busy|disk_full\"}[1m])) > 0"
+        expr: "sum by (cluster, node_id, instance, reason) (rate(brokertrio_store_refused_total{reason=~\"busy|disk_full\"}[1m]) or irate(brokertrio_store_refused_total{reason=~\"busy|disk_full\"}[135s]) and brokertrio_store_refused_total{reason=~\"busy|disk_full\"}) > 0"
         for: 1m
         labels: {severity: page}
         annotations:
@@ -65,7 +65,7 @@ groups:
           dashboard: bt-broker
           runbook_url: https://runbooks.example/PutsRefused
       - alert: DiskRefusing
-        expr: "increase(brokertrio_store_refused_total{reason=\"disk_full\"}[1m]) > 0"
+        expr: "(rate(brokertrio_store_refused_total{reason=\"disk_full\"}[1m]) or irate(brokertrio_store_refused_total{reason=\"disk_full\"}[135s]) and brokertrio_store_refused_total{reason=\"disk_full\"}) > 0"
         for: 0s
         labels: {severity: page}
         annotations:
@@ -92,8 +92,8 @@ groups:
           dashboard: bt-broker
           runbook_url: https://runbooks.example/PutLatencyHigh
       - alert: SendErrorRatio
-        expr: "sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}[2m])) / sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}[2m])) > 0.01"
-        for: 2m
+        expr: "sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}[135s])) / sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}[135s])) > 0.01"
+        for: 2m15s
         labels: {severity: page}
         annotations:
           summary: "Sends to {{ $labels.node_id }} of {{ $labels.cluster }} fail"
@@ -129,8 +129,8 @@ groups:
           dashboard: bt-broker
           runbook_url: https://runbooks.example/StoreCorruption
       - alert: EventLoopLag
-        expr: "histogram_quantile(0.99, sum by (cluster, node_id, instance, le) (rate(brokertrio_event_loop_lag_seconds_bucket[2m]))) > 0.25"
-        for: 2m
+        expr: "histogram_quantile(0.99, sum by (cluster, node_id, instance, le) (rate(brokertrio_event_loop_lag_seconds_bucket[135s]))) > 0.25"
+        for: 2m15s
         labels: {severity: ticket}
         annotations:
           summary: "The event loop of {{ $labels.instance }} is late"

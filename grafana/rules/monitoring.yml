@@ -33,6 +33,16 @@ groups:
           next: "broker-trio doctor"
           dashboard: bt-overview
           runbook_url: https://runbooks.example/TargetMissing
+      - alert: ScrapeIntervalTooLong
+        expr: "max by (cluster, job) (count_over_time(up{node_type=~\"broker|nameserver\"}[10m]) and count_over_time(up{node_type=~\"broker|nameserver\"}[10m] offset 10m)) < 10"
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Job {{ $labels.job }} scrapes {{ $labels.cluster }} less than once a minute"
+          description: "{{ $value }} scrapes in ten minutes are too few: alerts on refused and failed sends cannot fire."
+          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          dashboard: bt-overview
+          runbook_url: https://runbooks.example/ScrapeIntervalTooLong
       - alert: ConfigReloadFailed
         expr: "prometheus_config_last_reload_successful == 0"
         for: 5m

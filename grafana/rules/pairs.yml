@@ -15,7 +15,7 @@ groups:
           dashboard: bt-ha
           runbook_url: https://runbooks.example/BrokerSlaveDown
       - alert: SendsRefusedNoSlave
-        expr: "sum by (cluster, node_id) (rate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[1m])) > 0"
+        expr: "sum by (cluster, node_id) (rate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[1m]) or irate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[135s]) and brokertrio_replication_sends_refused_total{reason=\"no_slave\"}) > 0"
         for: 1m
         labels: {severity: page}
         annotations:
@@ -26,7 +26,7 @@ groups:
           dashboard: bt-ha
           runbook_url: https://runbooks.example/SendsRefusedNoSlave
       - alert: SyncReplicationTimeouts
-        expr: "sum by (cluster, node_id) (rate(brokertrio_receipts_total{durability=~\"slave_timeout|slave_not_available\"}[1m])) > 0"
+        expr: "sum by (cluster, node_id) (rate(brokertrio_receipts_total{durability=~\"slave_timeout|slave_not_available\"}[1m]) or irate(brokertrio_receipts_total{durability=~\"slave_timeout|slave_not_available\"}[135s]) and brokertrio_receipts_total{durability=~\"slave_timeout|slave_not_available\"}) > 0"
         for: 1m
         labels: {severity: page}
         annotations:
@@ -46,7 +46,7 @@ groups:
           dashboard: bt-ha
           runbook_url: https://runbooks.example/ReplicationLag
       - alert: ReplicationStalled
-        expr: "brokertrio_replication_lag_bytes > 0 and on (cluster, instance, replica) time() - brokertrio_replication_last_ack_timestamp_seconds > 30.0"
+        expr: "brokertrio_replication_lag_bytes > 0 and on (cluster, instance, replica) timestamp(brokertrio_replication_last_ack_timestamp_seconds) - brokertrio_replication_last_ack_timestamp_seconds > 30.0"
         for: 30s
         labels: {severity: page}
         annotations:
@@ -56,7 +56,7 @@ groups:
           dashboard: bt-ha
           runbook_url: https://runbooks.example/ReplicationStalled
       - alert: ReplicationPeerRefused
-        expr: "sum by (cluster, node_id, instance, reason) (increase(brokertrio_replication_refused_total[1m])) > 0"
+        expr: "60 * sum by (cluster, node_id, instance, reason) (rate(brokertrio_replication_refused_total[1m]) or irate(brokertrio_replication_refused_total[135s]) and brokertrio_replication_refused_total) > 0"
         for: 2m
         labels: {severity: ticket}
         annotations:

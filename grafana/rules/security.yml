@@ -48,7 +48,7 @@ groups:
           dashboard: bt-security
           runbook_url: https://runbooks.example/AccountsDisagree
       - alert: AuthFailures
-        expr: "sum by (cluster) (rate(brokertrio_auth_requests_total{result=\"refused\"}[2m])) > 1"
+        expr: "sum by (cluster) (rate(brokertrio_auth_requests_total{result=\"refused\"}[135s])) > 1"
         for: 10m
         labels: {severity: ticket}
         annotations:

@@ -78,7 +78,7 @@ tests:
   - name: "BrokerFlapping fires"
     interval: 15s
     input_series:
-      - {series: "process_start_time_seconds{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x2 2x2 3x2 4x2 5x30"}
+      - {series: "process_start_time_seconds{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x3 2x3 3x3 4x3 5x30"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"BrokerFlapping\",alertstate=\"firing\"})"
         eval_time: 5m

@@ -52,6 +52,22 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"TargetMissing\",alertstate=\"firing\"})"
         eval_time: 3m
         exp_samples: []
+  - name: "ScrapeIntervalTooLong fires"
+    interval: 15s
+    input_series:
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",job=\"broker-trio\"}", values: "1 _x7 1 _x7 1 _x7 1 _x7 1 _x7 1 _x7 1 _x7 1 _x7 1 _x7 1 _x7 1 _x7 1 _x7 1 _x7 1 _x7 1 _x7 1 _x7"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"ScrapeIntervalTooLong\",alertstate=\"firing\"})"
+        eval_time: 28m
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
+  - name: "ScrapeIntervalTooLong is silent"
+    interval: 15s
+    input_series:
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",job=\"broker-trio\"}", values: "1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3 1 _x3"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"ScrapeIntervalTooLong\",alertstate=\"firing\"})"
+        eval_time: 28m
+        exp_samples: []
   - name: "ConfigReloadFailed fires"
     interval: 15s
     input_series:

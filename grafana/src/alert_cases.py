@@ -38,7 +38,9 @@ def causes(expr: str) -> list[str]:
 
 
 def _is_or(node: Any) -> bool:
-    return isinstance(node, promql.BinaryExpr) and str(node.op) == "or"
+    """The `or` of `last_minute` is not meant: both of its sides measure the same cause."""
+    is_or = isinstance(node, promql.BinaryExpr) and str(node.op) == "or"
+    return is_or and not str(node.rhs).startswith("irate(")
 
 
 def _sides(node: Any) -> list[str]:

@@ -10,6 +10,7 @@ from typing import Final
 
 from broker_trio.model.histogram import PUT_SECONDS
 from grafana.src.recording import RecordingRule
+from grafana.src.scrapes import last_minute
 
 BROKER: Final = ("cluster", "broker")
 TOPIC: Final = (*BROKER, "topic")
@@ -48,14 +49,14 @@ def _pmdt(name: str, above_s: float, up_to_s: float) -> RecordingRule:
     """Sends of the last minute in a class: one bucket less the one below."""
     assert {above_s, up_to_s} <= {0.0, *PUT_SECONDS}
     upper, lower = (
-        f'increase({PUTS}{{le="{bound or "+Inf"}"}}[1m])' for bound in (up_to_s, above_s)
+        "60 * " + last_minute(f'{PUTS}{{le="{bound or "+Inf"}"}}') for bound in (up_to_s, above_s)
     )
     return _runtime(f"pmdt_{name}", f"{upper} - ignoring (le) {lower}" if above_s else upper)
 
 
 def _latency(name: str, share: float) -> RecordingRule:
     of = "cluster, node_id, instance, le"
-    return _runtime(name, f"1000 * histogram_quantile({share}, sum by ({of}) (rate({PUTS}[1m])))")
+    return _runtime(name, f"1000 * histogram_quantile({share}, sum by ({of}) {last_minute(PUTS)})")
 
 
 def _disk(end: str, area: str) -> str:
@@ -67,17 +68,17 @@ def _used(area: str) -> str:
 
 
 EXPORTED: Final = (
-    _rule("broker_tps", "sum", BROKER, "rate(rocketmq_messages_in_total[1m])"),
-    _rule("broker_qps", "sum", BROKER, "rate(rocketmq_messages_out_total[1m])"),
+    _rule("broker_tps", "sum", BROKER, last_minute("rocketmq_messages_in_total")),
+    _rule("broker_qps", "sum", BROKER, last_minute("rocketmq_messages_out_total")),
     _rule("broker_commitlog_diff", "max", BROKER, "brokertrio_replication_lag_bytes"),
     _rule("producer_count", "sum", BROKER, "rocketmq_producer_connections"),
-    _rule("producer_tps", "sum", TOPIC, f"rate(rocketmq_messages_in_total{{{PLAIN}}}[1m])"),
-    _rule("producer_message_size", "sum", TOPIC, f"rate(rocketmq_throughput_in_total{{{PLAIN}}}[1m])"),
+    _rule("producer_tps", "sum", TOPIC, last_minute(f"rocketmq_messages_in_total{{{PLAIN}}}")),
+    _rule("producer_message_size", "sum", TOPIC, last_minute(f"rocketmq_throughput_in_total{{{PLAIN}}}")),
     _rule("producer_offset", "max", TOPIC, f"brokertrio_topic_offset{{{PLAIN}}}"),
     _rule("topic_retry_offset", "max", TOPIC, 'brokertrio_topic_offset{topic=~"%RETRY%.+"}'),
     _rule("topic_dlq_offset", "max", (*BROKER, "group"), 'label_replace(brokertrio_topic_offset{topic=~"%DLQ%.+"}, "consumer_group", "$1", "topic", "%DLQ%(.+)")'),
-    _rule("consumer_tps", "sum", GROUP, f"rate(rocketmq_messages_out_total{{{PLAIN}}}[1m])"),
-    _rule("consumer_message_size", "sum", GROUP, f"rate(rocketmq_throughput_out_total{{{PLAIN}}}[1m])"),
+    _rule("consumer_tps", "sum", GROUP, last_minute(f"rocketmq_messages_out_total{{{PLAIN}}}")),
+    _rule("consumer_message_size", "sum", GROUP, last_minute(f"rocketmq_throughput_out_total{{{PLAIN}}}")),
     _rule("consumer_offset", "max", GROUP, "brokertrio_consumer_offset"),
     _rule("group_get_latency_by_storetime", "max", GROUP, "1000 * broker:rocketmq_consumer_lag:seconds"),
     _rule("group_diff", "sum", ("cluster", "topic", "group"), f"group:rocketmq_consumer_lag:messages{{{PLAIN}}}"),

@@ -50,7 +50,7 @@ MADE: Final = {"table", "broker", "brokerIP", "group"}
 """Labels that an expression makes itself, by count_values or label_replace."""
 PER_SECOND: Final = {"rate", "irate", "increase"}
 GROWTH: Final = PER_SECOND | {"changes", "resets"}
-LABELS_ONLY: Final = {"count", "group", "0 *"}
+LABELS_ONLY: Final = {"count", "group", "0 *", "and"}
 """Around a counter of which only the labels are used: `0 * x` draws a line where nothing happens."""
 RATE_INTERVAL: Final = timedelta(seconds=61)
 """What stands for `$__rate_interval` in a parsed expression: a window that nobody writes by hand."""
@@ -120,6 +120,9 @@ def walk(node: Any, around: tuple[str, ...] = ()) -> Iterator[tuple[Any, tuple[s
             yield from walk(node.expr, (*around, str(node.op)))
             if node.param is not None:
                 yield from walk(node.param, around)
+        case promql.BinaryExpr(rhs=promql.VectorSelector()) if str(node.op) == "and":
+            yield from walk(node.lhs, around)
+            yield from walk(node.rhs, (*around, "and"))
         case promql.BinaryExpr():
             yield from walk(node.lhs, around)
             yield from walk(node.rhs, (*around, "0 *") if is_zero(node.lhs) else around)

@@ -36,9 +36,11 @@ def cases_file(groups: Iterable[str], cases: Iterable[str]) -> str:
     return head + "".join(cases)
 
 
-def case(name: str, series: Series, answers: Iterable[ExpectedSamples]) -> str:
+def case(
+    name: str, series: Series, answers: Iterable[ExpectedSamples], interval: str = INTERVAL
+) -> str:
     """One test of such a file."""
-    lines = [f"  - name: {quoted(name)}\n    interval: {INTERVAL}\n    input_series:\n"]
+    lines = [f"  - name: {quoted(name)}\n    interval: {interval}\n    input_series:\n"]
     lines += [
         f"      - {{series: {quoted(one)}, values: {quoted(values)}}}\n" for one, values in series
     ]

@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from grafana.src import limits
+from grafana.src.scrapes import TWO_SCRAPES
 from tests.interop import monitored
 from tests.interop.cache import give_up
 from tests.interop.clusters import Program, ours, take_port
@@ -69,7 +70,7 @@ runpy.run_module("broker_trio", run_name="__main__")
 HANGS: Final = "hangs"  # the file, in a replica's folder
 MOUNT: Final = 'for one; do mount -t tmpfs -o size=$0 tmpfs "$one" || exit; done; echo up; exec cat'
 SHORTER: Final = {
-    "7d": "10m", "6h": "1m", "1h": "1m", "15m": "2m", "10m": "30s", "5m": "16s", "2m": "16s",
+    "7d": "10m", "6h": "1m", "1h": "1m", "15m": "2m", "10m": "30s", "5m": "16s", TWO_SCRAPES: "16s",
     "1m": "12s",
 }  # fmt: skip
 """Windows of rules, in the copy that is tested; a wait (`for`) is two seconds there."""

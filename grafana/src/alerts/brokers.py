@@ -2,9 +2,12 @@
 
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER, BROKER_2, FIRST_ERROR, PAIR, PLAY, AlertRule
+from grafana.src.scrapes import TWO_SCRAPES, last_minute
 
 SEND = 'rocketmq_rpc_latency_milliseconds_count{request_code=~"send_message|send_message_v2|send_batch_message"'
 DOCTOR = "`broker-trio doctor` names what does not answer, and the next command."
+PUTS_REFUSED = last_minute('brokertrio_store_refused_total{reason=~"busy|disk_full"}')
+DISK_REFUSED = last_minute('brokertrio_store_refused_total{reason="disk_full"}')
 BROKERS = (
     AlertRule(
         name="BrokerMasterDown",
@@ -134,13 +137,13 @@ BROKERS = (
         ],
         if_that_fails="Stop the unit: a pair with one steady replica is better than a flapping one.",
         checked_at="5m",
-        fires=[{f"process_start_time_seconds{{{BROKER}}}": "1x2 2x2 3x2 4x2 5x30"}],
+        fires=[{f"process_start_time_seconds{{{BROKER}}}": "1x3 2x3 3x3 4x3 5x30"}],
         silent={f"process_start_time_seconds{{{BROKER}}}": "1x2 2x2 3x30"},
     ),
     AlertRule(
         name="PutsRefused",
         severity="page",
-        expr='sum by (cluster, node_id, instance, reason) (rate(brokertrio_store_refused_total{reason=~"busy|disk_full"}[1m])) > 0',
+        expr=f"sum by (cluster, node_id, instance, reason) {PUTS_REFUSED} > 0",
         wait="1m",
         summary="Broker {{ $labels.instance }} refuses messages: {{ $labels.reason }}",
         description="{{ $value | humanize }} messages a second are not accepted.",
@@ -159,7 +162,7 @@ BROKERS = (
     AlertRule(
         name="DiskRefusing",
         severity="page",
-        expr='increase(brokertrio_store_refused_total{reason="disk_full"}[1m]) > 0',
+        expr=f"{DISK_REFUSED} > 0",
         summary="Broker {{ $labels.instance }} refuses messages because its disk is full",
         description="Reads go on; writes come back by themselves when there is room.",
         dashboard="bt-broker",
@@ -238,8 +241,8 @@ BROKERS = (
     AlertRule(
         name="SendErrorRatio",
         severity="page",
-        expr=f'sum by (cluster, node_id) (rate({SEND},response_code!="success"}}[2m])) / sum by (cluster, node_id) (rate({SEND}}}[2m])) > {limits.SEND_ERROR_RATIO}',
-        wait="2m",
+        expr=f'sum by (cluster, node_id) (rate({SEND},response_code!="success"}}[{TWO_SCRAPES}])) / sum by (cluster, node_id) (rate({SEND}}}[{TWO_SCRAPES}])) > {limits.SEND_ERROR_RATIO}',
+        wait="2m15s",
         summary="Sends to {{ $labels.node_id }} of {{ $labels.cluster }} fail",
         description="{{ $value | humanizePercentage }} of sends are not answered with success.",
         dashboard="bt-broker",
@@ -319,8 +322,8 @@ BROKERS = (
     AlertRule(
         name="EventLoopLag",
         severity="ticket",
-        expr=f"histogram_quantile(0.99, sum by (cluster, node_id, instance, le) (rate(brokertrio_event_loop_lag_seconds_bucket[2m]))) > {limits.LOOP_LAG_P99_S}",
-        wait="2m",
+        expr=f"histogram_quantile(0.99, sum by (cluster, node_id, instance, le) (rate(brokertrio_event_loop_lag_seconds_bucket[{TWO_SCRAPES}]))) > {limits.LOOP_LAG_P99_S}",
+        wait="2m15s",
         summary="The event loop of {{ $labels.instance }} is late",
         description="p99 of timers is {{ $value | humanizeDuration }} late.",
         dashboard="bt-broker",

@@ -2,9 +2,11 @@
 
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER_2, NAMESERVER, PAIR, PLAY, AlertRule
+from grafana.src.scrapes import INTERVAL_MAX_S
 
 HOST = 'cluster="c",host="h",instance="h:9100",job="node"'
 PROMETHEUS = 'instance="m",job="monitors"'
+SCRAPES = 'up{node_type=~"broker|nameserver"}[10m]'
 MONITORING = (
     AlertRule(
         name="HostDown",
@@ -67,6 +69,24 @@ MONITORING = (
         checked_at="3m",
         fires=[{f'up{{{BROKER_2},job="broker-trio"}}': "0x20"}],
         silent={f'up{{{BROKER_2},job="broker-trio"}}': "1x20"},
+    ),
+    AlertRule(
+        name="ScrapeIntervalTooLong",
+        severity="ticket",
+        # A new target has few samples too, but none in the ten minutes before.
+        expr=f"max by (cluster, job) (count_over_time({SCRAPES}) and count_over_time({SCRAPES} offset 10m)) < {600 // INTERVAL_MAX_S}",
+        wait="15m",
+        summary="Job {{ $labels.job }} scrapes {{ $labels.cluster }} less than once a minute",
+        description="{{ $value }} scrapes in ten minutes are too few: alerts on refused and failed sends cannot fire.",
+        meaning="The job's `scrape_interval` is longer than a minute, so the ranges of alerts do not always hold the two samples that a rate needs.",
+        affected="You: producers can be refused without a page.",
+        steps=[
+            "`grep -n -e job_name -e scrape_interval /etc/prometheus/prometheus.yml` on the monitor shows the intervals; a job without its own has the global one.",
+            f"Set it to `1m` or less and reload Prometheus. Where the playbooks wrote the file, set `prometheus_scrape_interval` in the inventory and run `{PLAY}site.yml`.",
+        ],
+        checked_at="28m",
+        fires=[{f'up{{{BROKER_2},job="broker-trio"}}': " ".join(["1 _x7"] * 16)}],
+        silent={f'up{{{BROKER_2},job="broker-trio"}}': " ".join(["1 _x3"] * 32)},
     ),
     AlertRule(
         name="ConfigReloadFailed",

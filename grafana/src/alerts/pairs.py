@@ -4,6 +4,7 @@ from typing import Any
 
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER, BROKER_2, PAIR, PLAY, AlertRule
+from grafana.src.scrapes import last_minute
 
 REPLICA = f'{BROKER},replica="2"'
 ORDERS = "brokertrio_automatic_orders_total"
@@ -21,6 +22,10 @@ def ordered(orders: str, cause: str) -> dict[str, Any]:
     }
 
 
+LAST_ACK = "brokertrio_replication_last_ack_timestamp_seconds"
+NO_SLAVE = last_minute('brokertrio_replication_sends_refused_total{reason="no_slave"}')
+TIMEOUTS = last_minute('brokertrio_receipts_total{durability=~"slave_timeout|slave_not_available"}')
+PEERS_REFUSED = last_minute("brokertrio_replication_refused_total")
 PAIRS = (
     AlertRule(
         name="BrokerSlaveDown",
@@ -44,7 +49,7 @@ PAIRS = (
     AlertRule(
         name="SendsRefusedNoSlave",
         severity="page",
-        expr='sum by (cluster, node_id) (rate(brokertrio_replication_sends_refused_total{reason="no_slave"}[1m])) > 0',
+        expr=f"sum by (cluster, node_id) {NO_SLAVE} > 0",
         wait="1m",
         summary="Pair {{ $labels.node_id }} of {{ $labels.cluster }} refuses sends: no slave in sync",
         description="{{ $value | humanize }} sends a second are refused before they are stored.",
@@ -66,7 +71,7 @@ PAIRS = (
     AlertRule(
         name="SyncReplicationTimeouts",
         severity="page",
-        expr='sum by (cluster, node_id) (rate(brokertrio_receipts_total{durability=~"slave_timeout|slave_not_available"}[1m])) > 0',
+        expr=f"sum by (cluster, node_id) {TIMEOUTS} > 0",
         wait="1m",
         summary="Sends to {{ $labels.node_id }} of {{ $labels.cluster }} wait in vain for the slave",
         description="{{ $value | humanize }} sends a second are answered FLUSH_SLAVE_TIMEOUT or SLAVE_NOT_AVAILABLE.",
@@ -104,7 +109,8 @@ PAIRS = (
     AlertRule(
         name="ReplicationStalled",
         severity="page",
-        expr=f"brokertrio_replication_lag_bytes > 0 and on (cluster, instance, replica) time() - brokertrio_replication_last_ack_timestamp_seconds > {limits.ACK_AGE_S}",
+        # The age at the scrape: by `time()` a healthy slave's would grow until the next one.
+        expr=f"brokertrio_replication_lag_bytes > 0 and on (cluster, instance, replica) timestamp({LAST_ACK}) - {LAST_ACK} > {limits.ACK_AGE_S}",
         wait="30s",
         summary="Replica {{ $labels.replica }} of {{ $labels.node_id }} is attached and does not move",
         description="It lacks {{ $value | humanize1024 }}B, and for 30 s its acks have not moved.",
@@ -132,7 +138,7 @@ PAIRS = (
     AlertRule(
         name="ReplicationPeerRefused",
         severity="ticket",
-        expr="sum by (cluster, node_id, instance, reason) (increase(brokertrio_replication_refused_total[1m])) > 0",
+        expr=f"60 * sum by (cluster, node_id, instance, reason) {PEERS_REFUSED} > 0",
         wait="2m",
         summary="Replicas of {{ $labels.node_id }} refuse each other: {{ $labels.reason }}",
         description="{{ $labels.instance }} refused, or was refused, {{ $value | humanize }} times in a minute.",

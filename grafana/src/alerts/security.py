@@ -2,6 +2,7 @@
 
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER, NAMESERVER, PLAY, AlertRule
+from grafana.src.scrapes import TWO_SCRAPES
 
 DAY_S = 86_400
 EXPIRY = "brokertrio_tls_certificate_expiry_timestamp_seconds"
@@ -97,7 +98,7 @@ SECURITY = (
     AlertRule(
         name="AuthFailures",
         severity="ticket",
-        expr=f'sum by (cluster) (rate(brokertrio_auth_requests_total{{result="refused"}}[2m])) > {limits.REFUSED_PER_S}',
+        expr=f'sum by (cluster) (rate(brokertrio_auth_requests_total{{result="refused"}}[{TWO_SCRAPES}])) > {limits.REFUSED_PER_S}',
         wait="10m",
         summary="{{ $labels.cluster }} refuses {{ $value | humanize }} requests a second for their accounts",
         description="Clients come without an account, with a wrong secret, or without the right.",

@@ -1,0 +1,122 @@
+"""Checks that rules work when Prometheus scrapes only once a minute, which is its default."""
+
+import re
+import subprocess
+from collections.abc import Iterator
+from datetime import timedelta
+from pathlib import Path
+from typing import Any
+
+import promql_parser as promql
+import pytest
+
+from grafana.src.__main__ import ROOT
+from grafana.src.alerts import ALERTS, BY_GROUP
+from grafana.src.alerts.alert import BROKER, AlertRule, RuleCase
+from grafana.src.exporter import EXPORTED
+from grafana.src.lint import walk
+from grafana.src.promtool import INTERVAL, ExpectedSamples, case, cases_file
+from grafana.src.recording import RECORDING
+from grafana.src.scrapes import INTERVAL_MAX_S, last_minute
+from tests.interop.monitored import binary
+
+A_MINUTE = f"{INTERVAL_MAX_S}s1ms"
+"""No sample lies on the edge of a range then, so Prometheus 2 computes what Prometheus 3 does."""
+RANGE_MIN = timedelta(seconds=2 * INTERVAL_MAX_S + 10)  # a scrape may take 10 s by default
+LAST_MINUTE = re.escape(last_minute("X")).replace("X", r"(\S+)", 1).replace("X", r"\1")
+
+
+def short_ranges(expr: str) -> list[str]:
+    """Ranges that may hold fewer than two samples, and have nothing to fall back on."""
+    tree = promql.parse(re.sub(LAST_MINUTE, lambda found: found[0].replace("[1m]", "[1h]"), expr))
+    ranges = (promql.MatrixSelector, promql.SubqueryExpr)
+    return [str(one) for one, _ in walk(tree) if isinstance(one, ranges) and one.range < RANGE_MIN]
+
+
+@pytest.mark.parametrize("rule", [*ALERTS, *RECORDING, *EXPORTED], ids=lambda rule: rule.name)
+def test_every_range_holds_two_samples(rule: Any) -> None:
+    assert short_ranges(rule.expr) == []
+
+
+@pytest.mark.parametrize(
+    "expr", ["rate(x[1m])", "rate(x[2m])", f"{last_minute('x')} / rate(y[1m])"]
+)
+def test_a_short_range_is_found(expr: str) -> None:
+    assert len(short_ranges(expr)) == 1
+
+
+def expanded(values: str) -> Iterator[str]:
+    """Each value of a series in promtool's notation."""
+    for word in values.split():
+        start, repeats, times = word.partition("x")
+        if not repeats:
+            yield word
+        elif start == "_":
+            yield from ["_"] * int(times)
+        else:
+            first, *step = map(float, re.findall(r"[+-]?[\d.]+(?:e[+-]?\d+)?", start))
+            yield from (f"{first + number * sum(step):f}" for number in range(int(times) + 1))
+
+
+def each_minute(series: RuleCase) -> Iterator[tuple[str, str]]:
+    """Every fourth value, as cases have one for every 15 s. A series that ends still does."""
+    for name, values in series.items():
+        end = ["stale"] if values.endswith("stale") else []
+        yield name, " ".join([*list(expanded(values))[::4], *end])
+
+
+def ever_fired(alert: AlertRule, until: str, *, expected: bool) -> list[ExpectedSamples]:
+    fired = f'last_over_time(ALERTS{{alertname="{alert.name}",alertstate="firing"}}[1d])'
+    return [ExpectedSamples(f"group({fired})", until, {"{}": 1} if expected else {})]
+
+
+def slow_cases(alert: AlertRule) -> Iterator[str]:
+    """Each cause fires at most two scrapes later than in the alert's own case."""
+    times = alert.checked_at
+    times = [times] * len(alert.fires) if isinstance(times, str) else times[:-1]
+    for series, at in zip(alert.fires, times, strict=True):
+        seconds = promql.parse(f"x[{at}]").range.total_seconds() + 2 * INTERVAL_MAX_S
+        answers = ever_fired(alert, f"{seconds:.0f}s", expected=True)
+        yield case(alert.name, each_minute(series), answers, A_MINUTE)
+
+
+def assert_passes(folder: Path, group: str, cases: list[str]) -> None:
+    text = cases_file(["recording", group], cases).replace("../rules", f"{ROOT}/grafana/rules")
+    (folder / "cases.yml").write_text(text)
+    command = [binary("promtool"), "test", "rules", str(folder / "cases.yml")]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("group", BY_GROUP)
+def test_every_alert_fires_with_one_scrape_a_minute(group: str, tmp_path: Path) -> None:
+    assert_passes(tmp_path, group, [one for alert in BY_GROUP[group] for one in slow_cases(alert)])
+
+
+def alert_named(name: str) -> AlertRule:
+    return next(alert for alert in ALERTS if alert.name == name)
+
+
+@pytest.mark.parametrize("interval", [INTERVAL, A_MINUTE])
+@pytest.mark.parametrize("values", ["0x4 1x20", "0x4 1 stale"], ids=["goes on", "stops"])
+def test_one_refused_send_pages_nobody(interval: str, values: str, tmp_path: Path) -> None:
+    """A rolling restart refuses a few, and the broker that counted them may stop right after."""
+    series = [(f'brokertrio_replication_sends_refused_total{{{BROKER},reason="no_slave"}}', values)]
+    answers = ever_fired(alert_named("SendsRefusedNoSlave"), "12m", expected=False)
+    assert_passes(tmp_path, "pairs", [case("one refusal", series, answers, interval)])
+
+
+def test_a_healthy_slave_is_not_stalled_between_two_scrapes(tmp_path: Path) -> None:
+    alert = alert_named("ReplicationStalled")
+    answers = ever_fired(alert, "5m", expected=False)
+    healthy = case("acks move", each_minute(alert.silent), answers, A_MINUTE)
+    assert_passes(tmp_path, "pairs", [healthy])
+
+
+def test_a_page_ends_a_minute_after_the_last_refusal(tmp_path: Path) -> None:
+    """Drills wait until no alert fires."""
+    series = [(f'brokertrio_store_refused_total{{{BROKER},reason="busy"}}', "0+5x12 60x20")]
+    firing = 'count(ALERTS{alertname="PutsRefused",alertstate="firing"})'
+    answers = [ExpectedSamples(firing, "3m", {"{}": 1}), ExpectedSamples(firing, "4m", {})]
+    assert_passes(tmp_path, "brokers", [case("refusals until 3m", series, answers)])
