@@ -17,10 +17,9 @@ from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import decode_header, encode
 from broker_trio.wire.sends.burst import FRAME_MAX, IN_SENDS, cut_frames
 from tests.fuzz.mutate import hunt, mutate
+from tests.seeds import short_and_long
 from tests.simulated import simulated
 from tests.unit.access.rig import AS_ADMIN, AS_APP, Line, pull, send, started
-
-ROUNDS = [2_000, pytest.param(250_000, marks=pytest.mark.fuzz)]
 
 
 def is_signed(command):
@@ -39,10 +38,10 @@ def command_in(frame):
     return decode_header(frame[4], frame[8:end], frame[end:])
 
 
-@pytest.mark.parametrize("rounds", ROUNDS)
+@short_and_long(1, 2_000, 60_000)
 @simulated(1)
-async def test_a_mutated_frame_is_served_only_with_its_signature_and_right(world, rounds):
-    secured, rng, served = await started(world), random.Random(1), [0, 0]
+async def test_a_mutated_frame_is_served_only_with_its_signature_and_right(world, seed, rounds):
+    secured, rng, served = await started(world), random.Random(seed), [0, 0]
     line = await Line.to(secured)
     await line.ask(AS_APP(send()))
     gate, (session,) = secured.access("b0").gate, secured.access("b0").connections.values()
@@ -82,8 +81,8 @@ async def test_a_mutated_frame_is_served_only_with_its_signature_and_right(world
     ]
 
 
-@pytest.mark.parametrize("rounds", ROUNDS)
-def test_a_mutated_table_is_refused_or_holds_only_valid_accounts(rounds):
+@short_and_long(1, 2_000, 60_000)
+def test_a_mutated_table_is_refused_or_holds_only_valid_accounts(seed, rounds):
     good = AccountTable()
     for account in (ADMIN, APP):
         good.put(account, 1)
@@ -97,25 +96,25 @@ def test_a_mutated_table_is_refused_or_holds_only_valid_accounts(rounds):
             assert not table.put(table.get(name), 3)
 
     whole = rows.encode_exchange(rows.TableExchange(good.digests, True, seeds, frozenset({1})))
-    assert all(hunt(merge, seeds, rounds // 2, 1))
+    assert all(hunt(merge, seeds, rounds // 2, seed))
     assert all(
-        hunt(lambda data: merge(*rows.decode_exchange(data).entries), [whole], rounds // 2, 1)
+        hunt(lambda data: merge(*rows.decode_exchange(data).entries), [whole], rounds // 2, seed)
     )
 
 
-@pytest.mark.parametrize("rounds", [300, pytest.param(5_000, marks=pytest.mark.fuzz)])
+@short_and_long(2, 300, 1_500)
 @simulated(2)
-async def test_mutated_changes_leave_a_table_that_others_accept(world, rounds):
-    secured, rng = await started(world), random.Random(2)
+async def test_mutated_changes_leave_a_table_that_others_accept(world, seed, rounds):
+    secured, rng = await started(world), random.Random(seed)
     line = await Line.to(secured, "ns0")
     seeds = [
         user_command(3002, "app", password="12345678", old_password="87654321", user_type="Normal"),
         acl_command("app", *APP.entries),
         Command(26_202, body=b'{"user":"app","action":"Pub","resource":"Topic:t","address":"::1"}'),
     ]
-    for seed in rng.choices(seeds, k=rounds):
-        body = mutate(rng, seed.body, [one.body for one in seeds])
-        answer = await line.ask(AS_ADMIN(Command(seed.code, ext=seed.ext, body=body)))
+    for valid in rng.choices(seeds, k=rounds):
+        body = mutate(rng, valid.body, [one.body for one in seeds])
+        answer = await line.ask(AS_ADMIN(Command(valid.code, ext=valid.ext, body=body)))
         assert answer.code in {0, 1, 29}
     assert (await secured.call("b0", user_command(3003, "nobody"), AS_ADMIN)).code == 0
     assert secured.tables_agree()

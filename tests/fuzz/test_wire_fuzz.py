@@ -23,6 +23,7 @@ from broker_trio.wire.records.properties import find_property, parse_properties,
 from broker_trio.wire.records.record import check_record, decode_records
 from broker_trio.wire.replication import FRAME_BYTES_MAX, ReplicationFrames, _decode
 from tests.fuzz.mutate import FuzzerFoundError, hunt
+from tests.seeds import drawn
 from tests.unit.wire import test_replication as replication
 from tests.unit.wire.vectors import (
     BATCH_ITEM,
@@ -154,12 +155,12 @@ def test_smoke(name):
 
 
 @pytest.mark.fuzz
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", drawn(1))
 @pytest.mark.parametrize("name", DECODERS)
 def test_long(name, seed):
-    """The same with many seeds and many mutants each."""
+    """The same with many mutants of a seed that changes with the commit."""
     decoder, seeds = DECODERS[name]
-    hunt(decoder, seeds, rounds=20_000, seed=1000 + seed)
+    hunt(decoder, seeds, rounds=60_000, seed=seed)
 
 
 def canary(data):

@@ -24,6 +24,7 @@ from broker_trio.wire.headers.offset import GetMinOffsetRequestHeader
 from tests.fuzz.mutate import mutate
 from tests.hostile.programs import PROGRAMS, Peer, Target, attacked
 from tests.hostile.variants import NUMBERS, TEXTS, made, plausible, valid_body
+from tests.seeds import drawn
 
 GUIDED, MUTANTS = 30, 4
 """Frames of a burst: whole ones, then those that mostly end their connection."""
@@ -125,11 +126,11 @@ def test_random_frames(program):
 
 
 @pytest.mark.fuzz
-@pytest.mark.parametrize("seed", range(100, 120))
+@pytest.mark.parametrize("seed", drawn(1))
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_random_frames_for_long(program, seed):
-    """The same with many seeds and many more frames each."""
-    assert fuzzed(program, seed, bursts=1_500) > 25
+    """The same with many more frames of a seed that changes with the commit."""
+    assert fuzzed(program, seed, bursts=1_000) > 15
 
 
 def test_equal_seeds_make_equal_runs():

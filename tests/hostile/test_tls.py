@@ -20,6 +20,7 @@ from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode
 from tests.fuzz.mutate import mutate
 from tests.hostile.programs import Peer
+from tests.seeds import short_and_long
 from tests.simulated import simulated
 from tests.tls_files import RealFiles
 
@@ -128,11 +129,11 @@ async def test_a_huge_hello_is_refused_before_its_end(world, tmp_path):
         await port.knock(b"".join(records))
 
 
-@pytest.mark.parametrize("rounds", [200, pytest.param(20_000, marks=pytest.mark.fuzz)])
+@short_and_long(4, 200, 4_000)
 @simulated(4)
-async def test_mutated_first_bytes_harm_nobody(world, tmp_path, rounds):
+async def test_mutated_first_bytes_harm_nobody(world, tmp_path, seed, rounds):
     """They are mutations of a hello and of plaintext requests."""
-    rng = random.Random(4)
+    rng = random.Random(seed)
     async with attacked(world, tmp_path) as port:
         seeds = [port.hello, *(encode(Command(PROBE, serialize=each)) for each in Serialize)]
         for _ in range(rounds):

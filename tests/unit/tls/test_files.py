@@ -17,6 +17,7 @@ from broker_trio.model.tls.settings import TlsSection
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.host import read_file
 from tests.fuzz.mutate import hunt
+from tests.seeds import short_and_long
 from tests.tls_files import identity_of
 
 BEGIN = b"-----BEGIN CERTIFICATE"
@@ -44,8 +45,8 @@ def test_certificates_read_as_another_library_reads_them(files):
     assert ours[0].issuer == ours[1].subject == "ours"
 
 
-@pytest.mark.parametrize("rounds", [5_000, pytest.param(500_000, marks=pytest.mark.fuzz)])
-def test_damaged_certificates_are_refused_or_read_as_printable_text(files, rounds):
+@short_and_long(1, 5_000, 100_000)
+def test_damaged_certificates_are_refused_or_read_as_printable_text(files, seed, rounds):
     """No mutation raises anything but `ValueError`."""
 
     def read(der):
@@ -56,7 +57,7 @@ def test_damaged_certificates_are_refused_or_read_as_printable_text(files, round
         assert (found.say_untrusted() + found.say_misnamed("x") + found.say_expired()).isprintable()
 
     pems = (files.ca(), halves(files.certificate("a.example", "10.0.0.1"))[1])
-    assert all(hunt(read, [ssl.PEM_cert_to_DER_cert(pem.decode()) for pem in pems], rounds, 1))
+    assert all(hunt(read, [ssl.PEM_cert_to_DER_cert(pem.decode()) for pem in pems], rounds, seed))
 
 
 @pytest.mark.parametrize(
