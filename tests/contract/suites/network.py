@@ -40,13 +40,23 @@ async def connected_pair(network: Network, address: str) -> Pair:
 async def clogged_pair(network: Network, address: str) -> Pair:
     """The same, with so much sent both ways that one more send would wait."""
     pair = await connected_pair(network, address)
-    for end in pair:
-        while True:
-            with trio.move_on_after(0.02) as scope:
-                await end.send_all(CHUNK)
-            if scope.cancelled_caught:
-                break
+    # On a busy machine a send may time out before the buffers are full, and the kernel may make
+    # room after a while. So go on until neither end takes any more.
+    has_room = True
+    while has_room:
+        has_room = await fill(pair[0]) | await fill(pair[1])
     return pair
+
+
+async def fill(end: trio.abc.Stream) -> bool:
+    """Send until one send waits; whether any was completed."""
+    has_sent = False
+    while True:
+        with trio.move_on_after(0.02) as scope:
+            await end.send_all(CHUNK)
+        if scope.cancelled_caught:
+            return has_sent
+        has_sent = True
 
 
 def peer_address(stream: trio.abc.Stream) -> str:
