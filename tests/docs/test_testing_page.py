@@ -31,6 +31,7 @@ def test_every_block_names_its_file():
     assert sum(map(len, SECTIONS.values())) == len(re.findall(r"```(?:python|toml)\n", PAGE))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("section", [name for name, blocks in SECTIONS.items() if blocks])
 def test_the_tests_of_a_section_pass(pytester, section):
     """As a reader would paste them: its blocks are files in one folder, with the first settings."""

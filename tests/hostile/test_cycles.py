@@ -109,6 +109,7 @@ async def visit(real, name, leave):
     await trio.sleep(0.05)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "leave",
     [closes, resets, resets_unread_answers, breaks_the_protocol, sends_a_bad_header, is_cut_off],
@@ -121,6 +122,7 @@ async def test_a_client_leaves_no_cycle(tmp_path, leave):
             await visit(real, "second", leave)
 
 
+@pytest.mark.slow
 @simulated(1)
 async def test_a_tls_peer_leaves_no_cycle(world, tmp_path):
     """It leaves, stalls or sends nonsense, in the handshake or after it."""

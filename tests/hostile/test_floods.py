@@ -324,6 +324,7 @@ BOMBS = {
 }
 
 
+@pytest.mark.slow
 @simulated(1)
 async def test_bodies_that_are_short_for_what_they_say(world):
     """Counted before anything is built of them: answered 1, in a few times their own memory."""

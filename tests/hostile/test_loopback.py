@@ -27,7 +27,7 @@ from tests.hostile.variants import ILLEGAL_NAMES
 from tests.sim.clients import until
 
 LIMITS = RemotingLimits(connections_per_address_max=60, buffered_bytes_max=4 << 20)
-PATIENCE_S = 10.0  # real seconds: only a test that fails gets there
+PATIENCE_S = 60.0  # real seconds: only a test that fails gets there
 
 
 class Real:

@@ -129,6 +129,7 @@ async def test_plaintext_follows_the_mode(tmp_path, mode, is_refused):
         assert is_refused == (answer.remark == TLS_ONLY)
 
 
+@pytest.mark.slow
 async def test_they_leave_no_cycle(tmp_path):
     """Those that have not read their answer reset the connection."""
     async with serving(tmp_path) as port:

@@ -104,6 +104,7 @@ def test_routes_survive_every_variant(program):
     stormed(program, seed=2, share=1.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("program", PROGRAMS)
 @simulated(3)
 async def test_a_storm_leaves_no_memory_behind(world: World, program):

@@ -32,6 +32,7 @@ def believes_the_header(patch):
     patch.setattr(query, "named_record", named_record)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("bug", "scenario", "seed", "found"),
     [

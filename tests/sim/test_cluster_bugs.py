@@ -197,6 +197,7 @@ def takes_everything(app: BrokerApp) -> None:
     log._config = msgspec.structs.replace(config, unflushed_bytes_max=1 << 30)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "plant", "invariants"),
     [

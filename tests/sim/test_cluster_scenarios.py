@@ -65,7 +65,12 @@ def test_every_scenario_is_run() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "seed"), [(name, seed) for name, count in SEEDS.items() for seed in range(count)]
+    ("name", "seed"),
+    [
+        pytest.param(name, seed, marks=[pytest.mark.slow] if seed else [])
+        for name, count in SEEDS.items()
+        for seed in range(count)
+    ],
 )
 def test_promises_hold(name: str, seed: int) -> None:
     """Every promise of the checkers holds, and the run did something."""

@@ -52,6 +52,7 @@ def leaves_an_order_lying(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Autopilot, "__init__", forgetful)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("bug", "scenario", "seed", "found"),
     [

@@ -32,6 +32,7 @@ def passes_open_transactions(patch):
     patch.setattr(OpenTransactions, "open_from", lambda _self: None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("bug", "scenario", "found"),
     [
