@@ -1,13 +1,16 @@
-"""Runs CI's steps, the most telling first, and fits what is optional to the time that is left.
+"""Runs the required steps of CI, and the groups of slow tests whose turn it is.
 
-    measure ──▶ time for all ──▶ must steps ──▶ optional steps, each with its share of the rest
-    2 loops     33 to 70 min     run whole      tests that would begin too late are left out
-                             └──▶ the simulator, beside them, on what they leave of the cores
+    measure the machine ──▶ required steps ──▶ groups, as many as fit ──▶ .ci/passed.json
+                            always, whole      rotation.py, schedule.py
 
-Machines differ by a factor of four from day to day. Times below are those of a good one: two idle
-cores, on which ten million additions in Python take 0.8 s.
+Machines differ by a factor of three. Times here and in tests/groups.py are those of a good one: two
+idle cores, on which ten million additions in Python take 0.8 s.
 """
 
+import argparse
+import math
+import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -17,78 +20,33 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from rotation import Record, in_turn
+from schedule import Step, planned, startable
+
+from broker_trio.ops.lab import needs
+from tests.groups import BY_NAME, FAST, GROUPS, Group
+
 ROOT: Final = Path(__file__).parents[1]
 ADDITIONS: Final = "x = 0\nfor _ in range(10_000_000): x += 1"
 GOOD_S: Final = 0.9
 """What two of these loops take side by side on a good machine, their start included."""
-LEAST_S, MOST_S, SLOWER_S = 33 * 60, 70 * 60, 20 * 60
+LEAST_S, MOST_S, SLOWER_S = 35 * 60, 75 * 60, 20 * 60
 """All of it on a good machine, on the slowest, and what a machine of half the speed gets on top."""
+RESERVE: Final = 0.1
+"""The part of that time that is not planned, for steps that take longer than expected."""
 STOP_S: Final = 85 * 60
-"""When whatever still runs is interrupted, so that it says where it hangs."""
-SIM_SHARE: Final = 0.5
-"""The simulator runs in this first part of the time, whose steps leave a core idle."""
-COMMAND: Final = ("uv", "run", "--no-sync", "broker-trio")
-INTEROP: Final = "interop and not oracle and not slow"
-
-
-@dataclass(frozen=True)
-class Step:
-    """One line of the table. `seconds`: the whole step; `longest`: its longest test."""
-
-    name: str
-    command: Sequence[str]
-    seconds: int
-    longest: int = 0
-    is_must: bool = False
-
-
-def pytest(*words: str) -> list[str]:
-    """Tests of the environment that is there: nothing is installed between the steps."""
-    return ["uv", "run", "--no-sync", "pytest", "-q", *words]
-
-
-def readme_command() -> str:
-    """The README's second command, word for word."""
-    lines = (ROOT / "README.md").read_text().splitlines()
-    (command,) = [line for line in lines if line == "pip install uv && uv run pytest"]
-    return command
-
-
-def revision() -> str:
-    """The product's tree: each change of it meets seeds that none before it met."""
-    return subprocess.check_output(["git", "rev-parse", "HEAD:broker_trio"], text=True).strip()
-
-
-SLOW_TESTS: Final = (
-    "tests/docs", "tests/unit/cli", "tests/unit/metrics", "tests/unit/dashboards",
-    "tests/unit/client", "tests/unit/ops", "tests/unit/pair/test_learner.py",
-    "tests/unit/broker/test_burst_durable.py", "tests/sim/test_pair_volleys.py",
-    "tests/unit/tls", "tests/sim/test_tls_programs.py", "tests/sim/test_access_bugs.py",
-    "tests/sim/test_feature_bugs.py", "tests/sim/test_timer_bugs.py",
-    "tests/sim/test_takeover_bugs.py",
-)  # fmt: skip
-PLAYBOOKS_LINT: Final = "tests/unit/ops/test_playbooks_lint.py"
-FLEET_TESTS: Final = ("test_deploy.py", "test_drills.py", "test_change.py")
-JAVA_TESTS: Final = ("test_send.py", "test_push.py", "test_durability.py")
-
-STEPS: Final = (
-    Step("check", [".ci/check", "--no-tests"], 90, is_must=True),
-    Step("tests", ["bash", "-c", readme_command()], 400, is_must=True),
-    Step("java", pytest("-m", INTEROP, *(f"tests/interop/{name}" for name in JAVA_TESTS)), 100,
-         is_must=True),
-    Step("install", pytest("-m", "slow", "tests/install", "tests/native"), 90, is_must=True),
-    Step("playbooks", pytest("-m", "slow", PLAYBOOKS_LINT), 70),
-    Step("interop", pytest("-m", INTEROP, "tests/interop",
-                           *(f"--ignore=tests/interop/{name}" for name in JAVA_TESTS)), 600,
-         longest=40),
-    Step("fleet", pytest("-m", "fleet and not slow", "-p", "no:randomly",
-                         "-k", "deploy or change or kill_master or disk_full",
-                         *(f"tests/fleet/{name}" for name in FLEET_TESTS)), 500, longest=120),
-    Step("slow", pytest("-m", "slow", *SLOW_TESTS, f"--ignore={PLAYBOOKS_LINT}"), 160, longest=40),
-    Step("dashboards", pytest("-m", "slow", "tests/interop/test_dashboards.py"), 60, longest=60),
-    Step("cuts", pytest("-m", "slow", "tests/interop/test_pair_cut.py"), 60, longest=30),
-    Step("bench", pytest("-m", "bench", "tests/bench/test_tables.py"), 60, longest=60),
-)  # fmt: skip
+"""When a required step that still runs is interrupted, so that it says where it hangs."""
+CLEAN_UP_S: Final = 45
+"""What an interrupted step has to stop its clusters."""
+RUN: Final = ("uv", "run", "--no-sync")
+README_COMMAND: Final = "pip install uv && uv run pytest"
+PYTHONS: Final = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text())
+TURNS: Final = {
+    **{f"{FAST}-{version}": (version, "1") for version in PYTHONS},
+    f"{FAST}-without-native": (PYTHONS[0], "0"),
+}
+"""The Python and the value of BROKER_TRIO_NATIVE with which the fast tests take turns."""
+PASSED, FAILED, LATE = "passed", "FAILED", "stopped at the time limit"
 
 
 def slowness() -> float:
@@ -100,81 +58,188 @@ def slowness() -> float:
     return max(1.0, (time.monotonic() - began) / GOOD_S)
 
 
-def fitted(step: Step, within_s: float, last_start: float) -> Sequence[str]:
-    """The command of an optional step whose tests begin within so many seconds. There is none
-    after `last_start`, or where this machine lacks what the step needs (it has said so)."""
-    if time.time() > last_start:
-        return []
-    if step.name == "fleet" and subprocess.run([*COMMAND, "lab", "needs"], check=False).returncode:
-        return []
-    latest = min(time.time() + within_s, last_start)
-    return [*step.command, "-p", "until", f"--until={latest:.0f}"]
+def product_seed() -> str:
+    """Each change of the product meets seeds that none before it met, and a rerun the same."""
+    tree = subprocess.check_output(["git", "rev-parse", "HEAD:broker_trio"], cwd=ROOT, text=True)
+    return str(int(tree[:7], 16))
 
 
-def limited(command: Sequence[str], stop_at: float) -> list[str]:
-    """The same command, interrupted at that time."""
-    return ["timeout", "-s", "INT", "-k", "60", f"{max(stop_at - time.time(), 1):.0f}", *command]
+def python(version: str, folder: Path) -> str:
+    """The latest patch release of a Python from conda-forge; without a version, of the newest."""
+    prefix = folder / f"python{version}"
+    if not prefix.exists():
+        wanted = f"python={version}" if version else "python"
+        create = ["micromamba", "create", "-qy", "-p", str(prefix), "-c", "conda-forge", wanted]
+        subprocess.run(create, check=True, stdout=subprocess.DEVNULL)
+    return str(prefix / "bin/python")
 
 
-def run(step: Step, command: Sequence[str], stop_at: float) -> tuple[bool, list[str]]:
-    """Whether it passed, and its lines that tell what it left out; prints its output and time."""
-    print(f"\n==> {step.name}", flush=True)
-    began = time.monotonic()
-    command = limited(command, stop_at)
-    lacks = []
-    with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as running:
-        assert running.stdout is not None
-        for line in running.stdout:
-            print(line, end="", flush=True)
-            if line.startswith("left out"):
-                lacks.append(f"{step.name}: {line.strip()}")
-    ended = "FAILED" if running.returncode else "ok"
-    print(f"<== {step.name}: {ended}, {time.monotonic() - began:.0f}s", flush=True)
-    return not running.returncode, lacks
+def turn_environment(turn: str, folder: Path) -> dict[str, str]:
+    """With it uv makes a virtual environment for this turn, and leaves the checkout's alone."""
+    version, native = TURNS[turn]
+    return {
+        "UV_PYTHON": python(version, folder),
+        "UV_PROJECT_ENVIRONMENT": str(folder / turn),
+        "BROKER_TRIO_NATIVE": native,
+    }
 
 
-def run_steps(began: float, total_s: float, slower: float) -> tuple[list[str], list[str]]:
-    """Run the table; returns the names of the steps that failed, and what was left out."""
-    failed: list[str] = []
-    missing: list[str] = []
-    rest = [step for step in STEPS if not step.is_must]
-    for step in STEPS:
-        command = step.command
-        if not step.is_must:
-            within_s = (began + total_s - time.time()) * step.seconds / sum(s.seconds for s in rest)
-            rest.remove(step)
-            command = fitted(step, within_s, began + total_s - step.longest * slower)
-        if not command:
-            missing.append(f"{step.name}: left out whole")
-            continue
-        passed, lacks = run(step, command, began + STOP_S)
-        missing += lacks
-        if not passed:
-            failed.append(step.name)
-    return failed, missing
+def fast_step(turn: str, environment: dict[str, str]) -> Step:
+    """The README's command."""
+    return Step(turn, ["bash", "-c", README_COMMAND], 200, 2.0, environment)
 
 
-def main(began: float) -> int:
-    """Run the table and the simulator; `began`: when CI did, in seconds since 1970."""
-    slower = slowness()
-    total_s = min(MOST_S, LEAST_S + SLOWER_S * (slower - 1))
-    print(f"this machine takes {slower:.1f} times as long as a good one: {total_s / 60:.0f} min")
-    words = ["nice", "-n", "19", *COMMAND, "sim", "all", "--seeds", "50", "--floor"]
-    words += ["--fresh", revision(), "--minutes", f"{SIM_SHARE * total_s / 60:.1f}"]
-    with tempfile.TemporaryFile("w+") as out:
-        with subprocess.Popen(limited(words, began + STOP_S), stdout=out, stderr=out) as sim:
-            failed, missing = run_steps(began, total_s, slower)
-        out.seek(0)
-        said = out.read()
-    print(f"\n==> sim\n{said}<== sim: {'FAILED' if sim.returncode else 'ok'}")
-    failed += ["sim"] if sim.returncode else []
-    missing += [f"sim: {line}" for line in said.splitlines() if line.startswith("left out")]
-    print(f"\nall of it: {time.time() - began:.0f}s")
-    print(*(missing or ["nothing was left out"]), sep="\n")
-    print("failed:", *(failed or ["nothing"]))
-    print(f"{len(STEPS) + 1 - len(failed)} passed, {len(failed)} failed")
-    return 1 if failed else 0
+def group_step(group: Group, environment: dict[str, str]) -> Step:
+    """In the environment that is there: nothing is installed between the steps."""
+    command = [*RUN, "pytest", "-q", "--group", group.name, "--durations=3"]
+    return Step(group.name, command, group.seconds, group.cores, environment, group.is_required)
+
+
+def other_steps(seed: str) -> list[Step]:
+    """The static checks, and the simulator from this seed on."""
+    sim = [*RUN, "broker-trio", "sim", "all", "--seed", seed, "--seeds", "50", "--minutes", "2"]
+    return [
+        Step("check", [".ci/check", "--no-tests"], 90, 1.0),
+        Step("sim", sim, 130, 2.0),
+    ]
+
+
+@dataclass
+class Running:
+    """A step's process, whose output is printed in one piece when it has ended."""
+
+    step: Step
+    process: "subprocess.Popen[bytes]"
+    log: Path
+    began: float
+    stop_at: float
+
+    @classmethod
+    def start(cls, step: Step, folder: Path, stop_at: float) -> "Running":
+        """It is interrupted at `stop_at`."""
+        print(f"==> {step.name}", flush=True)
+        limit = f"{max(stop_at - time.time(), 1):.0f}"
+        command = ["timeout", "-s", "INT", "-k", str(CLEAN_UP_S), limit, *step.command]
+        log = folder / f"{step.name}.log"
+        with log.open("wb") as out:
+            # Linux shares CPU time by session, and each host of a lab gets as much as one.
+            process = subprocess.Popen(
+                command, cwd=ROOT, env={**os.environ, **step.environment}, start_new_session=True,
+                stdin=subprocess.DEVNULL, stdout=out, stderr=out,
+            )  # fmt: skip
+        return cls(step, process, log, time.time(), stop_at)
+
+    def result(self, slower: float) -> str:
+        """Print its output. Only a step that began too late and has not failed yet is excused."""
+        output, took = self.log.read_text(errors="replace"), time.time() - self.began
+        is_late = (
+            not self.step.is_required
+            and time.time() >= self.stop_at - 1
+            and took < 2 * self.step.seconds_at(slower)
+            and not re.search(r"^(FAILED|ERROR) ", output, re.MULTILINE)
+        )
+        result = PASSED if not self.process.returncode else LATE if is_late else FAILED
+        print(f"\n--- {self.step.name}\n{output}<== {self.step.name}: {result}, {took:.0f}s")
+        return result
+
+
+def run(
+    steps: Sequence[Step], record: Record, folder: Path, slower: float, limits: tuple[float, float]
+) -> dict[str, str]:
+    """The result of each step that began. `limits`: when groups, and required steps, must end."""
+    waiting, running, results = list(steps), list[Running](), dict[str, str]()
+    try:
+        while waiting or running:
+            for step in startable(waiting, [each.step for each in running]):
+                waiting.remove(step)
+                if step.is_required or time.time() + step.seconds_at(slower) <= limits[0]:
+                    running.append(Running.start(step, folder, limits[step.is_required]))
+            time.sleep(0.2)
+            for each in [each for each in running if each.process.poll() is not None]:
+                running.remove(each)
+                results[each.step.name] = each.result(slower)
+                if results[each.step.name] == PASSED:
+                    record.note(each.step.name)
+    finally:
+        for each in running:
+            each.process.terminate()
+    return results
+
+
+def arguments() -> argparse.Namespace:
+    """Of .ci/run."""
+    parser = argparse.ArgumentParser(".ci/run", description=__doc__.partition("\n")[0])
+    parser.add_argument("names", nargs="*", help="run only these steps, without a time limit")
+    parser.add_argument("--all", action="store_true", help="run every step, without a time limit")
+    parser.add_argument("--began", type=float, default=time.time(), help=argparse.SUPPRESS)
+    asked = parser.parse_args()
+    known = [*TURNS, *(step.name for step in other_steps("")), *BY_NAME]
+    if unknown := [name for name in asked.names if name not in known]:
+        parser.error(f"no step is called {unknown[0]}; there are {', '.join(known)}")
+    if asked.all:
+        asked.names = known
+    return asked
+
+
+def steps_of(names: Sequence[str], record: Record, folder: Path) -> list[Step]:
+    """The steps with these names; without any, the required ones and all groups in their turn."""
+    waits = record.waits()
+    turns = in_turn(dict.fromkeys(TURNS, ()), waits, record.commit)
+    order = in_turn({each.name: each.paths + each.code for each in GROUPS}, waits, record.commit)
+    environments = {
+        "deploy": {"UV_PYTHON": python(TURNS[turns[0]][0], folder)},
+        "install": {
+            "BROKER_TRIO_PYTHONS": os.pathsep.join((python(PYTHONS[0], folder), python("", folder)))
+        },
+    }
+    seed = product_seed()
+    chosen = [turn for turn in turns if turn in names] if names else turns[:1]
+    steps = [fast_step(turn, turn_environment(turn, folder)) for turn in chosen]
+    steps += other_steps(seed)
+    steps += [
+        group_step(BY_NAME[name], {"BROKER_TRIO_SEED": seed, **environments.get(name, {})})
+        for name in order
+    ]
+    if names:  # the longest first, so that none runs alone at the end
+        steps = sorted((step for step in steps if step.name in names), key=lambda s: -s.seconds)
+    return steps
+
+
+def report(results: dict[str, str], record: Record, lacks: Sequence[str]) -> None:
+    """The last lines of a run."""
+    for result in (PASSED, LATE, FAILED):
+        if names := [name for name in results if results[name] == result]:
+            print(f"{result}: {', '.join(names)}")
+    if later := [name for name in BY_NAME if name not in results]:
+        print(f"not in this run: {', '.join(later)}")
+    print(f"has waited longest: {record.longest_wait([*BY_NAME, *TURNS])}")
+    if not record.is_clean:
+        print("nothing was noted in .ci/passed.json, because the tree has uncommitted changes")
+    if lacks:
+        print(f"NOT DEPLOYED, and no test on hosts ran: this kernel lacks {'; '.join(lacks)}")
+    counts = list(results.values())
+    print(f"{counts.count(PASSED)} passed, {counts.count(FAILED)} failed")
+
+
+def main() -> int:
+    """Exits with 1 if a step has failed."""
+    asked, record, slower = arguments(), Record(ROOT / ".ci/passed.json"), slowness()
+    total_s = math.inf if asked.names else min(MOST_S, LEAST_S + SLOWER_S * (slower - 1))
+    print(f"this machine takes {slower:.1f} times as long as a good one")
+    lacks = needs.missing_in_kernel()
+    with tempfile.TemporaryDirectory(prefix="broker-trio-ci-") as name:
+        excused = [group.name for group in GROUPS if lacks and group.needs_hosts]
+        steps = [s for s in steps_of(asked.names, record, Path(name)) if s.name not in excused]
+        limits = (math.inf, math.inf)
+        if not asked.names:
+            steps = planned(steps, asked.began + total_s * (1 - RESERVE) - time.time(), slower)
+            limits = (asked.began + total_s - CLEAN_UP_S, asked.began + STOP_S)
+            print(f"within {total_s / 60:.0f} min: {', '.join(step.name for step in steps)}")
+        results = run(steps, record, Path(name), slower, limits)
+    print(f"\nall of it: {time.time() - asked.began:.0f}s")
+    report(results, record, lacks)
+    return int(FAILED in results.values())
 
 
 if __name__ == "__main__":
-    sys.exit(main(float(sys.argv[1])))
+    sys.exit(main())

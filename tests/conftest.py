@@ -1,4 +1,4 @@
-"""What every test has: Ctrl-C reaches it and its children, and it ends."""
+"""Which tests a run takes, and what each has: Ctrl-C reaches it and its children, and it ends."""
 
 import signal
 from collections.abc import Generator, Iterator
@@ -8,11 +8,16 @@ import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 
+pytest_plugins = ["tests.selection"]
+
 LIMIT_S = 300.0
 LIMITS_S = {
-    "slow": 1_800.0, "fuzz": 7_200.0, "interop": 7_200.0, "bench": 7_200.0,
-    "fleet": 14_400.0, "soak": 14_400.0,
-}  # fmt: skip
+    "slow": 1_800.0,
+    "fuzz": 1_800.0,
+    "interop": 1_800.0,
+    "bench": 7_200.0,
+    "fleet": 7_200.0,
+}
 AGAIN_S = 10.0  # what cleans up after a test that did not end has so long for each step
 
 # On a busy machine a time limit for each example fails by chance.

@@ -4,7 +4,7 @@ sim                                   the names of all scenarios
 sim power_loss --seed 4711            one run: its figures, and the time of each fault
 sim power_loss --seed 0 --count 1000  a thousand seeds; stops at the first failure
 sim all --seeds 50                    50 of each, or of `pairs`, summed up
-sim all --seeds 50 --floor --fresh W  as CI does: some seeds are drawn from the word W
+sim all --seeds 50 --floor --fresh W  some seeds are drawn from the word W
 
 SCENARIO is a name of sim/scenarios/catalogue.py, or `module:function` for an async function that
 gets a world (sim/world.py). A failing test prints seed and scenario; equal seeds give equal runs. A

@@ -29,7 +29,12 @@ def missing(hosts: int = 8) -> list[str]:
         lacks.append(f"root: this is user {os.geteuid()}")
     programs = [name for name in MACHINE_NEEDS if shutil.which(name, path=search_path()) is None]
     lacks += [f"the program {name} (package {MACHINE_NEEDS[name]})" for name in programs]
-    known = Path("/proc/filesystems").read_text()
+    return lacks + missing_in_kernel(hosts)
+
+
+def missing_in_kernel(hosts: int = 8) -> list[str]:
+    """Those lines of `missing` for which neither root nor a package is the remedy."""
+    lacks, known = [], Path("/proc/filesystems").read_text()
     for kind, module in (("overlay", "overlay"), ("ext4", "ext4")):
         if f"\t{kind}\n" not in known:
             lacks.append(f"the file system {kind} (modprobe {module})")

@@ -1,0 +1,56 @@
+"""Fits steps to the cores and the time of a run: those that mostly wait run beside others."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+CORES: Final = 2.4
+"""What two cores are asked for at once: more than two, because no step is always busy."""
+
+
+@dataclass(frozen=True)
+class Step:
+    """A command that takes `seconds` on a good machine, and keeps `cores` busy on average."""
+
+    name: str
+    command: Sequence[str]
+    seconds: float
+    cores: float
+    environment: Mapping[str, str] = field(default_factory=dict)
+    is_required: bool = True
+
+    def seconds_at(self, slowness: float) -> float:
+        """On a slower machine, where waiting takes no longer."""
+        return self.seconds * (1 + (slowness - 1) * min(self.cores, 1))
+
+
+def startable(waiting: Sequence[Step], running: Sequence[Step]) -> list[Step]:
+    """The waiting steps that the cores have room for, in their order."""
+    busy, found = sum(step.cores for step in running), []
+    for step in waiting:
+        if not busy or busy + step.cores <= CORES:
+            busy += step.cores
+            found.append(step)
+    return found
+
+
+def duration(steps: Sequence[Step], slowness: float) -> float:
+    """The seconds that these steps are expected to take together."""
+    waiting, now = list(steps), 0.0
+    running: list[tuple[float, Step]] = []
+    while waiting or running:
+        for step in startable(waiting, [step for _, step in running]):
+            waiting.remove(step)
+            running.append((now + step.seconds_at(slowness), step))
+        now = min(end for end, _ in running)
+        running = [(end, step) for end, step in running if end > now]
+    return now
+
+
+def planned(steps: Sequence[Step], within_s: float, slowness: float) -> list[Step]:
+    """The required steps, and as many of the others as fit, the first ones first."""
+    chosen = [step for step in steps if step.is_required]
+    for step in steps:
+        if not step.is_required and duration([*chosen, step], slowness) <= within_s:
+            chosen.append(step)
+    return chosen

@@ -1,0 +1,111 @@
+"""Divides all tests into groups, for CI and for `pytest --group NAME`.
+
+    a test ─▶ without a slow mark ─▶ FAST, the README's command
+           └▶ with one ─▶ the first group that names its path ─▶ else the last, which takes the rest
+
+So a new test runs in CI without a line here. Figures are those of a good machine (.ci/steps.py).
+"""
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from typing import Final
+
+FAST: Final = "fast"
+SLOW_MARKS: Final = ("slow", "fuzz", "interop", "fleet", "bench")
+
+
+@dataclass(frozen=True)
+class Group:
+    """Slow tests that one pytest process runs, so that they share their clusters.
+
+    Its node ids begin with `paths`, and `mark` narrows them. It takes `seconds`, and keeps `cores`
+    busy on average. After a change below a path of `code` it has its turn early.
+    """
+
+    name: str
+    paths: tuple[str, ...]
+    seconds: int
+    cores: float = 1.0
+    code: tuple[str, ...] = ()
+    mark: str = ""
+    is_required: bool = False
+
+    @property
+    def needs_hosts(self) -> bool:
+        """Whether it boots a lab."""
+        return self.paths[0].startswith("tests/fleet/")
+
+
+def _files(folder: str, names: str) -> tuple[str, ...]:
+    return tuple(f"tests/{folder}/test_{name}.py" for name in names.split())
+
+
+def _product(folders: str) -> tuple[str, ...]:
+    return tuple(f"broker_trio/{folder}/" for folder in folders.split())
+
+
+PLAYBOOKS: Final = ("playbooks/", "inventory/", *_product("ops/lab ops/security"))
+PAIRS: Final = _product("broker/pair broker/takeover broker/passing broker/address namesrv")
+ALERTS: Final = ("grafana/", *_product("metrics broker/metrics"))
+DRILLS: Final = ("playbooks/drills/", *_product("ops/drill"))
+PROTOCOL: Final = _product("broker namesrv wire remoting native")
+SECURITY: Final = _product("access remoting/tls runtime/tls wire/access ops/security")
+STORE: Final = _product("store native")
+ALL_CORES: Final = 64.0
+"""For a group that judges speed, so that nothing runs beside it."""
+
+GROUPS: Final = (
+    Group("deploy", _files("fleet", "install_page"), 240, 1.4, is_required=True),
+    Group("install", ("tests/install/", "tests/native/"), 180, is_required=True),
+    Group("oracle", ("tests/interop/",), 300, mark="oracle"),
+    Group("java", _files("interop", "send push durability"), 100, 0.7, is_required=True),
+    Group("fleet-deploy", _files("fleet", "deploy firewall preflight"), 300, 1.4, PLAYBOOKS),
+    Group("fleet-change", _files("fleet", "change rebuild"), 400, 1.2, PLAYBOOKS + PAIRS),
+    Group("fleet-backup", _files("fleet", "backup destroy"), 400, 1.2, PLAYBOOKS + STORE),
+    Group("fleet-scale", _files("fleet", "decommission scale_out"), 600, 1.2, PLAYBOOKS),
+    Group("fleet-restart", _files("fleet", "restart support_bundle"), 300, 1.2, PLAYBOOKS),
+    Group("fleet-takeover", _files("fleet", "takeover"), 500, 1.0, PLAYBOOKS + PAIRS),
+    Group("fleet-secured", _files("fleet", "secured"), 400, 1.2, PLAYBOOKS + SECURITY),
+    Group("fleet-securing", _files("fleet", "migration"), 400, 1.2, PLAYBOOKS + SECURITY),
+    Group("fleet-alerts", _files("fleet", "monitoring"), 900, 0.4, PLAYBOOKS + ALERTS),
+    Group("fleet-runbooks", _files("fleet", "host_runbooks"), 500, 0.5, PLAYBOOKS + ALERTS),
+    Group("fleet-drills", _files("fleet", "drills"), 1000, 0.6, DRILLS + PAIRS),
+    Group("fleet-drill-safety", _files("fleet", "drill_safety"), 800, 0.5, DRILLS),
+    Group("fleet-large", _files("fleet", "asking_host eight_hosts"), 450, 1.7, PLAYBOOKS),
+    Group("fleet-busy", _files("fleet", "no_false_takeover"), 100, ALL_CORES, PAIRS),
+    Group("fleet-benchmark", _files("fleet", "apache"), 200, 1.4, ("tests/bench/",)),
+    Group("fleet-rest", ("tests/fleet/",), 500, 1.2, PLAYBOOKS),
+    Group("alerts", _files("interop", "pages runbooks"), 900, 0.5, ALERTS),
+    Group("dashboards", _files("interop", "dashboards drill_panels exposed"), 200, 0.6, ALERTS),
+    Group("pairs", ("tests/interop/test_pair", *_files("interop", "drill takeover")), 500, 0.6,
+          PAIRS + DRILLS),
+    Group("secured", ("tests/interop/secured/",), 300, 1.0, SECURITY),
+    Group("from-apache", _files("interop", "migrate mixed files"), 300, 1.0,
+          (*_product("broker/apache"), *STORE)),
+    Group("interop-rest", ("tests/interop/",), 500, 0.8, PROTOCOL + _product("client")),
+    Group("sim-bugs", _files("sim", "access_bugs cluster_bugs feature_bugs pair_bugs timer_bugs"),
+          300, 1.0, _product("sim")),
+    Group("sim-rest", ("tests/sim/",), 500, 1.0, PAIRS + STORE + _product("sim client")),
+    Group("bench", ("tests/bench/",), 300, ALL_CORES, PROTOCOL + STORE),
+    Group("hostile", ("tests/fuzz/", "tests/hostile/"), 200, 1.0, PROTOCOL + SECURITY),
+    Group("rest", ("tests/",), 400, 0.9, ("docs/", *PLAYBOOKS, *_product("cli client testing"))),
+)  # fmt: skip
+BY_NAME: Final = {group.name: group for group in GROUPS}
+
+BY_HAND: Final = {
+    "tests/interop/secured/test_consoles.py": "Apache publishes them as source only",
+    "tests/interop/secured/test_clients.py::test_go_with_tls": "no release of it has TLS",
+}
+"""What CI cannot run, with the reason. BROKER_TRIO_SOURCES names the checkouts that they need."""
+
+
+def group_of(node_id: str, marks: Collection[str]) -> str | None:
+    """The name of the group that runs a test, or None."""
+    if not any(mark in marks for mark in SLOW_MARKS):
+        return FAST
+    if node_id.startswith(tuple(BY_HAND)):
+        return None
+    for group in GROUPS:
+        if node_id.startswith(group.paths) and (not group.mark or group.mark in marks):
+            return group.name
+    return None

@@ -1,0 +1,66 @@
+"""The pytest plugin that runs one group of tests/groups.py, and the fast tests on all cores."""
+
+import os
+from collections.abc import Generator
+from pathlib import Path
+
+import pytest
+
+from tests.groups import BY_NAME, SLOW_MARKS, group_of
+
+FAST_MARKS = " and ".join(f"not {mark}" for mark in SLOW_MARKS)
+WORKERS_MAX = 8  # each collects all tests, which more of them do not make up for
+COLLECTED = pytest.StashKey[list[pytest.Item]]()
+"""Every test of a run, also those that it deselects."""
+
+
+def marks_of(item: pytest.Item) -> set[str]:
+    return {mark.name for mark in item.iter_markers()}
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--group", choices=BY_NAME, help="Run this group of slow tests, as CI does.")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_cmdline_main(config: pytest.Config) -> Generator[None, object, object]:
+    """Workers only for the whole fast suite: one file is done before they have started."""
+    option = config.option
+    if option.group:
+        option.markexpr = ""
+    is_whole = option.markexpr == FAST_MARKS and not (option.file_or_dir or option.keyword)
+    is_worker = "PYTEST_XDIST_WORKER" in os.environ
+    if is_whole and option.numprocesses is None and not is_worker:
+        option.numprocesses, option.maxprocesses, option.dist = "auto", WORKERS_MAX, "worksteal"
+    return (yield)
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """A group imports only its own files."""
+    if config.option.group and collection_path.is_file():
+        name = collection_path.relative_to(config.rootpath).as_posix()
+        if not name.startswith(BY_NAME[config.option.group].paths):
+            return True
+    return None
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    item.config.stash.setdefault(COLLECTED, []).append(item)
+
+
+@pytest.hookimpl(trylast=True)  # after tests/interop has marked its tests
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if name := config.option.group:
+        items[:] = [item for item in items if group_of(item.nodeid, marks_of(item)) == name]
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Item,
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """A group that skips a test has not passed: it would be left out for ever, unnoticed."""
+    report = yield
+    if item.config.option.group and report.skipped and not hasattr(report, "wasxfail"):
+        report.outcome = "failed"
+        report.longrepr = f"a group may skip nothing: {report.longrepr}"
+    return report

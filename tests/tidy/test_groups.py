@@ -1,0 +1,146 @@
+"""Every test belongs to a group that CI runs, and every group has its turn within six runs."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import steps
+from rotation import OVERDUE_COMMITS, Record, Wait, in_turn
+from schedule import Step, duration, planned, startable
+
+from tests.groups import BY_HAND, BY_NAME, FAST, GROUPS, group_of
+from tests.selection import COLLECTED, FAST_MARKS, marks_of
+
+ROOT = Path(__file__).parents[2]
+RUNS_MAX = 6
+INSTALL_S = 120
+
+
+def test_every_collected_test_belongs_to_a_group(pytestconfig):
+    """`uv run pytest` collects the slow tests too. A group without a test is a slip as well."""
+    found = {
+        item.nodeid: group_of(item.nodeid, marks_of(item)) for item in pytestconfig.stash[COLLECTED]
+    }
+    homeless = [test for test, group in found.items() if group is None]
+    assert [test for test in homeless if not test.startswith(tuple(BY_HAND))] == []
+    if not (pytestconfig.option.file_or_dir or pytestconfig.option.group):
+        assert set(found.values()) == {FAST, None, *BY_NAME}
+        assert [each for each in BY_HAND if not any(t.startswith(each) for t in homeless)] == []
+
+
+def test_readme_command_deselects_only_what_the_groups_take(pytestconfig):
+    assert FAST_MARKS in pytestconfig.getini("addopts")
+    assert steps.README_COMMAND in (ROOT / "README.md").read_text().splitlines()
+
+
+def test_every_test_file_is_named_so_that_pytest_collects_it():
+    files = [path for path in (ROOT / "tests").rglob("*.py") if not path.name.startswith("test_")]
+    starts = ("def test_", "async def test_")
+    assert [
+        path for path in files if any(ln.startswith(starts) for ln in path.read_text().splitlines())
+    ] == []
+
+
+def test_groups_name_only_paths_that_exist():
+    paths = {path for group in GROUPS for path in group.paths + group.code}
+    assert [path for path in paths if not any(ROOT.glob(f"{path}*"))] == []
+
+
+@pytest.mark.parametrize("folder", ["fleet", "interop", "sim", "unit/new", "new"])
+def test_new_slow_test_has_a_group_without_being_listed(folder):
+    assert group_of(f"tests/{folder}/test_new.py::test_it", {"slow"}) in BY_NAME
+
+
+@pytest.mark.parametrize("commit", "abcdefgh")
+def test_full_round_takes_at_most_six_runs(commit):
+    """On a good machine, in whatever order it begins."""
+    required = [steps.fast_step(FAST, {}), *steps.other_steps(commit)]
+    within_s = steps.LEAST_S * (1 - steps.RESERVE) - INSTALL_S
+    waits = {}
+    for run in range(RUNS_MAX):
+        order = in_turn({group.name: group.code for group in GROUPS}, waits, commit)
+        groups = [steps.group_step(BY_NAME[name], {}) for name in order]
+        chosen = planned(required + groups, within_s, 1.0)
+        assert duration(chosen, 1.0) <= within_s
+        waits |= {step.name: Wait(str(run), 0, ()) for step in chosen}
+    assert BY_NAME.keys() - waits.keys() == set()
+    assert len(steps.TURNS) <= RUNS_MAX
+
+
+@pytest.mark.parametrize("group", GROUPS, ids=lambda group: group.name)
+def test_group_fits_beside_the_required_steps_on_the_slowest_machine(group):
+    required = [steps.fast_step(FAST, {}), *steps.other_steps("")]
+    groups = [steps.group_step(each, {}) for each in GROUPS if each.is_required or each is group]
+    assert duration(required + groups, 3.0) <= steps.MOST_S * (1 - steps.RESERVE) - 3 * INSTALL_S
+
+
+def test_changed_code_goes_first_and_overdue_before_that():
+    code = {name: (f"{name}/",) for name in ("young", "old", "changed", "overdue")}
+    waits = {
+        "young": Wait("03", 1, ("changed/a.py",)),
+        "old": Wait("02", 9, ("changed/a.py",)),
+        "changed": Wait("04", 1, ("changed/a.py",)),
+        "overdue": Wait("01", OVERDUE_COMMITS + 1, ()),
+    }
+    assert in_turn(code, waits, "c") == ["overdue", "changed", "old", "young"]
+
+
+def test_groups_rotate_when_nobody_commits_the_record():
+    code = dict.fromkeys("abcd", ())
+    assert {in_turn(code, {}, f"commit {n}")[0] for n in range(40)} == set(code)
+
+
+def test_required_step_is_planned_without_time():
+    required, optional = Step("r", [], 100, 1), Step("o", [], 1, 1, is_required=False)
+    assert planned([optional, required], 0, 1.0) == [required]
+
+
+def test_nothing_starts_beside_a_step_that_needs_all_cores():
+    alone, light = Step("alone", [], 1, 64), Step("light", [], 1, 0.5)
+    assert startable([alone, light], []) == [alone]
+    assert startable([alone, light], [light]) == [light]
+
+
+@pytest.fixture
+def record(tmp_path):
+    """In a repository of its own."""
+    (tmp_path / "passed.json").write_text("{}")
+    subprocess.run(["git", "init", "-q"], cwd=tmp_path, check=True)
+    commit(tmp_path)
+    return Record(tmp_path / "passed.json")
+
+
+def commit(folder):
+    subprocess.run(["git", "add", "."], cwd=folder, check=True)
+    who = ["-c", "user.name=a", "-c", "user.email=a@example.com", "-c", "commit.gpgsign=false"]
+    subprocess.run(["git", *who, "commit", "-qm", "Change"], cwd=folder, check=True)
+
+
+def test_record_knows_what_changed_since_a_pass(record, tmp_path):
+    record.note("a")
+    (tmp_path / "code.py").touch()
+    dirty = Record(record.file)
+    dirty.note("b")
+    commit(tmp_path)
+    (name, wait), *others = Record(record.file).waits().items()
+    assert (name, wait.commits, others) == ("a", 1, [])
+    assert "code.py" in wait.changed
+
+
+def test_run_notes_passes_only_and_names_the_longest_wait(record, tmp_path_factory, capsys):
+    """A group that cannot end in time is not begun; a required step is."""
+    good, bad = [sys.executable, "-c", ""], [sys.executable, "-c", "exit(1)"]
+    table = [
+        Step("deploy", good, 10_000, 1),
+        Step("java", bad, 1, 1),
+        Step("rest", good, 10_000, 1, is_required=False),
+    ]
+    results = steps.run(table, record, tmp_path_factory.mktemp("logs"), 1.0, (0, float("inf")))
+    assert results == {"deploy": steps.PASSED, "java": steps.FAILED}
+    assert list(Record(record.file).passed) == ["deploy"]
+    steps.report(results, record, ["loop devices"])
+    *_, waited, excuse, counts = capsys.readouterr().out.splitlines()
+    assert waited == "has waited longest: install, which has never passed"
+    assert excuse.startswith("NOT DEPLOYED")
+    assert counts == "1 passed, 1 failed"
