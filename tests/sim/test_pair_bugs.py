@@ -10,7 +10,7 @@ it is shown that the checkers of a whole one notice, too.
 """
 
 import random
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -25,10 +25,11 @@ from broker_trio.broker.pair.stream.followers import Follower
 from broker_trio.broker.pair.stream.slave import Slave
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.model import pair
-from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.errors import RemoteProtocolError, StoreCorrupt
 from broker_trio.namesrv.pairs import record_service as witnessing
 from broker_trio.namesrv.pairs.records import Known, Witness
 from broker_trio.remoting.client import Unreachable
+from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.sim.scenarios.pair.rules import SCRIPTS
 from broker_trio.store import snapshot
@@ -248,71 +249,75 @@ def announces_before_it_kept(patch: pytest.MonkeyPatch) -> None:
 
 PATIENCE_S = 9.0
 SCRIPT_COUNT = len(SCRIPTS)
+SEEDS_MAX = 20
 
 BUGS: list[tuple[Patch, str, int]] = [
-    (skips_the_epoch_fsync, "pair_power", 10),
-    (acks_before_it_wrote, "pair_power", 10),
-    (accepts_an_old_epoch, "pair_mistakes", 10),
-    (merges_offsets_by_last_writer, "pair_kill", 10),
-    (cuts_to_the_confirm_offset, "pair_power", 10),
-    (ignores_the_floor, "pair_mistakes", 10),
-    (goes_on_in_its_epoch, "pair_power", 10),
-    (keeps_its_id_without_its_tail, "pair_power", 20),
-    (shows_what_is_not_confirmed, "pair_power", 10),
+    (skips_the_epoch_fsync, "pair_power", 0),
+    (acks_before_it_wrote, "pair_power", 0),
+    (accepts_an_old_epoch, "pair_mistakes", 0),
+    (merges_offsets_by_last_writer, "pair_kill", 0),
+    (cuts_to_the_confirm_offset, "pair_power", 0),
+    (ignores_the_floor, "pair_mistakes", 0),
+    (goes_on_in_its_epoch, "pair_power", 2),
+    (keeps_its_id_without_its_tail, "pair_power", 9),
+    (shows_what_is_not_confirmed, "pair_power", 0),
 ]
-"""What, which scenario finds it, and within how many seeds."""
+"""What, which scenario finds it, and with which seed."""
 
 DIRECTED: list[tuple[Patch, str, int]] = [
-    (forgets_the_lease, "isolated", 2),
-    (does_not_wait, "isolated", 2),
-    (counts_one_nameserver, "isolated", 2),
+    (forgets_the_lease, "isolated", 0),
+    (does_not_wait, "isolated", 0),
+    (counts_one_nameserver, "isolated", 0),
     (epochs_without_an_owner, "rivals", 2),
-    (tells_all_of_a_handover, "handover", 4),
-    (speaks_at_once, "too_soon", 4),
-    (ignores_the_floor, "again", 6),
-    (counts_from_the_answer, "late", 2),
+    (tells_all_of_a_handover, "handover", 3),
+    (speaks_at_once, "too_soon", 5),
+    (ignores_the_floor, "again", 26),
+    (counts_from_the_answer, "late", 1),
     (builds_on_its_proposal, "again", 6),
     (starts_with_an_empty_table, "forgotten", 4),
-    (is_the_same_store_with_an_empty_disk, "blank", 6),
-    (counts_anybodys_acks, "blank", 4),
-    (keeps_its_tail, "isolated", 2),
-    (does_not_clamp, "isolated", 2),
-    (announces_before_it_kept, "unkept", 12),
+    (is_the_same_store_with_an_empty_disk, "blank", 7),
+    (counts_anybodys_acks, "blank", 17),
+    (keeps_its_tail, "isolated", 0),
+    (does_not_clamp, "isolated", 0),
+    (announces_before_it_kept, "unkept", 18),
 ]
-"""What, which script of `pair_rules` finds it, and within how many of its seeds."""
+"""What, which script of `pair_rules` finds it, and with which seed."""
 
 
-def first_failure(name: str, seeds: Iterable[int]) -> BaseException:
-    """What the first failing seed raised."""
-    seeds = list(seeds)
-    for seed in seeds:
+def assert_found(name: str, known: int, others: range) -> None:
+    """By a checker or by the store's checksums: any other error is one of the patch.
+
+    A change of the product makes each seed another run, so others are tried after the known one.
+    """
+    for seed in dict.fromkeys([known, *others]):
         try:
             run(name, seed)
-        except (Exception, BaseExceptionGroup) as error:  # noqa: BLE001 -- any failure counts
-            return error
-    raise AssertionError(f"{len(seeds)} seeds of {name} did not notice")
+        except (Violation, StoreCorrupt):
+            return
+        except ExceptionGroup as group:
+            if group.subgroup((Violation, StoreCorrupt)) is None:
+                raise
+            return
+    pytest.fail(f"no seed of {name} in {others} found the bug")
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("bug", "name", "seeds"), BUGS, ids=[bug.__name__ for bug, _, _ in BUGS])
+@pytest.mark.parametrize(("bug", "name", "seed"), BUGS, ids=[bug.__name__ for bug, _, _ in BUGS])
 def test_planted_bug_is_found(
-    bug: Patch, name: str, seeds: int, monkeypatch: pytest.MonkeyPatch
+    bug: Patch, name: str, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Within the stated number of seeds, by a checker, or by the program's own assertions."""
     bug(monkeypatch)
-    failure = first_failure(name, range(seeds))
-    assert "seeds of" not in str(failure)
+    assert_found(name, seed, range(SEEDS_MAX))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("bug", "script", "seeds"), DIRECTED, ids=[one.__name__ for one, *_ in DIRECTED]
+    ("bug", "script", "seed"), DIRECTED, ids=[one.__name__ for one, *_ in DIRECTED]
 )
 def test_missing_rule_is_found(
-    bug: Patch, script: str, seeds: int, monkeypatch: pytest.MonkeyPatch
+    bug: Patch, script: str, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Within the stated number of the script's seeds; the same seeds pass with the rule."""
+    """The seeds of `pair_rules` take turns through its scripts."""
     first = [one.__name__ for one, _ in SCRIPTS].index(script)
     bug(monkeypatch)
-    failure = first_failure("pair_rules", range(first, seeds * SCRIPT_COUNT, SCRIPT_COUNT))
-    assert "seeds of" not in str(failure)
+    assert_found("pair_rules", seed, range(first, SEEDS_MAX * SCRIPT_COUNT, SCRIPT_COUNT))
