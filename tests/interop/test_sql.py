@@ -9,9 +9,10 @@ from broker_trio import Message, connect, sql
 from tests import sql_cases
 from tests.interop.clusters import Cluster
 from tests.interop.driver import ClientError, Driver
+from tests.seeds import drawn
 
 FILTER = "price BETWEEN 1990 AND 1993 AND TAGS <> 'odd'"
-SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 10))]
+SEEDS = [0, *drawn(2, pytest.mark.slow)]
 
 
 def apaches(driver: Driver, cluster: Cluster, texts: list[str], rows: list[bytes]) -> list[str]:

@@ -327,8 +327,10 @@ async def assert_identical(one: Store, two: Store, end: int) -> None:
 
 
 @asynccontextmanager
-async def sending(rig: Senders, name: str = "a", seed: int = 1) -> AsyncIterator[Workload]:
-    """Somebody sends to one replica as long as the block lasts."""
+async def sending(
+    rig: Senders, name: str = "a", seed: int = 1, slower: int = 1
+) -> AsyncIterator[Workload]:
+    """Somebody sends to one replica as long as the block lasts; `slower` lengthens the pauses."""
     workload = Workload(seed, rig.journal, prefix=f"{name}{seed}.")
     rng = random.Random(seed)
     stop = trio.Event()
@@ -337,7 +339,7 @@ async def sending(rig: Senders, name: str = "a", seed: int = 1) -> AsyncIterator
     async def send() -> None:
         while not stop.is_set():
             rig.send(name, workload)
-            await trio.sleep(rng.choice((0.0, 0.001, 0.01, 0.05)))
+            await trio.sleep(slower * rng.choice((0.0, 0.001, 0.01, 0.05)))
         stopped.set()
 
     rig.world.nursery.start_soon(send)

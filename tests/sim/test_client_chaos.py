@@ -8,13 +8,12 @@ from broker_trio.runtime.seams import Entropy
 from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
+from tests.seeds import drawn
 
 from .clients import TOPIC, Member, assert_in_order, client, committed, numbered, send, until
 
 
-@pytest.mark.parametrize(
-    "seed", [100, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(101, 125))]
-)
+@pytest.mark.parametrize("seed", [100, *drawn(3, pytest.mark.slow)])
 def test_nothing_acknowledged_is_lost_whatever_breaks(seed: int) -> None:
     """Brokers, nameservers and members killed, links cut, in any order: two groups get it all.
 

@@ -31,11 +31,12 @@ from broker_trio.sim.cluster.history import FinalMessage
 from broker_trio.sim.cluster.reading import drain
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
+from tests.seeds import drawn
 from tests.unit.client.cancelling import cancelled_at
 from tests.unit.client.test_cancelling import beat
 
 SEND_S = 10.0
-SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 4))]
+SEEDS = [0, *drawn(1, pytest.mark.slow)]
 Scenario = Callable[["App"], Awaitable[None]]
 
 

@@ -1,5 +1,6 @@
 """Tests that a seed gives the same run in this process and in one with other string hashes."""
 
+import json
 import os
 import subprocess
 import sys
@@ -9,15 +10,17 @@ import pytest
 from broker_trio.sim.scenarios.catalogue import SCENARIOS, run
 
 SEED = 3
+TRACES = f"""
+import json, sys
+from broker_trio.sim.scenarios.catalogue import run
+print(json.dumps({{name: run(name, {SEED}).trace for name in sys.argv[1:]}}))
+"""
 
 
-def elsewhere(name: str, hash_seed: int) -> str:
-    """The trace of the same run in a new process whose str hashes are others."""
-    code = (
-        f"from broker_trio.sim.scenarios.catalogue import run\nprint(run({name!r}, {SEED}).trace)"
-    )
+def elsewhere(names: list[str], hash_seed: int) -> dict[str, str]:
+    """The trace of each scenario, from one new process whose str hashes are others."""
     environ = {**os.environ, "PYTHONHASHSEED": str(hash_seed)}
-    return subprocess.check_output([sys.executable, "-c", code], env=environ, text=True).strip()
+    return json.loads(subprocess.check_output([sys.executable, "-c", TRACES, *names], env=environ))
 
 
 def test_equal_seeds_give_equal_traces() -> None:
@@ -29,11 +32,11 @@ def test_equal_seeds_give_equal_traces() -> None:
 
 def test_another_process_gives_the_same_trace() -> None:
     """No order of a set, no address and no hash of a text reaches behaviour."""
-    assert elsewhere("send_and_pull", 1) == elsewhere("send_and_pull", 2)
+    assert elsewhere(["send_and_pull"], 1) == elsewhere(["send_and_pull"], 2)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", SCENARIOS)
-def test_all_scenarios_are_functions_of_their_seed(name: str) -> None:
-    """In three processes with three hash seeds."""
-    assert run(name, SEED).trace == elsewhere(name, 1) == elsewhere(name, 2)
+def test_all_scenarios_are_functions_of_their_seed() -> None:
+    """With two hash seeds, and in opposite orders, so that no run depends on those before it."""
+    names = list(SCENARIOS)
+    assert elsewhere(names, 1) == elsewhere(names[::-1], 2)

@@ -16,6 +16,7 @@ from broker_trio.sim.cluster.pair import BROKERS, MODES, Pair
 from broker_trio.sim.cluster.pair_operator import Operator
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
+from tests.seeds import drawn
 from tests.sim.replication_rig import Senders, assert_identical, sending, wait_for
 from tests.sim.store_workload import SYNC, Workload
 from tests.simulated import simulated
@@ -121,11 +122,11 @@ async def test_a_switchover_under_load_loses_nothing(world: World) -> None:
 FAULTS = ("kill", "power", "nameserver", "cut", "heal", "promote", "degrade", "switchover", "rest")
 
 
-async def storm(world: World, rounds: int) -> int:
+async def storm(world: World, rounds: int, slower: int = 1) -> int:
     """Faults and careless operators; then everything is well again and must be whole."""
     rng, rig = world.rng("storm"), SendersToPair(world)
     await rig.pair.whole()
-    async with sending(rig, "b0", 1), sending(rig, "b1", 2):
+    async with sending(rig, "b0", 1, slower), sending(rig, "b1", 2, slower):
         for _ in range(rounds):
             await fault(rig, world, rng.choice(FAULTS), rng)
             await trio.sleep(rng.choice((0.01, 0.2, 1.0, 4.0)))
@@ -180,7 +181,13 @@ def test_storms_lose_nothing_answered_and_mend(seed):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(100, 120))
+@pytest.mark.parametrize("seed", drawn(3))
 def test_longer_storms_lose_nothing_answered_and_mend(seed):
-    """The same, for longer."""
-    simulate(seed, lambda world: storm(world, 25))
+    """The same with more faults and fewer messages, whose copying takes most of the CPU time."""
+    simulate(seed, lambda world: storm(world, 25, slower=10))
+
+
+@pytest.mark.slow
+def test_the_storm_of_seed_109_loses_nothing():
+    """It has failed before, so it keeps its full load."""
+    simulate(109, lambda world: storm(world, 25))

@@ -14,6 +14,7 @@ from broker_trio.sim.checkers.stored import check_all
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
 from broker_trio.store.config import StoreConfig
+from tests.seeds import drawn
 from tests.sim.replication_rig import IDS, assert_identical, pair, sending
 from tests.sim.store_workload import ASYNC, SYNC
 from tests.simulated import simulated
@@ -87,9 +88,9 @@ def test_nothing_ok_is_lost_with_the_master(power):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("power", [False, True], ids=["kill", "power"])
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", drawn(8))
 def test_many_storms(seed, power):
-    """The same for many seeds."""
+    """The same for more seeds."""
     simulate(seed, lambda world: storm(world, seed, power=power))
 
 

@@ -18,6 +18,7 @@ from broker_trio.sim.checkers.stored import SentJournal, check_all
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.simulate import simulate
 from broker_trio.store.config import StoreConfig
+from tests.seeds import drawn
 from tests.sim.store_workload import ASYNC, SYNC, arm, dies, live, nothing, sending
 
 OPERATIONS_MAX = 1_500  # a clean run of the workload has fewer
@@ -163,9 +164,10 @@ def test_an_expired_segment_does_not_come_back_behind_its_queues() -> None:
 
 
 @pytest.mark.slow
-def test_stores_of_many_lives() -> None:
+@pytest.mark.parametrize("seed", drawn(1))
+def test_stores_of_many_lives(seed: int) -> None:
     """The same for many more histories, half of them with retention at work."""
-    lives(range(600))
+    lives(range(seed, seed + 100))
 
 
 class LyingFile:

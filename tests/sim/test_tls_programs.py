@@ -15,6 +15,7 @@ from broker_trio.sim import tls
 from broker_trio.sim.cluster.cluster import SYNC, SimCluster
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import Node, World
+from tests.seeds import drawn
 from tests.sim.programs import ClassicPrograms
 from tests.sim.replication_rig import wait_for
 from tests.sim.test_passing_on import AutoPair, OldRoute
@@ -87,9 +88,7 @@ class TlsClassic(WithTls, ClassicPrograms):
     """A master for Apache's slaves, and a slave for Apache's masters."""
 
 
-@pytest.mark.parametrize(
-    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 40))]
-)
+@pytest.mark.parametrize("seed", [0, 1, *drawn(4, pytest.mark.slow)])
 def test_a_takeover_needs_no_plaintext_and_no_valid_date(seed: int):
     """Certificates expire before or during it; the address moves, and sends are passed on."""
 

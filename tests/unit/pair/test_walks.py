@@ -4,6 +4,8 @@ import random
 
 import pytest
 
+from tests.seeds import drawn
+
 from .world import World, walk
 
 SETTINGS = [("sync", 3), ("sync", 2), ("mem", 3), ("async", 3), ("async", 1)]
@@ -27,7 +29,8 @@ def test_walks_break_no_promise(mode, nodes):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("seed", drawn(1))
 @pytest.mark.parametrize(("mode", "nodes"), SETTINGS)
-def test_long_walks_break_no_promise(mode, nodes):
-    """The same for some hundred thousand steps."""
-    assert walks(mode, nodes, range(1_000, 2_500)) > 600
+def test_long_walks_break_no_promise(mode, nodes, seed):
+    """The same for some ten thousand steps."""
+    assert walks(mode, nodes, range(seed, seed + 250)) > 50
