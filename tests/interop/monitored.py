@@ -207,7 +207,9 @@ def rules(folder: Path, shorter: dict[str, str], smaller: dict[str, str] | None 
     `smaller` replaces amounts that expressions compare with.
     """
     for path in (ROOT / "grafana/rules").glob("*.yml"):
-        text = path.read_text().replace("interval: 15s", "interval: 1s")
+        text = path.read_text()
+        if path.stem != "compat_exporter":  # its many rules cost CPU, and no alert waits for them
+            text = text.replace("interval: 15s", "interval: 1s")
         text = re.sub(r"for: \S+", "for: 2s", text)
         text = re.sub(r"\[(\w+)\]", lambda found: f"[{shorter.get(found[1], found[1])}]", text)
         text = re.sub(

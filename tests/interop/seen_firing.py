@@ -5,9 +5,11 @@
 An alert whose expression has changed since counts as missing.
 """
 
+import fcntl
 import json
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -26,8 +28,21 @@ class Sighting(NamedTuple):
     expr: str
 
 
+@contextmanager
+def _locked() -> Iterator[None]:
+    """Several test files record at the same time."""
+    with SEEN.open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield
+
+
 def seen() -> dict[str, Sighting]:
     """By alert."""
+    with _locked():
+        return _read()
+
+
+def _read() -> dict[str, Sighting]:
     return {name: Sighting(**one) for name, one in json.loads(SEEN.read_text()).items()}
 
 
@@ -36,10 +51,13 @@ def record(fault: str, alerts: Iterable[str]) -> None:
 
     One that was seen with its expression before keeps its line: the file changes with the rules.
     """
-    found = seen()
-    found |= {name: Sighting(fault, EXPRESSIONS[name]) for name in alerts if name in missing(found)}
-    kept = {name: one._asdict() for name, one in found.items() if name in EXPRESSIONS}
-    SEEN.write_text(json.dumps(kept, indent=1, sort_keys=True) + "\n")
+    with _locked():
+        found = _read()
+        found |= {
+            name: Sighting(fault, EXPRESSIONS[name]) for name in alerts if name in missing(found)
+        }
+        kept = {name: one._asdict() for name, one in found.items() if name in EXPRESSIONS}
+        SEEN.write_text(json.dumps(kept, indent=1, sort_keys=True) + "\n")
 
 
 def missing(found: dict[str, Sighting]) -> dict[str, str]:

@@ -20,7 +20,7 @@ from grafana.src.exporter import EXPORTED
 from tests.interop.error_panels import expand
 from tests.interop.monitored import Monitored, binary, monitored
 
-pytestmark = pytest.mark.slow  # minutes: by hand, and where CI has time
+pytestmark = pytest.mark.slow
 BOARDS = sorted(
     path for path in (ROOT / "grafana/dashboards").glob("*.json") if path.stem != "bt-security"
 )

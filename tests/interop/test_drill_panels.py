@@ -9,7 +9,7 @@ import pytest
 from tests.interop.error_panels import ErrorPanel, above, wait_shown
 from tests.interop.monitored import COMMAND, Monitored, monitored
 
-pytestmark = pytest.mark.slow  # minutes: by hand, and where CI has time
+pytestmark = pytest.mark.slow
 DRILL_S = 600.0
 DRILL = ("drill", "run", "kill-master", "--confirm", "DefaultCluster", "--steady", "10", "--json")
 WHILE_IT_RUNS = (ErrorPanel("bt-drills", "Running now", above(0)),)

@@ -1,5 +1,7 @@
 """Raises each alert by a fault of real processes, and sees it resolved when that is mended.
 
+This file has the faults of the monitoring itself; test_pages_*.py have the others, each with a
+cluster of its own, so that they can run side by side.
 While the fault is there, the panels that must show it do, and the commands of its runbook run.
 The last lines report which alerts were never seen so with the expression that they have now;
 `seen_firing.py` keeps the report, and prints it without a run.
@@ -15,11 +17,11 @@ from tests.interop.breakable import Site, site
 from tests.interop.error_panels import ERRORS, wait_shown
 from tests.interop.faults import FAULTS
 from tests.interop.faults.fault import AlertFault
-from tests.interop.faults.monitoring import MONITOR
+from tests.interop.faults.monitoring import MONITOR, MONITORING
 from tests.interop.runbooks import Said, commands, others, run, run_other
 from tests.interop.seen_firing import record, report
 
-pytestmark = pytest.mark.slow  # half an hour: by hand, and where CI has time
+pytestmark = pytest.mark.slow
 CALM_S, FIRES_S, RESOLVES_S = 240.0, 240.0, 300.0
 
 
@@ -27,7 +29,7 @@ CALM_S, FIRES_S, RESOLVES_S = 240.0, 240.0, 300.0
 def running(
     tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
 ) -> Iterator[Site]:
-    """One site for all faults; the report is printed when the last of them is over."""
+    """One site for the faults of a file; the report is printed when the last of them is over."""
     with site(tmp_path_factory.mktemp("pages")) as found:
         yield found
     capture = request.config.pluginmanager.getplugin("capturemanager")
@@ -44,7 +46,7 @@ def wait_until(running: Site, true: Callable[[], bool], seconds: float) -> float
     began = time.monotonic()
     while not true():
         assert time.monotonic() - began < seconds, what_fires(running)
-        time.sleep(0.25)
+        time.sleep(0.5)
     return round(time.monotonic() - began, 1)
 
 
@@ -76,11 +78,8 @@ def note(capsys: pytest.CaptureFixture[str], text: str) -> None:
         print(f"\n{text}")  # noqa: T201
 
 
-@pytest.mark.parametrize("name", [name for name in FAULTS if name != MONITOR])
-def test_an_alert_fires_on_its_fault_and_is_resolved(
-    running: Site, name: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """It fires while the fault is there, is seen and worked on, and ends with the fault."""
+def fires_and_is_resolved(running: Site, name: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """Each alert of the fault fires while it is there, is seen and worked on, and ends with it."""
     fault, watch = FAULTS[name], running.watch
     expected = fault.raises
     running.pair.mend()
@@ -109,6 +108,11 @@ def test_an_alert_fires_on_its_fault_and_is_resolved(
     resolved_s = wait_until(running, lambda: not expected & watch.firing().keys(), RESOLVES_S)
     record(name, expected)
     note(capsys, f"{name}: resolved {resolved_s} s, commands {done}")
+
+
+@pytest.mark.parametrize("name", [name for name in MONITORING if name != MONITOR])
+def test_an_alert_fires_on_its_fault_and_is_resolved(running, name, capsys):
+    fires_and_is_resolved(running, name, capsys)
 
 
 def test_the_watchdog_ends_with_its_prometheus(

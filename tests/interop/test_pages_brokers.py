@@ -1,0 +1,13 @@
+"""Raises the alerts of a broker by real faults; see test_pages.py."""
+
+import pytest
+
+from tests.interop.faults.brokers import BROKERS
+from tests.interop.test_pages import fires_and_is_resolved, running  # noqa: F401 -- a fixture
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize("name", BROKERS)
+def test_an_alert_fires_on_its_fault_and_is_resolved(running, name, capsys):  # noqa: F811
+    fires_and_is_resolved(running, name, capsys)
