@@ -26,7 +26,7 @@ from broker_trio.model.codes import RequestCode
 from tests.interop import raw
 
 START_SECONDS: Final = 240.0
-STOP_SECONDS: Final = 30.0
+STOP_SECONDS: Final = 90.0  # Apache's broker takes 12 s on an idle machine
 APACHE: Final = {"HEAP": "768m", "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}  # starts sooner
 LIKE_OURS: Final = (
     "recallMessageEnable=true",

@@ -30,14 +30,14 @@ from tests.interop.clusters import (
 from tests.interop.driver import Driver
 from tests.interop.waiting import wait_for
 
-pytestmark = pytest.mark.slow  # minutes: by hand, and where CI has time
+pytestmark = pytest.mark.slow
 SEGMENT = 1 << 20  # small: the log rolls many times
 OURS = {
     "BROKER_TRIO__STORE__COMMIT_LOG_SEGMENT_BYTES": str(SEGMENT),
     "BROKER_TRIO__STORE__MESSAGE_SIZE_MAX": str(256 << 10),
 }
 APACHE = (f"mappedFileSizeCommitLog={SEGMENT}",)
-PATIENCE_S = 40.0  # seconds for processes that are slow to start or to notice
+PATIENCE_S = 120.0  # seconds for processes that are slow to start or to notice
 
 
 class Migration:
