@@ -200,8 +200,9 @@ def steps_of(names: Sequence[str], record: Record, folder: Path) -> list[Step]:
         group_step(BY_NAME[name], {"BROKER_TRIO_SEED": seed, **environments.get(name, {})})
         for name in order
     ]
-    if names:  # the longest first, so that none runs alone at the end
-        steps = sorted((step for step in steps if step.name in names), key=lambda s: -s.seconds)
+    if names:  # long groups begin early, so that none runs alone at the end
+        steps = [step for step in steps if step.name in names]
+        steps.sort(key=lambda step: -math.inf if step.is_required else -step.seconds)
     return steps
 
 
