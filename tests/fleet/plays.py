@@ -25,10 +25,10 @@ import yaml
 from broker_trio.model.pair import PairState
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts, make_plan
-from broker_trio.ops.lab.processes import wait_until
 from broker_trio.ops.security.inventory import secure_inventory
 from tests.interop.cache import java_class_path
 from tests.interop.driver import Driver
+from tests.interop.waiting import wait_for
 
 ROOT: Final = Path(__file__).parents[2]
 PROGRAM: Final = [sys.executable, "-m", "broker_trio"]
@@ -259,7 +259,7 @@ class Fleet:
             told = self.program("pair", "status", "broker-a", "--json", code=None)
             return bool(told) and json.loads(told)["instruction"]["verb"] == "ok"
 
-        wait_until(whole, "broker-a to be whole", seconds)
+        wait_for(whole, "broker-a to be whole", seconds)
 
     @contextmanager
     def paused(self) -> Iterator[None]:
@@ -290,10 +290,10 @@ class Fleet:
         )
         ledger = Ledger(self, file)
         try:
-            wait_until(lambda: file.exists() and file.stat().st_size > 20_000, "the load", 120)
+            wait_for(lambda: file.exists() and file.stat().st_size > 20_000, "the load", 120)
             yield ledger
             size = file.stat().st_size
-            wait_until(lambda: file.stat().st_size > size + 20_000, "sends afterwards", 120)
+            wait_for(lambda: file.stat().st_size > size + 20_000, "sends afterwards", 120)
         finally:
             writer.send_signal(signal.SIGTERM)
             try:

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from broker_trio.ops.lab.faults import Faults
-from broker_trio.ops.lab.processes import wait_until
 from tests.fleet.plays import AGAIN, TOPIC, Fleet, figure
 from tests.interop.driver import Driver
+from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 MEMBERS = {"broker-a0": "broker-a-1", "broker-a1": "broker-a-2"}
@@ -79,11 +79,11 @@ def test_a_java_producer_sends_again_after_its_look_at_the_routes(
     lab, old = manual.lab, manual.master()
     load = java.start(manual, "send", "until", TOPIC, 0, defaults="yes", pause=100)
     begun = manual.stored()
-    wait_until(lambda: manual.stored() > begun, "a Java producer's first sends", 60)
+    wait_for(lambda: manual.stored() > begun, "a Java producer's first sends", 60)
     lab.power_off(old)
     play = manual.play("failover", pair="broker-a")
     promoted = manual.stored()
-    wait_until(lambda: manual.stored() > promoted, "sends to the new master", 120)
+    wait_for(lambda: manual.stored() > promoted, "sends to the new master", 120)
     java.ask(manual, "enough", TOPIC)
     told = load.result(60)
     figure(
@@ -117,7 +117,7 @@ def test_what_only_the_old_master_had_is_counted_and_saved(manual: Fleet) -> Non
     earlier = lab.execute(old, "find", "/var/lib/broker-trio", "-path", "*/divergent/*").stdout
     with manual.load("tail") as ledger:
         faults.cut(old, other)
-        wait_until(lambda: ahead(manual, old) > 0, "what only the master has", 60)
+        wait_for(lambda: ahead(manual, old) > 0, "what only the master has", 60)
         lab.power_off(old)
         faults.heal()
         manual.play("failover", pair="broker-a")

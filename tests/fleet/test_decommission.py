@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from broker_trio.ops.lab.processes import wait_until
 from tests.fleet.plays import TOPIC, figure
 from tests.fleet.verbs import GROUP, Growth, Small
+from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 NEW = frozenset({"broker-b0", "broker-b1"})
@@ -31,7 +31,7 @@ def read_unread(small: Small) -> None:
             small.program("consume", TOPIC, "--group", group, "--from-first")
         return not found["unread"]
 
-    wait_until(nothing, "groups to read everything", 300)
+    wait_for(nothing, "groups to read everything", 300)
 
 
 def brokers_b(small: Small) -> list[dict[str, str]]:
@@ -104,7 +104,7 @@ def gone(small: Small) -> None:
 
 def emptied(small: Small) -> dict[str, object]:
     """What to say once everything is read and nothing comes due any more."""
-    wait_until(lambda: not small.holdings("broker-b")["delayed"], "delays to come due", 400)
+    wait_for(lambda: not small.holdings("broker-b")["delayed"], "delays to come due", 400)
     read_unread(small)
     abandon = [each["topic"] for each in small.holdings("broker-b")["unowned"]]
     return {"pair": "broker-b", "decommission_abandon": abandon}
@@ -131,7 +131,7 @@ def test_killed_while_it_stops_the_next_run_ends_it(grown: Growth, small: Small)
     with small.beside("decommission", "TASK [Stop its members]", **wanted):
         stopped = ("systemctl", "is-active", "broker-trio-broker@broker-b-1")
         off = lambda: small.lab.execute("broker-b0", *stopped, check=False).returncode != 0  # noqa: E731
-        wait_until(off, "broker-b0's broker to stop", 120)
+        wait_for(off, "broker-b0's broker to stop", 120)
     small.play("decommission", **wanted)
     gone(small)
     small.program("produce", TOPIC, text="afterwards\n")

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from broker_trio.ops.lab.processes import wait_until
 from tests.fleet.plays import TOPIC, Fleet, Play, figure
 from tests.interop.driver import ClientError, Driver
+from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 CONFIG = "/etc/broker-trio/broker-a-1.toml"
@@ -87,7 +87,7 @@ def answered(fleet: Fleet, java: Driver, *words: object, **options: object) -> A
                 raise
         return bool(told)
 
-    wait_until(asked, f"a Java client to {words[0]}", 180)
+    wait_for(asked, f"a Java client to {words[0]}", 180)
     return told[0]
 
 

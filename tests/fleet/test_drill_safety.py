@@ -13,10 +13,10 @@ import pytest
 
 from broker_trio.ops.drill.records import DrillMark, marks_in
 from broker_trio.ops.drill.run.folders import write_report
-from broker_trio.ops.lab.processes import wait_until
 from tests.fleet.drills import CLUSTER, drilled, found_in, left
 from tests.fleet.plays import ROOT, figure
 from tests.fleet.watched import NAMESERVER, Watched, slave_of
+from tests.interop.waiting import wait_for
 from tests.unit.ops.grafana import TOKEN, serving
 
 pytestmark = pytest.mark.fleet
@@ -64,7 +64,7 @@ def test_a_proof_comes_to_prometheus_and_over_grafanas_dashboards(watched: Watch
         return float(found[0]["value"][1]) if found else 0.0
 
     begun_s = made["run"]["begun_ms"] / 1_000
-    wait_until(lambda: told() >= begun_s - 0.001, "the proof at Prometheus", 180)
+    wait_for(lambda: told() >= begun_s - 0.001, "the proof at Prometheus", 180)
     for name in ("rto_seconds", "rpo_messages"):
         found = watched.query(f'brokertrio_drill_{name}{{drill="lose_nameserver"}}')
         assert [one["value"][1] for one in found] == ["0"], name
@@ -76,7 +76,7 @@ def test_a_firing_alert_refuses_a_drill(watched: Watched) -> None:
     watched.forget()
     watched.lab.execute("ns3", "systemctl", "stop", "broker-trio-nameserver")
     try:
-        wait_until(lambda: "NameserverDown" in watched.firing(), "an alert", 300)
+        wait_for(lambda: "NameserverDown" in watched.firing(), "an alert", 300)
         play = watched.play(
             "drills/kill_master", "--check", good=False, pair="broker-a", confirm=CLUSTER,
         )  # fmt: skip
@@ -112,7 +112,7 @@ def begun(fleet: Watched, book: str, **more: object) -> tuple["subprocess.Popen[
         assert run.poll() is None, out.read_text()
         return next(iter(folders(fleet) - before), "")
 
-    wait_until(lambda: bool(running()), "the drill's folder", 300)
+    wait_for(lambda: bool(running()), "the drill's folder", 300)
     return run, out, running()
 
 
@@ -130,7 +130,7 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
     run, out, folder = begun(watched, "cut_pair", drill_revert=30, drill_steady=5)
     slave = slave_of(watched)
     try:
-        wait_until(noted(watched, folder, "fault"), out.read_text()[-2000:], 300)
+        wait_for(noted(watched, folder, "fault"), out.read_text()[-2000:], 300)
     finally:
         os.killpg(run.pid, signal.SIGKILL)
         run.wait()
@@ -140,13 +140,13 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
     def cut() -> bool:
         return not watched.lab.ssh(slave, rules, check=False).returncode
 
-    wait_until(cut, "the cut", 30)
+    wait_for(cut, "the cut", 30)
     assert watched.lab.ssh(slave, timer).stdout.strip() == "active"
     died = time.monotonic()
-    wait_until(lambda: not cut(), "the host's own healing", 90)
+    wait_for(lambda: not cut(), "the host's own healing", 90)
     figure("healed without a controller", seconds=round(time.monotonic() - died, 1))
     watched.wait_until_whole()
-    wait_until(lambda: not left(watched), "the ledger's own end", 420)
+    wait_for(lambda: not left(watched), "the ledger's own end", 420)
     told = json.loads(watched.lab.ssh("ns1", f"cat {KEPT}/{folder}/report.json").stdout)
     assert told["verdict"] == "inconclusive"
     assert "nobody ended it" in " ".join(told["reasons"])
@@ -159,7 +159,7 @@ def test_more_harm_than_planned_ends_a_drill(watched: Watched) -> None:
     run, out, folder = begun(watched, "cut_pair", drill_steady=12)
     watched.unit("kill --signal=STOP", "ns3", NAMESERVER)
     try:
-        wait_until(noted(watched, folder, "beyond"), out.read_text()[-2000:], 300)
+        wait_for(noted(watched, folder, "beyond"), out.read_text()[-2000:], 300)
     finally:
         watched.unit("kill --signal=CONT", "ns3", NAMESERVER)
     assert run.wait(600) != 0
@@ -199,12 +199,12 @@ def test_a_person_is_drilled(watched: Watched) -> None:
     run, out, folder = begun(watched, "human", drill_draw=["kill_master"])
     assert folder.endswith("-human")
     try:
-        wait_until(noted(watched, folder, "game"), out.read_text()[-2000:], 300)
+        wait_for(noted(watched, folder, "game"), out.read_text()[-2000:], 300)
         hints = f"cat {KEPT}/{folder}/hints.txt 2>/dev/null; true"
-        wait_until(lambda: watched.lab.ssh("ns1", hints).stdout != "", "a hint", 120)
+        wait_for(lambda: watched.lab.ssh("ns1", hints).stdout != "", "a hint", 120)
         assert watched.lab.ssh("ns1", hints).stdout == "A process is gone.\n"
         said = out.read_text()
-        wait_until(lambda: promoted(watched, slave), "the person's act", 60)
+        wait_for(lambda: promoted(watched, slave), "the person's act", 60)
         assert run.wait(600) == 0, out.read_text()[-3000:]
     finally:
         if run.poll() is None:

@@ -5,8 +5,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from broker_trio.ops.lab.processes import run, wait_until
+from broker_trio.ops.lab.processes import run
 from tests.fleet.plays import TOPIC, Fleet
+from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 CONNECT = """
@@ -59,7 +60,7 @@ def test_strangers_reach_no_port_and_members_reach_all(closed: Fleet) -> None:
 
 def test_a_network_that_is_named_reaches_them_again(fleet: Fleet) -> None:
     """The lab's own inventory names it; nothing was restarted for that."""
-    wait_until(lambda: reached(fleet, "ns1", 9876), "the port to open", 60)
+    wait_for(lambda: reached(fleet, "ns1", 9876), "the port to open", 60)
     fleet.program("produce", TOPIC, text="through the firewall\n")
     assert fleet.pair()["instruction"]["verb"] == "ok"
 
@@ -72,14 +73,14 @@ def has_table(fleet: Fleet, host: str) -> bool:
 def test_a_ruleset_that_is_loaded_anew_does_not_open_our_ports(fleet: Fleet) -> None:
     """Moments after a reload of Debian's nftables; soon after whatever else flushed the table."""
     fleet.lab.execute("ns1", "systemctl", "start", "nftables")
-    wait_until(lambda: has_table(fleet, "ns1"), "the table after a start", 30)
+    wait_for(lambda: has_table(fleet, "ns1"), "the table after a start", 30)
     fleet.lab.execute("ns1", "systemctl", "reload", "nftables")
-    wait_until(lambda: has_table(fleet, "ns1"), "the table after a reload", 5)
+    wait_for(lambda: has_table(fleet, "ns1"), "the table after a reload", 5)
     for command in (("systemctl", "restart", "nftables"), ("nft", "flush", "ruleset")):
         fleet.lab.execute("ns1", *command)
-        wait_until(lambda: has_table(fleet, "ns1"), f"the table after {command}", 30)
+        wait_for(lambda: has_table(fleet, "ns1"), f"the table after {command}", 30)
     fleet.lab.execute("ns1", "systemctl", "stop", "nftables")
-    wait_until(lambda: has_table(fleet, "ns1"), "the table after a stop", 30)
+    wait_for(lambda: has_table(fleet, "ns1"), "the table after a stop", 30)
 
 
 def test_a_firewall_that_is_not_wanted_any_more_is_gone(fleet: Fleet) -> None:

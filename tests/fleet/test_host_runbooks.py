@@ -18,12 +18,12 @@ from typing import Final
 import pytest
 
 from broker_trio.ops.lab.faults import Faults
-from broker_trio.ops.lab.processes import wait_until
 from broker_trio.store.replica import CRC_BYTES
 from tests.fleet.plays import TOPIC
 from tests.fleet.watched import NAMESERVER, PLANTS, UNITS, VOLUME, Watched, slave_of, start_all
 from tests.interop.faults.brokers import flip_first
 from tests.interop.runbooks import FAILED, ON_HOSTS, RUN_HERE, RUNBOOKS, on_hosts, others, typed_out
+from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 SEEN_S: Final = 120.0
@@ -283,7 +283,7 @@ def test_a_runbook_is_typed_on_the_host_that_is_hurt(watched: Watched, name: str
         try:
             case.do(watched, host)
             if case.seen:
-                wait_until(lambda: has(watched, name), f"{name}, pending or firing", SEEN_S)
+                wait_for(lambda: has(watched, name), f"{name}, pending or firing", SEEN_S)
             said = type_all(watched, name, host, case.ours, HOST=address)
             for text in case.finds:
                 assert text in said, said

@@ -20,11 +20,11 @@ from typing import Final
 import pytest
 
 from broker_trio.ops.lab.faults import Faults
-from broker_trio.ops.lab.processes import wait_until
 from grafana.src.alerts import ALERTS
 from tests.fleet.plays import Play, figure
 from tests.fleet.test_host_runbooks import HANG, hang_recovery, let_hang, thaw, type_all
 from tests.fleet.watched import NAMESERVER, NAMESERVERS, UNITS, VOLUME, Watched, slave_of, start_all
+from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 FIRES_S: Final = 420.0  # of a machine three times slower; waits of pages are at most two minutes
@@ -41,7 +41,7 @@ def test_every_target_is_up_and_every_rule_is_loaded(watched: Watched) -> None:
     ours = hosts - {"monitor1"}
     expected = {("node", name) for name in hosts} | {("broker-trio", name) for name in ours}
     expected |= {("monitors", "monitor1"), ("planted", "")}
-    wait_until(lambda: up() == expected, f"targets {sorted(expected)}", 120)
+    wait_for(lambda: up() == expected, f"targets {sorted(expected)}", 120)
     assert watched.query("up == 0") == []
     groups = watched.get(9090, "/api/v1/rules")["data"]["groups"]
     rules = [rule for group in groups for rule in group["rules"] if rule["type"] == "alerting"]
@@ -49,7 +49,7 @@ def test_every_target_is_up_and_every_rule_is_loaded(watched: Watched) -> None:
     for rule in rules:
         assert rule["annotations"]["runbook_url"] == f"https://runbooks.lab/{rule['name']}"
         assert rule["health"] in {"ok", "unknown"}  # not evaluated yet
-    wait_until(lambda: "Watchdog" in watched.told(), "the Watchdog at Alertmanager", 120)
+    wait_for(lambda: "Watchdog" in watched.told(), "the Watchdog at Alertmanager", 120)
     assert watched.told()["Watchdog"] == {"watchdog"}
 
 
@@ -97,8 +97,8 @@ def test_monitors_wait_for_their_address(watched: Watched) -> None:
             pass
         return False
 
-    wait_until(active, "the monitor's programs", 60)
-    wait_until(every_target_is_up, "every target", 120)
+    wait_for(active, "the monitor's programs", 60)
+    wait_for(every_target_is_up, "every target", 120)
 
 
 def test_grafana_gets_its_files_and_can_read_them(watched: Watched) -> None:
@@ -202,7 +202,7 @@ def test_a_fault_on_hosts_reaches_the_pager(calm: Watched, name: str) -> None:
         began = time.monotonic()
         fault.do(calm, faults)
         try:
-            wait_until(all_paged, f"{sorted(fault.alerts)}", FIRES_S)
+            wait_for(all_paged, f"{sorted(fault.alerts)}", FIRES_S)
         finally:
             figure(f"pages of {name}", fired_s=seen)
             fault.undo(calm, faults)
@@ -221,9 +221,9 @@ def test_a_broker_that_flaps_pages(watched: Watched) -> None:
     for _ in range(4):
         before = started()
         watched.unit("restart", host)
-        wait_until(lambda before=before: started() not in {"", before}, "a scrape", 120)  # type: ignore[misc]
-    wait_until(lambda: "BrokerFlapping" in watched.firing(), "BrokerFlapping", FIRES_S)
-    wait_until(lambda: "BrokerFlapping" in watched.told(), "it at Alertmanager", 60)
+        wait_for(lambda before=before: started() not in {"", before}, "a scrape", 120)  # type: ignore[misc]
+    wait_for(lambda: "BrokerFlapping" in watched.firing(), "BrokerFlapping", FIRES_S)
+    wait_for(lambda: "BrokerFlapping" in watched.told(), "it at Alertmanager", 60)
     assert watched.told()["BrokerFlapping"] == {"page"}
     assert "Stopped " in type_all(watched, "BrokerFlapping", host)
     watched.wait_until_whole()

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 
 from broker_trio.ops.lab.faults import Faults
-from broker_trio.ops.lab.processes import wait_until
 from tests.fleet.plays import Fleet
+from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 LISTEN = "import socket,time; s=socket.create_server(('', 9990)); time.sleep(3600)"
@@ -39,7 +39,7 @@ def mistaken(fleet: Fleet) -> Iterator[Fleet]:
         "broker-a1": {"broker_id": 0, "broker_pair_key": "", "broker_data": "/srv/store"},
     }
     fleet.lab.execute("ns1", "systemd-run", f"--unit={SQUATTER}", "python3", "-c", LISTEN)
-    wait_until(lambda: "9990" in fleet.lab.execute("ns1", "ss", "-ltn").stdout, "it to listen", 60)
+    wait_for(lambda: "9990" in fleet.lab.execute("ns1", "ss", "-ltn").stdout, "it to listen", 60)
     fleet.lab.execute("ns2", "sh", "-c", OLD_PYTHON)
     faults = Faults(fleet.lab)
     faults.clock("ns2", "-3600")

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from broker_trio.ops.lab.processes import wait_until
 from tests.fleet.plays import TOPIC, Fleet, figure
+from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 STORES = "/var/lib/broker-trio"
@@ -73,7 +73,7 @@ def equal_end(fleet: Fleet) -> int:
         ends.update(each["log_end"] for each in fleet.pair()["replicas"].values())
         return len(ends) == 1
 
-    wait_until(level, "both logs to end at the same byte", 60)
+    wait_for(level, "both logs to end at the same byte", 60)
     (end,) = ends
     return end
 
@@ -131,7 +131,7 @@ def test_nothing_is_rebuilt_from_a_copy_that_does_not_lead(whole: Fleet) -> None
         told = json.loads(whole.program("pair", "status", "broker-a", "--json"))
         return bool(told["instruction"]["verb"] == "degrade" and len(told["replicas"]) == 2)
 
-    wait_until(learns, "the new store to follow without counting", 120)
+    wait_for(learns, "the new store to follow without counting", 120)
     whole.play("rejoin", pair="broker-a", rebuild=replica)
     assert whole.pair()["instruction"]["verb"] == "ok"
     assert whole.master() == other

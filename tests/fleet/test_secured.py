@@ -18,12 +18,12 @@ from pathlib import Path
 import pytest
 
 from broker_trio.ops.lab.plan import HostCounts
-from broker_trio.ops.lab.processes import wait_until
 from broker_trio.ops.security.certificates import Authority
 from broker_trio.ops.security.inventory import secure_inventory
 from tests.fleet.plays import TOPIC, Play, booted
 from tests.fleet.verbs import workers_gone
 from tests.fleet.watched import Watched
+from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 HOSTS = HostCounts(pairs=1, nameservers=1, monitors=1)
@@ -131,7 +131,7 @@ def test_a_killed_rotation_of_the_inner_secret_is_finished_by_the_next(loud: Lou
     with unnoticed(loud, "inner"):
         run, _ = loud.begin("rotate", what="inner")
         try:
-            wait_until(lambda: loud.read("ns1", file).startswith(new), "the second step", 600)
+            wait_for(lambda: loud.read("ns1", file).startswith(new), "the second step", 600)
         finally:
             os.killpg(run.pid, signal.SIGKILL)
             run.wait()
@@ -178,10 +178,10 @@ def test_an_expired_certificate_is_renewed(loud: Loud) -> None:
     expired = loud.authority.issue(names, now=datetime.now(UTC) - timedelta(days=400))
     loud.lab.execute("ns1", "sh", "-c", f'printf %s "$0" > {SERVED}', expired)
     ask = ["topic", "list", *loud.login]
-    wait_until(lambda: "expired" in loud.run(ask, code=None).stderr, "the expired one", 60)
+    wait_for(lambda: "expired" in loud.run(ask, code=None).stderr, "the expired one", 60)
     renewed = loud.play("nameservers").changed_tasks
     assert renewed == {("ns1", "runtime : Write secrets and certificates")}
-    wait_until(lambda: not loud.run(ask, code=None).returncode, "the renewed one", 60)
+    wait_for(lambda: not loud.run(ask, code=None).returncode, "the renewed one", 60)
 
 
 def test_no_secret_is_found_where_others_can_look(loud: Loud, tmp_path: Path) -> None:

@@ -13,10 +13,10 @@ import pytest
 
 from broker_trio.ops.lab.faults import Faults
 from broker_trio.ops.lab.plan import NETWORK, HostCounts
-from broker_trio.ops.lab.processes import wait_until
 from tests.fleet.conftest import build_bundle
 from tests.fleet.plays import AGAIN, ROOT, TOPIC, Fleet, booted, figure
 from tests.interop.driver import Driver
+from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 FLOATING = NETWORK + "200"
@@ -46,7 +46,7 @@ def producer(deployed: Fleet, tmp_path_factory: pytest.TempPathFactory) -> Itera
             deployed.stored(),
             driver.start(deployed, "send", "until", TOPIC, 0, pause=80),
         )
-        wait_until(lambda: deployed.stored() > before, "Java's first sends", 120)
+        wait_for(lambda: deployed.stored() > before, "Java's first sends", 120)
         driver.ask(deployed, "enough", TOPIC)
         load.result(60)
         yield driver
@@ -62,7 +62,7 @@ def pair(deployed: Fleet) -> Fleet:
     def is_armed() -> bool:
         return not any(one["takeover"]["barred_ms"] for one in deployed.pair()["replicas"].values())
 
-    wait_until(is_armed, "the end of the bar after a takeover", 120)
+    wait_for(is_armed, "the end of the bar after a takeover", 120)
     wait_for_holders(deployed, deployed.master())
     return deployed
 
@@ -75,7 +75,7 @@ def wait_for_holders(fleet: Fleet, *hosts: str) -> None:
     def only_they() -> bool:
         return hosts == tuple(host for host in NUMBERS if holds(fleet, host))
 
-    wait_until(only_they, f"{FLOATING} on {hosts or 'no host'}", 90)
+    wait_for(only_they, f"{FLOATING} on {hosts or 'no host'}", 90)
 
 
 def unit(program: str, host: str) -> str:
@@ -99,9 +99,9 @@ def sending(fleet: Fleet, producer: Driver, name: str, old: str) -> Iterator[dic
 
     def wait_for_sends(host: str) -> None:
         words = ("ss", "-Htn", "state", "established", "src", FLOATING)
-        wait_until(lambda: bool(fleet.lab.execute(host, *words).stdout), f"Java at {host}", 120)
+        wait_for(lambda: bool(fleet.lab.execute(host, *words).stdout), f"Java at {host}", 120)
         before = fleet.stored()
-        wait_until(lambda: fleet.stored() > before, f"sends to {host}", 120)
+        wait_for(lambda: fleet.stored() > before, f"sends to {host}", 120)
 
     told: dict[str, Any] = {}
     load = producer.start(fleet, "send", "until", TOPIC, 0, defaults="yes", stock="yes", pause=80)

@@ -15,9 +15,9 @@ import pytest
 
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts
-from broker_trio.ops.lab.processes import wait_until
 from tests.fleet.plays import COMMAND_SECONDS, ROOT, TOPIC, Fleet, figure
 from tests.fleet.verbs import unharmed
+from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 LAB = HostCounts(pairs=1, nameservers=1)
@@ -45,7 +45,7 @@ def wait_whole(fleet: Fleet, pair: str) -> None:
         told = fleet.program("pair", "status", pair, "--json", code=None)
         return bool(told) and json.loads(told)["instruction"]["verb"] == "ok"
 
-    wait_until(whole, f"{pair} to be whole", 120)
+    wait_for(whole, f"{pair} to be whole", 120)
 
 
 def by_hand(fleet: Fleet, module: str, *words: str, **values: object) -> tuple[dict[str, Any], str]:
@@ -109,7 +109,7 @@ def test_a_broker_that_is_killed_takes_no_neighbour_with_it(crowded: Fleet) -> N
 
     killed, spared = process("broker-a-2-1"), process("broker-a-1")
     crowded.lab.execute("broker-a0", "kill", "-KILL", killed)
-    wait_until(lambda: process("broker-a-2-1") not in {killed, "0"}, "it to come back", 120)
+    wait_for(lambda: process("broker-a-2-1") not in {killed, "0"}, "it to come back", 120)
     wait_whole(crowded, "broker-a-2")
     assert process("broker-a-1") == spared
 

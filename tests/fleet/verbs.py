@@ -26,8 +26,8 @@ import yaml
 
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts, make_plan
-from broker_trio.ops.lab.processes import wait_until
 from tests.fleet.plays import TOPIC, Fleet, Ledger, Play
+from tests.interop.waiting import wait_for
 
 GROUP = "billing"
 READER = "bookkeeping"  # read a part of the kept messages
@@ -155,7 +155,7 @@ class Small(Fleet):
         run, log = self.begin(book, *words, **extra)
         try:
             said = lambda: seen in log.read_text(errors="replace") or run.poll() is not None  # noqa: E731
-            wait_until(said, f"{book} to say {seen!r}", 600)
+            wait_for(said, f"{book} to say {seen!r}", 600)
             assert run.poll() is None, log.read_text()[-4000:]
             yield log
         finally:
@@ -184,7 +184,7 @@ def workers_gone(folder: Path) -> None:
     for process in workers_of(folder):
         with suppress(ProcessLookupError):
             os.kill(process, signal.SIGKILL)
-    wait_until(lambda: not workers_of(folder), "workers of killed runs to end", 60)
+    wait_for(lambda: not workers_of(folder), "workers of killed runs to end", 60)
 
 
 def agree(look: Play, play: Play) -> None:
@@ -274,7 +274,7 @@ def grown(small: Small) -> Growth:
         with small.load("scale-out") as ledger:
             before = started(small)
             play = small.play("scale_out")
-            wait_until(lambda: stored(small, "broker-b"), "the producer to find broker-b", 180)
+            wait_for(lambda: stored(small, "broker-b"), "the producer to find broker-b", 180)
         small.told = None
         return Growth(refused, look, play, (before, started(small)), ledger)
 
@@ -327,7 +327,7 @@ def saved(small: Small) -> Saved:
         small.program("consume", KEPT, "--group", READER, "--from-first", "--count", "90")
         places = places_now(small)
         assert sum(places.values()) == 90, places
-        wait_until(lambda: places_on_disk(small) == places, "places on the slave's disk", 120)
+        wait_for(lambda: places_on_disk(small) == places, "places on the slave's disk", 120)
         with small.load("beside-backup"):
             look = small.look("backup", pair="broker-a", backup_to=str(place))
             assert not place.exists()

@@ -21,9 +21,9 @@ import pytest
 
 from broker_trio.ops.lab.faults import Faults
 from broker_trio.ops.lab.plan import HostCounts
-from broker_trio.ops.lab.processes import wait_until
 from tests.fleet.grafana_stub import build_stub
 from tests.fleet.plays import Fleet, booted, figure
+from tests.interop.waiting import wait_for
 
 WANTED: Final = HostCounts(pairs=1, nameservers=3, monitors=1)
 VOLUME: Final = "/var/lib/broker-trio"
@@ -86,7 +86,7 @@ class Watched(Fleet):
             }
 
         before, count = scraped(), sum(host.group != "monitors" for host in self.lab.plan.hosts)
-        wait_until(lambda: len(scraped() - before) == count, f"scrapes by {scheme}", 120)
+        wait_for(lambda: len(scraped() - before) == count, f"scrapes by {scheme}", 120)
 
     def firing(self) -> set[str]:
         """Alerts that fire, Watchdog apart."""
@@ -115,7 +115,7 @@ class Watched(Fleet):
                 return False
             return len(found) == 2 * len(self.lab.plan.hosts) - 1  # the monitor has no program
 
-        wait_until(has_scraped, "scrapes of all hosts", 120)
+        wait_for(has_scraped, "scrapes of all hosts", 120)
 
     def unit(self, verb: str, host: str, name: str = "") -> None:
         self.lab.execute(host, "systemctl", *verb.split(), name or UNITS[host], timeout=400)
