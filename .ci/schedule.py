@@ -25,13 +25,20 @@ class Step:
 
 
 def startable(waiting: Sequence[Step], running: Sequence[Step]) -> list[Step]:
-    """The waiting steps that the cores have room for, in their order."""
-    busy, found = sum(step.cores for step in running), []
+    """The waiting steps that the cores have room for, in their order.
+
+    A small step may overtake a large one, but leaves the room that a required one waits for.
+    """
+    started, kept_free = list(running), 0.0
     for step in waiting:
-        if not busy or busy + step.cores <= CORES:
-            busy += step.cores
-            found.append(step)
-    return found
+        busy = sum(each.cores for each in started)
+        if not step.is_required:
+            busy = max(busy, kept_free + sum(s.cores for s in started if not s.is_required))
+        if not started or busy + step.cores <= CORES:
+            started.append(step)
+        elif step.is_required:
+            kept_free = max(kept_free, step.cores)
+    return started[len(running) :]
 
 
 def duration(steps: Sequence[Step], slowness: float) -> float:

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from rotation import Record, in_turn
-from schedule import Step, planned, startable
+from schedule import CORES, Step, planned, startable
 
 from broker_trio.ops.lab import needs
 from tests.groups import BY_NAME, FAST, GROUPS, Group
@@ -86,7 +86,7 @@ def turn_environment(turn: str, folder: Path) -> dict[str, str]:
 
 def fast_step(turn: str, environment: dict[str, str]) -> Step:
     """The README's command."""
-    return Step(turn, ["bash", "-c", README_COMMAND], 200, 2.0, environment)
+    return Step(turn, ["bash", "-c", README_COMMAND], 170, CORES, environment)
 
 
 def group_step(group: Group, environment: dict[str, str]) -> Step:
@@ -99,8 +99,8 @@ def other_steps(seed: str) -> list[Step]:
     """The static checks, and the simulator from this seed on."""
     sim = [*RUN, "broker-trio", "sim", "all", "--seed", seed, "--seeds", "50", "--minutes", "2"]
     return [
-        Step("check", [".ci/check", "--no-tests"], 90, 1.0),
         Step("sim", sim, 130, 2.0),
+        Step("check", [".ci/check", "--no-tests"], 60, 1.0),
     ]
 
 

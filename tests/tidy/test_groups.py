@@ -96,6 +96,14 @@ def test_required_step_is_planned_without_time():
     assert planned([optional, required], 0, 1.0) == [required]
 
 
+def test_small_groups_do_not_starve_a_required_step():
+    first, large = Step("first", [], 1, 1.4), Step("large", [], 1, 1.4)
+    small = [Step(name, [], 1, 0.5, is_required=False) for name in "abc"]
+    assert startable([large, *small[1:]], [first, small[0]]) == [small[1]]
+    assert startable([large, small[2]], small[:2]) == [large]
+    assert startable([Step("larger", [], 1, 2.0), *small], [first]) == []
+
+
 def test_nothing_starts_beside_a_step_that_needs_all_cores():
     alone, light = Step("alone", [], 1, 64), Step("light", [], 1, 0.5)
     assert startable([alone, light], []) == [alone]
