@@ -181,6 +181,7 @@ METHODS: dict[str, Call] = {
     "Puller.pull": lambda s: s.puller.pull(QUEUE, 0),
     "Puller.commit": lambda s: s.puller.commit(QUEUE, 1),
     "Brokers.replicas": lambda s: s.admin.brokers.replicas(),
+    "Brokers.replica_at": lambda s: s.admin.brokers.replica_at("127.0.0.1:10911"),
     "Brokers.masters": lambda s: s.admin.brokers.masters(),
     "Brokers.address_of": lambda s: s.admin.brokers.address_of("broker-a"),
     "Brokers.masters_of_topic": lambda s: s.admin.brokers.masters_of_topic(TOPIC),

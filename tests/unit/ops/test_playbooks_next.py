@@ -9,7 +9,7 @@ from tests.unit.ops.playbooks import PLAYBOOKS, ROOT
 TRIED = {  # what is printed: the test that does it, and the words in which it does
     "next: rejoin.yml -e pair=": (
         "fleet/test_change.py", "test_a_master_without_power_is_replaced_and_comes_back",
-        'whole.play("rejoin", pair="broker-a")',
+        'manual.play("rejoin", pair="broker-a")',
     ),
     "next: take its hosts out of the inventory, then site.yml": (
         "fleet/test_decommission.py", "test_killed_while_it_stops_the_next_run_ends_it",

@@ -574,6 +574,7 @@ def test_nobody_to_look_at_is_no_success(tmp_path: Path) -> None:
     assert "no host in this inventory" in done.stderr
 
 
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")  # a worker of xdist is
 def test_workers_do_not_keep_the_lock(begins: Callable[..., Any]) -> None:
     """A run that was killed outright leaves some behind, and they may hang for ever."""
     first, (heard, begun) = begins("upgrade"), os.pipe()
