@@ -201,6 +201,9 @@ async def serve(
         try:
             with line.scope:
                 await speak(line)
+        except* Exception as errors:  # noqa: BLE001 -- no client may end the process
+            # Hypercorn raises, for one, when a client leaves just as its answer begins.
+            log.warning("http.connection_failed", peer=line.peer_address, problem=repr(errors))
         finally:
             lines.discard(line)
             await line.aclose()

@@ -176,3 +176,18 @@ async def test_whatever_a_client_says_the_door_stays_open(autojump_clock: MockCl
                 await stream.receive_some()
             await trio.aclose_forcefully(stream)
         assert await Scraper(host).scrape() == len(PAGE)
+
+
+async def test_client_that_leaves_as_the_answer_begins_does_not_end_the_server(
+    autojump_clock: MockClock,
+) -> None:
+    """A scrape that times out on a busy broker. Hypercorn then tries to send a second answer."""
+    async with serving() as (network, _):
+        for steps in list(range(40)) * 5:  # five tries each, as Trio shuffles its tasks
+            stream = await network.host("prometheus").connect(DOOR)
+            await stream.send_all(b"GET /metrics HTTP/1.1\r\nHost: door\r\n\r\n")
+            for _step in range(steps):
+                await trio.lowlevel.checkpoint()
+            await stream.aclose()
+            await trio.sleep(1)
+        assert await Scraper(network.host("prometheus")).scrape() == len(PAGE)
