@@ -28,6 +28,7 @@ def test_tables_and_counters_are_shown(server: Nameserver) -> None:
     assert shown["brokertrio_ns_brokers", "c", "master"] == 1
     assert shown["brokertrio_ns_brokers", "c", "slave"] == 1
     assert shown["brokertrio_ns_topics",] == 2
+    assert shown["brokertrio_ns_expirations_total", "broker-a"] == 0
     assert shown["brokertrio_ns_registrations_total", "new"] == 2
     assert shown["brokertrio_ns_route_requests_total", "found"] == 1
     assert shown["brokertrio_ns_route_fingerprint",] == server.app.table.fingerprint
