@@ -1,6 +1,6 @@
 """Decides whose turn it is, from the record of what passed when.
 
-    overdue ──▶ its code has changed ──▶ the others       each: the longest wait first
+    overdue ──▶ in turns: one whose code has changed, one of all      each: the longest wait first
 
 CI cannot commit the record. If nobody else does, everything becomes overdue. Overdue names come in
 an order that is drawn from the commit, so that each has its turn all the same.
@@ -33,12 +33,11 @@ def in_turn(
     """The names of `code`, which has the paths that each of them tests, the most urgent first."""
     overdue = [name for name in code if name not in waits or waits[name].commits > OVERDUE_COMMITS]
     random.Random(commit).shuffle(overdue)
-
-    def urgency(name: str) -> tuple[bool, str]:
-        wait = waits[name]
-        return not any(path.startswith(code[name]) for path in wait.changed), wait.since
-
-    return overdue + sorted((name for name in code if name not in overdue), key=urgency)
+    others = sorted((name for name in code if name not in overdue), key=lambda n: waits[n].since)
+    changed = [n for n in others if any(path.startswith(code[n]) for path in waits[n].changed)]
+    # Only every other place, or code that changes before each run would keep the rest waiting.
+    mixed = [name for pair in zip(changed, others, strict=False) for name in pair]
+    return list(dict.fromkeys(overdue + mixed + others))
 
 
 class Record:

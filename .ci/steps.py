@@ -24,7 +24,7 @@ from rotation import Record, in_turn
 from schedule import CORES, Step, planned, startable
 
 from broker_trio.ops.lab import needs
-from tests.groups import BY_NAME, FAST, GROUPS, Group
+from tests.groups import BY_NAME, FAILURE, FAST, GROUPS, Group
 
 ROOT: Final = Path(__file__).parents[1]
 ADDITIONS: Final = "x = 0\nfor _ in range(10_000_000): x += 1"
@@ -135,8 +135,8 @@ class Running:
         is_late = (
             not self.step.is_required
             and time.time() >= self.stop_at - 1
-            and took < 2 * self.step.seconds_at(slower)
-            and not re.search(r"^(FAILED|ERROR) ", output, re.MULTILINE)
+            and took < 1.5 * self.step.seconds_at(slower)
+            and FAILURE not in output
         )
         result = PASSED if not self.process.returncode else LATE if is_late else FAILED
         print(f"\n--- {self.step.name}\n{output}<== {self.step.name}: {result}, {took:.0f}s")
@@ -227,7 +227,7 @@ def main() -> int:
     asked, record, slower = arguments(), Record(ROOT / ".ci/passed.json"), slowness()
     total_s = math.inf if asked.names else min(MOST_S, LEAST_S + SLOWER_S * (slower - 1))
     print(f"this machine takes {slower:.1f} times as long as a good one")
-    lacks = needs.missing_in_kernel()
+    lacks = needs.missing_in_kernel(hosts=0)  # too few inotify instances are no excuse
     with tempfile.TemporaryDirectory(prefix="broker-trio-ci-") as name:
         excused = [group.name for group in GROUPS if lacks and group.needs_hosts]
         steps = [s for s in steps_of(asked.names, record, Path(name)) if s.name not in excused]

@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from typing import Final
 
 FAST: Final = "fast"
+FAILURE: Final = "failed in this group:"
+"""Printed at once, because a group that is stopped may never get to pytest's summary."""
 SLOW_MARKS: Final = ("slow", "fuzz", "interop", "fleet", "bench")
 
 
@@ -68,8 +70,10 @@ GROUPS: Final = (
     Group("fleet-secured", _files("fleet", "secured"), 400, 1.2, PLAYBOOKS + SECURITY),
     Group("fleet-securing", _files("fleet", "migration"), 400, 1.2, PLAYBOOKS + SECURITY),
     Group("fleet-alerts", _files("fleet", "monitoring"), 900, 0.4, PLAYBOOKS + ALERTS),
-    Group("fleet-runbooks", _files("fleet", "host_runbooks"), 500, 0.6, PLAYBOOKS + ALERTS),
-    Group("fleet-drills", _files("fleet", "drills"), 850, 0.8, DRILLS + PAIRS),
+    Group("fleet-runbooks",
+          (*_files("fleet", "host_runbooks"), "tests/fleet/test_drills.py::test_normal_load"),
+          620, 0.6, PLAYBOOKS + ALERTS),
+    Group("fleet-drills", _files("fleet", "drills"), 780, 0.7, DRILLS + PAIRS),
     Group("fleet-drill-safety", _files("fleet", "drill_safety"), 700, 0.7, DRILLS),
     Group("fleet-large", _files("fleet", "asking_host eight_hosts"), 450, 1.7, PLAYBOOKS),
     Group("fleet-busy", _files("fleet", "no_false_takeover"), 100, ALL_CORES, PAIRS),

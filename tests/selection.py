@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.groups import BY_NAME, SLOW_MARKS, group_of
+from tests.groups import BY_NAME, FAILURE, SLOW_MARKS, group_of
 
 FAST_MARKS = " and ".join(f"not {mark}" for mark in SLOW_MARKS)
 WORKERS_MAX = 8  # each collects all tests, which more of them do not make up for
@@ -39,7 +39,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     """A group imports only its own files."""
     if config.option.group and collection_path.is_file():
         name = collection_path.relative_to(config.rootpath).as_posix()
-        if not name.startswith(BY_NAME[config.option.group].paths):
+        paths = BY_NAME[config.option.group].paths
+        if not name.startswith(tuple(path.partition("::")[0] for path in paths)):
             return True
     return None
 
@@ -51,7 +52,9 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 @pytest.hookimpl(trylast=True)  # after tests/interop has marked its tests
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if name := config.option.group:
-        items[:] = [item for item in items if group_of(item.nodeid, marks_of(item)) == name]
+        is_mine = {item: group_of(item.nodeid, marks_of(item)) == name for item in items}
+        config.hook.pytest_deselected(items=[item for item in items if not is_mine[item]])
+        items[:] = [item for item in items if is_mine[item]]
 
 
 @pytest.hookimpl(wrapper=True)
@@ -63,4 +66,7 @@ def pytest_runtest_makereport(
     if item.config.option.group and report.skipped and not hasattr(report, "wasxfail"):
         report.outcome = "failed"
         report.longrepr = f"a group may skip nothing: {report.longrepr}"
+    if item.config.option.group and report.failed:
+        item.config.get_terminal_writer().line(f"\n{FAILURE} {item.nodeid}")
+        item.config.get_terminal_writer().flush()
     return report

@@ -9,7 +9,7 @@ import steps
 from rotation import OVERDUE_COMMITS, Record, Wait, in_turn
 from schedule import Step, duration, planned, startable
 
-from tests.groups import BY_HAND, BY_NAME, FAST, GROUPS, group_of
+from tests.groups import BY_HAND, BY_NAME, FAILURE, FAST, GROUPS, group_of
 from tests.selection import COLLECTED, FAST_MARKS, marks_of
 
 ROOT = Path(__file__).parents[2]
@@ -44,7 +44,7 @@ def test_every_test_file_is_named_so_that_pytest_collects_it():
 
 def test_groups_name_only_paths_that_exist():
     paths = {path for group in GROUPS for path in group.paths + group.code}
-    assert [path for path in paths if not any(ROOT.glob(f"{path}*"))] == []
+    assert [path for path in paths if not any(ROOT.glob(path.partition("::")[0] + "*"))] == []
 
 
 @pytest.mark.parametrize("folder", ["fleet", "interop", "sim", "unit/new", "new"])
@@ -52,20 +52,30 @@ def test_new_slow_test_has_a_group_without_being_listed(folder):
     assert group_of(f"tests/{folder}/test_new.py::test_it", {"slow"}) in BY_NAME
 
 
-@pytest.mark.parametrize("commit", "abcdefgh")
-def test_full_round_takes_at_most_six_runs(commit):
-    """On a good machine, in whatever order it begins."""
+def left_out(runs, commit, changed=()):
+    """The groups that so many runs on a good machine miss, if these files change before each."""
     required = [steps.fast_step(FAST, {}), *steps.other_steps(commit)]
     within_s = steps.LEAST_S * (1 - steps.RESERVE) - INSTALL_S
-    waits = {}
-    for run in range(RUNS_MAX):
+    waits = {name: Wait("", 0, changed) for name in BY_NAME} if changed else {}
+    for run in range(runs):
         order = in_turn({group.name: group.code for group in GROUPS}, waits, commit)
         groups = [steps.group_step(BY_NAME[name], {}) for name in order]
         chosen = planned(required + groups, within_s, 1.0)
         assert duration(chosen, 1.0) <= within_s
-        waits |= {step.name: Wait(str(run), 0, ()) for step in chosen}
-    assert BY_NAME.keys() - waits.keys() == set()
+        waits |= {step.name: Wait(f"{run:02}", 0, changed) for step in chosen}
+    return [name for name in BY_NAME if name not in waits or not waits[name].since]
+
+
+@pytest.mark.parametrize("commit", "abcdefgh")
+def test_full_round_takes_at_most_six_runs(commit):
+    """In whatever order it begins."""
+    assert left_out(RUNS_MAX, commit) == []
     assert len(steps.TURNS) <= RUNS_MAX
+
+
+@pytest.mark.parametrize("changed", ["playbooks/site.yml", "broker_trio/broker/pair/lease.py"])
+def test_code_that_keeps_changing_starves_no_group(changed):
+    assert left_out(2 * RUNS_MAX, "a", (changed,)) == []
 
 
 @pytest.mark.parametrize("group", GROUPS, ids=lambda group: group.name)
@@ -134,6 +144,14 @@ def test_record_knows_what_changed_since_a_pass(record, tmp_path):
     (name, wait), *others = Record(record.file).waits().items()
     assert (name, wait.commits, others) == ("a", 1, [])
     assert "code.py" in wait.changed
+
+
+@pytest.mark.parametrize(("said", "result"), [("", steps.LATE), (FAILURE, steps.FAILED)])
+def test_failure_before_the_time_limit_is_not_excused(tmp_path, said, result):
+    step = Step("group", ["sh", "-c", f"echo {said}; sleep 60"], 100, 1, is_required=False)
+    running = steps.Running.start(step, tmp_path, stop_at=0)
+    running.process.wait()
+    assert running.result(1.0) == result
 
 
 def test_run_notes_passes_only_and_names_the_longest_wait(record, tmp_path_factory, capsys):
