@@ -3,7 +3,8 @@ cluster_name: orders-prod
 ansible_user: operator
 
 # Clients need an account and TLS. `broker-trio secure inventory/mine` makes the CA and the cluster's own secrets.
-# Give each application an account, and keep its secret in vault.yml:
+# Give each application an account, and keep its secret in a vault. Set `accounts` in one file only: if you
+# followed docs/operating/install.md, add them with `ansible-vault edit` to vault_accounts.yml.
 # accounts:
 #   - {name: shop, secret: "{{ vault_shop_secret }}", allow: [{topic: orders, actions: [Pub]}]}
 #   - {name: billing, secret: "{{ vault_billing_secret }}", allow: [{topic: orders, actions: [Sub]}, {group: billing, actions: [Sub]}]}
