@@ -34,7 +34,7 @@ def test_the_plan_is_said_and_the_look_is_what_is_done(grown: Growth) -> None:
 def test_a_producer_notices_nothing(grown: Growth, small: Small) -> None:
     """It knew ns1 only, was not restarted, found the new pair, and every send was acknowledged."""
     figure("scale out", seconds=round(grown.play.seconds, 1))
-    unharmed(grown.ledger.judge("scale out under load"))
+    unharmed(grown.report)
 
 
 def test_everybody_shows_everybody(grown: Growth, small: Small) -> None:

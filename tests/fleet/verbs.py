@@ -226,7 +226,7 @@ class Growth:
     look: Play
     play: Play
     starts: tuple[str, str]
-    ledger: Ledger
+    report: dict[str, Any]  # judged at once, because other tests take broker-b away
 
 
 @dataclass
@@ -276,7 +276,8 @@ def grown(small: Small) -> Growth:
             play = small.play("scale_out")
             wait_for(lambda: stored(small, "broker-b"), "the producer to find broker-b", 180)
         small.told = None
-        return Growth(refused, look, play, (before, started(small)), ledger)
+        report = ledger.judge("scale out under load")
+        return Growth(refused, look, play, (before, started(small)), report)
 
     growth: Growth = once("grown", grow)
     return growth
