@@ -1,6 +1,6 @@
 """Booted hosts for tests: one lab a module, gone when pytest is, however that ends.
 
-A module says what it wants by `LAB = Counts(pairs=1, nameservers=1)`; without that it gets the
+A module says what it wants by `LAB = HostCounts(pairs=1, nameservers=1)`; without that it gets the
 eight hosts of `broker-trio lab up`; `MOUNTS` shows them files of this machine. `fleet` is one
 deployed lab for the whole session (a pair, two nameservers): its tests leave the cluster whole.
 Without root, or what a lab needs, tests skip and say why; BROKER_TRIO_REQUIRE_FLEET=1 turns the

@@ -154,9 +154,10 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
 
 
 def test_more_harm_than_planned_ends_a_drill(watched: Watched) -> None:
-    """A nameserver falls silent while the pair is cut: healed at once, whole again, not proved."""
+    """A nameserver falls silent while the master is down: healed at once, and not proved."""
     watched.wait_until_whole()
-    run, out, folder = begun(watched, "cut_pair", drill_steady=12)
+    run, out, folder = begun(watched, "old_master_returns", drill_steady=3)  # holds for a minute
+    wait_for(noted(watched, folder, "fault"), "the fault", 300)
     watched.unit("kill --signal=STOP", "ns3", NAMESERVER)
     try:
         wait_for(noted(watched, folder, "beyond"), out.read_text()[-2000:], 300)

@@ -434,9 +434,9 @@ def test_a_tied_lab_goes_with_its_program() -> None:
     name = f"tied-{os.getpid()}"
     program = (
         "from broker_trio.ops.lab.machines import Lab\n"
-        "from broker_trio.ops.lab.plan import Counts, make_plan\n"
+        "from broker_trio.ops.lab.plan import HostCounts, make_plan\n"
         f"lab = Lab({name!r})\n"
-        f"lab.up(make_plan({name!r}, Counts(spares=2)), tied=True)\n"
+        f"lab.up(make_plan({name!r}, HostCounts(spares=2)), tied=True)\n"
         "print('up', flush=True)\n"
         "import signal; signal.pause()\n"
     )
