@@ -35,7 +35,7 @@
       rescue:
         - name: Remember that the drill broke off
           ansible.builtin.set_fact:
-            drill_broke: true
+            drill_must_heal: "{{ not drill_healed | default(false) }}"
 
         - name: Note that the drill broke off
           ansible.builtin.shell:

@@ -1,6 +1,6 @@
 ---
 - name: Heal after a failed step
-  when: drill_broke | default(false) and not drill_healed | default(false)
+  when: drill_must_heal | default(false) # judged anew for each task, so healing must not change it
   block:
     - name: Heal
       ansible.builtin.include_tasks: heal.yml
