@@ -1,17 +1,22 @@
 """Breaks nameservers: cuts them off, takes their files, asks them for nonsense."""
 
 import shutil
+from functools import partial
 from typing import Final
 
 from broker_trio.model.codes import RequestCode
 from tests.interop import raw
 from tests.interop.breakable import Site
 from tests.interop.faults.fault import AlertFault, let_go, repeating
+from tests.interop.waiting import wait_for
 
 ASKED_EVERY_S: Final = 0.1
 
 
 def cut_nameserver(site: Site) -> None:
+    """Once Prometheus has the count of lost brokers, or it could not see that increase."""
+    counts = partial(site.watch.samples, "brokertrio_ns_expirations_total", instant=True)
+    wait_for(lambda: len(counts()) == len(site.pair.nameservers), "scrapes of the nameservers")
     site.pair.relays[1].cut()
 
 
