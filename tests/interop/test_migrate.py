@@ -194,10 +194,15 @@ def test_a_killed_apache_master_is_replaced_by_what_its_slave_has(
     """No warning: what was not copied is said, and the rest is a beginning of its log."""
     apache = migration.broker("apache", "apache")
     cluster = migration.cluster(apache)
-    migration.broker("ours", "ours", follow=apache.address)
+    ours = migration.broker("ours", "ours", follow=apache.address)
     load = driver.start(cluster, "send", "until", topic, 0)
     wait_for(lambda: migration.status()["log_end"] > 200_000, "some 800 messages", PATIENCE_S)
-    time.sleep(2)  # and the tables with the topic of them
+
+    def has_topic() -> bool:
+        """Tables are copied apart from the log, and late while the master is busy."""
+        return topic.encode() in raw.ask(ours.address, Code.GET_ALL_TOPIC_CONFIG).body
+
+    wait_for(has_topic, "the topic at our slave", PATIENCE_S)
     apache.stop(kill=True)
     wait_for(lambda: not migration.status()["classic"]["answers"], "a silent master", PATIENCE_S)
     driver.ask(cluster, "subscribe", group, topic, group=group)
