@@ -127,6 +127,7 @@ async def test_a_total_of_untaken_answers_spares_who_takes_them(world):
         assert stats.outbound_bytes == 0
 
 
+@pytest.mark.slow
 @simulated(1)
 async def test_held_pulls_keep_nothing_that_their_peer_made_long(world):
     """A pull that waits keeps neither its body nor its expression: 50 of them with 150 KiB each
@@ -251,6 +252,7 @@ async def test_a_flapping_subscription_does_not_storm_the_other_members(world):
         assert 1 < told < 60
 
 
+@pytest.mark.slow
 @simulated(1)
 async def test_long_properties_are_not_remembered(world):
     """Caches are for what comes again: messages with 30 KiB of properties each leave nothing of

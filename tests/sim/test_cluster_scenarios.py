@@ -64,13 +64,9 @@ def test_every_scenario_is_run() -> None:
     assert SEEDS.keys() == SCENARIOS.keys()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    ("name", "seed"),
-    [
-        pytest.param(name, seed, marks=[pytest.mark.slow] if seed else [])
-        for name, count in SEEDS.items()
-        for seed in range(count)
-    ],
+    ("name", "seed"), [(name, seed) for name, count in SEEDS.items() for seed in range(count)]
 )
 def test_promises_hold(name: str, seed: int) -> None:
     """Every promise of the checkers holds, and the run did something."""
@@ -79,6 +75,7 @@ def test_promises_hold(name: str, seed: int) -> None:
     assert verdict.stored >= verdict.acked or name in MAY_LOSE
 
 
+@pytest.mark.slow
 def test_a_disk_without_a_free_byte_keeps_its_oldest_segment() -> None:
     """pair_full, seed 14: retention deleted for space, and the checker missed those messages."""
     verdict = run("pair_full", 14).value

@@ -105,6 +105,7 @@ def found(monkeypatch: pytest.MonkeyPatch, place: type, name: str, bug: object) 
     raise AssertionError("the bug was not found")
 
 
+@pytest.mark.slow
 def test_planted_ack_of_what_is_only_written(monkeypatch):
     """A master that counts what a slave has in memory is found out by a power loss of both."""
 
@@ -115,6 +116,7 @@ def test_planted_ack_of_what_is_only_written(monkeypatch):
     assert found(monkeypatch, Followers, "held", held) < 25
 
 
+@pytest.mark.slow
 def test_planted_answer_without_the_slave(monkeypatch):
     """So is one that does not wait for its slave at all."""
     assert found(monkeypatch, Followers, "held", lambda self: 1 << 60) < 5

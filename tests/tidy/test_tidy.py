@@ -90,6 +90,7 @@ def test_every_channel_has_a_bound():
     assert found == []
 
 
+@pytest.mark.slow
 def test_every_module_is_imported_by_someone():
     """A file that nothing imports is dead; entry points are named here."""
     entry_points = {"broker_trio.__main__", "broker_trio.cli.main", "broker_trio.native.build_hook"}

@@ -177,6 +177,7 @@ def test_one_run_is_a_table() -> None:
     assert [line.split(": ")[1][:6] for line in several] == ["passed", "passed"]
 
 
+@pytest.mark.slow
 def test_many_runs_are_summed_up() -> None:
     """One scenario's sums and the total; an unknown name is a usage error."""
     words = ["sim", "send_and_pull", "--seed", "3", "--seeds", "2", "--json"]

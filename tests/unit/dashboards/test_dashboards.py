@@ -203,6 +203,7 @@ def test_prometheus_takes_every_rule_file() -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", RULE_TESTS, ids=lambda p: p.stem)
 def test_alerts_fire_when_promised_and_not_in_a_close_call(path: Path) -> None:
     """`promtool test rules`: causes, close calls, panels in a fault, the exporter's names."""
