@@ -1,5 +1,6 @@
 """The pytest plugin that runs one group of tests/groups.py, and the fast tests on all cores."""
 
+import gc
 import os
 from collections.abc import Generator
 from pathlib import Path
@@ -55,6 +56,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         is_mine = {item: group_of(item.nodeid, marks_of(item)) == name for item in items}
         config.hook.pytest_deselected(items=[item for item in items if not is_mine[item]])
         items[:] = [item for item in items if is_mine[item]]
+
+
+def pytest_collection_finish() -> None:
+    """A worker has imported all tests, which each full garbage collection would walk again."""
+    if "PYTEST_XDIST_WORKER" in os.environ:
+        gc.collect()
+        gc.freeze()
 
 
 @pytest.hookimpl(wrapper=True)
