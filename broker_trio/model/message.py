@@ -76,7 +76,8 @@ OUR_DLQ_CAUSE: Final = "DLQ_CAUSE"  # not in RocketMQ: why a consumer sent it ba
 KEYS_SEPARATOR: Final = " "
 PROPERTIES_SIZE_MAX: Final = 32767  # bytes as stored: a signed short holds the length
 
-# Delay levels 1 to 18 in seconds; index 0 is level 1.
+DELAY_LEVELS_MAX: Final = 256
+# The default delay levels 1 to 18 in seconds; index 0 is level 1.
 DELAY_LEVELS_S: Final = (
     1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200,
 )  # fmt: skip

@@ -40,6 +40,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     pull_count_cold_max: int = 8
     pull_scan_units_max: int = 800
     query_count_max: int = 64
+    delay_levels_s: tuple[int, ...] = ()  # Apache's messageDelayLevel; empty = 1s 5s … 1h 2h
 
 
 TINY: Final = StoreConfig(

@@ -81,6 +81,7 @@ known_settings:
       checkpoint_interval_ms: {}
       commit_log_segment_bytes: {}
       consume_queue_segment_units: {}
+      delay_levels_s: {}
       delete_when_hours: {}
       disk_used_ratio_delete: {}
       disk_used_ratio_force: {}

@@ -30,6 +30,7 @@ from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.route import encode_kv_table
 from broker_trio.wire.bodies.stats import BrokerStatsData, BrokerStatsItem
 from broker_trio.wire.bodies.topic_config import encode_data_version
+from broker_trio.wire.files.java_properties import format_config
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.headers.admin import (
     GetBrokerConfigResponseHeader,
@@ -90,15 +91,14 @@ class RuntimeAdmin:
 
     def properties(self) -> dict[str, str]:
         """The current settings under Apache's names."""
-        return shown_settings(self._config, self._settings, self._identity, self.replica)
+        levels_s = self._store.queues.delay_levels.seconds
+        return shown_settings(self._config, self._settings, self._identity, self.replica, levels_s)
 
     def get_config(self, _request: Request, _header: None) -> Response:
         """GET_BROKER_CONFIG (26): the settings as Java properties."""
-        text = "".join(f"{name}={value}\n" for name, value in self.properties().items())
         version = encode_data_version(self._topics.data_version, Serialize.JSON).decode()
-        return Response(
-            ext=to_ext(GetBrokerConfigResponseHeader(version=version)), body=text.encode()
-        )
+        header = GetBrokerConfigResponseHeader(version=version)
+        return Response(ext=to_ext(header), body=format_config(self.properties()))
 
     def update_config(self, request: Request, _header: None) -> Response:
         """UPDATE_BROKER_CONFIG (25): change all of the given settings, or none."""

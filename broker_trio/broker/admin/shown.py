@@ -9,10 +9,12 @@ from typing import Final
 import msgspec
 
 from broker_trio.broker.config import BrokerConfig, Settings
+from broker_trio.broker.consume.pull import SHORT_POLL_MS
 from broker_trio.broker.pair.slave_reads import SlaveService
 from broker_trio.broker.registrar import BrokerIdentity
 from broker_trio.model.addresses import host_of, port_of
 from broker_trio.model.names import TOPIC_LENGTH_MAX, TRACE_TOPIC
+from broker_trio.model.settings.apache import levels_text
 from broker_trio.remoting.apache_settings import as_texts, door_settings
 from broker_trio.runtime.host import processors
 from broker_trio.store.queues.units import UNIT_BYTES
@@ -32,13 +34,13 @@ FIXED: Final[Shown] = {
     "enablePropertyFilter": True,
     "enableSlaveActingMaster": False,
     "maxTopicLength": TOPIC_LENGTH_MAX,
-    "messageDelayLevel": "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h",
     "messageIndexEnable": True,
     "msgTraceTopicName": TRACE_TOPIC,
     "notifyConsumerIdsChangedEnable": True,
     "recallMessageEnable": True,
     "rejectPullConsumerEnable": False,
     "rejectTransactionMessage": False,
+    "shortPollingTimeMills": SHORT_POLL_MS,
     "storeType": "default",
     "timerPrecisionMs": 1_000,
     "timerWheelEnable": True,
@@ -50,7 +52,11 @@ FIXED: Final[Shown] = {
 
 
 def shown_settings(
-    config: BrokerConfig, settings: Settings, identity: BrokerIdentity, replica: SlaveService | None
+    config: BrokerConfig,
+    settings: Settings,
+    identity: BrokerIdentity,
+    replica: SlaveService | None,
+    delay_levels_s: tuple[int, ...],
 ) -> dict[str, str]:
     """All shown settings, sorted by name; `settings` has the values that change at run time."""
     host, _, port = identity.address.rpartition(":")
@@ -68,11 +74,13 @@ def shown_settings(
         "haListenPort": port_of(identity.ha_address),
         "listenPort": port,
         "litePullMessageEnable": config.pull.lite_pull_enable,
+        "messageDelayLevel": levels_text(delay_levels_s),
         "namesrvAddr": ";".join(config.nameservers),
         "regionId": config.region_id,
         "registerNameServerPeriod": config.register_interval_s * 1_000,
         "slaveReadEnable": replica is not None and config.pull.slave_read_enable,
         "slaveTimeout": config.replication.slave_timeout_ms,
+        "storePathRootDir": config.data,
         "timerMaxDelaySec": config.timers.delay_s_max,
         "traceOn": config.trace_on,
         "transactionCheckInterval": config.transactions.check_interval_ms,

@@ -47,6 +47,7 @@ SUSPEND: Final = 2
 SUBSCRIPTION: Final = 4
 MASTER: Final = "0"
 COUNT_MAX: Final = 1_024
+SHORT_POLL_MS: Final = 1_000  # the longest hold without long polling
 COLD_NOW_LOADED: Final = 8  # with so many pulls waiting for the disk, the broker counts as loaded
 KEPT_CHARS_MAX: Final = 256  # of an expression that is parsed once for many pulls
 BODY_MAX: Final = FRAME_SIZE_MAX - 1_024  # leaves room for the header of an answer
@@ -246,7 +247,7 @@ class PullRequests:
             )
         wait_ms = min(header.suspend_timeout_millis, config.hold_ms_max)
         if not self._settings.long_polling_enable:
-            wait_ms = min(wait_ms, 1_000)
+            wait_ms = min(wait_ms, SHORT_POLL_MS)
         if self._redirects:
             wait_ms = min(wait_ms, REDIRECT_MS)
         deadline = self._clock.monotonic() + wait_ms / 1_000

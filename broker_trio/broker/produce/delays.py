@@ -1,8 +1,11 @@
-"""Keeps messages of the 18 delay levels in SCHEDULE_TOPIC_XXXX and delivers them when they are due.
+"""Keeps messages of the delay levels in SCHEDULE_TOPIC_XXXX and delivers them when they are due.
 
     send with DELAY=n ─▶ to_schedule ─▶ SCHEDULE_TOPIC_XXXX, queue n-1, with REAL_TOPIC, REAL_QID
                                               │ unit.tags_code = store time + delay: when it is due
     real topic ◀─ append ◀─ rebuild ◀─────────┘ one position per level, in store order
+
+The store knows the delay of each level (`store/queues/delay_levels.py`). A queue above the highest
+level is served too, so that no message is left behind when the setting gets shorter.
 
 All messages of a level wait equally long, so its queue is sorted by due time. One task serves all
 levels: it delivers the due messages and sleeps until the next is due or a new one arrives. While
@@ -25,7 +28,9 @@ Each message is delivered at least once:
   end, where the level would wait for ever, and retention can leave it below the beginning.
 """
 
+import math
 from collections import Counter, deque
+from collections.abc import Sequence
 from operator import itemgetter
 from typing import Final, NamedTuple, final
 
@@ -43,7 +48,7 @@ from broker_trio.model.errors import LocalProtocolError, Refused, RemoteProtocol
 from broker_trio.model.hashes import tags_code
 from broker_trio.model.hosts import encode_host
 from broker_trio.model.message import (
-    DELAY_LEVELS_S,
+    DELAY_LEVELS_MAX,
     PROPERTY_DELAY,
     PROPERTY_REAL_QID,
     PROPERTY_REAL_TOPIC,
@@ -70,12 +75,12 @@ log = structlog.get_logger()
 
 PATH: Final = "config/delayOffset.json"
 PERSIST_INTERVAL_S: Final = 2.0
-LEVELS: Final = range(1, len(DELAY_LEVELS_S) + 1)
+POSSIBLE_LEVELS: Final = range(1, DELAY_LEVELS_MAX + 1)
 BATCH_MAX: Final = 256  # messages of a level that are delivered before other tasks run
 RETRY_S: Final = 0.1  # after a refused append
 _TOPIC_OF: Final = itemgetter(Entry._fields.index("topic"))
 _DELAY_NAME: Final = PROPERTY_DELAY.encode()
-_LEVEL_BY_TEXT: Final = {str(level): level for level in LEVELS}
+_LEVEL_BY_TEXT: Final = {str(level): level for level in POSSIBLE_LEVELS}
 IDLE_S: Final = 3600.0  # longest sleep while nothing waits; an arrival wakes it
 LOOK_S: Final = 1.0  # longest sleep while messages wait, since the wall clock may jump
 HALF_TOPICS: Final = frozenset({names.TRANS_HALF_TOPIC, names.TRANS_OP_HALF_TOPIC})
@@ -100,12 +105,12 @@ class _Step(NamedTuple):
     offset: int
 
 
-def to_schedule(draft: Draft, level: int) -> Draft:
+def to_schedule(draft: Draft, level: int, levels_s: Sequence[int]) -> Draft:
     """Rewrite a message to wait in a delay level, at most the highest; drop its timer properties.
 
     Raises `Refused` with MESSAGE_ILLEGAL (13) if the properties become too long.
     """
-    level = min(level, len(DELAY_LEVELS_S))
+    level = min(level, len(levels_s))
     properties = parse_properties(draft.properties)
     for name in TIMER_PROPERTIES:
         properties.pop(name, None)
@@ -193,18 +198,35 @@ class Schedule:
         self._durable: dict[int, int] = {}
         self._steps: deque[_Step] = deque()
         self._rewound: tuple[int, int] | None = None  # the tail of the log that was last undone
-        begun = clock.monotonic()
-        self._since = [WaitingSince(delay_s, begun) for delay_s in DELAY_LEVELS_S]
+        self._since: dict[int, WaitingSince] = {}
+        for level in self.levels:
+            self._waiting_since(level)
         self._wake = trio.Event()
         self._active = True
         store.arrivals.append(self._arrived)
+
+    @property
+    def levels(self) -> range:
+        """The levels of the setting, and any higher ones that have a queue."""
+        queues = self._store.queues
+        stored = (queue.queue_id + 1 for queue in queues.queues_of(names.SCHEDULE_TOPIC))
+        return POSSIBLE_LEVELS[: max(len(queues.delay_levels.seconds), max(stored, default=0))]
+
+    def _waiting_since(self, level: int) -> WaitingSince:
+        """A level's arrival times. They begin anew if a slave takes another delay from Apache."""
+        levels_s = self._store.queues.delay_levels.seconds
+        delay_s = levels_s[level - 1] if level <= len(levels_s) else math.inf
+        since = self._since.get(level)
+        if since is None or since.delay_s != delay_s:
+            since = self._since[level] = WaitingSince(delay_s, self._clock.monotonic())
+        return since
 
     def load(self, *, log_is_empty: bool) -> None:
         """Read the file. Raises `StoreCorrupt` (see table_file.py)."""
         loaded = self.file.load(decode_delay_offsets_file, self._encode, log_is_empty=log_is_empty)
         if loaded is not None:
             self.data_version = loaded.data_version
-            self._durable = {**dict.fromkeys(LEVELS, 0), **loaded.offset_table}
+            self._durable = {**dict.fromkeys(self.levels, 0), **loaded.offset_table}
             self._positions = dict(self._durable)
 
     # -- saving --------------------------------------------------------------------------------
@@ -223,20 +245,18 @@ class Schedule:
 
     def offsets(self) -> dict[int, int]:
         """Each level's next offset to deliver, for GET_ALL_DELAY_OFFSET (45) and for slaves."""
-        return {level: self._positions.get(level, 0) for level in LEVELS}
+        return {level: self._positions.get(level, 0) for level in self.levels}
 
     def tell_foreign(self) -> None:
-        """Log the number of messages that an Apache broker left waiting in levels above 18.
-
-        The offsets of those levels stay in the file, in case the store returns to Apache.
-        """
+        """Log the number of messages that wait in levels above the highest of the setting."""
+        highest = len(self._store.queues.delay_levels.seconds)
         count = sum(
             queue.max_offset - max(queue.min_offset, self._durable.get(queue.queue_id + 1, 0))
             for queue in self._store.queues.queues_of(names.SCHEDULE_TOPIC)
-            if queue.queue_id + 1 not in LEVELS
+            if queue.queue_id >= highest
         )
         if count:
-            hint = "they wait for Apache's broker: this one does not deliver them"
+            hint = f"store.delay_levels_s has {highest} levels, so they may come early: add theirs"
             log.warning("broker.undelivered", messages_of_other_delay_levels=count, hint=hint)
 
     def progress(self) -> list[LevelProgress]:
@@ -268,7 +288,7 @@ class Schedule:
         self._steps.extend(
             _Step(physical_end, level, offset)
             for level, offset in sorted(positions.items())
-            if level in LEVELS
+            if level in POSSIBLE_LEVELS
         )
         self._settle()
         self.file.touch()
@@ -295,7 +315,7 @@ class Schedule:
         )
         unreadable = max(0, end - scan.end) // RECORD_SIZE_MIN  # each could be a delivery
         end_of = replica_log.ends_before(begin)
-        for level in LEVELS:
+        for level in self.levels:
             before = self._durable.get(level, 0)
             after = await self._back_over(level, before, lost[level] + unreadable)
             after = min(after, end_of(names.SCHEDULE_TOPIC, level - 1))
@@ -333,8 +353,8 @@ class Schedule:
         if names.SCHEDULE_TOPIC in map(_TOPIC_OF, entries):
             now = self._clock.monotonic()
             for entry in entries:
-                if entry.topic == names.SCHEDULE_TOPIC and entry.queue_id < len(self._since):
-                    self._since[entry.queue_id].came(entry.queue_offset, now)
+                if entry.topic == names.SCHEDULE_TOPIC and entry.queue_id < DELAY_LEVELS_MAX:
+                    self._waiting_since(entry.queue_id + 1).came(entry.queue_offset, now)
             self._wake.set()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -343,7 +363,7 @@ class Schedule:
         while True:
             self._wake = trio.Event()
             pause = IDLE_S
-            for level in LEVELS if self._active else ():
+            for level in self.levels if self._active else ():
                 pause = min(pause, await self._deliver_level(level))
             if self._steps:
                 pause = min(pause, LOOK_S)
@@ -390,7 +410,7 @@ class Schedule:
         """Return 0 once the message is delivered or skipped, else seconds until the next try."""
         if unit is None:
             return self._pass(level, offset, "no unit in the queue")
-        latest_s = self._since[level - 1].due_by(offset) - self._clock.monotonic()
+        latest_s = self._waiting_since(level).due_by(offset) - self._clock.monotonic()
         wait_s = min((unit.tags_code - self._clock.wall_ms()) / 1000, latest_s)
         if wait_s > 0:
             return wait_s

@@ -18,7 +18,7 @@ import msgspec
 
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.message import DELAY_LEVELS_S, OUR_PREFER_TIMER, PROPERTIES_SIZE_MAX
+from broker_trio.model.message import DELAY_LEVELS_MAX, OUR_PREFER_TIMER, PROPERTIES_SIZE_MAX
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.runtime.seams import Entropy
 from broker_trio.wire.records.properties import tags_code_of
@@ -200,7 +200,7 @@ def _delay(found: Scanned, pairs: dict[str, str]) -> None:
         level = int(pairs["DELAY"])
     except ValueError:
         level = 0
-    found.delay_level = min(max(level, 0), len(DELAY_LEVELS_S))
+    found.delay_level = min(max(level, 0), DELAY_LEVELS_MAX)
     found.special = found.delay_level > 0
     for name in TIMER_NAMES & pairs.keys() if found.special else ():
         del pairs[name]

@@ -344,7 +344,9 @@ class Send:
         if scanned.diverted_to == TRANS_HALF_TOPIC or is_dlq(draft.topic):
             scanned.diverted_to = ""  # a retry still has the properties of its first send
         level = scanned.delay_level if not is_dlq(draft.topic) else 0
-        return to_schedule(draft, level) if level else draft
+        return (
+            to_schedule(draft, level, self._store.queues.delay_levels.seconds) if level else draft
+        )
 
     def _scan(self, target: SendTarget, raw: bytes) -> Scanned:
         """Scan the properties. Raises `Refused` if they cannot be stored."""

@@ -168,7 +168,8 @@ class Retry:
         dead = is_dead(message.reconsume_times, reconsume_max, header.delay_level)
         draft = self._copy(message, self._target(config, dead=dead), header.cause)
         if not dead:
-            draft = to_schedule(draft, retry_level(message.reconsume_times, header.delay_level))
+            level = retry_level(message.reconsume_times, header.delay_level)
+            draft = to_schedule(draft, level, self._store.queues.delay_levels.seconds)
         size = len(draft.body) + len(draft.properties)
         appended = self._admission.admit(None, 1, size).append(draft)
         self._store.write_out()

@@ -20,6 +20,7 @@ class WaitingSince:
     """The arrival times of one delay level, in seconds of the monotonic clock."""
 
     def __init__(self, delay_s: float, now: float) -> None:
+        self.delay_s = delay_s
         self._spread_s = delay_s * SPREAD
         self._within_s = delay_s + self._spread_s
         self._marks = deque([(0, now)])

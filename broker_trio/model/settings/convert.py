@@ -53,7 +53,8 @@ def read_setting(name: str, kind: object, value: object) -> object:
         return _read_address(marker, is_list=typing.get_origin(plain) is tuple, value=value)
     if typing.get_origin(kind) is tuple:
         entry = typing.get_args(kind)[0]
-        return tuple(read_setting("", entry, each) for each in _entries(value))
+        unit = "_s" if name.endswith("_s") else ""  # `delete_when_hours` are times of day
+        return tuple(read_setting(unit, entry, each) for each in _entries(value))
     if typing.get_origin(kind) is typing.Literal:
         return _read_word(typing.get_args(kind), value)
     if kind is bool:

@@ -32,6 +32,7 @@ from broker_trio.store.entry import Entry
 from broker_trio.store.open_files import OPEN_FILES_MAX, OpenFiles
 from broker_trio.store.queues.adding import HIDDEN, add_next_units
 from broker_trio.store.queues.consume_queue import ConsumeQueue, UnitCheck
+from broker_trio.store.queues.delay_levels import DelayLevels
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH, Deleted, QueueMarks, encode_marks
 from broker_trio.store.queues.opening import QueueStart, Trust
 from broker_trio.store.queues.table import QueueTable
@@ -61,6 +62,7 @@ class ConsumeQueues:
         self._table = QueueTable(self._files, config.consume_queue_segment_units)
         self._start = QueueStart(disk, self._table)
         self.get = self._table.get
+        self.delay_levels = DelayLevels(disk, config.delay_levels_s)
         self._next: dict[str, dict[int, int]] = {}
         self.being_deleted: list[str] = []  # new messages of these topics would be deleted too
         self._deleting: dict[str, Deleted] = {}
@@ -184,6 +186,7 @@ class ConsumeQueues:
         again.
         """
         table, dirty, ignored, at = self._table, self._dirty, 0, 0
+        entries = self.delay_levels.timed(entries)
         while (at := add_next_units(entries, at, table.topics, dirty)) < len(entries):
             topic, queue_id, offset, position, size, code, *_ = entries[at]
             queue = self.get(topic, queue_id) or table.add(table.new(topic, queue_id))
@@ -296,6 +299,7 @@ class ConsumeQueues:
 
     def load(self) -> None:
         """Find the queues by their files. Raises `StoreCorrupt`."""
+        self.delay_levels.load()
         self._start.load()
 
     def recover(

@@ -170,7 +170,9 @@ class Broker:
             topic, queue_id, body, format_properties(properties), 5, 0, 77,
             encode_host("10.9.9.9:4000"), tags_code(properties.get("TAGS", "")), times,
         )  # fmt: skip
-        appended = self.store.appender.append(to_schedule(draft, level) if level else draft)
+        if level:
+            draft = to_schedule(draft, level, self.store.queues.delay_levels.seconds)
+        appended = self.store.appender.append(draft)
         self.store.write_out()
         return appended
 

@@ -70,9 +70,11 @@ def test_the_last_of_equal_names_wins_and_empty_ones_are_dropped():
     assert stored(found) == {"UNIQ_KEY": "U", "A": "2", **ADDED}
 
 
-@pytest.mark.parametrize(("value", "level"), [("3", 3), ("99", 18), ("0", 0), ("-1", 0), ("x", 0)])
+@pytest.mark.parametrize(
+    ("value", "level"), [("3", 3), ("999", 256), ("0", 0), ("-1", 0), ("x", 0)]
+)
 def test_a_delay_level_is_capped_and_garbage_means_none(value, level):
-    """Levels are 1 to 18; whatever else is no delay."""
+    """Levels are 1 to 256, of which the setting has some; whatever else is no delay."""
     found = scanned(UNIQ_KEY="U1", DELAY=value)
     assert (found.delay_level, found.special) == (level, level > 0)
 

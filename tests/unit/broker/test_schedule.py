@@ -35,7 +35,7 @@ async def broker():
 def test_a_delayed_message_waits_under_its_level():
     """Topic and queue move into properties, timers lose against a level, levels are capped."""
     draft = Draft("T", 3, b"x", b"TAGS\x01A\x02TIMER_DELAY_MS\x0150\x02", 0, 0, 0, b"12345678", 9)
-    waiting = to_schedule(draft, 99)
+    waiting = to_schedule(draft, 99, DELAY_LEVELS_S)
     assert (waiting.topic, waiting.queue_id) == (SCHEDULE_TOPIC, 17)
     assert parse_properties(waiting.properties) == {
         "TAGS": "A", "DELAY": "18", "REAL_TOPIC": "T", "REAL_QID": "3",

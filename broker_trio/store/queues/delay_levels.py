@@ -1,0 +1,71 @@
+"""Holds the delay of each level, from which the units of SCHEDULE_TOPIC_XXXX get their due times.
+
+    `store.delay_levels_s`  ─▶ else  those taken from Apache's broker  ─▶ else  the usual 18
+
+A record has only the number of its level. So a broker that replaces Apache's must use the same
+delays, or it delivers waiting messages at other times, and gives clients other delays than before.
+What it takes from there stays in `broker_trio/delay_levels.cbor`.
+"""
+
+from collections.abc import Sequence
+from typing import Final, final
+
+import msgspec
+import structlog
+
+from broker_trio.model.message import DELAY_LEVELS_S
+from broker_trio.model.names import SCHEDULE_TOPIC
+from broker_trio.runtime.seams import Disk
+from broker_trio.store import snapshot
+from broker_trio.store.entry import Entry
+
+DELAY_LEVELS_PATH: Final = "broker_trio/delay_levels.cbor"
+
+log = structlog.get_logger()
+
+
+class TakenLevels(msgspec.Struct, frozen=True):
+    """The file's content."""
+
+    seconds: tuple[int, ...]
+
+
+@final
+class DelayLevels:
+    """`seconds[0]` is the delay of level 1."""
+
+    def __init__(self, disk: Disk, configured: Sequence[int]) -> None:
+        self._disk, self._is_configured = disk, bool(configured)
+        self.seconds = tuple(configured) or DELAY_LEVELS_S
+
+    def load(self) -> None:
+        """Use the levels that were taken before, unless the setting names others."""
+        taken = snapshot.load(self._disk, DELAY_LEVELS_PATH, TakenLevels)
+        if taken is not None and taken.seconds and not self._is_configured:
+            self._use(taken.seconds)
+
+    async def take(self, seconds: tuple[int, ...]) -> None:
+        """Use Apache's levels from now on, unless the setting names others. Raises `OSError`."""
+        if seconds != self.seconds and not self._is_configured:
+            await snapshot.save(self._disk, DELAY_LEVELS_PATH, TakenLevels(seconds))
+            self._use(seconds)
+
+    def _use(self, seconds: tuple[int, ...]) -> None:
+        self.seconds = seconds
+        hint = f"set store.delay_levels_s = {list(seconds)} before this broker gets a slave"
+        log.warning("store.delay_levels_of_apache", hint=hint)
+
+    def delay_s(self, level: int) -> int:
+        """The delay of a level; above the highest, that of the highest."""
+        return self.seconds[min(level, len(self.seconds)) - 1]
+
+    def timed(self, entries: list[Entry]) -> list[Entry]:
+        """The entries with the due times of these levels. Records are decoded with the usual 18."""
+        if self.seconds == DELAY_LEVELS_S:
+            return entries
+        return [
+            one._replace(tags_code=one.store_timestamp_ms + self.delay_s(one.queue_id + 1) * 1000)
+            if one.topic == SCHEDULE_TOPIC
+            else one
+            for one in entries
+        ]
