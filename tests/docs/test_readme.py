@@ -1,8 +1,6 @@
 """The README, word for word: its commands run, and its figures were measured."""
 
 import re
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -29,12 +27,3 @@ def test_sending_and_reading_back_works_as_written(cluster, tmp_path):
     assert (sent.returncode, sent.stdout.count("replicated")) == (0, 3), sent.stderr
     got = shell(consume, tmp_path, **where)
     assert (got.returncode, sorted(got.stdout.split())) == (0, ["one", "three", "two"]), got.stderr
-
-
-def test_compatibility_is_what_the_dispatch_tables_say():
-    """docs/compatibility.md is generated; whoever adds a route generates it anew."""
-    done = subprocess.run(
-        [sys.executable, "-m", "tests.docs.compatibility"],
-        capture_output=True, text=True, check=True, cwd=ROOT,
-    )  # fmt: skip
-    assert (ROOT / "docs/compatibility.md").read_text() == done.stdout

@@ -1,0 +1,50 @@
+"""Generates docs/reference/settings.md from the structs of the settings and their comments."""
+
+import inspect
+import typing
+from collections.abc import Iterator
+
+import msgspec
+
+from broker_trio.cli.programs.config_example import FIELD, struct_of, toml_text
+from tests.docs.markdown import page_of, paragraphs, prose, table
+
+INTRODUCTION = """\
+Every setting of brokers and nameservers, with its default. A name ends in its unit.
+[Configuration](../configuration.md) explains the files, the values and the environment variables.
+In an [inventory](../operating/inventory.md), put them into `broker_settings` or \
+`nameserver_settings`."""
+
+
+def sections(config: msgspec.Struct, name: str = "") -> Iterator[tuple[str, msgspec.Struct]]:
+    """The top level and each TOML table below it."""
+    yield name, config
+    for field in msgspec.structs.fields(config):
+        if isinstance(value := getattr(config, field.name), msgspec.Struct):
+            yield from sections(value, f"{name}.{field.encode_name}".lstrip("."))
+
+
+def rows(config: msgspec.Struct) -> Iterator[list[str]]:
+    comments = dict(FIELD.findall(inspect.getsource(type(config))))
+    hints = typing.get_type_hints(type(config))
+    for field in msgspec.structs.fields(config):
+        if isinstance(value := getattr(config, field.name), msgspec.Struct):
+            continue
+        meaning = [prose(comments.get(field.name, ""))]
+        if typing.get_origin(kind := hints[field.name]) is typing.Literal:
+            meaning.append("one of " + ", ".join(f"`{each}`" for each in typing.get_args(kind)))
+        yield [f"`{field.encode_name}`", f"`{toml_text(value)}`", "; ".join(filter(None, meaning))]
+
+
+def page() -> str:
+    blocks, seen = [INTRODUCTION], []
+    for role in ("broker", "nameserver"):
+        for name, config in sections(struct_of(role)()):
+            blocks.append(f"### `[{name}]`" if name else f"## {role.capitalize()}")
+            if (name, config) in seen:
+                blocks.append(f"The same as [the broker's](#{name}).")
+                continue
+            seen.append((name, config))
+            blocks += paragraphs(inspect.cleandoc(type(config).__doc__ or ""))
+            blocks.append(table(["setting", "default", "meaning"], rows(config)))
+    return page_of("Settings", blocks)
