@@ -35,7 +35,7 @@ SERIES_MAX: Final = 50_000
 LIBRARY_FAMILIES: Final = table(
     gauge("process_virtual_memory_bytes", "Virtual memory size."),
     gauge("process_resident_memory_bytes", "Resident memory size."),
-    gauge("process_start_time_seconds", "When the process started."),
+    gauge("process_start_time_seconds", "Start time of the process."),
     counter("process_cpu_seconds_total", "CPU time spent."),
     gauge("process_open_fds", "Open file descriptors."),
     gauge("process_max_fds", "Limit of open file descriptors."),
@@ -46,22 +46,23 @@ LIBRARY_FAMILIES: Final = table(
 )
 
 DRILL_FAMILIES: Final = table(
-    gauge("brokertrio_drill_active", "1 while a drill lasts.", "drill phase"),
+    gauge("brokertrio_drill_active", "1 while a drill is running.", "drill phase"),
     counter("brokertrio_checker_acknowledged_total", "Sends acknowledged."),
     counter("brokertrio_checker_unknown_total", "Sends of unknown outcome."),
-    counter("brokertrio_checker_lost_total", "Acknowledged and not readable."),
-    counter("brokertrio_checker_duplicates_total", "Sequence numbers met twice."),
-    counter("brokertrio_checker_unavailable_seconds_total", "Time without an ok send."),
-    gauge("brokertrio_drill_rto_seconds", "Fault to first ok send.", "pair drill"),
-    gauge("brokertrio_drill_rpo_messages", "Acknowledged and lost.", "pair drill"),
+    counter("brokertrio_checker_lost_total", "Acknowledged messages that could not be read back."),
+    counter("brokertrio_checker_duplicates_total", "Messages that were read twice."),
+    counter("brokertrio_checker_unavailable_seconds_total", "Time without a successful send."),
+    gauge("brokertrio_drill_rto_seconds",
+        "Time from the fault to the first successful send.", "pair drill"),
+    gauge("brokertrio_drill_rpo_messages", "Acknowledged messages that were lost.", "pair drill"),
     gauge("brokertrio_drill_last_success_timestamp_seconds",
-        "When the drill last passed; 0: never.", "pair drill"),
+        "When the drill last passed; 0 if it never did.", "pair drill"),
     roles=DRILL, identity=(),
 )
 
 HOST_FAMILIES: Final = table(
     gauge("brokertrio_firewall_seen_timestamp_seconds",
-        "When the kernel last had the table that closes the host's ports."),
+        "When the firewall's nftables table was last seen in the kernel."),
     roles=HOST, identity=(),
 )
 # fmt: on

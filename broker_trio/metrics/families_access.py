@@ -7,13 +7,16 @@ from broker_trio.metrics.families import BOTH, counter, gauge, table
 # fmt: off
 ACCESS_FAMILIES: Final = table(
     counter("brokertrio_auth_requests_total",
-        "Checks of requests: ok, anonymous, refused, or a gap that permissive let in.", "result"),
+        "Access checks by result: ok, anonymous, refused, or gap (a would-be denial in the mode "
+        "permissive).", "result"),
     counter("brokertrio_auth_failures_total",
-        "Gaps and refusals, for the account, the signature, a right, or plaintext.", "cause"),
+        "Denials and would-be denials by cause: account, signature, permission or plaintext.",
+        "cause"),
     counter("brokertrio_auth_old_secret_total",
         "Requests that were signed with an account's old secret.", "user"),
-    gauge("brokertrio_accounts", "Accounts in this program's table."),
-    gauge("brokertrio_accounts_fingerprint", "Equal in programs with equal accounts and rights."),
+    gauge("brokertrio_accounts", "Accounts that this server knows."),
+    gauge("brokertrio_accounts_fingerprint",
+        "Hash of the accounts and their permissions; equal on servers that agree."),
     roles=BOTH,
 )
 # fmt: on

@@ -21,7 +21,7 @@ TRANSACTION_FAMILIES: Final = table(
         "Transactions that a check left undecided, for the 100 groups with the most.",
         "producer_group"),
     counter("brokertrio_transaction_checks_total",
-        "Checks, by whether a producer of the group could be asked.",
+        "Transaction checks, by whether a producer of the group was connected.",
         "result", " ".join(CHECK_RESULTS)),
     counter("brokertrio_transactions_given_up_total",
         "Transactions that are no longer checked: undecided after the last check, or unreadable."),

@@ -8,8 +8,8 @@ groups:
         for: 15s
         labels: {severity: page}
         annotations:
-          summary: "Pair {{ $labels.node_id }} of {{ $labels.cluster }} has no ready master"
-          description: "No replica of {{ $labels.node_id }} is a ready master. Sends to its topics fail or go to other brokers."
+          summary: "Broker {{ $labels.node_id }} in {{ $labels.cluster }} has no ready master"
+          description: "Sends to its topics fail or go to other brokers."
           next: "broker-trio pair status {{ $labels.node_id }}"
           playbook: "ansible-playbook -i inventory/mine playbooks/failover.yml -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
@@ -19,8 +19,8 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: "Pair {{ $labels.node_id }} of {{ $labels.cluster }} has {{ $value }} replicas that may write"
-          description: "Two replicas accept writes under one name. Records and leases exclude this: it is a bug or a broken clock."
+          summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} has {{ $value }} replicas that accept writes"
+          description: "Epochs and leases should make this impossible, so suspect a bug or a broken clock."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/BrokerTwoMasters
@@ -29,8 +29,8 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: "No replica of {{ $labels.node_id }} in {{ $labels.cluster }} may write"
-          description: "The owner has no lease, or nobody owns the record: every send is refused with a retriable code."
+          summary: "The master of {{ $labels.node_id }} in {{ $labels.cluster }} cannot write"
+          description: "It has no lease or is fenced, and refuses every send with a retriable code."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/BrokerCannotWrite
@@ -39,8 +39,8 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) is up and not ready"
-          description: "Its process answers scrapes and does not serve: recovering, joining its pair, or stopping."
+          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) is running but not ready"
+          description: "It is recovering its store, joining its pair, or stopping."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-broker
           runbook_url: https://runbooks.example/BrokerNotReady
@@ -49,8 +49,8 @@ groups:
         for: 0s
         labels: {severity: page}
         annotations:
-          summary: "Broker {{ $labels.instance }} started {{ $value }} times in 15 minutes"
-          description: "Something ends it again and again: memory, disk, or a bad configuration."
+          summary: "Broker {{ $labels.instance }} restarted {{ $value }} times in 15 minutes"
+          description: "Common causes are lack of memory, a failing disk and a wrong configuration."
           next: "broker-trio doctor --host"
           dashboard: bt-broker
           runbook_url: https://runbooks.example/BrokerFlapping
@@ -59,8 +59,8 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "Broker {{ $labels.instance }} refuses messages: {{ $labels.reason }}"
-          description: "{{ $value | humanize }} messages a second are not accepted."
+          summary: "Broker {{ $labels.instance }} refuses messages ({{ $labels.reason }})"
+          description: "It refuses {{ $value | humanize }} messages per second."
           next: "broker-trio doctor"
           dashboard: bt-broker
           runbook_url: https://runbooks.example/PutsRefused
@@ -70,7 +70,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Broker {{ $labels.instance }} refuses messages because its disk is full"
-          description: "Reads go on; writes come back by themselves when there is room."
+          description: "It still serves reads, and accepts sends again as soon as there is free space."
           dashboard: bt-broker
           runbook_url: https://runbooks.example/DiskRefusing
       - alert: DiskFullSoon
@@ -79,7 +79,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The disk of broker {{ $labels.instance }} will be full soon"
-          description: "Less than 15 % is free, or it is full within 6 hours at the speed of the last one."
+          description: "Less than 15% is free, or it will be full within 6 hours at the rate of the last hour."
           dashboard: bt-broker
           runbook_url: https://runbooks.example/DiskFullSoon
       - alert: PutLatencyHigh
@@ -88,7 +88,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Sends to broker {{ $labels.instance }} are slow"
-          description: "p99 of sends is {{ $value | humanizeDuration }}."
+          description: "The p99 latency is {{ $value | humanizeDuration }}."
           dashboard: bt-broker
           runbook_url: https://runbooks.example/PutLatencyHigh
       - alert: SendErrorRatio
@@ -96,8 +96,8 @@ groups:
         for: 2m15s
         labels: {severity: page}
         annotations:
-          summary: "Sends to {{ $labels.node_id }} of {{ $labels.cluster }} fail"
-          description: "{{ $value | humanizePercentage }} of sends are not answered with success."
+          summary: "Sends to {{ $labels.node_id }} in {{ $labels.cluster }} are failing"
+          description: "{{ $value | humanizePercentage }} of sends get an error response."
           next: "broker-trio doctor"
           dashboard: bt-broker
           runbook_url: https://runbooks.example/SendErrorRatio
@@ -106,8 +106,8 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Broker {{ $labels.instance }} does not get its log to disk"
-          description: "{{ $value | humanize1024 }}B are written and not on disk."
+          summary: "Broker {{ $labels.instance }} is slow to flush its commit log"
+          description: "{{ $value | humanize1024 }}B are written but not flushed."
           dashboard: bt-broker
           runbook_url: https://runbooks.example/FlushBehind
       - alert: DispatchBehind
@@ -115,8 +115,8 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Consumers of broker {{ $labels.instance }} do not see what is stored"
-          description: "{{ $value | humanize1024 }}B are stored and not in the consume queues."
+          summary: "Consumers cannot see the latest messages on broker {{ $labels.instance }}"
+          description: "{{ $value | humanize1024 }}B are stored but not in the consume queues."
           dashboard: bt-broker
           runbook_url: https://runbooks.example/DispatchBehind
       - alert: StoreCorruption
@@ -124,8 +124,8 @@ groups:
         for: 0s
         labels: {severity: page}
         annotations:
-          summary: "Broker {{ $labels.instance }} met {{ $value }} corrupt records"
-          description: "A checksum did not match: this disk or its controller returns wrong data."
+          summary: "Broker {{ $labels.instance }} read {{ $value }} corrupt records"
+          description: "A checksum did not match: the disk or its controller returns wrong data."
           dashboard: bt-broker
           runbook_url: https://runbooks.example/StoreCorruption
       - alert: EventLoopLag
@@ -133,8 +133,8 @@ groups:
         for: 2m15s
         labels: {severity: ticket}
         annotations:
-          summary: "The event loop of {{ $labels.instance }} is late"
-          description: "p99 of timers is {{ $value | humanizeDuration }} late."
+          summary: "The event loop of {{ $labels.instance }} is lagging"
+          description: "The p99 lag is {{ $value | humanizeDuration }}."
           dashboard: bt-broker
           runbook_url: https://runbooks.example/EventLoopLag
       - alert: FdsNearLimit
@@ -143,7 +143,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} is running out of file descriptors"
-          description: "{{ $value | humanizePercentage }} of them are in use."
+          description: "It uses {{ $value | humanizePercentage }} of its limit."
           next: "broker-trio doctor"
           dashboard: bt-broker
           runbook_url: https://runbooks.example/FdsNearLimit
@@ -152,8 +152,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} leaves series out of its metrics"
-          description: "It has more label sets than http.series_max; the newest are not shown."
+          summary: "{{ $labels.instance }} is dropping metric series"
+          description: "It has more series than http.series_max allows, and leaves out the newest."
           next: "broker-trio topic list"
           dashboard: bt-broker
           runbook_url: https://runbooks.example/SeriesDropped
@@ -162,8 +162,8 @@ groups:
         for: 2h
         labels: {severity: ticket}
         annotations:
-          summary: "Cluster {{ $labels.cluster }} runs {{ $value }} versions"
-          description: "An upgrade has not come to its end for two hours."
+          summary: "Cluster {{ $labels.cluster }} runs {{ $value }} different versions"
+          description: "An upgrade has been incomplete for two hours."
           next: "broker-trio cluster list"
           playbook: "ansible-playbook -i inventory/mine playbooks/upgrade.yml"
           dashboard: bt-overview
@@ -173,8 +173,8 @@ groups:
         for: 1h
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.instance }} lets everybody in"
-          description: "allow_insecure_listen is on: accounts or TLS may be missing."
+          summary: "{{ $labels.instance }} accepts unauthenticated or unencrypted clients"
+          description: "It runs with allow_insecure_listen."
           next: "broker-trio client list"
           dashboard: bt-overview
           runbook_url: https://runbooks.example/InsecureListen

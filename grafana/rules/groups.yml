@@ -8,8 +8,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "Group {{ $labels.consumer_group }} is behind on {{ $labels.topic }}"
-          description: "The oldest message waits for {{ $value | humanizeDuration }}, and the backlog does not shrink."
+          summary: "Consumer group {{ $labels.consumer_group }} is behind on topic {{ $labels.topic }}"
+          description: "The oldest unconsumed message has waited {{ $value | humanizeDuration }}, and the lag is not shrinking."
           next: "broker-trio group lag {{ $labels.consumer_group }} --queues"
           dashboard: bt-lag
           runbook_url: https://runbooks.example/ConsumerLagAge
@@ -18,8 +18,8 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "Group {{ $labels.consumer_group }} is {{ $value | humanize }} messages behind on {{ $labels.topic }}"
-          description: "At this backlog reads come from the disk."
+          summary: "Consumer group {{ $labels.consumer_group }} is {{ $value | humanize }} messages behind on topic {{ $labels.topic }}"
+          description: "With this much lag, the broker reads its messages from disk."
           next: "broker-trio group lag {{ $labels.consumer_group }} --queues"
           dashboard: bt-lag
           runbook_url: https://runbooks.example/ConsumerLagHuge
@@ -28,8 +28,8 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "Group {{ $labels.consumer_group }} has a backlog on {{ $labels.topic }} and no consumer"
-          description: "{{ $value | humanize }} messages wait, and nobody is connected."
+          summary: "Consumer group {{ $labels.consumer_group }} has lag on topic {{ $labels.topic }} and no consumers"
+          description: "{{ $value | humanize }} messages are waiting."
           next: "broker-trio client consumers {{ $labels.consumer_group }}"
           dashboard: bt-lag
           runbook_url: https://runbooks.example/ConsumerGroupEmpty
@@ -38,8 +38,8 @@ groups:
         for: 0s
         labels: {severity: ticket}
         annotations:
-          summary: "Group {{ $labels.consumer_group }} gave up messages of {{ $labels.topic }}"
-          description: "{{ $value | humanize }} dead letters in ten minutes."
+          summary: "Consumer group {{ $labels.consumer_group }} has new dead letters from topic {{ $labels.topic }}"
+          description: "{{ $value | humanize }} messages went to its dead-letter queue in ten minutes."
           next: "broker-trio dlq count {{ $labels.consumer_group }}"
           dashboard: bt-lag
           runbook_url: https://runbooks.example/DeadLetters
@@ -48,8 +48,8 @@ groups:
         for: 10m
         labels: {severity: page}
         annotations:
-          summary: "Messages of {{ $labels.topic }} will be deleted before {{ $labels.consumer_group }} reads them"
-          description: "The oldest unread message is older than 80 % of what the broker keeps, and it deletes."
+          summary: "Messages of topic {{ $labels.topic }} will be deleted before group {{ $labels.consumer_group }} consumes them"
+          description: "The oldest unconsumed message is older than 80% of the broker's retention."
           next: "broker-trio group lag {{ $labels.consumer_group }} --queues"
           dashboard: bt-lag
           runbook_url: https://runbooks.example/RetentionEatsUnread

@@ -8,9 +8,8 @@ groups:
         for: 30s
         labels: {severity: ticket}
         annotations:
-          summary: "Host {{ $labels.host }} of {{ $labels.cluster }} does not answer"
-          description: "Its node exporter cannot be scraped: what else is on it is silent for the same reason."
-          next: "broker-trio doctor"
+          summary: "Host {{ $labels.host }} in {{ $labels.cluster }} is down"
+          description: "Prometheus cannot scrape its node exporter."
           dashboard: bt-hosts
           runbook_url: https://runbooks.example/HostDown
       - alert: MemoryNearLimit
@@ -18,8 +17,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "Host {{ $labels.host }} of {{ $labels.cluster }} runs out of memory"
-          description: "{{ $value | humanizePercentage }} of it are in use, caches not counted."
+          summary: "Host {{ $labels.host }} in {{ $labels.cluster }} is running out of memory"
+          description: "{{ $value | humanizePercentage }} of its memory is in use, not counting caches."
           next: "broker-trio client list"
           dashboard: bt-hosts
           runbook_url: https://runbooks.example/MemoryNearLimit
@@ -28,8 +27,8 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }} at {{ $labels.instance }} does not answer its scrape"
-          description: "What it would tell is not known."
+          summary: "Prometheus cannot scrape {{ $labels.instance }} (job {{ $labels.job }})"
+          description: "Its metrics are missing."
           next: "broker-trio doctor"
           dashboard: bt-overview
           runbook_url: https://runbooks.example/TargetMissing
@@ -39,7 +38,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Job {{ $labels.job }} scrapes {{ $labels.cluster }} less than once a minute"
-          description: "{{ $value }} scrapes in ten minutes are too few: alerts on refused and failed sends cannot fire."
+          description: "With {{ $value }} scrapes in ten minutes, alerts on refused and failed sends cannot fire."
           playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
           dashboard: bt-overview
           runbook_url: https://runbooks.example/ScrapeIntervalTooLong
@@ -48,8 +47,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "Prometheus {{ $labels.instance }} runs with old rules"
-          description: "Its last reload of the configuration failed."
+          summary: "Prometheus {{ $labels.instance }} failed to reload its configuration"
+          description: "It still runs with the previous configuration and rules."
           dashboard: bt-overview
           runbook_url: https://runbooks.example/ConfigReloadFailed
       - alert: RuleEvalFailing
@@ -58,7 +57,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Prometheus {{ $labels.instance }} cannot evaluate a rule"
-          description: "Group {{ $labels.rule_group }} failed {{ $value | humanize }} times: its alerts are blind."
+          description: "The group {{ $labels.rule_group }} failed {{ $value | humanize }} times in five minutes."
           dashboard: bt-overview
           runbook_url: https://runbooks.example/RuleEvalFailing
       - alert: AlertmanagerUnreachable
@@ -66,8 +65,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "Prometheus {{ $labels.instance }} does not reach an Alertmanager"
-          description: "Alerts fire and reach nobody."
+          summary: "Prometheus {{ $labels.instance }} cannot reach an Alertmanager"
+          description: "Notifications may not be delivered."
           dashboard: bt-overview
           runbook_url: https://runbooks.example/AlertmanagerUnreachable
       - alert: FirewallGone
@@ -75,8 +74,8 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "The ports of host {{ $labels.host }} of {{ $labels.cluster }} are open to everybody"
-          description: "For {{ $value | humanizeDuration }} nobody has seen the table that closes them."
+          summary: "The firewall of host {{ $labels.host }} in {{ $labels.cluster }} is not active"
+          description: "Its nftables table was last seen {{ $value | humanizeDuration }} ago."
           next: "broker-trio client list"
           playbook: "ansible-playbook -i inventory/mine playbooks/hosts.yml"
           dashboard: bt-hosts
@@ -86,8 +85,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "The clock of {{ $labels.instance }} may be {{ $value | humanizeDuration }} off"
-          description: "Nobody sets it any more, or it differs from the monitor's. Store times, delays and ages are wrong by as much; leases are not: they use the monotonic clock."
+          summary: "The clock of {{ $labels.instance }} may be off by {{ $value | humanizeDuration }}"
+          description: "It is not synchronized, or it differs from the monitor's clock."
           next: "broker-trio doctor --host"
           dashboard: bt-overview
           runbook_url: https://runbooks.example/ClockSkew
@@ -96,7 +95,7 @@ groups:
         for: 0s
         labels: {severity: info}
         annotations:
-          summary: "Monitoring works"
-          description: "Always fires: when it stops, alerts do not reach you."
+          summary: "Alerting works"
+          description: "This alert always fires. If it stops, alerts no longer reach you."
           dashboard: bt-overview
           runbook_url: https://runbooks.example/Watchdog

@@ -8,8 +8,8 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "Nameserver {{ $labels.instance }} does not serve"
-          description: "It does not answer its scrape, or says that it is not ready."
+          summary: "Nameserver {{ $labels.instance }} is down"
+          description: "Prometheus cannot scrape it, or it reports that it is not ready."
           next: "broker-trio cluster nameservers"
           playbook: "ansible-playbook -i inventory/mine playbooks/nameservers.yml"
           dashboard: bt-ns
@@ -19,8 +19,8 @@ groups:
         for: 15s
         labels: {severity: page}
         annotations:
-          summary: "Cluster {{ $labels.cluster }} has {{ $value }} nameservers left"
-          description: "With none, clients go on with the routes that they know and new ones cannot start; a replica without its partner loses its lease."
+          summary: "The number of running nameservers in {{ $labels.cluster }} is down to {{ $value }}"
+          description: "Automatic failover is not possible. With no nameserver, new clients cannot start."
           next: "broker-trio cluster nameservers"
           playbook: "ansible-playbook -i inventory/mine playbooks/nameservers.yml"
           dashboard: bt-ns
@@ -30,8 +30,8 @@ groups:
         for: 45s
         labels: {severity: page}
         annotations:
-          summary: "Nameservers of {{ $labels.cluster }} hand out {{ $value }} different route tables"
-          description: "Some clients are sent to other brokers than the others, for longer than a registration takes."
+          summary: "The nameservers in {{ $labels.cluster }} have {{ $value }} different route tables"
+          description: "Clients get different routes, depending on the nameserver that they ask."
           next: "broker-trio cluster nameservers"
           dashboard: bt-ns
           runbook_url: https://runbooks.example/NameserversDisagree
@@ -40,8 +40,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "Nameserver {{ $labels.instance }} lost its records and confirms no lease"
-          description: "It learns them from the others by itself; while it cannot, pairs have one witness less."
+          summary: "Nameserver {{ $labels.instance }} lost its epoch records"
+          description: "It confirms no leases until it has recovered them from the other nameservers."
           next: "broker-trio cluster nameservers"
           dashboard: bt-ns
           runbook_url: https://runbooks.example/WitnessForgot
@@ -50,8 +50,8 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "Broker {{ $labels.instance }} is not registered at {{ $labels.nameserver }}"
-          description: "Its last registration there failed: clients of that nameserver do not see it."
+          summary: "Broker {{ $labels.instance }} is not registered with nameserver {{ $labels.nameserver }}"
+          description: "Its last registration there failed."
           next: "broker-trio cluster nameservers"
           dashboard: bt-ns
           runbook_url: https://runbooks.example/BrokerUnregistered
@@ -60,8 +60,8 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) is registered nowhere"
-          description: "No nameserver knows it: its clients lose it when their routes are renewed."
+          summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) is not registered with any nameserver"
+          description: "Clients stop using it when they next refresh their routes."
           next: "broker-trio doctor"
           dashboard: bt-ns
           runbook_url: https://runbooks.example/BrokerUnregisteredEverywhere
@@ -70,8 +70,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "Clients ask nameserver {{ $labels.instance }} for topics that nobody has"
-          description: "{{ $value | humanizePercentage }} of the questions for routes find nothing."
+          summary: "Clients ask nameserver {{ $labels.instance }} for topics that do not exist"
+          description: "{{ $value | humanizePercentage }} of route requests find no topic."
           next: "broker-trio topic list"
           dashboard: bt-ns
           runbook_url: https://runbooks.example/RouteNotFound
@@ -80,8 +80,8 @@ groups:
         for: 30m
         labels: {severity: ticket}
         annotations:
-          summary: "Broker {{ $labels.broker_name }} of {{ $labels.cluster }} is still drained"
-          description: "An operator took its write permission away half an hour ago or more."
+          summary: "Broker {{ $labels.broker_name }} in {{ $labels.cluster }} is still drained"
+          description: "Its write permission was removed at least 30 minutes ago."
           next: "broker-trio cluster undrain {{ $labels.broker_name }}"
           dashboard: bt-ns
           runbook_url: https://runbooks.example/BrokerLeftDrained
@@ -90,8 +90,8 @@ groups:
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "Drill {{ $labels.drill }} was not passed on {{ $labels.pair }} for {{ $value | humanizeDuration }}"
-          description: "What it proved may not hold any more; half a century means that it never passed."
+          summary: "Drill {{ $labels.drill }} has not passed on {{ $labels.pair }} for {{ $value | humanizeDuration }}"
+          description: "Its result may be out of date. An age of over 50 years means that it has never passed."
           next: "broker-trio drill list"
           playbook: "ansible-playbook -i inventory/mine playbooks/drills/{{ $labels.drill }}.yml -e pair={{ $labels.pair }} -e confirm={{ $labels.cluster }} --check"
           dashboard: bt-drills

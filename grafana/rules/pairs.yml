@@ -8,8 +8,8 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Pair {{ $labels.node_id }} of {{ $labels.cluster }} has no slave"
-          description: "No slave is attached: one more fault stops it, or loses what only the master has."
+          summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} has no slave"
+          description: "If the master fails too, the broker is unavailable and may lose messages."
           next: "broker-trio pair status {{ $labels.node_id }}"
           playbook: "ansible-playbook -i inventory/mine playbooks/rejoin.yml -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
@@ -19,8 +19,8 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "Pair {{ $labels.node_id }} of {{ $labels.cluster }} refuses sends: no slave in sync"
-          description: "{{ $value | humanize }} sends a second are refused before they are stored."
+          summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} refuses sends because no slave is in sync"
+          description: "It refuses {{ $value | humanize }} sends per second without storing them."
           next: "broker-trio pair status {{ $labels.node_id }}"
           playbook: "ansible-playbook -i inventory/mine playbooks/rejoin.yml -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
@@ -30,8 +30,8 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "Sends to {{ $labels.node_id }} of {{ $labels.cluster }} wait in vain for the slave"
-          description: "{{ $value | humanize }} sends a second are answered FLUSH_SLAVE_TIMEOUT or SLAVE_NOT_AVAILABLE."
+          summary: "Sends to {{ $labels.node_id }} in {{ $labels.cluster }} time out waiting for the slave"
+          description: "{{ $value | humanize }} sends per second get FLUSH_SLAVE_TIMEOUT or SLAVE_NOT_AVAILABLE."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/SyncReplicationTimeouts
@@ -40,8 +40,8 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Replica {{ $labels.replica }} of {{ $labels.node_id }} falls behind"
-          description: "It lacks {{ $value | humanize1024 }}B, and that does not shrink."
+          summary: "Replica {{ $labels.replica }} of {{ $labels.node_id }} is falling behind"
+          description: "It is {{ $value | humanize1024 }}B behind the master and is not catching up."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/ReplicationLag
@@ -50,8 +50,8 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: "Replica {{ $labels.replica }} of {{ $labels.node_id }} is attached and does not move"
-          description: "It lacks {{ $value | humanize1024 }}B, and for 30 s its acks have not moved."
+          summary: "Replica {{ $labels.replica }} of {{ $labels.node_id }} is connected but makes no progress"
+          description: "It is {{ $value | humanize1024 }}B behind the master and has acknowledged nothing new for 30 s."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/ReplicationStalled
@@ -60,8 +60,8 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Replicas of {{ $labels.node_id }} refuse each other: {{ $labels.reason }}"
-          description: "{{ $labels.instance }} refused, or was refused, {{ $value | humanize }} times in a minute."
+          summary: "The replicas of {{ $labels.node_id }} cannot connect to each other ({{ $labels.reason }})"
+          description: "{{ $labels.instance }} counted {{ $value | humanize }} refused replication connections in one minute."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/ReplicationPeerRefused
@@ -70,8 +70,8 @@ groups:
         for: 30m
         labels: {severity: ticket}
         annotations:
-          summary: "Pair {{ $labels.node_id }} of {{ $labels.cluster }} acknowledges with one copy"
-          description: "It was degraded, and not restored for 30 minutes."
+          summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} is running degraded"
+          description: "It has acknowledged sends with one copy for 30 minutes."
           next: "broker-trio pair status {{ $labels.node_id }}"
           playbook: "ansible-playbook -i inventory/mine playbooks/rejoin.yml -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
@@ -81,8 +81,8 @@ groups:
         for: 0s
         labels: {severity: ticket}
         annotations:
-          summary: "Replica {{ $labels.instance }} of {{ $labels.node_id }} cut messages that only it had"
-          description: "{{ $value | humanize1024 }}B were saved in a side file before the cut."
+          summary: "Replica {{ $labels.instance }} of {{ $labels.node_id }} truncated messages that the master does not have"
+          description: "It saved {{ $value | humanize1024 }}B to a file before it truncated its commit log."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/DivergentTailCut
@@ -91,8 +91,8 @@ groups:
         for: 0s
         labels: {severity: ticket}
         annotations:
-          summary: "Pair {{ $labels.node_id }} of {{ $labels.cluster }} ordered itself a {{ $labels.order }}"
-          description: "{{ $labels.instance }} is the master. Cause: {{ $labels.cause }}."
+          summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} failed over automatically ({{ $labels.cause }})"
+          description: "{{ $labels.instance }} is now the master."
           next: "broker-trio pair status {{ $labels.node_id }}"
           playbook: "ansible-playbook -i inventory/mine playbooks/rejoin.yml -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
@@ -102,8 +102,8 @@ groups:
         for: 0s
         labels: {severity: ticket}
         annotations:
-          summary: "Pair {{ $labels.node_id }} of {{ $labels.cluster }} ordered itself a {{ $labels.order }}"
-          description: "{{ $labels.instance }} acknowledged with one copy from a degrade until a restore. Cause: {{ $labels.cause }}."
+          summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} degraded to one copy automatically ({{ $labels.cause }})"
+          description: "{{ $labels.instance }} acknowledges sends alone until its slave is in sync again."
           next: "broker-trio pair status {{ $labels.node_id }}"
           playbook: "ansible-playbook -i inventory/mine playbooks/rejoin.yml -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
@@ -113,8 +113,8 @@ groups:
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "Pair {{ $labels.node_id }} of {{ $labels.cluster }} would not take over by itself"
-          description: "Automatic takeover is configured, and has been out of force for an hour."
+          summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} cannot fail over automatically"
+          description: "Automatic failover is configured, but has been inactive for an hour."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/TakeoverOff

@@ -31,7 +31,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} cannot load its TLS files"
-          description: "It still serves the last good certificate, and would not start again with these files."
+          description: "It still serves the last valid certificate, but would not start with these files."
           next: "broker-trio doctor --host"
           playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
           dashboard: bt-security
@@ -41,8 +41,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "Programs of {{ $labels.cluster }} hold different accounts"
-          description: "A change of accounts has not reached every broker and nameserver."
+          summary: "Servers in {{ $labels.cluster }} have different accounts"
+          description: "A change to the accounts has not reached every broker and nameserver."
           next: "broker-trio doctor"
           playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
           dashboard: bt-security
@@ -52,8 +52,8 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.cluster }} refuses {{ $value | humanize }} requests a second for their accounts"
-          description: "Clients come without an account, with a wrong secret, or without the right."
+          summary: "Cluster {{ $labels.cluster }} denies {{ $value | humanize }} requests per second"
+          description: "Clients have no account, a wrong secret, or no permission."
           next: "broker-trio account gaps"
           playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
           dashboard: bt-security

@@ -8,8 +8,8 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.node_id }} delivers timer messages late"
-          description: "The first pending timer was due {{ $value | humanizeDuration }} ago."
+          summary: "Broker {{ $labels.node_id }} delivers timer messages late"
+          description: "The oldest pending timer was due {{ $value | humanizeDuration }} ago."
           next: "broker-trio timer status"
           dashboard: bt-broker
           runbook_url: https://runbooks.example/TimersLate
@@ -18,8 +18,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.node_id }} will soon refuse timer messages"
-          description: "{{ $value | humanizePercentage }} of timers.pending_max are in use."
+          summary: "Broker {{ $labels.node_id }} will soon refuse timer messages"
+          description: "Its timers use {{ $value | humanizePercentage }} of timers.pending_max."
           next: "broker-trio timer status"
           dashboard: bt-broker
           runbook_url: https://runbooks.example/TimersNearLimit

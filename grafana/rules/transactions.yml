@@ -8,8 +8,8 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Producer group {{ $labels.producer_group }} does not decide its transactions"
-          description: "{{ $value | humanize }} transactions at {{ $labels.node_id }} stay undecided although they were checked."
+          summary: "Producer group {{ $labels.producer_group }} does not resolve its transactions"
+          description: "{{ $value | humanize }} transactions on {{ $labels.node_id }} are still undecided after a check."
           next: "broker-trio transaction list"
           dashboard: bt-broker
           runbook_url: https://runbooks.example/TransactionsUnanswered
@@ -18,8 +18,8 @@ groups:
         for: 0s
         labels: {severity: ticket}
         annotations:
-          summary: "Broker {{ $labels.node_id }} gave up transactions"
-          description: "{{ $value | humanize }} in the last hour."
+          summary: "Broker {{ $labels.node_id }} gave up on undecided transactions"
+          description: "It stopped checking {{ $value | humanize }} transactions in the last hour."
           next: "broker-trio transaction list"
           dashboard: bt-broker
           runbook_url: https://runbooks.example/TransactionsGivenUp

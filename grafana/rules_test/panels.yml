@@ -2,7 +2,7 @@
 rule_files: [../rules/recording.yml]
 evaluation_interval: 15s
 tests:
-  - name: "Pairs that take writes: both pairs are well"
+  - name: "Writable brokers: both pairs are healthy"
     interval: 15s
     input_series:
       - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
@@ -27,7 +27,7 @@ tests:
       - expr: "count(count by (node_id) (brokertrio_ready{cluster=\"c\",node_type=\"broker\"} == 1 and on (cluster, instance) brokertrio_broker_info{cluster=\"c\",role=\"master\"} unless on (cluster, instance) brokertrio_may_write{cluster=\"c\"} == 0)) / count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) or vector(0)"
         eval_time: 2m
         exp_samples: [{labels: "{}", value: 1}]
-  - name: "Pairs that take writes: a whole pair is gone"
+  - name: "Writable brokers: both replicas are down"
     interval: 15s
     input_series:
       - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
@@ -52,7 +52,7 @@ tests:
       - expr: "count(count by (node_id) (brokertrio_ready{cluster=\"c\",node_type=\"broker\"} == 1 and on (cluster, instance) brokertrio_broker_info{cluster=\"c\",role=\"master\"} unless on (cluster, instance) brokertrio_may_write{cluster=\"c\"} == 0)) / count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) or vector(0)"
         eval_time: 2m
         exp_samples: [{labels: "{}", value: 0.5}]
-  - name: "Pairs that take writes: a master is gone"
+  - name: "Writable brokers: a master is gone"
     interval: 15s
     input_series:
       - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
@@ -77,7 +77,7 @@ tests:
       - expr: "count(count by (node_id) (brokertrio_ready{cluster=\"c\",node_type=\"broker\"} == 1 and on (cluster, instance) brokertrio_broker_info{cluster=\"c\",role=\"master\"} unless on (cluster, instance) brokertrio_may_write{cluster=\"c\"} == 0)) / count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) or vector(0)"
         eval_time: 2m
         exp_samples: [{labels: "{}", value: 0.5}]
-  - name: "Pairs that take writes: a master has no lease"
+  - name: "Writable brokers: a master has no lease"
     interval: 15s
     input_series:
       - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
@@ -102,7 +102,7 @@ tests:
       - expr: "count(count by (node_id) (brokertrio_ready{cluster=\"c\",node_type=\"broker\"} == 1 and on (cluster, instance) brokertrio_broker_info{cluster=\"c\",role=\"master\"} unless on (cluster, instance) brokertrio_may_write{cluster=\"c\"} == 0)) / count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) or vector(0)"
         eval_time: 2m
         exp_samples: [{labels: "{}", value: 0.5}]
-  - name: "Pairs that take writes: a broker alone needs no lease"
+  - name: "Writable brokers: a broker alone needs no lease"
     interval: 15s
     input_series:
       - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
@@ -112,7 +112,7 @@ tests:
       - expr: "count(count by (node_id) (brokertrio_ready{cluster=\"c\",node_type=\"broker\"} == 1 and on (cluster, instance) brokertrio_broker_info{cluster=\"c\",role=\"master\"} unless on (cluster, instance) brokertrio_may_write{cluster=\"c\"} == 0)) / count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) or vector(0)"
         eval_time: 2m
         exp_samples: [{labels: "{}", value: 1}]
-  - name: "Pairs that take writes: nobody is left"
+  - name: "Writable brokers: nobody is left"
     interval: 15s
     input_series:
       - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x3 0x9"}
@@ -128,7 +128,7 @@ tests:
       - expr: "count(count by (node_id) (brokertrio_ready{cluster=\"c\",node_type=\"broker\"} == 1 and on (cluster, instance) brokertrio_broker_info{cluster=\"c\",role=\"master\"} unless on (cluster, instance) brokertrio_may_write{cluster=\"c\"} == 0)) / count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) or vector(0)"
         eval_time: 2m
         exp_samples: [{labels: "{}", value: 0}]
-  - name: "Slaves in sync: both pairs are well"
+  - name: "Slaves in sync: both pairs are healthy"
     interval: 15s
     input_series:
       - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
@@ -178,7 +178,7 @@ tests:
       - expr: "(sum(brokertrio_replication_replicas{cluster=\"c\",state=\"in_sync\"}) or vector(0)) / (count(up{cluster=\"c\",node_type=\"broker\"}) - count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) > 0) or vector(1)"
         eval_time: 2m
         exp_samples: [{labels: "{}", value: 0.5}]
-  - name: "Slaves in sync: a whole pair is gone"
+  - name: "Slaves in sync: both replicas are down"
     interval: 15s
     input_series:
       - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
@@ -251,10 +251,10 @@ tests:
       - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "0x3 stale"}
       - {series: "brokertrio_replication_replicas{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",state=\"in_sync\"}", values: "1x3 0x9"}
     promql_expr_test:
-      - expr: "max by (instance, node_id, role) (brokertrio_broker_info{cluster=\"c\"}) or on (instance) max by (instance, node_id, role) (label_replace(up{cluster=\"c\",node_type=\"broker\"}, \"role\", \"silent\", \"\", \"\"))"
+      - expr: "max by (instance, node_id, role) (brokertrio_broker_info{cluster=\"c\"}) or on (instance) max by (instance, node_id, role) (label_replace(up{cluster=\"c\",node_type=\"broker\"}, \"role\", \"unreachable\", \"\", \"\"))"
         eval_time: 2m
-        exp_samples: [{labels: "{instance=\"a1\",node_id=\"a\",role=\"master\"}", value: 1}, {labels: "{instance=\"a2\",node_id=\"a\",role=\"silent\"}", value: 0}]
-  - name: "Replicas that may write: a whole pair is gone"
+        exp_samples: [{labels: "{instance=\"a1\",node_id=\"a\",role=\"master\"}", value: 1}, {labels: "{instance=\"a2\",node_id=\"a\",role=\"unreachable\"}", value: 0}]
+  - name: "Writable replicas: both replicas are down"
     interval: 15s
     input_series:
       - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
@@ -295,7 +295,7 @@ tests:
       - expr: "max(group:rocketmq_consumer_lag:seconds{cluster=\"c\"})"
         eval_time: 2m
         exp_samples: [{labels: "{}", value: 4}]
-  - name: "Behind: brokers are added up, replicas are not"
+  - name: "Consumer lag: brokers are added up, replicas are not"
     interval: 15s
     input_series:
       - {series: "rocketmq_consumer_lag_messages{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"t\",consumer_group=\"g\"}", values: "10x12"}
@@ -308,7 +308,7 @@ tests:
       - expr: "sum by (topic, consumer_group) (broker:rocketmq_consumer_lag:messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"})"
         eval_time: 2m
         exp_samples: [{labels: "{consumer_group=\"g\",topic=\"t\"}", value: 15}]
-  - name: "Behind: one broker is chosen"
+  - name: "Consumer lag: one broker is chosen"
     interval: 15s
     input_series:
       - {series: "rocketmq_consumer_lag_messages{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"t\",consumer_group=\"g\"}", values: "10x12"}
@@ -347,7 +347,7 @@ tests:
       - expr: "sum by (topic, consumer_group) (max by (cluster, node_id, topic, consumer_group) (rocketmq_consumer_ready_messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"} and on (cluster, instance) brokertrio_broker_info{cluster=\"c\",node_id=~\".*\",role=\"master\"}) or max by (cluster, node_id, topic, consumer_group) (rocketmq_consumer_ready_messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}))"
         eval_time: 2m
         exp_samples: [{labels: "{consumer_group=\"g\",topic=\"t\"}", value: 15}]
-  - name: "All groups: who falls behind is never level"
+  - name: "All groups: a group that falls behind never catches up"
     interval: 15s
     input_series:
       - {series: "rocketmq_consumer_lag_messages{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"t\",consumer_group=\"g\"}", values: "0+15x12"}
@@ -360,7 +360,7 @@ tests:
       - expr: "0 * (max by (topic, consumer_group) (broker:rocketmq_consumer_lag:seconds{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}) < 5) or sum by (topic, consumer_group) (broker:rocketmq_consumer_lag:messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}) / (-sum by (topic, consumer_group) (deriv(broker:rocketmq_consumer_lag:messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}[5m])) > 0) or 0 * sum by (topic, consumer_group) (broker:rocketmq_consumer_lag:messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}) - 1"
         eval_time: 2m
         exp_samples: [{labels: "{consumer_group=\"g\",topic=\"t\"}", value: -1}]
-  - name: "All groups: who stands still is never level"
+  - name: "All groups: a group that stands still never catches up"
     interval: 15s
     input_series:
       - {series: "rocketmq_consumer_lag_messages{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"t\",consumer_group=\"g\"}", values: "9x12"}
@@ -373,7 +373,7 @@ tests:
       - expr: "0 * (max by (topic, consumer_group) (broker:rocketmq_consumer_lag:seconds{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}) < 5) or sum by (topic, consumer_group) (broker:rocketmq_consumer_lag:messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}) / (-sum by (topic, consumer_group) (deriv(broker:rocketmq_consumer_lag:messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}[5m])) > 0) or 0 * sum by (topic, consumer_group) (broker:rocketmq_consumer_lag:messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}) - 1"
         eval_time: 2m
         exp_samples: [{labels: "{consumer_group=\"g\",topic=\"t\"}", value: -1}]
-  - name: "All groups: who catches up is level in so many seconds"
+  - name: "All groups: the time to catch up is in seconds"
     interval: 15s
     input_series:
       - {series: "rocketmq_consumer_lag_messages{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"t\",consumer_group=\"g\"}", values: "1000-15x12"}
@@ -386,7 +386,7 @@ tests:
       - expr: "0 * (max by (topic, consumer_group) (broker:rocketmq_consumer_lag:seconds{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}) < 5) or sum by (topic, consumer_group) (broker:rocketmq_consumer_lag:messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}) / (-sum by (topic, consumer_group) (deriv(broker:rocketmq_consumer_lag:messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}[5m])) > 0) or 0 * sum by (topic, consumer_group) (broker:rocketmq_consumer_lag:messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}) - 1"
         eval_time: 2m
         exp_samples: [{labels: "{consumer_group=\"g\",topic=\"t\"}", value: 880}]
-  - name: "All groups: who keeps up is level"
+  - name: "All groups: a group that keeps up needs no time"
     interval: 15s
     input_series:
       - {series: "rocketmq_consumer_lag_messages{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"t\",consumer_group=\"g\"}", values: "9x12"}
@@ -426,7 +426,7 @@ tests:
       - expr: "sum by (language) (rocketmq_consumer_connections{cluster=\"c\",node_id=~\".*\"}) or on () label_replace(vector(0), \"language\", \"none\", \"\", \"\")"
         eval_time: 2m
         exp_samples: [{labels: "{language=\"none\"}", value: 0}]
-  - name: "Messages ever stored: brokers are added up, replicas are not"
+  - name: "Total messages stored: brokers are added up, replicas are not"
     interval: 15s
     input_series:
       - {series: "brokertrio_topic_offset{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"t\",consumer_group=\"g\"}", values: "100x12"}

@@ -11,10 +11,10 @@ RAW: Final = "is a counter, read as it stands"
 
 ALLOWED: Final = {
     f"bt-broker, Corrupt records: brokertrio_store_corrupt_records_total {RAW}": SINCE_START,
-    f"bt-drills, Lost, ever: brokertrio_checker_lost_total {RAW}": SINCE_START,
-    f"bt-ha, Role changes and streams: brokertrio_replication_cut_bytes_total {RAW}": SINCE_START,
+    f"bt-drills, Messages lost: brokertrio_checker_lost_total {RAW}": SINCE_START,
+    f"bt-ha, Role changes and reconnects: brokertrio_replication_cut_bytes_total {RAW}": SINCE_START,
     f"bt-lag, Consumers and dead letters: rocketmq_send_to_dlq_messages_total {RAW}": BORN_LATE,
-    "bt-ns, Time of an answer: a rate over 0:05:00 instead of $__rate_interval": (
+    "bt-ns, Route request latency: a rate over 0:05:00 instead of $__rate_interval": (
         "a client asks for routes twice a minute: a shorter window is mostly empty"
     ),
     f"StoreCorruption: brokertrio_store_corrupt_records_total {RAW}": SINCE_START,

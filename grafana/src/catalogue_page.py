@@ -6,35 +6,36 @@ from grafana.src.upstream import DIFFERENCES
 
 HEAD = """# Metrics
 
-What a broker and a nameserver expose at `/metrics` (HTTP port + 2 of the remoting port: broker 10913, nameserver 9878).
-This page is written by `python -m grafana.src` from the list that the programs themselves use, `broker_trio/metrics/catalogue.py`.
+Brokers and nameservers expose these metrics at `/metrics` on their HTTP port, which is the remoting port + 2: 10913 for a broker, 9878 for a nameserver.
+`python -m grafana.src` generates this page from `broker_trio/metrics/catalogue.py`.
 
-- Labels on every `rocketmq_*` and `brokertrio_*` series: `cluster`, `node_type` (`broker` or `nameserver`), `node_id` (the broker name, equal for both replicas of a pair; use `instance` or `brokertrio_broker_info` to tell them apart). The tables list the further ones.
-- `rocketmq_*` are RocketMQ 5's native families under the names of its samples, in its units (milliseconds). `brokertrio_*` are ours, in base units.
-- Native families of features that are to come stand below as `later`; those of tiered storage, RocksDB and the controller are not listed: there is no such part here.
-- A gauge that is not there is *not known*, which is not 0: the age of a lag that nobody has looked up yet, the replication lag of a slave that is not attached.
-- Lag is offsets against queues, whoever is connected: it goes on growing when the last consumer has gone.
-- At most {limit:,} series a program: past it the newest label sets are left out and counted in `brokertrio_metrics_dropped_series_total`; deleted topics and groups leave at once.
-- Do two nameservers hand out different routes? Equal route tables have equal `brokertrio_ns_route_fingerprint`s; the recording rule `cluster:brokertrio_ns_route_tables:count` says how many different ones a cluster has.
+- Every `rocketmq_*` and `brokertrio_*` series has the labels `cluster`, `node_type` (`broker` or `nameserver`) and `node_id`. The tables list the other labels.
+- `node_id` is the broker name, which both replicas of a pair share. Use `instance` or `brokertrio_broker_info` to tell them apart.
+- `rocketmq_*` metrics have the names and units (milliseconds) of RocketMQ 5. `brokertrio_*` metrics use base units.
+- RocketMQ's metrics for tiered storage, RocksDB and the controller do not exist here.
+- A missing gauge means unknown, not 0. An example is the replication lag of a slave that is not connected.
+- Consumer lag comes from committed offsets, so it keeps growing after the last consumer disconnects.
+- A process exposes at most {limit:,} series. Beyond that it drops the newest and counts them in `brokertrio_metrics_dropped_series_total`. Series of deleted topics and groups disappear at once.
+- Nameservers with equal route tables have the same `brokertrio_ns_route_fingerprint`. The recording rule `cluster:brokertrio_ns_route_tables:count` counts the different tables in a cluster.
 """
 
 COMPARED = """
-Labels and their values are those of Apache's broker 5.4.0, beside which `tests/interop/test_exposed.py` puts them, but for this:
+Labels and values match those of Apache RocketMQ 5.4.0, as `tests/interop/test_exposed.py` checks, with these exceptions:
 
 """
 
 SECTIONS = (
-    ("Every program", catalogue.SHARED_FAMILIES),
+    ("Brokers and nameservers", catalogue.SHARED_FAMILIES),
     ("Accounts", catalogue.ACCESS_FAMILIES),
     ("TLS", catalogue.TLS_FAMILIES),
-    ("Broker, RocketMQ's names", catalogue.NATIVE_FAMILIES),
-    ("Broker, ours", catalogue.BROKER_FAMILIES),
+    ("Broker: RocketMQ metrics", catalogue.NATIVE_FAMILIES),
+    ("Broker: additional metrics", catalogue.BROKER_FAMILIES),
     ("Transactions", catalogue.TRANSACTION_FAMILIES),
-    ("Pairs: records, replication, roles", catalogue.PAIR_FAMILIES),
+    ("Pairs: epochs, roles and replication", catalogue.PAIR_FAMILIES),
     ("Nameserver", catalogue.NAMESERVER_FAMILIES),
     ("Process and Python", catalogue.LIBRARY_FAMILIES),
     ("Drills", catalogue.DRILL_FAMILIES),
-    ("Hosts, by their node exporters", catalogue.HOST_FAMILIES),
+    ("Hosts (through the node exporter)", catalogue.HOST_FAMILIES),
 )
 
 
@@ -52,7 +53,7 @@ def page() -> str:
             parts += [row(family) for family in now]
         if later:
             names = ", ".join(f"`{family.name}`" for family in later)
-            parts.append(f"\nNot exposed yet (`later` in the catalogue): {names}.\n")
+            parts.append(f"\nNot exposed yet: {names}.\n")
         if families is catalogue.NATIVE_FAMILIES:
             reasons = dict.fromkeys(one.why for one in DIFFERENCES)
             parts += [COMPARED, *[f"- {why}\n" for why in reasons]]

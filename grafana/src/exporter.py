@@ -103,11 +103,11 @@ EXPORTED: Final = (
 )  # fmt: skip
 
 UNSAID: Final = {
-    "how long the oldest pull or query has waited is not measured; `rocketmq_rpc_latency_milliseconds` has how long answers took": (
+    "how long the oldest pull or query has waited is not measured; `rocketmq_rpc_latency_milliseconds` has the response times": (
         "brokeruntime_pull_threadpoolqueue_headwait_timemills",
         "brokeruntime_query_threadpoolqueue_headwait_timemills",
     ),
-    "rates over 10, 60 and 600 s: ask `rate()` of `rocketmq_messages_in_total` or `rocketmq_messages_out_total`": tuple(
+    "rates over 10, 60 and 600 s: use `rate()` of `rocketmq_messages_in_total` or `rocketmq_messages_out_total`": tuple(
         f"brokeruntime_{what}_tps{seconds}"
         for what in ("put", "getfound", "getmiss", "gettotal", "gettransfered")
         for seconds in (10, 60, 600)
@@ -117,7 +117,7 @@ UNSAID: Final = {
         "brokeruntime_putmessage_times_total", "brokeruntime_put_message_size_total",
         "brokeruntime_put_message_average_size",
     ),
-    "totals as they were at midnight: ask `increase()` of the same counters over the day": tuple(
+    "totals as they were at midnight: use `increase()` of the same counters over the day": tuple(
         f"brokeruntime_msg_{what}total_{day}morning"
         for what in ("put", "get") for day in ("today", "yesterday")
     ),
@@ -127,13 +127,13 @@ UNSAID: Final = {
         "brokeruntime_remain_transientstore_buffer_numbs",
         "brokeruntime_pagecache_lock_time_mills",
     ),
-    "the longest ever is not kept; ask `histogram_quantile()` of `brokertrio_store_put_duration_seconds` or `brokertrio_pull_duration_seconds`": (
+    "the all-time maximum is not kept; use `histogram_quantile()` of `brokertrio_store_put_duration_seconds` or `brokertrio_pull_duration_seconds`": (
         "brokeruntime_putmessage_entire_time_max", "brokeruntime_getmessage_entire_time_max",
     ),
     "a setting of RocketMQ that does not exist here": (
         "brokeruntime_start_accept_sendrequest_time",
     ),
-    "a consumer's own figures: the exporter asks each client, a broker does not": (
+    "client-side metrics: the exporter requests them from each consumer, and a broker does not": (
         "client_consume_fail_msg_count", "client_consume_fail_msg_tps", "client_consume_ok_msg_tps",
         "client_consume_rt", "client_consumer_pull_rt", "client_consumer_pull_tps",
     ),

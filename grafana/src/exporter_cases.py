@@ -100,13 +100,13 @@ def cases() -> list[str]:
 
 PAGE: Final = """# Dashboards made for rocketmq-exporter
 
-Written by `python -m grafana.src`. `prometheus_compat_rocketmq_exporter: true` in the inventory records the exporter's names from our metrics, each 15 s, in `rules/compat_exporter.yml`.
-Labels are `cluster`, `broker`, `topic` and `group` as the exporter has them; its names of `brokeruntime` have `broker` and `brokerIP`, which is the address that Prometheus scrapes. Addresses of clients, versions and boot times are no labels here.
-The exporter itself works with our brokers, too: it asks them as it asks Apache's.
+With `prometheus_compat_rocketmq_exporter: true` in the inventory, the recording rules in `grafana/rules/compat_exporter.yml` provide rocketmq-exporter's metric names, updated every 15 s. `python -m grafana.src` generates this page.
+They have the exporter's labels `cluster`, `broker`, `topic` and `group`. The `brokeruntime` metrics have `broker` and `brokerIP`, which is the address that Prometheus scrapes. There are no labels for client addresses, versions or boot times.
+The exporter itself also works with these brokers, unchanged.
 
-## There
+## Available metrics
 
-`rocketmq_brokeruntime_pmdt_*` and `put_latency_*` count whole sends, with what they wait for disk and slave, over the last minute.
+`rocketmq_brokeruntime_pmdt_*` and `put_latency_*` cover the last minute, and include the time for the flush and for replication.
 
 | name | from |
 |---|---|
@@ -135,6 +135,6 @@ def page() -> str:
         for why, names in UNSAID.items()
     ]
     return (
-        PAGE + "".join(rows) + "\n## Not there\n\nWithout `rocketmq_` in front:\n\n| names | why |\n|---|---|\n"
+        PAGE + "".join(rows) + "\n## Unavailable metrics\n\nThe prefix `rocketmq_` is omitted.\n\n| names | why |\n|---|---|\n"
         + "".join(missing)
     )  # fmt: skip

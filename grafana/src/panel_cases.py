@@ -86,32 +86,32 @@ def lag(panel: str, says: str, series: Series, value: float, **more: Any) -> Pan
     )
 
 
-WRITES, SYNC = "Pairs that take writes", "Slaves in sync"
+WRITES, SYNC = "Writable brokers", "Slaves in sync"
 BEHIND, AGES, FLIES, READY = (
     f"rocketmq_consumer_{name}"
     for name in ("lag_messages", "lag_latency_milliseconds", "inflight_messages", "ready_messages")
 )
 CASES: Final = (
-    overview(WRITES, "both pairs are well", (*pair("a"), *pair("b")), 1),
-    overview(WRITES, "a whole pair is gone", (*pair("a"), *pair("b", gone=(1, 2))), 0.5),
+    overview(WRITES, "both pairs are healthy", (*pair("a"), *pair("b")), 1),
+    overview(WRITES, "both replicas are down", (*pair("a"), *pair("b", gone=(1, 2))), 0.5),
     overview(WRITES, "a master is gone", (*pair("a"), *pair("b", gone=(1,))), 0.5),
     overview(WRITES, "a master has no lease", (*pair("a"), *pair("b", lease=False)), 0.5),
     overview(WRITES, "a broker alone needs no lease", broker("a", 1, "master"), 1),
     overview(WRITES, "nobody is left", pair("a", gone=(1, 2)), 0),
-    overview(SYNC, "both pairs are well", (*pair("a"), *pair("b")), 1),
+    overview(SYNC, "both pairs are healthy", (*pair("a"), *pair("b")), 1),
     overview(SYNC, "a slave's host is gone", (*pair("a"), *pair("b", gone=(2,))), 0.5),
-    overview(SYNC, "a whole pair is gone", (*pair("a"), *pair("b", gone=(1, 2))), 0.5),
+    overview(SYNC, "both replicas are down", (*pair("a"), *pair("b", gone=(1, 2))), 0.5),
     overview(SYNC, "a master is gone", (*pair("a"), *pair("b", gone=(1,))), 0.5),
     overview(SYNC, "a broker alone has no slave to miss", broker("a", 1, "master"), 1),
     PanelCase(
         "a slave that is gone has its line", "bt-overview", "Brokers", pair("a", gone=(2,)),
         (
             ('{instance="a1",node_id="a",role="master"}', 1),
-            ('{instance="a2",node_id="a",role="silent"}', 0),
+            ('{instance="a2",node_id="a",role="unreachable"}', 0),
         ),
     ),
     PanelCase(
-        "a whole pair is gone", "bt-ha", "Replicas that may write",
+        "both replicas are down", "bt-ha", "Writable replicas",
         (*pair("a"), *pair("b", gone=(1, 2)), *broker("alone", 1, "master")),
         (('{node_id="a"}', 1), ('{node_id="b"}', 0)),
     ),
@@ -119,14 +119,14 @@ CASES: Final = (
         "Oldest unconsumed message", "a slave that is cut off knows of no progress",
         groups(AGES, "0x12", "900000x12", "4000x12"), 4,
     ),
-    lag("Behind", "brokers are added up, replicas are not", groups(BEHIND, "10x12", "12x12", "5x12"), 15),
-    lag("Behind", "one broker is chosen", groups(BEHIND, "10x12", "12x12", "5x12"), 5, node="b"),
+    lag("Consumer lag", "brokers are added up, replicas are not", groups(BEHIND, "10x12", "12x12", "5x12"), 15),
+    lag("Consumer lag", "one broker is chosen", groups(BEHIND, "10x12", "12x12", "5x12"), 5, node="b"),
     lag("In flight and ready", "brokers are added up, in flight", groups(FLIES, "3x12", "0x12", "4x12"), 7),
     lag("In flight and ready", "a slave does not know what was pulled", groups(READY, "10x12", "13x12", "5x12"), 15, query=1),
-    lag("All groups", "who falls behind is never level", groups(BEHIND, "0+15x12", "0+15x12", "9x12"), -1, query=3),
-    lag("All groups", "who stands still is never level", groups(BEHIND, "9x12", "9x12", "9x12"), -1, query=3),
-    lag("All groups", "who catches up is level in so many seconds", groups(BEHIND, "1000-15x12", "1000-15x12", "0x12"), 880, query=3),
-    lag("All groups", "who keeps up is level", (*groups(BEHIND, "9x12", "9x12", "9x12"), *groups(AGES, "900x12", "900x12", "0x12")[::2]), 0, query=3),
+    lag("All groups", "a group that falls behind never catches up", groups(BEHIND, "0+15x12", "0+15x12", "9x12"), -1, query=3),
+    lag("All groups", "a group that stands still never catches up", groups(BEHIND, "9x12", "9x12", "9x12"), -1, query=3),
+    lag("All groups", "the time to catch up is in seconds", groups(BEHIND, "1000-15x12", "1000-15x12", "0x12"), 880, query=3),
+    lag("All groups", "a group that keeps up needs no time", (*groups(BEHIND, "9x12", "9x12", "9x12"), *groups(AGES, "900x12", "900x12", "0x12")[::2]), 0, query=3),
     PanelCase(
         "producers have no nameless line beside them", "bt-broker", "Connections",
         ((f'rocketmq_producer_connections{{{labels("a", 1)},language="java"}}', "2x12"),),
@@ -137,7 +137,7 @@ CASES: Final = (
         query=2,
     ),
     PanelCase(
-        "brokers are added up, replicas are not", "bt-lag", "Messages ever stored",
+        "brokers are added up, replicas are not", "bt-lag", "Total messages stored",
         groups("brokertrio_topic_offset", "100x12", "98x12", "50x12"), (('{topic="t"}', 150),),
     ),
 )  # fmt: skip

@@ -6,31 +6,53 @@ from typing import Final
 from grafana.src.alerts import ALERTS
 from grafana.src.alerts.alert import AlertRule
 
-WORDS: Final = {
+PLACEHOLDERS: Final = {
     "HOST": "the host's address",
-    "INSTANCE": "as `systemctl list-units --all 'broker-trio*'` on the host names it, behind the @",
-    "MONITOR": "the monitor's own address: its programs do not listen on localhost",
+    "INSTANCE": "the name after the @ in `systemctl list-units --all 'broker-trio*'` on the host",
+    "MONITOR": "the monitor's address, because its servers do not listen on localhost",
 }
-"""What a person fills in, in commands of runbooks."""
+"""What the reader fills in, in the commands of runbooks."""
+LABELS: Final = {
+    "cluster": "prod", "node_id": "broker-a", "broker_name": "broker-a", "pair": "broker-a",
+    "instance": "10.0.0.1:10913", "host": "broker-a0", "replica": "2", "job": "broker-trio",
+    "nameserver": "10.0.0.5:9876", "topic": "orders", "consumer_group": "billing",
+    "producer_group": "shop", "drill": "kill_master", "role": "server", "rule_group": "brokers",
+}  # fmt: skip
+"""Example values of labels. The commands of runbooks use the same names."""
 
 
-def words_of(steps: str) -> str:
-    """A line about each that a runbook's steps have."""
-    named = [word for word in WORDS if re.search(rf"\b{word}\b", steps)]
-    return "".join(f"\n`{word}`: {WORDS[word]}.\n" for word in named)
+def example(alert: AlertRule, template: str) -> str:
+    """Return an alert's text with example values, as a notification would show it."""
+    values = LABELS | alert.examples
+
+    def value(found: re.Match[str]) -> str:
+        if found[1] not in values:
+            raise ValueError(f'{alert.name} needs examples={{"{found[1]}": "…"}} for its runbook')
+        return values[found[1]]
+
+    return re.sub(r"\{\{ \$(?:labels\.)?(\w+)[^}]*\}\}", value, template)
+
+
+def placeholders(steps: str) -> str:
+    """Explain the placeholders that these steps use."""
+    used = [word for word in PLACEHOLDERS if re.search(rf"\b{word}\b", steps)]
+    return "".join(f"\nReplace `{word}` with {PLACEHOLDERS[word]}.\n" for word in used)
 
 
 def runbook(alert: AlertRule) -> str:
     """docs/operating/runbooks/<Name>.md, under the same five headings for each."""
     steps = "".join(f"{number}. {step}\n" for number, step in enumerate(alert.steps, 1))
+    when = "at once" if alert.wait == "0s" else f"after {alert.wait}"
     return (
         f"# {alert.name}\n\n"
-        f"Severity `{alert.severity}`, after {alert.wait}: {in_words(alert.description)}\n\n"
-        f"## What it means\n\n{alert.meaning}\n\n"
-        f"## Who is hurt now\n\n{alert.affected}\n\n"
-        f"## Look first\n\nDashboard `{alert.dashboard}`; in Prometheus:\n\n```promql\n{alert.expr}\n```\n\n"
-        f"## Do\n\n{steps}{words_of(steps)}\n"
-        f"## If that fails\n\n{alert.if_that_fails}\n"
+        f"This alert has the severity `{alert.severity}` and fires {when}. For example:\n\n"
+        f"> **{example(alert, alert.summary)}.** {example(alert, alert.description)}\n\n"
+        f"## Meaning\n\n{alert.meaning}\n\n"
+        f"## Impact\n\n{alert.affected}\n\n"
+        f"## What to do\n\n{steps}{placeholders(steps)}\n"
+        f"## If that does not help\n\n{alert.if_that_fails}\n\n"
+        f"## Rule\n\nThe dashboard `{alert.dashboard}` shows the context.\n\n"
+        f"```promql\n{alert.expr}\n```\n"
     )
 
 
@@ -38,18 +60,13 @@ def alerts_page() -> str:
     """docs/operating/alerts.md"""
     rows = "".join(
         f"| [{alert.name}](runbooks/{alert.name}.md) | {alert.severity} | {alert.wait} "
-        f"| {in_words(alert.description)} |\n"
+        f"| {example(alert, alert.summary)}. |\n"
         for alert in ALERTS
     )
     return (
         "# Alerts\n\n"
-        "`page` wakes somebody, `ticket` is for this week, `info` calls nobody. *After* is how long the condition must hold.\n"
-        "Each name leads to its runbook: what it means, who is hurt, what to type.\n"
-        "This page is written by `python -m grafana.src`; [how to add an alert](../../grafana/README.md#add-an-alert).\n\n"
-        "| alert | severity | after | says |\n|---|---|---|---|\n" + rows
+        "A `page` means that users are affected, or will be within hours. A `ticket` needs attention this week. An `info` notifies nobody.\n"
+        "Each name links to its runbook, and *for* is how long the condition must hold. The summaries show example values.\n"
+        "`python -m grafana.src` generates this page; `grafana/README.md` explains how to add an alert.\n\n"
+        "| alert | severity | for | summary |\n|---|---|---|---|\n" + rows
     )
-
-
-def in_words(template: str) -> str:
-    """An alert's text for readers of a page: `instance` for `{{ $labels.instance }}`."""
-    return re.sub(r"\{\{ \$(?:labels\.)?(\w+)[^}]*\}\}", r"`\1`", template)

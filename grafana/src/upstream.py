@@ -20,30 +20,30 @@ IN: Final = "rocketmq_messages_in_total|rocketmq_throughput_in_total|rocketmq_me
 OUT: Final = "rocketmq_messages_out_total|rocketmq_throughput_out_total"
 LAG: Final = "rocketmq_consumer_*_messages|rocketmq_consumer_*_latency_milliseconds"
 DELAYED: Final = {"topic": "SCHEDULE_TOPIC_XXXX"}
-ONCE: Final = "A delayed message counts once, when it is sent and for its own topic. RocketMQ counts it for `SCHEDULE_TOPIC_XXXX`, there as handed out too, and again when it is delivered."  # fmt: skip
+ONCE: Final = "A delayed message is counted once, for its own topic, when it is sent. RocketMQ counts it in and out for `SCHEDULE_TOPIC_XXXX`, and again when it is delivered."  # fmt: skip
 
 DIFFERENCES: Final = (
     Difference(IN, "apache", DELAYED, ONCE),
     Difference(OUT, "apache", DELAYED, ONCE),
     Difference(
         IN, "apache", {"message_type": "fifo", "topic": "orders"},
-        "`message_type` is `delay` where a message asks for one, `fifo` where its topic is declared so (`message.type`), else `normal`. RocketMQ looks for a sharding key in every message.",
+        "`message_type` is `delay` for a delayed message, `fifo` if the topic's `message.type` says so, and otherwise `normal`. RocketMQ looks for a sharding key in every message.",
     ),
     Difference(
         LAG, "apache", {"consumer_group": "idle"},
-        "Lag is there for each topic in which a group has an offset, connected or not. RocketMQ shows what connected groups subscribe to, also where they never had an offset.",
+        "Lag is reported for each topic in which a group has an offset, whether or not the group is connected. RocketMQ reports it for the subscriptions of connected groups, even without an offset.",
     ),
     Difference(
         LAG, "ours", {"topic": "%RETRY%readers"},
-        "What a group has to try again is a lag of its own, with `is_retry=\"true\"`. RocketMQ shows that of POP consumers only.",
+        "A group's retries have a lag series of their own, with `is_retry=\"true\"`. RocketMQ reports it for POP consumers only.",
     ),
     Difference(
         "rocketmq_rpc_latency_milliseconds", "apache", {"request_code": "9999"},
-        "Request codes that nobody serves share the label `unknown`: peers may send any number.",
+        "Unsupported request codes share the label value `unknown`, because a peer can send any number.",
     ),
     Difference(
         "rocketmq_rpc_latency_milliseconds", "ours", {"request_code": "unknown"},
-        "Request codes that nobody serves share the label `unknown`: peers may send any number.",
+        "Unsupported request codes share the label value `unknown`, because a peer can send any number.",
     ),
-    Difference("rocketmq_pop_*", "apache", {}, "There is no POP yet, and none of its families."),
+    Difference("rocketmq_pop_*", "apache", {}, "POP consumption is not supported, so its metrics are absent."),
 )  # fmt: skip

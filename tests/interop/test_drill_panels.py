@@ -15,7 +15,7 @@ DRILL = ("drill", "run", "kill-master", "--confirm", "DefaultCluster", "--steady
 WHILE_IT_RUNS = (ErrorPanel("bt-drills", "Running now", above(0)),)
 AFTERWARDS = (
     ErrorPanel("bt-drills", "Last runs", above(0, drill="kill_master")),
-    ErrorPanel("bt-drills", "Unavailable and duplicates", above(0)),
+    ErrorPanel("bt-drills", "Downtime and duplicates", above(0)),
     ErrorPanel("bt-drills", "Acknowledged and unknown", above(0)),
 )
 
@@ -43,5 +43,5 @@ def test_a_drills_panels_show_it(running: Monitored, tmp_path: Path) -> None:
     for panel in AFTERWARDS:
         wait_shown(running, panel)
     wait_shown(running, quiet)
-    lost = ErrorPanel("bt-drills", "Lost, ever", lambda _, value: value == 0)
+    lost = ErrorPanel("bt-drills", "Messages lost", lambda _, value: value == 0)
     wait_shown(running, lost)

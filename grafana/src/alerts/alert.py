@@ -5,18 +5,18 @@ AlertRule ──▶ rules/<group>.yml        what Prometheus loads
           ──▶ docs/operating/runbooks/<name>.md
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 PLAY: Final = "ansible-playbook -i inventory/mine playbooks/"
-"""How a runbook's playbooks begin, typed where the inventory is."""
+"""The start of a playbook's command in a runbook."""
 PAIR: Final = (
-    "`broker-trio pair status broker-a` prints both replicas, their epochs, and what to do now."
+    "`broker-trio pair status broker-a` shows both replicas, their epochs and the next step."
 )
 """The first step of many runbooks."""
 
-FIRST_ERROR: Final = f"Keep the stores as they are, and search the logs for the first error: `{PLAY}support_bundle.yml` puts those of all hosts into one file."
-"""What the cluster's own people can still do when a runbook has not helped."""
+FIRST_ERROR: Final = f"Leave the stores unchanged, and search the logs for the first error. `{PLAY}support_bundle.yml` collects the logs of all hosts in one file."
+"""The last resort of most runbooks."""
 
 BROKER: Final = 'cluster="c",node_type="broker",node_id="a",instance="a1"'
 BROKER_2: Final = 'cluster="c",node_type="broker",node_id="a",instance="a2"'
@@ -34,12 +34,14 @@ class AlertRule:
 
     name: str
     severity: str
-    """`page` wakes somebody, `ticket` is for this week, `info` never calls anybody."""
+    """`page`: users are affected, or will be within hours. `ticket`: this week. `info`: nobody."""
     expr: str
     wait: str = "0s"
     """How long `expr` must hold before the alert fires: Prometheus calls it `for`."""
     summary: str
     description: str
+    examples: dict[str, str] = field(default_factory=dict)
+    """What the runbook shows for `$value`, and for labels that `runbooks.LABELS` lacks."""
     dashboard: str = "bt-overview"
 
     meaning: str

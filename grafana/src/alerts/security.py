@@ -1,4 +1,4 @@
-"""Alerts on certificates, on accounts that differ between programs, and on refused requests."""
+"""Alerts on certificates, on accounts that differ between servers, and on refused requests."""
 
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER, NAMESERVER, PLAY, AlertRule
@@ -10,13 +10,11 @@ SERVER = f'{EXPIRY}{{{BROKER},role="server"}}'
 CA = f'{EXPIRY}{{{BROKER},role="ca"}}'
 REFUSED = f'brokertrio_auth_requests_total{{{BROKER},result="refused"}}'
 RENEW = [
-    f'With `role="server"`: `{PLAY}site.yml` issues new certificates, which are served within 15 s and without a restart. If you bring your own, renew the files of `tls_certificate` and `tls_key` first.',
-    f'With `role="ca"`: `{PLAY}rotate.yml -e what=ca` adds a new CA, and stops until your clients trust it too.',
+    f'For `role="server"`: `{PLAY}site.yml` issues new certificates, which are served within 15 s and without a restart. If you use your own certificates, renew the files of `tls_certificate` and `tls_key` first.',
+    f'For `role="ca"`: `{PLAY}rotate.yml -e what=ca` adds a new CA, and pauses until your clients trust it too.',
     "`broker-trio client list --encrypted` shows the clients that use TLS.",
 ]
-NOT_RENEWED = (
-    "If the date stays, the new file did not load: see [TlsReloadFailed](TlsReloadFailed.md)."
-)
+NOT_RENEWED = "If the expiry date does not change, the new file did not load: see [TlsReloadFailed](TlsReloadFailed.md)."
 SECURITY = (
     AlertRule(
         name="TlsCertificateExpiring",
@@ -25,9 +23,10 @@ SECURITY = (
         wait="5m",
         summary="A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}",
         description=f"Its {{{{ $labels.role }}}} certificate has less than {limits.CERTIFICATE_TICKET_DAYS} days left.",
+        examples={"value": "29d 0h 0m 0s"},
         dashboard="bt-security",
-        meaning="The program's certificate, or the CA that signed it, was not renewed in time.",
-        affected="Nobody yet.",
+        meaning="The server's certificate, or the CA that signed it, was not renewed in time.",
+        affected="None yet.",
         steps=RENEW,
         if_that_fails=NOT_RENEWED,
         checked_at="6m",
@@ -41,9 +40,10 @@ SECURITY = (
         wait="1m",
         summary="A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}",
         description=f"Its {{{{ $labels.role }}}} certificate has less than {limits.CERTIFICATE_PAGE_DAYS} days left.",
+        examples={"value": "2d 0h 0m 0s"},
         dashboard="bt-security",
-        meaning="The program's certificate, or the CA that signed it, is about to expire.",
-        affected="From that date on, Prometheus and every client that checks certificates cannot connect. Open connections, replication and root's commands on the cluster's hosts go on.",
+        meaning="The server's certificate, or the CA that signed it, is about to expire.",
+        affected="Once it expires, Prometheus and all clients that verify certificates cannot connect. Open connections, replication, and commands that root runs on the cluster's hosts keep working.",
         steps=RENEW,
         if_that_fails=NOT_RENEWED,
         checked_at="2m",
@@ -56,13 +56,13 @@ SECURITY = (
         expr="brokertrio_tls_reload_success == 0",
         wait="2m",
         summary="{{ $labels.instance }} cannot load its TLS files",
-        description="It still serves the last good certificate, and would not start again with these files.",
+        description="It still serves the last valid certificate, but would not start with these files.",
         dashboard="bt-security",
         meaning="`certificate_file` or `ca_file` is missing or damaged, the key belongs to another certificate, or no CA in `ca_file` signed the certificate.",
-        affected="No client, until the program is restarted.",
+        affected="None until the process is restarted.",
         steps=[
-            "Do not restart it. `broker-trio doctor --host` on its host names the file and its fault, as does `tls.reload_failed` in its log.",
-            f"`{PLAY}site.yml` writes the files again. The program reads them within 10 s.",
+            "Do not restart it. `broker-trio doctor --host` on its host names the file and the error, as does the event `tls.reload_failed` in its log.",
+            f"`{PLAY}site.yml` writes the files again. The process reads them within 10 s.",
         ],
         checked_at="4m",
         fires=[{f"brokertrio_tls_reload_success{{{BROKER}}}": "1x2 0x20"}],
@@ -73,15 +73,15 @@ SECURITY = (
         severity="ticket",
         expr="max by (cluster) (brokertrio_accounts_fingerprint) != min by (cluster) (brokertrio_accounts_fingerprint)",
         wait="5m",
-        summary="Programs of {{ $labels.cluster }} hold different accounts",
-        description="A change of accounts has not reached every broker and nameserver.",
+        summary="Servers in {{ $labels.cluster }} have different accounts",
+        description="A change to the accounts has not reached every broker and nameserver.",
         dashboard="bt-security",
-        meaning="Accounts spread through the nameservers within 10 s. One program reaches none of them, or they refuse its inner secret.",
-        affected="Clients of that program: it refuses new accounts and still serves deleted ones.",
+        meaning="Accounts spread through the nameservers within 10 s. One server cannot reach any nameserver, or they refuse its cluster secret.",
+        affected="That server refuses new accounts and still accepts deleted ones.",
         steps=[
-            "The dashboard's table of accounts shows whose fingerprint differs; `accounts.exchange_failed` in that program's log has the cause.",
-            "`broker-trio doctor` shows which broker does not reach which nameserver.",
-            f"`broker-trio account gaps` lists the account `broker-trio` if inner secrets differ; `{PLAY}site.yml` makes them equal.",
+            "The panel *Accounts by server* shows whose fingerprint differs. The event `accounts.exchange_failed` in that server's log gives the cause.",
+            "`broker-trio doctor` shows which broker cannot reach which nameserver.",
+            f"If `broker-trio account gaps` lists the account `broker-trio`, the cluster secrets differ. `{PLAY}site.yml` makes them equal.",
         ],
         checked_at="7m",
         fires=[
@@ -100,15 +100,16 @@ SECURITY = (
         severity="ticket",
         expr=f'sum by (cluster) (rate(brokertrio_auth_requests_total{{result="refused"}}[{TWO_SCRAPES}])) > {limits.REFUSED_PER_S}',
         wait="10m",
-        summary="{{ $labels.cluster }} refuses {{ $value | humanize }} requests a second for their accounts",
-        description="Clients come without an account, with a wrong secret, or without the right.",
+        summary="Cluster {{ $labels.cluster }} denies {{ $value | humanize }} requests per second",
+        description="Clients have no account, a wrong secret, or no permission.",
+        examples={"value": "2"},
         dashboard="bt-security",
-        meaning="An application has wrong settings, or somebody guesses secrets. Requests that `permissive` serves do not count.",
-        affected="Only the refused clients: failures lock out no account and no address.",
+        meaning="An application is misconfigured, or someone is guessing secrets. Requests that the mode `permissive` lets through are not counted.",
+        affected="Only the denied clients are affected. Failures do not lock out an account or an address.",
         steps=[
-            "`broker-trio account gaps` lists account, address, resource and cause.",
-            f"For an application of yours, correct its secret, or add its right to `accounts` in the inventory and run `{PLAY}site.yml`.",
-            "For a stranger, close the firewall to its address; `broker-trio doctor` names secrets that are short enough to be guessed.",
+            "`broker-trio account gaps` lists the account, address, resource and cause of each denial.",
+            f"For your own application, correct its secret, or add the permission to `accounts` in the inventory and run `{PLAY}site.yml`.",
+            "For an unknown client, block its address in the firewall. `broker-trio doctor` reports secrets that are short enough to guess.",
         ],
         checked_at="13m",
         fires=[{REFUSED: "0+30x60"}],

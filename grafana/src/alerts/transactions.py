@@ -4,22 +4,25 @@ from grafana.src.alerts.alert import BROKER, AlertRule
 
 UNANSWERED = f'brokertrio_transactions_unanswered{{{BROKER},producer_group="shop"}}'
 GIVEN_UP = f"brokertrio_transactions_given_up_total{{{BROKER}}}"
-LIST = "`broker-trio transaction list` shows them, with their topics and producer groups."
+LIST = (
+    "`broker-trio transaction list` shows the transactions with their topics and producer groups."
+)
 TRANSACTIONS = (
     AlertRule(
         name="TransactionsUnanswered",
         severity="ticket",
         expr="sum by (cluster, node_id, producer_group) (brokertrio_transactions_unanswered) > 0",
         wait="2m",
-        summary="Producer group {{ $labels.producer_group }} does not decide its transactions",
-        description="{{ $value | humanize }} transactions at {{ $labels.node_id }} stay undecided although they were checked.",
+        summary="Producer group {{ $labels.producer_group }} does not resolve its transactions",
+        description="{{ $value | humanize }} transactions on {{ $labels.node_id }} are still undecided after a check.",
+        examples={"value": "3"},
         dashboard="bt-broker",
-        meaning="No producer of the group is online, or its check fails or finds no decision. By default the broker gives up after eight minutes.",
-        affected="The consumers of these messages, which are not delivered.",
+        meaning="No producer of the group is online, or its transaction check fails or returns no decision. By default the broker gives up after eight minutes.",
+        affected="These messages are not delivered to consumers.",
         steps=[
             LIST,
-            "`broker-trio client producers` shows whether the group is online. Start it if it is not.",
-            "If it is online, look for failing checks in its log.",
+            "`broker-trio client producers` shows whether the group is online. If not, start a producer.",
+            "If it is online, look for failed checks in its log.",
         ],
         checked_at="5m",
         fires=[{UNANSWERED: "3x24"}],
@@ -29,15 +32,16 @@ TRANSACTIONS = (
         name="TransactionsGivenUp",
         severity="ticket",
         expr="sum by (cluster, node_id) (increase(brokertrio_transactions_given_up_total[1h])) > 0",
-        summary="Broker {{ $labels.node_id }} gave up transactions",
-        description="{{ $value | humanize }} in the last hour.",
+        summary="Broker {{ $labels.node_id }} gave up on undecided transactions",
+        description="It stopped checking {{ $value | humanize }} transactions in the last hour.",
+        examples={"value": "3"},
         dashboard="bt-broker",
-        meaning="The last check brought no decision. The messages wait in TRANS_CHECK_MAX_TIME_TOPIC until retention deletes them.",
-        affected="The consumers of these messages: the producer's database may have committed without them.",
+        meaning="The last check returned no decision. The messages stay in TRANS_CHECK_MAX_TIME_TOPIC until retention deletes them.",
+        affected="These messages are not delivered, although the producer's local transaction may have committed.",
         steps=[
             LIST,
-            "Once a producer of the group answers checks, `broker-trio transaction resume shop` lets the brokers ask again.",
-            "If the list is empty, search the broker's log for transaction.unreadable: a half message was damaged.",
+            "Once a producer of the group responds to checks, `broker-trio transaction resume shop` makes the brokers check again.",
+            "If the list is empty, a half message was damaged. Search the broker's log for `transaction.unreadable`.",
         ],
         checked_at="12m",
         fires=[{GIVEN_UP: "0x40 3x20"}],

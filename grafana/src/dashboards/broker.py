@@ -21,7 +21,7 @@ def dashboard() -> Dashboard:
     board = Dashboard(
         "bt-broker",
         "Broker Trio / Broker",
-        "What a broker does, what it refuses, and what holds it up.",
+        "Sends, store, timers, requests and resource usage of a broker.",
         annotations=(EPOCHS, RESTARTS),
     )
     _puts(board)
@@ -36,26 +36,26 @@ def dashboard() -> Dashboard:
 def _puts(board: Dashboard) -> None:
     board.row("Sends")
     board.graph(
-        "Stored by topic",
-        "The ten busiest topics.",
+        "Messages in by topic",
+        "Messages per second for the ten busiest topics.",
         q(f'topk(10, sum by (topic) (rate(rocketmq_messages_in_total{{[n],is_system="false"}}{RATE})))', "{{topic}}"),
         unit="mps", width=6,
     )  # fmt: skip
     board.heatmap(
-        "Time of sends",
-        "How many sends took how long, waiting for disk and slave included.",
+        "Send latency",
+        "Distribution of send latency, including the flush and replication.",
         q(f"sum by (le) (rate(brokertrio_store_put_duration_seconds_bucket{{[n]}}{RATE}))", "{{le}}"),
         width=6,
     )  # fmt: skip
     board.graph(
-        "Receipts by durability",
-        "What answers promised. flush_timeout, slave_not_available and slave_timeout are not SEND_OK.",
+        "Sends by durability",
+        "The durability reported in send responses. flush_timeout, slave_not_available and slave_timeout are not SEND_OK.",
         q(f"sum by (durability) (rate(brokertrio_receipts_total{{[n]}}{RATE}))", "{{durability}}"),
         unit="mps", width=6, stack=True,
     )  # fmt: skip
     board.graph(
-        "Refused, by cause",
-        "Messages not accepted: by the store, and by the pair's rules before the append.",
+        "Refused sends by reason",
+        "Messages that the store or the pair refused without storing them.",
         q(f"sum by (reason) (rate(brokertrio_store_refused_total{{[n]}}{RATE}))", "store: {{reason}}"),
         q(f"sum by (reason) (rate(brokertrio_replication_sends_refused_total{{[n]}}{RATE})) or sum by (reason) (0 * brokertrio_store_refused_total{{[n]}})", "pair: {{reason}}"),
         unit="mps", width=6,
@@ -65,51 +65,51 @@ def _puts(board: Dashboard) -> None:
 def _store(board: Dashboard) -> None:
     board.row("Store")
     board.graph(
-        "Time of a flush",
-        "p99 of flushes of the commit log. A slow disk shows here first.",
+        "Flush latency",
+        "p99 of commit log flushes. A slow disk shows here first.",
         q(f"histogram_quantile(0.99, sum by (le, instance) (rate(brokertrio_store_flush_duration_seconds_bucket{{[n]}}{RATE})))", "{{instance}}"),
         unit="s", width=6,
     )  # fmt: skip
     board.graph(
-        "Behind",
-        "Bytes that are not on disk yet, and that consumers cannot see yet.",
+        "Flush and dispatch backlog",
+        "Bytes that are not yet flushed, and bytes that consumers cannot see yet.",
         q("rocketmq_storage_flush_behind_bytes{[n]}", "{{instance}} to flush"),
         q("rocketmq_storage_dispatch_behind_bytes{[n]}", "{{instance}} to dispatch"),
         unit="bytes", width=6, thresholds=steps(GREEN, (limits.BEHIND_BYTES, RED)),
     )  # fmt: skip
     board.graph(
-        "Log kept",
-        "Bytes between the first and the last position of the commit log.",
+        "Commit log size",
+        "Bytes between the first and the last offset of the commit log.",
         q('max by (instance) (brokertrio_commitlog_offset_bytes{[n],end="max"}) - max by (instance) (brokertrio_commitlog_offset_bytes{[n],end="min"})', "{{instance}}"),
         unit="bytes", width=6,
     )  # fmt: skip
     board.graph(
-        "Free on the store's disk",
-        "Share that is free. The broker refuses below its own limit and recovers by itself.",
+        "Free disk space",
+        "Free share of the store's disk. The broker refuses sends below its limit, and resumes when there is space.",
         q('brokertrio_store_filesystem_avail_bytes{[n],area="commitlog"} / brokertrio_store_filesystem_size_bytes{[n],area="commitlog"}', "{{instance}}"),
         unit="percentunit", width=6, thresholds=steps(RED, (limits.DISK_FREE_RATIO, GREEN)),
     )  # fmt: skip
     board.stat(
         "Recovery",
-        "Share of the running phase of the start's recovery; 1 when done.",
+        "Progress of the current recovery phase after a start; 100% when recovery is complete.",
         q("min by (instance, phase) (brokertrio_store_recovery_ratio{[n]})", "{{instance}} {{phase}}"),
         unit="percentunit", width=6, thresholds=steps(AMBER, (1, GREEN)),
     )  # fmt: skip
     board.stat(
-        "Last recovery took",
-        "Time of the last start's recovery.",
+        "Last recovery time",
+        "Duration of the recovery at the last start.",
         q("brokertrio_store_recovery_seconds{[n]}", "{{instance}}"),
         unit="s", width=6,
     )  # fmt: skip
     board.stat(
         "Corrupt records",
-        "Records met with a bad checksum since the start. Any is a page.",
+        "Records read with a wrong checksum since the start. A single one raises a page.",
         q("sum(brokertrio_store_corrupt_records_total{[n]})"),
         width=6, thresholds=steps(GREEN, (1, RED)),
     )  # fmt: skip
     board.stat(
         "Segments deleted in the last hour",
-        "By age, or because the disk was short of space.",
+        "Segments deleted because of their age, or to free disk space.",
         q("sum by (cause) (increase(brokertrio_store_expired_files_total{[n]}[1h]))", "{{cause}}"),
         width=6,
     )  # fmt: skip
@@ -119,27 +119,27 @@ def _timers(board: Dashboard) -> None:
     board.row("Timers")
     board.graph(
         "Pending timers",
-        "Messages that wait for their time, by topic.",
+        "Timer messages that are not yet due, by topic.",
         q('sum by (topic) (rocketmq_timing_messages{[n]}) or on () label_replace(vector(0), "topic", "none", "", "")', "{{topic}}"),
         width=6,
     )  # fmt: skip
     board.graph(
-        "Timers a second",
-        "Stored, delivered, recalled, moved to the end of the commit log, and skipped as damaged.",
+        "Timers per second",
+        "Timers stored, delivered, recalled, moved to the end of the commit log, or skipped as damaged.",
         q(f"sum(rate(rocketmq_timer_enqueue_total{{[n]}}{RATE})) or vector(0)", "stored"),
         q(f"sum(rate(rocketmq_timer_dequeue_total{{[n]}}{RATE})) or vector(0)", "delivered"),
         q(f"sum by (event) (rate(brokertrio_timer_events_total{{[n]}}{RATE}))", "{{event}}"),
         width=6,
     )  # fmt: skip
     board.graph(
-        "Timers late",
-        "How long ago the first pending timer was due.",
+        "Timer delivery lag",
+        "How long ago the oldest pending timer was due.",
         q("max by (node_id) (rocketmq_timer_dequeue_latency_milliseconds{[n]}) / 1000", "{{node_id}}"),
         unit="s", width=6, thresholds=steps(GREEN, (limits.TIMERS_LATE_S, RED)),
     )  # fmt: skip
     board.graph(
         "Timer limit",
-        "The used share of timers.pending_max. At 1 sends with a timer are refused.",
+        "Used share of timers.pending_max. At 100%, the broker refuses timer messages.",
         q("max by (node_id) (brokertrio_timers_used_ratio{[n]})", "{{node_id}}"),
         unit="percentunit", width=6, thresholds=steps(GREEN, (limits.TIMERS_USED_RATIO, RED)),
     )  # fmt: skip
@@ -148,39 +148,39 @@ def _timers(board: Dashboard) -> None:
 def _requests(board: Dashboard) -> None:
     board.row("Requests")
     board.graph(
-        "Requests by kind",
-        "Answers per second.",
+        "Requests by code",
+        "Requests per second for the ten most frequent request codes.",
         q(f"topk(10, sum by (request_code) (rate(rocketmq_rpc_latency_milliseconds_count{{[n]}}{RATE})))", "{{request_code}}"),
         unit="reqps", width=6,
     )  # fmt: skip
     board.graph(
-        "Time of requests",
-        "p99 by kind, held pulls apart.",
+        "Request latency",
+        "p99 by request code, not counting long polls.",
         q(f'histogram_quantile(0.99, sum by (le, request_code) (rate(rocketmq_rpc_latency_milliseconds_bucket{{[n],is_long_polling="false"}}{RATE})))', "{{request_code}}"),
         unit="ms", width=6,
     )  # fmt: skip
     board.graph(
-        "Answers by code",
-        "All but successes are refusals, or things not found.",
+        "Responses by code",
+        "Responses per second. Codes other than success are refusals or empty results.",
         q(f"sum by (response_code) (rate(rocketmq_rpc_latency_milliseconds_count{{[n]}}{RATE}))", "{{response_code}}"),
         unit="reqps", width=6,
     )  # fmt: skip
     board.graph(
-        "Waiting",
-        "Requests that wait for a processor, and pulls held until a message arrives.",
+        "Waiting requests",
+        "Requests that wait for a processor, and long polls that wait for a message.",
         q("sum by (processor) (rocketmq_processor_watermark{[n]})", "{{processor}}"),
-        q("sum(brokertrio_long_polls{[n]})", "held pulls"),
+        q("sum(brokertrio_long_polls{[n]})", "long polls"),
         width=6,
     )  # fmt: skip
     board.graph(
         "Replies",
-        "Per second. A requester is missing when it has ended, or knows only other brokers.",
+        "Replies of request-reply messaging per second. no_requester means that the requester has exited or is connected only to other brokers.",
         q(f"sum by (result) (rate(brokertrio_replies_total{{[n]}}{RATE}))", "{{result}}"),
         width=12,
     )  # fmt: skip
     board.graph(
         "SQL filters",
-        "Messages tested per second. The broker reads a skipped message as it reads a matched one.",
+        "Messages tested against a filter per second. A skipped message costs the same read as a matched one.",
         q(f"sum by (result) (rate(brokertrio_sql_messages_total{{[n]}}{RATE}))", "{{result}}"),
         width=12,
     )  # fmt: skip
@@ -189,14 +189,14 @@ def _requests(board: Dashboard) -> None:
 def _process(board: Dashboard) -> None:
     board.row("Process and clients")
     board.graph(
-        "Event loop late",
-        "p99 of how late timers fire: whatever blocks the loop delays everything.",
+        "Event loop lag",
+        "p99 of how late the event loop's timers fire. Whatever blocks the loop delays all requests.",
         q(f'histogram_quantile(0.99, sum by (le, instance) (rate(brokertrio_event_loop_lag_seconds_bucket{{[n],node_type="broker"}}{RATE})))', "{{instance}}"),
         unit="s", width=6, thresholds=steps(GREEN, (limits.LOOP_LAG_P99_S, RED)),
     )  # fmt: skip
     board.graph(
         "CPU",
-        "Cores used. One loop uses one core at most.",
+        "CPU cores used. An event loop uses at most one.",
         q(f'rate(process_cpu_seconds_total{{[n],node_type="broker"}}{RATE})', "{{instance}}"),
         unit="none", width=6, thresholds=steps(GREEN, (0.9, RED)),
     )  # fmt: skip
@@ -208,7 +208,7 @@ def _process(board: Dashboard) -> None:
     )  # fmt: skip
     board.graph(
         "Open files",
-        "Share of the file descriptors that the process may open. At 1 it takes no connection.",
+        "Used share of the file descriptor limit. At 100%, the process accepts no connections.",
         q('process_open_fds{[n],node_type="broker"} / process_max_fds{[n],node_type="broker"}', "{{instance}}"),
         unit="percentunit", width=4, thresholds=steps(GREEN, (limits.FD_RATIO, RED)),
     )  # fmt: skip
@@ -223,14 +223,14 @@ def _process(board: Dashboard) -> None:
         width=4,
     )  # fmt: skip
     board.graph(
-        "Longest step",
-        "Processor time for which one task held the event loop: the longest of the last minute or two.",
+        "Longest task step",
+        "The longest CPU time for which a task blocked the event loop, in the last one to two minutes.",
         q('max by (task) (brokertrio_event_loop_longest_step_seconds{[n],node_type="broker"})', "{{task}}"),
         unit="s", width=16,
     )  # fmt: skip
     board.graph(
         "Connections refused",
-        "Connections a second beyond a limit of the section remoting.",
+        "Connections per second that exceeded a limit in the section remoting of the configuration.",
         q(f'sum by (reason) (rate(brokertrio_connections_refused_total{{[n],node_type="broker"}}{RATE}))', "{{reason}}"),
         width=8,
     )  # fmt: skip

@@ -86,9 +86,9 @@ EPOCHS: Final = (
     "epoch changed at {{instance}}",
 )
 ORDERS: Final = (
-    "Automatic orders",
+    "Automatic failover actions",
     "increase(brokertrio_automatic_orders_total{[c]}[1m]) > 0",
-    "{{instance}} ordered {{order}}: {{cause}}",
+    "{{instance}}: {{order}} ({{cause}})",
 )
 RESTARTS: Final = (
     "Restarts",

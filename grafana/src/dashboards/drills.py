@@ -25,14 +25,14 @@ def dashboard() -> Dashboard:
     board = Dashboard(
         "bt-drills",
         "Broker Trio / Drills",
-        "Recovery proved: what clients saw above, what servers did below.",
+        "Results of failover drills, as clients and brokers saw them.",
         variables=(CLUSTER_VARIABLE, DRILL),
         annotations=(PHASES, EPOCHS, ORDERS),
     )
-    board.row("What was proved")
+    board.row("Results")
     board.table(
         "Last runs",
-        "Recovery time, acknowledged messages lost, and when the drill last passed.",
+        "Recovery time, acknowledged messages lost, and when each drill last passed.",
         q(f"max by (pair, drill) (brokertrio_drill_rto_seconds{{{OF}}})"),
         q(f"max by (pair, drill) (brokertrio_drill_rpo_messages{{{OF}}})"),
         q(f"max by (pair, drill) (1000 * brokertrio_drill_last_success_timestamp_seconds{{{OF}}})"),
@@ -42,46 +42,46 @@ def dashboard() -> Dashboard:
     )  # fmt: skip
     board.stat(
         "Running now",
-        "Drills that are active.",
+        "Number of drills in progress.",
         q("sum(brokertrio_drill_active{[c]}) or vector(0)"),
         height=8, thresholds=steps(GREEN, (1, AMBER)),
     )  # fmt: skip
     board.stat(
-        "Lost, ever",
-        "Acknowledged and not readable, by the ledger. Anything but 0 breaks the promise of a synchronous pair.",
+        "Messages lost",
+        "Acknowledged messages that a drill could not read back. In a synchronous pair this must be 0.",
         q("sum(brokertrio_checker_lost_total{[c]})"),
         height=8, thresholds=steps(GREEN, (1, RED)),
     )  # fmt: skip
     board.stat(
-        "Oldest proof",
-        "Time since the drill that passed longest ago did; half a century where one never passed.",
+        "Oldest passed drill",
+        "The longest time since a drill last passed. Over 50 years means that one has never passed.",
         q(f"time() - min(brokertrio_drill_last_success_timestamp_seconds{{{OF}}})"),
         unit="s", height=8, thresholds=steps(GREEN, (limits.DRILL_AGE_DAYS * 86_400, RED)),
     )  # fmt: skip
-    board.row("Clients' view, and servers' below it")
+    board.row("Clients and brokers during a drill")
     board.graph(
         "Acknowledged and unknown",
-        "The ledger's sends, told when a drill ends: acknowledged, and without a known outcome.",
+        "A drill's sends, reported when it ends: acknowledged, or with an unknown outcome.",
         q(f"sum(rate(brokertrio_checker_acknowledged_total{{[c]}}{RATE}))", "acknowledged"),
         q(f"sum(rate(brokertrio_checker_unknown_total{{[c]}}{RATE}))", "unknown"),
         unit="mps", width=12,
     )  # fmt: skip
     board.graph(
-        "Unavailable and duplicates",
-        "Seconds without an acknowledged send, and sequence numbers met twice, by drills that ended in the last minute.",
+        "Downtime and duplicates",
+        "Seconds without an acknowledged send, and duplicate messages, for drills that ended in the last minute.",
         q("sum(increase(brokertrio_checker_unavailable_seconds_total{[c]}[1m]))", "seconds unavailable"),
         q("sum(increase(brokertrio_checker_duplicates_total{[c]}[1m]))", "duplicates"),
         width=12,
     )  # fmt: skip
     board.graph(
-        "Stored by instance",
-        "Which broker took the messages.",
+        "Sends by instance",
+        "Sends per second that each broker stored.",
         q(f"sum by (instance) (rate(brokertrio_receipts_total{{[c]}}{RATE}))", "{{instance}}"),
         unit="mps", width=12,
     )  # fmt: skip
     board.graph(
-        "Who may write, and how far slaves are behind",
-        "Replicas that may write by broker, and bytes of lag.",
+        "Writable replicas and replication lag",
+        "Writable replicas of each broker, and replication lag in bytes.",
         q("sum by (node_id) (brokertrio_may_write{[c]})", "{{node_id}} may write"),
         q("max by (node_id, replica) (brokertrio_replication_lag_bytes{[c]})", "{{node_id}}/{{replica}} bytes behind"),
         width=12,

@@ -26,7 +26,7 @@ def dashboard() -> Dashboard:
     board = Dashboard(
         "bt-hosts",
         "Broker Trio / Hosts",
-        "The machines below: which of them is short of something.",
+        "CPU, memory, disks, network and clocks of the cluster's hosts.",
         variables=(CLUSTER_VARIABLE, HOST),
         annotations=(BOOTS,),
     )
@@ -37,51 +37,51 @@ def dashboard() -> Dashboard:
 
 
 def _now(board: Dashboard) -> None:
-    board.row("Which host is short of something")
+    board.row("Status")
     board.table(
         "Hosts",
-        "Whether each answers, how busy and how full it is, and since when it runs.",
+        "Status, CPU, memory and disk usage, and boot time of each host.",
         q(f'max by (host) (up{{{OF},job="node"}})'),
         q(f'1 - avg by (host) (rate(node_cpu_seconds_total{{{OF},mode="idle"}}{RATE}))'),
         q(f"1 - max by (host) ({SPARE})"),
         q(f"1 - min by (host) (node_filesystem_avail_bytes{{{OF},{FILES}}} / node_filesystem_size_bytes{{{OF},{FILES}}})"),
         q(f"max by (host) (1000 * node_boot_time_seconds{{{OF}}})"),
         width=16, join="host",
-        names={"host": "Host", "Value #A": "Answers", "Value #B": "Busy", "Value #C": "Memory used", "Value #D": "Fullest disk", "Value #E": "Booted"},
-        words={"Answers": states(no=(0, RED), yes=(1, GREEN))},
-        units={"Busy": "percentunit", "Memory used": "percentunit", "Fullest disk": "percentunit", "Booted": "dateTimeFromNow"},
+        names={"host": "Host", "Value #A": "Up", "Value #B": "CPU", "Value #C": "Memory used", "Value #D": "Fullest disk", "Value #E": "Booted"},
+        words={"Up": states(no=(0, RED), yes=(1, GREEN))},
+        units={"CPU": "percentunit", "Memory used": "percentunit", "Fullest disk": "percentunit", "Booted": "dateTimeFromNow"},
     )  # fmt: skip
     board.stat(
-        "Hosts that answer",
-        "Share of the node exporters that are scraped.",
+        "Hosts up",
+        "Share of node exporters that Prometheus can scrape.",
         q(f'avg(up{{{OF},job="node"}})'),
         unit="percentunit", height=8, thresholds=steps(RED, (1, GREEN)),
     )  # fmt: skip
     board.stat(
-        "Worst clock",
-        "How far off a clock may be: its kernel's count since it was last set. Store times and ages are wrong by as much.",
+        "Largest clock error",
+        "The kernel's estimate of its clock's maximum error. Store times and message ages may be wrong by as much.",
         q(f"max(node_timex_maxerror_seconds{{{OF}}})"),
         unit="s", height=8, thresholds=steps(GREEN, (limits.CLOCK_ERROR_S, RED)),
     )  # fmt: skip
 
 
 def _work(board: Dashboard) -> None:
-    board.row("Processors and memory")
+    board.row("CPU and memory")
     board.graph(
-        "Processors",
-        "Share of all processors that is busy. A broker has one event loop: on two processors 50 % may be its end.",
+        "CPU usage",
+        "Busy share of all cores. A broker uses one core, so on two cores 50% may be its limit.",
         q(f'1 - avg by (host) (rate(node_cpu_seconds_total{{{OF},mode="idle"}}{RATE}))', "{{host}}"),
         unit="percentunit",
     )  # fmt: skip
     board.graph(
         "Load",
-        "Processes that run or wait, by processor: above 1 somebody waits.",
+        "Load average per core. Above 1, processes wait.",
         q(f'max by (host) (node_load1{{{OF}}}) / count by (host) (node_cpu_seconds_total{{{OF},mode="idle"}})', "{{host}}"),
         thresholds=steps(GREEN, (2, RED)),
     )  # fmt: skip
     board.graph(
         "Memory used",
-        "Share of memory that is neither free nor a cache that could be given back.",
+        "Share of memory that is neither free nor reclaimable cache.",
         q(f"1 - {SPARE}", "{{host}}"),
         unit="percentunit", thresholds=steps(GREEN, (limits.MEMORY_RATIO, RED)),
     )  # fmt: skip
@@ -91,26 +91,26 @@ def _disks(board: Dashboard) -> None:
     board.row("Disks and network")
     writes = f"rate(node_disk_writes_completed_total{{{OF},{DISK}}}{RATE})"
     board.graph(
-        "Disk busy",
-        "Share of time in which the device had something to do.",
+        "Disk utilization",
+        "Share of time in which the device was busy.",
         q(f"max by (host, device) (rate(node_disk_io_time_seconds_total{{{OF},{DISK}}}{RATE}))", "{{host}} {{device}}"),
         unit="percentunit", width=6,
     )  # fmt: skip
     board.graph(
-        "Time of a write",
-        "Mean of the writes of each device, from the queue to the end; 0 where there was none.",
+        "Disk write latency",
+        "Mean write latency of each device, including queueing; 0 without writes.",
         q(f"rate(node_disk_write_time_seconds_total{{{OF},{DISK}}}{RATE}) / ({writes} > 0) or 0 * {writes}", "{{host}} {{device}}"),
         unit="s", width=6,
     )  # fmt: skip
     board.graph(
-        "Free on file systems",
-        "Share that is free. A broker refuses sends when its store has too little.",
+        "Free disk space",
+        "Free share of each file system. A broker refuses sends when its store has too little.",
         q(f"node_filesystem_avail_bytes{{{OF},{FILES}}} / node_filesystem_size_bytes{{{OF},{FILES}}}", "{{host}} {{mountpoint}}"),
         unit="percentunit", width=6, thresholds=steps(RED, (limits.DISK_FREE_RATIO, GREEN)),
     )  # fmt: skip
     board.graph(
         "Network",
-        "Bytes received and sent, all interfaces but the loopback's.",
+        "Bytes received and sent per second, on all interfaces except loopback.",
         q(f"sum by (host) (rate(node_network_receive_bytes_total{{{OF},{NET}}}{RATE}))", "{{host}} in"),
         q(f"- sum by (host) (rate(node_network_transmit_bytes_total{{{OF},{NET}}}{RATE}))", "{{host}} out"),
         unit="Bps", width=6,

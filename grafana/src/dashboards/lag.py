@@ -38,7 +38,7 @@ def dashboard() -> Dashboard:
     board = Dashboard(
         "bt-lag",
         "Broker Trio / Topics and groups",
-        "Who is behind, by how much, since when. Lag is offsets against queues: true without consumers.",
+        "Consumer lag and topic traffic. Lag comes from committed offsets, so it is correct without connected consumers.",
         variables=(CLUSTER_VARIABLE, NODE_VARIABLE, TOPIC, GROUP),
     )
     _groups(board)
@@ -52,33 +52,33 @@ def _groups(board: Dashboard) -> None:
     none = f'max by {BY} (0 * rocketmq_consumer_lag_messages{{{GROUPS},is_retry="false"}})'
     board.table(
         "All groups",
-        "Messages behind, age of the oldest, what is handed out per second, and when it is level again at the speed of the last five minutes.",
+        "Lag, age of the oldest message, delivery rate, and time to catch up at the rate of the last five minutes.",
         q(BEHIND), q(AGE), q(f"{out} or {none}"), q(LEVEL_IN),
         sort=("-Age",),
-        names={"consumer_group": "Group", "topic": "Topic", "Value #A": "Behind", "Value #B": "Age", "Value #C": "Out", "Value #D": "Level in"},
-        units={"Age": "s", "Out": "mps", "Level in": "s"}, words={"Level in": states(never=(-1, RED))},
+        names={"consumer_group": "Group", "topic": "Topic", "Value #A": "Lag", "Value #B": "Age", "Value #C": "Out", "Value #D": "Catches up in"},
+        units={"Age": "s", "Out": "mps", "Catches up in": "s"}, words={"Catches up in": states(never=(-1, RED))},
     )  # fmt: skip
     board.graph(
-        "Behind",
+        "Consumer lag",
         "Messages that the group has not acknowledged.",
         q(BEHIND, "{{consumer_group}} on {{topic}}"),
         width=6, thresholds=steps(GREEN, (limits.LAG_MESSAGES, RED)),
     )  # fmt: skip
     board.graph(
-        "Age of the oldest",
-        "It grows while nobody consumes. No line means not known yet, never 0.",
+        "Consumer lag by age",
+        "Age of the oldest unacknowledged message. A missing line means unknown, not 0.",
         q(AGE, "{{consumer_group}} on {{topic}}"),
         unit="s", width=6, thresholds=steps(GREEN, (limits.LAG_AGE_S, RED)),
     )  # fmt: skip
     board.graph(
-        "Handed out",
-        "Messages per second.",
+        "Messages out",
+        "Messages delivered per second.",
         q(f"{out} or {none}", "{{consumer_group}} on {{topic}}"),
         unit="mps", width=6,
     )  # fmt: skip
     board.graph(
         "In flight and ready",
-        "Pulled and not acknowledged, and not pulled yet. Only in flight: the consumer works or hangs. Only ready: it does not pull.",
+        "In flight: pulled but not acknowledged; the consumer is working or hangs. Ready: not pulled yet.",
         *[
             q(
                 f"sum by {BY} ({once(f'rocketmq_consumer_{name}_messages{{{GROUPS}}}', MASTERS)})",
@@ -89,8 +89,8 @@ def _groups(board: Dashboard) -> None:
         width=6,
     )  # fmt: skip
     board.graph(
-        "Backlog grows by",
-        "Over five minutes. Above 0 the group falls behind, below 0 it catches up.",
+        "Lag growth",
+        "Change of lag over five minutes. Above 0 the group falls behind; below 0 it catches up.",
         q(GROWS, "{{consumer_group}} on {{topic}}"),
         unit="mps", width=6,
     )  # fmt: skip
@@ -107,19 +107,19 @@ def _topics(board: Dashboard) -> None:
     board.row("Topics")
     idle = f"max by (topic) (0 * brokertrio_topic_offset{{{OF}}})"
     board.graph(
-        "Stored",
-        "Messages per second.",
+        "Messages in",
+        "Messages stored per second.",
         q(f"sum by (topic) (rate(rocketmq_messages_in_total{{{OF}}}{RATE})) or {idle}", "{{topic}}"),
         unit="mps",
     )  # fmt: skip
     board.graph(
-        "Stored bytes",
-        "Bodies and overhead, per second.",
+        "Bytes in",
+        "Bytes stored per second, including record overhead.",
         q(f"sum by (topic) (rate(rocketmq_throughput_in_total{{{OF}}}{RATE})) or {idle}", "{{topic}}"),
         unit="Bps",
     )  # fmt: skip
     board.graph(
-        "Messages ever stored",
-        "Sum of the ends of the topic's queues.",
+        "Total messages stored",
+        "Sum of the maximum offsets of the topic's queues.",
         q(f"sum by (topic) (max by (node_id, topic) (brokertrio_topic_offset{{{OF}}}))", "{{topic}}"),
     )  # fmt: skip

@@ -26,31 +26,31 @@ WHERE = {
     "node_id": "Broker", "host": "Host", "instance": "Instance", "topic": "Topic",
     "consumer_group": "Group", "reason": "Reason", "replica": "Replica", "drill": "Drill",
     "pair": "Pair", "nameserver": "Nameserver", "broker_name": "Broker name", "rule_group": "Rules",
-    "order": "Order", "producer_group": "Producers",
+    "cause": "Cause", "producer_group": "Producers",
 }  # fmt: skip
 """Labels that say what an alert is about, and their columns; the others (`area`, `job`) are noise."""
-NOTHING = 'label_replace(vector(1000 * time()), "alertname", "nothing is wrong", "", "")'
+NOTHING = 'label_replace(vector(1000 * time()), "alertname", "no alerts are firing", "", "")'
 
 
 def dashboard() -> Dashboard:
     board = Dashboard(
         "bt-overview",
         "Broker Trio / Overview",
-        "The first look at 3 a.m.: what is wrong, where, since when.",
+        "Start here: firing alerts and the health of the cluster.",
         variables=(CLUSTER_VARIABLE,),
         annotations=(EPOCHS, ORDERS, RESTARTS),
     )
-    _well(board)
+    _health(board)
     _traffic(board)
-    _room(board)
+    _disks(board)
     return board
 
 
-def _well(board: Dashboard) -> None:
-    board.row("What is wrong, where, since when")
+def _health(board: Dashboard) -> None:
+    board.row("Alerts and health")
     board.table(
         "Firing alerts",
-        "Alerts that fire now, and since when. Each has a runbook under its name in docs/operating/runbooks. Pages first. One line that says nothing is wrong means just that.",
+        "Alerts that are firing, pages first. Each has a runbook of the same name in docs/operating/runbooks.",
         q(f"min by (severity, alertname, {', '.join(WHERE)}) ({FIRING}) or on () {NOTHING}"),
         unit="dateTimeFromNow", height=8, sort=("Severity", "Since"),
         names={"severity": "Severity", "alertname": "Alert", "Value": "Since", **WHERE},
@@ -59,95 +59,95 @@ def _well(board: Dashboard) -> None:
     )  # fmt: skip
     bad_below_1 = steps(RED, (1, GREEN))
     board.stat(
-        "Pairs that take writes",
-        "Share of broker names with a master that is ready and may write. Below 1 sends to the others' topics fail.",
+        "Writable brokers",
+        "Share of brokers with a master that is ready and may write. Sends to the other brokers fail.",
         q(f"count(count by (node_id) ({MASTERS})) / {PAIRS} or vector(0)"),
         unit="percentunit", thresholds=bad_below_1,
     )  # fmt: skip
     board.stat(
         "Nameservers ready",
-        "Share of the scraped nameservers that serve. Clients need one, a lone replica a majority.",
+        "Share of nameservers that are ready. Clients need one; a master without its slave needs a majority.",
         q('sum(brokertrio_ready{[c],node_type="nameserver"}) / count(up{[c],node_type="nameserver"}) or vector(0)'),
         unit="percentunit", thresholds=bad_below_1,
     )  # fmt: skip
     board.stat(
         "Slaves in sync",
-        "Of all slaves that there should be, those that have everything. Below 1 one more fault may stop writes.",
+        "Share of slaves that are in sync. Below 100%, another failure may stop writes.",
         q(f'(sum(brokertrio_replication_replicas{{[c],state="in_sync"}}) or vector(0)) / (count({BROKERS}) - {PAIRS} > 0) or vector(1)'),
         unit="percentunit", thresholds=bad_below_1,
     )  # fmt: skip
     board.stat(
         "Different route tables",
-        "Nameservers that agree have one. Two for longer than a registration interval: some clients are sent elsewhere.",
+        "1 when all nameservers agree. If it stays higher, clients get different routes.",
         q("cluster:brokertrio_ns_route_tables:count{[c]}"),
         thresholds=steps(GREEN, (2, RED)),
     )  # fmt: skip
     board.stat(
         "Sends refused",
-        "Messages per second that brokers did not accept, by the store or by the pair's rules. Without those that no broker would take.",
+        "Messages per second that the store or the pair refused, not counting invalid or forbidden ones.",
         q('sum(rate(brokertrio_store_refused_total{[c],reason!~"too_large|no_permission"}[$__rate_interval])) + (sum(rate(brokertrio_replication_sends_refused_total{[c]}[$__rate_interval])) or vector(0))'),
         unit="mps", thresholds=steps(GREEN, (0.001, RED)),
     )  # fmt: skip
     board.stat(
         "Oldest unconsumed message",
-        "Age of the oldest message that some group has not acknowledged.",
+        "Age of the oldest message that a consumer group has not acknowledged.",
         q("max(group:rocketmq_consumer_lag:seconds{[c]})"),
         unit="s", thresholds=steps(GREEN, (60, AMBER), (limits.LAG_AGE_S, RED)),
     )  # fmt: skip
 
 
 def _traffic(board: Dashboard) -> None:
-    board.row("Traffic and backlog")
+    board.row("Traffic and consumer lag")
     board.graph(
-        "Messages stored and handed out",
-        "All brokers. Stored at 0: producers or every master stopped.",
-        q('sum(rate(rocketmq_messages_in_total{[c],is_system="false"}[$__rate_interval]))', "stored"),
-        q('sum(rate(rocketmq_messages_out_total{[c],is_system="false"}[$__rate_interval])) or vector(0)', "handed out"),
+        "Messages in and out",
+        "Messages per second over all brokers. If none come in, the producers or all masters have stopped.",
+        q('sum(rate(rocketmq_messages_in_total{[c],is_system="false"}[$__rate_interval]))', "in"),
+        q('sum(rate(rocketmq_messages_out_total{[c],is_system="false"}[$__rate_interval])) or vector(0)', "out"),
         unit="mps", width=6,
     )  # fmt: skip
     board.graph(
-        "Time of a send",
-        "From a send's arrival to its answer, waiting for disk and slave included.",
+        "Send latency",
+        "Time from a send request to its response, including the flush and replication.",
         q("histogram_quantile(0.5, sum by (le) (rate(brokertrio_store_put_duration_seconds_bucket{[c]}[$__rate_interval])))", "p50"),
         q("histogram_quantile(0.99, sum by (le) (rate(brokertrio_store_put_duration_seconds_bucket{[c]}[$__rate_interval])))", "p99"),
         unit="s", width=6, thresholds=steps(GREEN, (limits.PUT_P99_S, RED)),
     )  # fmt: skip
     board.graph(
-        "Backlog of groups, the ten largest",
-        "Messages not acknowledged, whoever is connected.",
+        "Consumer lag, top 10",
+        "Unacknowledged messages, whether or not consumers are connected.",
         q("topk(10, group:rocketmq_consumer_lag:messages{[c]})", "{{consumer_group}} on {{topic}}"),
         width=6, thresholds=steps(GREEN, (limits.LAG_MESSAGES, RED)),
     )  # fmt: skip
     board.graph(
-        "Backlog of groups by age",
-        "How old the oldest unacknowledged message is. It grows while nobody consumes.",
+        "Consumer lag by age, top 10",
+        "Age of the oldest unacknowledged message. It grows while the group does not consume.",
         q("topk(10, group:rocketmq_consumer_lag:seconds{[c]})", "{{consumer_group}} on {{topic}}"),
         unit="s", width=6, thresholds=steps(GREEN, (limits.LAG_AGE_S, RED)),
     )  # fmt: skip
 
 
-def _room(board: Dashboard) -> None:
-    board.row("Room, and who is who")
+def _disks(board: Dashboard) -> None:
+    board.row("Disks and brokers")
     avail = 'brokertrio_store_filesystem_avail_bytes{[c],area="commitlog"}'
     size = 'brokertrio_store_filesystem_size_bytes{[c],area="commitlog"}'
     board.graph(
-        "Free on the stores' disks",
-        "Share that is free, and what it will be in 6 h if it goes on like the last half hour (between nothing and all).",
+        "Free disk space",
+        "Free share of each store's disk, and a 6-hour forecast from the last 30 minutes.",
         q(f"{avail} / {size}", "{{instance}}"),
         q(f"clamp(predict_linear({avail}[30m], {limits.DISK_FORECAST_S}) / {size}, 0, 1)", "{{instance}} in 6 h"),
         unit="percentunit", thresholds=steps(RED, (limits.DISK_FREE_RATIO, GREEN)),
     )  # fmt: skip
     board.table(
         "Brokers",
-        "Each replica: role, epoch, when it started, and at how many nameservers it is registered. Silent: it does not answer Prometheus.",
-        q(f'max by (instance, node_id, role) (brokertrio_broker_info{{[c]}}) or on (instance) max by (instance, node_id, role) (label_replace({BROKERS}, "role", "silent", "", ""))'),
+        "Role, epoch, start time and nameserver registrations of each replica. Unreachable means that Prometheus cannot scrape it.",
+        q(f'max by (instance, node_id, role) (brokertrio_broker_info{{[c]}}) or on (instance) max by (instance, node_id, role) (label_replace({BROKERS}, "role", "unreachable", "", ""))'),
         q("max by (instance) (brokertrio_epoch{[c]}) or max by (instance) (0 * brokertrio_broker_info{[c]})"),
         q('max by (instance) (1000 * process_start_time_seconds{[c],node_type="broker"})'),
         q("sum by (instance) (brokertrio_nameserver_registered{[c]})"),
         q(f'max by (instance) (brokertrio_ready{{[c],node_type="broker"}}) or max by (instance) (0 * {BROKERS})'),
         q("max by (instance) (process_resident_memory_bytes{[c],node_type=\"broker\"})"),
         width=16, join="instance", sort=("Broker", "Role"),
-        names={"node_id": "Broker", "instance": "Instance", "role": "Role", "Value #E": "Ready", "Value #C": "Started", "Value #B": "Epoch", "Value #D": "Registered at", "Value #F": "Memory"},
-        words={"Ready": states(no=(0, RED), yes=(1, GREEN)), "Role": words(master=GREEN, slave=BLUE, joining=AMBER, silent=RED)},
+        names={"node_id": "Broker", "instance": "Instance", "role": "Role", "Value #E": "Ready", "Value #C": "Started", "Value #B": "Epoch", "Value #D": "Nameservers", "Value #F": "Memory"},
+        words={"Ready": states(no=(0, RED), yes=(1, GREEN)), "Role": words(master=GREEN, slave=BLUE, joining=AMBER, unreachable=RED)},
         hide=("Value #A",), units={"Started": "dateTimeFromNow", "Memory": "bytes"},
     )  # fmt: skip

@@ -17,14 +17,14 @@ from grafana.src.dashboards.builder import (
 )
 
 SILENT = '0 * count by (node_id) (up{[n],node_type="broker"}) unless on (node_id) brokertrio_broker_info{[n]}'
-ROLES = states(slave=(0, BLUE), owner_without_lease=(1, AMBER), writes=(2, GREEN))
+ROLES = states(slave=(0, BLUE), master_without_lease=(1, AMBER), master=(2, GREEN))
 
 
 def dashboard() -> Dashboard:
     board = Dashboard(
         "bt-ha",
         "Broker Trio / Replication and roles",
-        "Which replica may write, whether its slave is in sync, and what changed.",
+        "Roles, epochs and replication of master/slave pairs.",
         annotations=(EPOCHS, ORDERS, RESTARTS),
     )
     _roles(board)
@@ -34,28 +34,28 @@ def dashboard() -> Dashboard:
 
 
 def _roles(board: Dashboard) -> None:
-    board.row("Who may write")
+    board.row("Roles")
     board.timeline(
         "Roles over time",
-        "Each replica: slave, owner of the record without a lease (writes are refused), or writing. Two that write at once must never be.",
+        "Each replica is a slave, a master without a lease (which refuses sends), or a master. A pair must never have two masters that write.",
         q("max by (instance, node_id) (brokertrio_master{[n]} + brokertrio_may_write{[n]})", "{{node_id}} {{instance}}"),
         mappings=ROLES, width=10, height=8,
     )  # fmt: skip
     board.stat(
-        "Replicas that may write",
-        "By broker name. 0: sends are refused, or both replicas are gone. 2: two masters, stop the wrong one.",
+        "Writable replicas",
+        "By broker. 0: sends are refused, or both replicas are down. 2: two masters; stop the one with the lower epoch.",
         q(f"sum by (node_id) (brokertrio_may_write{{[n]}}) or {SILENT}", "{{node_id}}"),
         width=3, height=8, thresholds=steps(RED, (1, GREEN), (2, RED)),
     )  # fmt: skip
     board.stat(
-        "Copies needed",
-        "Copies that SEND_OK needs, by the settled record: 2 in a synchronous pair, 1 after a degrade or in an asynchronous one.",
+        "Copies required",
+        "Copies that SEND_OK requires: 2 in a synchronous pair, 1 in a degraded or asynchronous one.",
         q("max by (node_id) (brokertrio_copies_min{[n]})", "{{node_id}}"),
         width=3, height=8,
     )  # fmt: skip
     board.table(
         "Epochs",
-        "What each replica promised, and what each nameserver keeps of it. All are equal when nothing changes.",
+        "The epoch of each replica, and of each nameserver's record. They differ only during a change.",
         q("max by (node_id, instance) (brokertrio_epoch{[n]})"),
         q('max by (node_id, instance) (label_replace(brokertrio_ns_record_epoch{cluster="$cluster",broker_name=~"$node"}, "node_id", "$1", "broker_name", "(.+)"))'),
         width=8, names={"node_id": "Broker", "instance": "Instance", "Value #A": "Replica", "Value #B": "Nameserver"},
@@ -63,42 +63,42 @@ def _roles(board: Dashboard) -> None:
 
 
 def _lag(board: Dashboard) -> None:
-    board.row("How far behind")
+    board.row("Replication lag and latency")
     board.graph(
         "Slaves",
-        "As the master sees them: attached, counted for SEND_OK, in sync.",
+        "Slaves as the master sees them: connected (attached), counted for SEND_OK, and in sync.",
         q("sum by (node_id, state) (brokertrio_replication_replicas{[n]})", "{{node_id}} {{state}}"),
         width=6,
     )  # fmt: skip
     board.graph(
         "Replication lag",
-        "Bytes of the master's log that a replica lacks. No line: it is not attached, and nobody knows.",
+        "Bytes of the master's commit log that a slave lacks. A slave that is not connected has no line.",
         q("max by (node_id, replica) (brokertrio_replication_lag_bytes{[n]})", "{{node_id}}/{{replica}}"),
         unit="bytes", width=6, thresholds=steps(GREEN, (limits.REPLICATION_LAG_BYTES, RED)),
     )  # fmt: skip
     board.graph(
         "Replication lag in messages and time",
-        "What a promotion without loss would have to wait for.",
+        "How far a slave must catch up before it can be promoted without loss.",
         q("max by (node_id, replica) (brokertrio_replication_lag_messages{[n]})", "{{node_id}}/{{replica}} messages"),
         q("max by (node_id, replica) (brokertrio_replication_lag_seconds{[n]})", "{{node_id}}/{{replica}} seconds"),
         width=6,
     )  # fmt: skip
     board.graph(
-        "Since a slave moved",
-        "Time since each slave acked more than before, or everything: one whose disk hangs acks on and does not move.",
+        "Time since slave progress",
+        "Time since each slave acknowledged new data or was fully caught up. It grows when a slave's disk hangs.",
         q("time() - max by (node_id, replica) (brokertrio_replication_last_ack_timestamp_seconds{[n]})", "{{node_id}}/{{replica}}"),
         unit="s", width=6, thresholds=steps(GREEN, (limits.ACK_AGE_S, RED)),
     )  # fmt: skip
     board.graph(
-        "Sends and their second copy",
-        "Sends that wait for the slave now, and those refused before the append.",
+        "Waiting and refused sends",
+        "Sends that wait for the slave, and sends refused without being stored.",
         q("sum by (node_id) (brokertrio_replication_waiting{[n]})", "{{node_id}} waiting"),
         q(f"sum by (node_id, reason) (rate(brokertrio_replication_sends_refused_total{{[n]}}{RATE}))", "{{node_id}} refused/s: {{reason}}"),
         width=12,
     )  # fmt: skip
     board.graph(
-        "Time for the second copy",
-        "How long messages wait for the slave's ack, by their master; 0 where nothing is sent.",
+        "Replication latency",
+        "How long a master waits for its slave's acknowledgement; 0 when nothing is sent.",
         *[
             q(
                 f"histogram_quantile({share}, sum by (le, node_id) (rate(brokertrio_replication_wait_seconds_bucket{{[n]}}{RATE}))) >= 0 or sum by (node_id) (0 * brokertrio_replication_wait_seconds_count{{[n]}})",
@@ -111,22 +111,22 @@ def _lag(board: Dashboard) -> None:
 
 
 def _trouble(board: Dashboard) -> None:
-    board.row("What moves, and what is refused")
+    board.row("Replication connections")
     board.graph(
-        "Shipped",
-        "Bytes of the log, per second, as sender and receiver count them.",
+        "Replication throughput",
+        "Commit log bytes per second, as counted by the sender and the receiver.",
         q(f"sum by (instance, direction) (rate(brokertrio_replication_transferred_bytes_total{{[n]}}{RATE}))", "{{instance}} {{direction}}"),
         unit="Bps",
     )  # fmt: skip
     board.graph(
-        "Peers refused",
-        "At the replication door, or by it: wrong key, cluster, epoch or log.",
+        "Refused replication connections",
+        "Connections that either replica refused, for example because of a wrong key, cluster or epoch.",
         q("sum by (reason) (increase(brokertrio_replication_refused_total{[n]}[5m]))", "{{reason}}"),
     )  # fmt: skip
     board.graph(
-        "Role changes and streams",
-        "Changes of role, epoch or copies, and streams begun, in five minutes; bytes cut from logs that diverged.",
+        "Role changes and reconnects",
+        "Changes of role, epoch or copies and new replication connections in five minutes, and bytes truncated from diverged logs.",
         q("sum by (instance) (increase(brokertrio_role_changes_total{[n]}[5m]))", "{{instance}} changes"),
-        q("sum by (instance) (increase(brokertrio_replication_attached_total{[n]}[5m]))", "{{instance}} streams"),
-        q("sum by (instance) (brokertrio_replication_cut_bytes_total{[n]})", "{{instance}} bytes cut"),
+        q("sum by (instance) (increase(brokertrio_replication_attached_total{[n]}[5m]))", "{{instance}} connections"),
+        q("sum by (instance) (brokertrio_replication_cut_bytes_total{[n]})", "{{instance}} bytes truncated"),
     )  # fmt: skip

@@ -18,7 +18,7 @@ def dashboard() -> Dashboard:
     board = Dashboard(
         "bt-security",
         "Broker Trio / Accounts and TLS",
-        "Who is refused, who still comes without TLS, and what expires when. Most panels are empty while both are disabled.",
+        "Denied requests, plaintext connections and certificate expiry. Most panels are empty while accounts and TLS are disabled.",
         variables=(CLUSTER_VARIABLE,),
     )
     _accounts(board)
@@ -30,37 +30,37 @@ def _accounts(board: Dashboard) -> None:
     board.row("Accounts")
     board.graph(
         "Requests by result",
-        "A gap is a request that permissive serves and enforcing would refuse.",
+        "gap is a would-be denial: the mode permissive serves the request, and enforcing would refuse it.",
         q(f"sum by (result) (rate(brokertrio_auth_requests_total{{[c]}}{RATE}))", "{{result}}"),
         unit="reqps",
     )  # fmt: skip
     board.graph(
         "Failures by cause",
-        "No such account, a wrong secret, a missing right, or an administrator without TLS. `broker-trio account gaps` names accounts and addresses.",
+        "Unknown account, wrong secret, missing permission, or an administrator without TLS. `broker-trio account gaps` lists accounts and addresses.",
         q(f"sum by (cause) (rate(brokertrio_auth_failures_total{{[c]}}{RATE}))", "{{cause}}"),
         unit="reqps",
     )  # fmt: skip
     board.graph(
         "Signed with an old secret",
-        "An account's old secret may be dropped when its line stays at zero.",
-        q(f'sum by (user) (rate(brokertrio_auth_old_secret_total{{[c]}}{RATE})) or on () label_replace(vector(0), "user", "nobody", "", "")', "{{user}}"),
+        "You can remove an account's old secret once its line stays at zero.",
+        q(f'sum by (user) (rate(brokertrio_auth_old_secret_total{{[c]}}{RATE})) or on () label_replace(vector(0), "user", "none", "", "")', "{{user}}"),
         unit="reqps",
     )  # fmt: skip
     board.table(
-        "Accounts of each program",
+        "Accounts by server",
         "Equal fingerprints mean equal accounts. They differ for up to 10 s after a change.",
         q("max by (instance) (brokertrio_accounts{[c]})"),
         q("max by (instance) (brokertrio_accounts_fingerprint{[c]})"),
         join="instance", units={"Fingerprint": "none"},
-        names={"instance": "Program", "Value #A": "Accounts", "Value #B": "Fingerprint"},
+        names={"instance": "Server", "Value #A": "Accounts", "Value #B": "Fingerprint"},
     )  # fmt: skip
     board.table(
         "Exceptions",
-        "Programs that run with allow_insecure_listen, and how many networks each lets in without TLS.",
+        "Servers that run with allow_insecure_listen, and how many networks each accepts without TLS.",
         q("max by (instance) (brokertrio_insecure{[c]})"),
         q("max by (instance) (brokertrio_tls_plaintext_networks{[c]})"),
         join="instance",
-        names={"instance": "Program", "Value #A": "Insecure", "Value #B": "Plaintext networks"},
+        names={"instance": "Server", "Value #A": "Insecure", "Value #B": "Plaintext networks"},
         words={"Insecure": states(no=(0, GREEN), yes=(1, AMBER))},
     )  # fmt: skip
 
@@ -69,26 +69,26 @@ def _tls(board: Dashboard) -> None:
     board.row("TLS")
     board.table(
         "Days until certificates expire",
-        "The certificate of each program, and the CA that signed it.",
+        "The certificate of each server, and the CA that signed it.",
         q("floor((min by (instance, role) (brokertrio_tls_certificate_expiry_timestamp_seconds{[c]}) - time()) / 86400)"),
-        unit="none", sort=("Days",), names={"instance": "Program", "role": "Certificate", "Value": "Days"},
+        unit="none", sort=("Days",), names={"instance": "Server", "role": "Certificate", "Value": "Days"},
         thresholds=steps(RED, (limits.CERTIFICATE_PAGE_DAYS, AMBER), (limits.CERTIFICATE_TICKET_DAYS, GREEN)),
     )  # fmt: skip
     board.timeline(
         "Certificate files",
-        "While its files do not load, a program serves the last good certificate.",
+        "While its files fail to load, a server uses the last valid certificate.",
         q("min by (instance) (brokertrio_tls_reload_success{[c]})", "{{instance}}"),
         mappings=states(not_loaded=(0, RED), loaded=(1, GREEN)), height=8,
     )  # fmt: skip
     board.graph(
         "Connections without TLS",
-        "`broker-trio client list --plaintext` names them.",
+        "`broker-trio client list --plaintext` lists these clients.",
         q("sum by (instance) (brokertrio_connections{[c]}) - sum by (instance) (brokertrio_connections_tls{[c]}) or sum by (instance) (brokertrio_connections{[c]})", "{{instance}}"),
         width=12,
     )  # fmt: skip
     board.graph(
         "Handshakes by result",
-        "Most failed ones come from clients that trust another CA. The log has their addresses.",
+        "Most failures come from clients that trust another CA. The log has their addresses.",
         q(f"sum by (result) (rate(brokertrio_tls_handshakes_total{{[c]}}{RATE}))", "{{result}}"),
         unit="ops", width=12,
     )  # fmt: skip

@@ -23,7 +23,7 @@ def add_transactions(board: Dashboard) -> None:
         unit="s", width=6,
     )  # fmt: skip
     board.graph(
-        "Producers that do not answer",
+        "Undecided after a check",
         "Transactions that a check left undecided, by producer group.",
         q("topk(10, sum by (producer_group) (brokertrio_transactions_unanswered{[n]}))" + or_none("producer_group"), "{{producer_group}}"),
         width=6, thresholds=steps(GREEN, (1, AMBER)),

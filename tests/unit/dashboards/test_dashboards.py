@@ -33,7 +33,7 @@ RULE_TESTS = sorted((ROOT / "grafana/rules_test").glob("*.yml"))
 RUNBOOKS = ROOT / "docs/operating/runbooks"
 VERBS = ROOT / "docs/operating/verbs"
 DRILLS = ROOT / "docs/operating/drills.md"
-HEADINGS = ["What it means", "Who is hurt now", "Look first", "Do", "If that fails"]
+HEADINGS = ["Meaning", "Impact", "What to do", "If that does not help", "Rule"]
 
 
 def board(path: Path) -> dict[str, Any]:
@@ -62,6 +62,22 @@ def test_an_alert_asks_what_is_exposed_and_has_a_runbook(alert: Any) -> None:
     text = (RUNBOOKS / f"{alert.name}.md").read_text()
     assert re.findall(r"^## (.*)$", text, re.MULTILINE) == HEADINGS
     assert alert.dashboard in {path.stem for path in BOARDS}
+
+
+@pytest.mark.parametrize("alert", ALERTS, ids=lambda a: a.name)
+def test_runbook_shows_summary_without_template_leftovers(alert: Any) -> None:
+    text = (RUNBOOKS / f"{alert.name}.md").read_text()
+    words = map(re.escape, re.split(r"\{\{.*?\}\}", alert.summary))
+    assert re.search(r"^> \*\*" + "[^`]+".join(words), text, re.MULTILINE)
+    assert not re.search(r"\{\{|\$labels|\$value|`value`", text)
+
+
+def test_runbooks_name_only_panels_that_exist() -> None:
+    titles = {panel["title"] for path in BOARDS for panel in board(path)["panels"]}
+    steps = " ".join(step for alert in ALERTS for step in (*alert.steps, alert.if_that_fails))
+    named = set(re.findall(r"\*([A-Z][\w ]+)\*", steps))
+    assert "Flush latency" in named
+    assert named <= titles
 
 
 def test_firing_alerts_show_each_label_that_a_summary_names() -> None:
