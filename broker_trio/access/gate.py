@@ -74,6 +74,10 @@ class RequestSender:
         old = self.account and self.account.old_secret
         return old is not None and self.secret is old
 
+    @property
+    def is_revoked(self) -> bool:
+        return self.is_enforced and self._gate.judge.active(self.claimed or ANONYMOUS) is None
+
     def require(self, *needs: Need) -> None:
         if needs or self.is_enforced:  # else a gap would be counted twice
             self._refresh()

@@ -151,6 +151,7 @@ class BrokerParts:
         self.sessions = Sessions(self.topics, self.groups, clock)
         self.locks = Locks(clock)
         self.held = HeldPulls(clock, config.pull.held_pulls_max)
+        self.sessions.on_resubscribed = self.held.wake_session
         self.store.arrivals.append(self.held.arrived)
         self.store.tell_of_batches(self.held.has_filter)
         self.sql = SqlFilters(self.store.reader)
@@ -242,7 +243,7 @@ class BrokerParts:
             ),
             ConnectionAdmin(store, sessions, topics, groups, offsets, self.identity),
             self.ha,
-            FactsAdmin(disk, clock, self.registrar, stats, config, self.identity),
+            FactsAdmin(disk, clock, self.registrar, sessions, stats, config, self.identity),
             QueueAdmin(store, clock, topics, offsets, sessions, self.identity),
             self.runtime,
         )

@@ -131,6 +131,7 @@ def print_group(found: "ConsumerGroup") -> None:
             ("model", found.message_model),
             ("kind", found.consume_type),
             ("starts from", found.consume_from),
+            *([("members disagree", found.disagreement)] if found.disagreement else []),
         ]
     )
     rows = [
@@ -164,6 +165,7 @@ def group_tree(found: "ConsumerGroup") -> dict[str, Any]:
             {"topic": topic, "type": data.expression_type, "expression": data.sub_string}
             for topic, data in found.subscriptions.items()
         ],
+        "disagreement": found.disagreement,
         "clients": [member_tree(member) for member in found.members],
     }
 

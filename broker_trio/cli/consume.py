@@ -7,7 +7,7 @@ queue ends at the offset that was its end at the beginning.
 
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -15,12 +15,14 @@ import click
 
 from broker_trio.cli.common import streams
 from broker_trio.cli.common.cluster_options import cluster_command
+from broker_trio.cli.common.guard import at_terminal, typed_again
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import print_json
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.model.errors import BodyUnreadable
+from broker_trio.model.errors import BodyUnreadable, ClientError
+from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget, run
-from broker_trio.ops.errors import Failure
+from broker_trio.ops.errors import Failure, GuardRefused
 
 if TYPE_CHECKING:
     from broker_trio.client.consume.group_calls import GroupCalls
@@ -72,6 +74,7 @@ class Printing:
 @click.option("--follow", is_flag=True, help="Go on waiting for messages at the end.")
 @click.option("--count", type=click.IntRange(1), help="Stop after so many messages.")
 @click.option("--no-commit", is_flag=True, help="Leave the group where it stands.")
+@click.option("--yes", is_flag=True, help="Do not ask if the group has members online.")
 @cluster_command
 def consume(
     *,
@@ -83,28 +86,30 @@ def consume(
     follow: bool,
     count: int | None,
     no_commit: bool,
+    yes: bool,
     as_json: bool,
     target: ClusterTarget,
 ) -> None:
     """Print the messages of TOPIC that GROUP has not consumed yet, one body a line.
 
     A new group starts at the end unless --from-first. It is no member of the
-    group: two of these both get all, and order is that of each queue.
+    group: two of these both get all, and order is that of each queue. If the
+    group has members online, it asks first on a terminal and warns elsewhere.
     """
     if expression is not None and tags != "*":
         raise click.UsageError("give --tag or --sql; in SQL the tag is the property TAGS")
     streams.end_with_reader()
     printing = Printing(as_json, count)
+    if group != DEFAULT_GROUP and not no_commit and not yes:
+        confirm_beside_members(target, topic, group)
 
     async def work(cluster: Cluster) -> None:
         import trio  # noqa: PLC0415
 
         from broker_trio.client.consume.group_calls import GroupCalls, readable  # noqa: PLC0415
-        from broker_trio.client.consume.sql_filter import sql  # noqa: PLC0415
-        from broker_trio.client.consume.tag_filter import TagFilter  # noqa: PLC0415
 
         calls = GroupCalls(cluster.calls, group)
-        wanted = TagFilter.parse(tags) if expression is None else sql(expression)
+        wanted = parse_filter(tags, expression)
         queues = readable(topic, await cluster.nameservers.route(topic))
         async with trio.open_nursery() as nursery:
 
@@ -127,6 +132,43 @@ def consume(
         return
     if not as_json and sys.stderr.isatty():
         click.echo(f"{printing.printed} messages", err=True)
+
+
+def parse_filter(tags: str, expression: str | None) -> "Filter":
+    """The filter of --tag or --sql. Raises `InvalidArgument`."""
+    from broker_trio.client.consume.sql_filter import sql  # noqa: PLC0415
+    from broker_trio.client.consume.tag_filter import TagFilter  # noqa: PLC0415
+
+    if expression is not None:
+        return sql(expression)
+    wanted = TagFilter.parse(tags)
+    if wanted.warning:
+        click.echo(f"warning: {wanted.warning}", err=True)
+    return wanted
+
+
+def confirm_beside_members(target: ClusterTarget, topic: str, group: str) -> None:
+    """Commits of this command make the group's members miss messages. Raises `GuardRefused`."""
+
+    async def count_members(cluster: Cluster) -> int:
+        from broker_trio.client.consume.group_calls import GroupCalls, readable  # noqa: PLC0415
+
+        calls, found = GroupCalls(cluster.calls, group), set[str]()
+        for address in set(readable(topic, await cluster.nameservers.route(topic)).values()):
+            with suppress(ClientError):  # the group is not online there, or reading fails as well
+                found.update((await calls.members(address)).client_ids)
+        return len(found)
+
+    if not (count := run(target, count_members)):
+        return
+    advice = next_command(typed_again("--no-commit"), target)
+    click.echo(
+        f"warning: group {group} has {count} member{'s' * (count > 1)} online, and this command "
+        f"commits its offsets: they may miss what it prints\n   or: {advice}",
+        err=True,
+    )
+    if at_terminal() and not click.confirm("Consume anyway?", err=True):
+        raise GuardRefused("nothing was consumed", advice)
 
 
 @contextmanager

@@ -93,6 +93,15 @@ class ReturnFailed(Event):
 
 
 @dataclass(frozen=True, slots=True)
+class SubscriptionsDiffer(Event):
+    """The group's members subscribe to different topics or filters, so messages are skipped or
+    not read. It is reported at every rebalance while they do, and only with our brokers."""
+
+    group: str
+    cause: str
+
+
+@dataclass(frozen=True, slots=True)
 class TopicMissing(Event):
     """A subscribed topic has no route. The client keeps looking for it."""
 

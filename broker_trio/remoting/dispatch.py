@@ -83,6 +83,11 @@ class Caller(Protocol):
         """Whether `require` would pass; counts and logs nothing."""
         ...
 
+    @property
+    def is_revoked(self) -> bool:
+        """Whether its account was deleted or disabled, so that all its requests are refused."""
+        ...
+
 
 class Request(msgspec.Struct, eq=False):
     """A request that a handler answers, at most once and from any plain function."""

@@ -132,6 +132,7 @@ class ConnectionAdmin:
             group.consume_type,
             group.message_model,
             group.consume_from_where,
+            group.disagreement(),
         )
         return Response(body=encode_body(body, request.command.serialize))
 
@@ -168,7 +169,7 @@ class ConnectionAdmin:
     def topics_of(self, request: Request, header: QueryTopicsByConsumerRequestHeader) -> Response:
         """QUERY_TOPICS_BY_CONSUMER (343): topics that a group subscribes to or has offsets in."""
         group = self._sessions.consumer_group(header.group)
-        topics = {*(group.subscriptions if group else ()), *self._offsets.topics_of(header.group)}
+        topics = {*(group.topics if group else ()), *self._offsets.topics_of(header.group)}
         body = encode_topic_list(
             sorted(topics), request.command.serialize, broker_addr=self._identity.address
         )

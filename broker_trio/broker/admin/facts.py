@@ -1,12 +1,14 @@
-"""Reports this broker's clock, disk, open files and nameservers to `doctor`.
+"""Reports this broker's clock, disk, open files, nameservers and disagreeing groups to `doctor`.
 
-`doctor` compares the reports of all programs of a cluster. A report reveals no more than the
-metrics do, and the request never makes the broker connect to an address.
+`doctor` compares the reports of all programs of a cluster. A report has no path and no secret,
+and the request never makes the broker connect to an address.
 """
 
-from typing import Any, final
+from itertools import islice
+from typing import Any, Final, final
 
 from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.registrar import BrokerIdentity, Registrar
 from broker_trio.model.codes import RequestCode
@@ -14,6 +16,8 @@ from broker_trio.remoting.dispatch import Request, Response, Route
 from broker_trio.remoting.host_facts import answer_facts
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.wire.bodies.facts import HostFacts, NameserverView
+
+DISAGREEMENTS_MAX: Final = 100  # groups in one report
 
 
 @final
@@ -25,12 +29,14 @@ class FactsAdmin:
         disk: Disk,
         clock: Clock,
         registrar: Registrar,
+        sessions: Sessions,
         stats: BrokerStats,
         config: BrokerConfig,
         identity: BrokerIdentity,
     ) -> None:
         self._disk, self._clock, self._registrar = disk, clock, registrar
         self._stats, self._config, self._identity = stats, config, identity
+        self._sessions = sessions
 
     def routes(self) -> tuple[Route[Any], ...]:
         note = "ours: clock, disk and limits of the host, for `doctor`"
@@ -51,5 +57,11 @@ class FactsAdmin:
                 NameserverView(each.address, each.registered, each.last_success_ms, each.last_error)
                 for each in self._registrar.statuses
             ],
+            disagreements=self._disagreements(),
         )
         return answer_facts(request, facts, self._clock, self._disk)
+
+    def _disagreements(self) -> dict[str, str]:
+        groups = self._sessions.consumers.values()
+        found = ((group.name, how) for group in groups if (how := group.disagreement()))
+        return dict(islice(found, DISAGREEMENTS_MAX))

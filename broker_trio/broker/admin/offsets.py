@@ -119,12 +119,18 @@ class OffsetAdmin:
         return later
 
     def _topics_of(self, group: str) -> list[str]:
-        """Topics with the group's offsets; while it is online only those it subscribes to."""
+        """Topics with the group's offsets; while it is online only those of its members.
+
+        If they disagree, a topic may have no offset because nobody reads its queues: it counts too.
+        """
         topics = self._offsets.topics_of(group)
         online = self._sessions.consumer_group(group)
         if online is None:
             return topics
-        return [topic for topic in topics if topic in online.subscriptions]
+        subscribed = online.topics
+        if online.disagrees and not online.is_broadcasting:
+            return sorted(subscribed)
+        return [topic for topic in topics if topic in subscribed]
 
     def _tps(self, group: str, topics: list[str]) -> float:
         spans = (

@@ -122,6 +122,11 @@ class HeldPulls:
         self._due.update(self._all)
         self._answer_some()
 
+    def wake_session(self, session: Session) -> None:
+        """Answer the pulls of one connection soon, because its client has changed a filter."""
+        self._due.update(self._by_session.get(session.id, {}))
+        self._answer_some()
+
     async def answer_all(self) -> None:
         """Answer the pulls that are held now, because the broker stops."""
         await in_slices(for_each(self._all.values(), self._release, ANSWERED_A_STEP))

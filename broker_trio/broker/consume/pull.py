@@ -5,6 +5,9 @@ offset and may be held; the attempt after a wake-up does neither. Records are se
 commit log has them. *Cold* messages, which are not in the page cache, are read off the event loop.
 If that read finds nothing, the pull is held, unless a message arrived meanwhile.
 
+A pull that waited, held or cold, while its group changed a filter is sent back to its own offset.
+An answer by the old filter would move the consumer past messages that the new one wants.
+
 Each answer names the replica for the next pull (`suggestWhichBrokerId`). That is the master, or an
 in-sync slave if the consumer is far behind or the master is loaded, to spare the master cold reads
 (`pull.slave_read_enable`). The limits and the rules for a slave are in slave_reads.py.
@@ -32,6 +35,7 @@ from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
+from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.subscription import ALL, TAG, SubscriptionData, build_subscription
 from broker_trio.remoting.dispatch import PARKED, Later, Parked, Request, Response, Route
 from broker_trio.runtime.loop_lag import LoopLag
@@ -199,7 +203,8 @@ class PullRequests:
                 cold = partial(self._sql.get, wanted, place, count, size)
             else:
                 cold = partial(reader.get, *place, count_max=count, bytes_max=size, codes=wanted)
-            return partial(self._finish_cold, request, header, wanted, cold, hold=hold)
+            revision = self._sessions.revision(header.consumer_group)
+            return partial(self._finish_cold, request, header, wanted, revision, cold, hold=hold)
         if result.count:
             return self._found(header, result)
         response = self._missed(header, result)
@@ -213,6 +218,7 @@ class PullRequests:
         request: Request,
         header: PullMessageRequestHeader,
         wanted: Wanted,
+        revision: int,
         cold: Callable[[], Awaitable[GetResult]],
         *,
         hold: bool,
@@ -222,6 +228,8 @@ class PullRequests:
             result = await cold()
         finally:
             self._cold_now -= 1
+        if revision != self._sessions.revision(header.consumer_group):
+            return self._ask_again(header)
         if result.count:
             return self._found(header, result)
         response = self._missed(header, result)
@@ -258,7 +266,8 @@ class PullRequests:
             proxy_forward_client_id=None,
             bname=None,
         )
-        rerun = partial(self._attempt, request, header, wanted, hold=False)
+        revision = self._sessions.revision(header.consumer_group)
+        rerun = partial(self._resume, request, header, wanted, revision)
         command = request.command  # a held pull keeps no field that a client can make large
         command.ext, command.body, command.remark = {}, b"", None
         place = (header.topic, header.queue_id, header.queue_offset)
@@ -269,6 +278,19 @@ class PullRequests:
             held.hold(HeldPull(request, *place, wanted, deadline, rerun))
         return PARKED
 
+    def _resume(
+        self, request: Request, header: PullMessageRequestHeader, wanted: Wanted, revision: int
+    ) -> Response | Parked | Later:
+        """Run a held pull once more. Its permissions and its filter may have changed."""
+        self._check_readable(header, self._groups.get(header.consumer_group))
+        if revision != self._sessions.revision(header.consumer_group):
+            return self._ask_again(header)
+        return self._attempt(request, header, wanted, hold=False)
+
+    def _ask_again(self, header: PullMessageRequestHeader) -> Response:
+        ext = self._continue_at(header, header.queue_offset)
+        return Response(ResponseCode.PULL_RETRY_IMMEDIATELY, "the subscription has changed", ext)
+
     @property
     def _redirects(self) -> bool:
         return self._slave_service is not None and self._slave_service.redirects
@@ -278,7 +300,9 @@ class PullRequests:
 
     def _count_found(self, header: PullMessageRequestHeader, result: GetResult) -> Four:
         """Count the messages as delivered, and return the fields of their answer."""
-        self._stats.got(header.topic, header.consumer_group, result.count, result.bytes)
+        group, topic = header.consumer_group, header.topic
+        self._stats.got(topic, group, result.count, result.bytes)
+        self._offsets.pulled(group, topic, header.queue_id, result.next_begin_offset)
         service = self._slave_service
         suggested = MASTER if service is None else self._suggest(service, header, result)
         return suggested, result.next_begin_offset, result.min_offset, result.max_offset
@@ -317,17 +341,30 @@ class PullRequests:
 
     def _moved(self, header: PullMessageRequestHeader, offset: int) -> Response:
         """Answer a pull with a pending reset: the client continues at `offset`."""
+        name = GetStatus.OFFSET_RESET.name
+        return Response(ResponseCode.PULL_OFFSET_MOVED, name, self._continue_at(header, offset))
+
+    def _continue_at(self, header: PullMessageRequestHeader, offset: int) -> Ext:
         queues = self._store.queues
         low = queues.min_offset(header.topic, header.queue_id)
         high = queues.max_offset(header.topic, header.queue_id)
-        name = GetStatus.OFFSET_RESET.name
-        return Response(ResponseCode.PULL_OFFSET_MOVED, name, _ext(MASTER, offset, low, high))
+        return _ext(MASTER, offset, low, high)
 
     def _checked(self, header: PullMessageRequestHeader) -> Wanted:
         """Check a pull before the store is read, and return its filter."""
+        find = self._groups.find_or_create if self._settings.readable else self._groups.get
+        group = self._check_readable(header, find(header.consumer_group))
+        subscription = self._subscription(header, broadcast=group.consume_broadcast_enable)
+        if subscription.expression_type == TAG or (text := sql_of(subscription)) is None:
+            return codes_of(subscription)
+        return text
+
+    def _check_readable(
+        self, header: PullMessageRequestHeader, group: SubscriptionGroupConfig | None
+    ) -> SubscriptionGroupConfig:
+        """Return the group if it may read the queue now. Raises `Refused`."""
         if not self._settings.readable:
             raise _forbidden(BROKER, "this broker is not readable (brokerPermission)")
-        group = self._groups.find_or_create(header.consumer_group)
         if group is None:
             raise Refused(
                 ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST,
@@ -351,10 +388,7 @@ class PullRequests:
                 f"queueId {header.queue_id} is illegal, topic {header.topic} has "
                 f"{topic.read_queue_nums} read queues",
             )
-        subscription = self._subscription(header, broadcast=group.consume_broadcast_enable)
-        if subscription.expression_type == TAG or (text := sql_of(subscription)) is None:
-            return codes_of(subscription)
-        return text
+        return group
 
     def _subscription(
         self, header: PullMessageRequestHeader, *, broadcast: bool
@@ -381,6 +415,7 @@ class PullRequests:
             raise _forbidden(
                 SUBSCRIBED, f"group {header.consumer_group} may not read {header.topic}"
             )
+        group.shares_filter = True
         found = group.subscriptions.get(header.topic)
         if found is None:
             raise Refused(

@@ -2,6 +2,7 @@
 
     consumer group ─┬─ consume type, message model, where to begin   (last writer wins)
                     ├─ subscriptions  topic -> SubscriptionData      (newer version wins)
+                    ├─ variants       the different subscriptions of the members; normally one
                     └─ channels       client id -> Channel(session, language, version, last seen)
     producer group ─── channels       client id -> Channel
 
@@ -17,12 +18,20 @@ more than 64 members, in slices. No handler waits; `run` expires silent clients 
 postponed notifications.
 """
 
+from collections.abc import Callable, Collection
 from typing import Any, Final, final
 
 import msgspec
 import structlog
 import trio
 
+from broker_trio.broker.consume.subscriptions import (
+    Variant,
+    VariantKey,
+    describe_difference,
+    filter_key,
+    variant_key,
+)
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -38,6 +47,7 @@ from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.headers.client import (
     GetConsumerListByGroupRequestHeader,
+    GetConsumerListByGroupResponseHeader,
     HeartbeatResponseHeader,
     NotifyConsumerIdsChangedRequestHeader,
     UnregisterClientRequestHeader,
@@ -70,6 +80,7 @@ class Channel(msgspec.Struct, gc=False):
     last_seen: float  # monotonic seconds
     last_seen_ms: int  # by the wall clock, for tools
     caller: Caller | None = None  # the sender of its last heartbeat
+    variant: Variant | None = None  # a consumer's own subscriptions
 
 
 Channels = dict[str, Channel]
@@ -84,14 +95,42 @@ class OnlineGroup(msgspec.Struct):
     consume_from_where: str
     channels: Channels = msgspec.field(default_factory=dict)
     subscriptions: dict[str, SubscriptionData] = msgspec.field(default_factory=dict)
-    fingerprint: int = 0
-    weight: int = 0  # of the subscriptions, in bytes
+    variants: dict[VariantKey, Variant] = msgspec.field(default_factory=dict)
+    latest: Variant | None = None  # of the last heartbeat with subscriptions
+    fingerprint: int = 0  # of that heartbeat
+    revision: int = 0  # changes with every filter of the group or of a member
+    shares_filter: bool = False  # whether a pull has relied on `subscriptions`
+    disagreed: bool = False  # as last logged
     told: int = 0  # notifications since `told_since` (monotonic seconds)
     told_since: float = float("-inf")
 
     @property
     def is_broadcasting(self) -> bool:
         return self.message_model == "BROADCASTING"
+
+    @property
+    def disagrees(self) -> bool:
+        """Whether members differ. Broadcast members may, if each pull brings its own filter."""
+        return len(self.variants) > 1 and (
+            self.shares_filter or any(key.message_model != "BROADCASTING" for key in self.variants)
+        )
+
+    @property
+    def topics(self) -> Collection[str]:
+        """The topics of all members; `subscriptions` has only those of the last heartbeat."""
+        if len(self.variants) <= 1:
+            return self.subscriptions
+        return {one.topic for variant in self.variants.values() for one in variant.subscriptions}
+
+    def disagreement(self) -> str | None:
+        """How the members differ, in one line; None if they agree."""
+        if not self.disagrees:
+            return None
+        clients: dict[Variant, str] = {}
+        for channel in self.channels.values():
+            assert channel.variant is not None, f"{channel.client_id} has no subscriptions"
+            clients.setdefault(channel.variant, channel.client_id)
+        return describe_difference(clients)
 
 
 @final
@@ -104,6 +143,8 @@ class Sessions:
         self.channels_max, self.subscription_bytes_max = CHANNELS_MAX, SUBSCRIPTION_BYTES_MAX
         self.channels = 0
         self.subscription_bytes = 0
+        self.on_resubscribed: Callable[[Session], None] = lambda _session: None
+        self._revision = 0
         self._behind: dict[str, None] = {}  # groups with a postponed notification
         self._clients: dict[int, set[str]] = {}  # client ids of each connection
         self._producing: dict[str, dict[str, Session]] = {}  # by client id and group
@@ -144,7 +185,7 @@ class Sessions:
             )
         self._check_client(request.session, data.client_id)
         changed = not data.heartbeat_fingerprint
-        consumers, refusal = _permitted(request, data.consumer_data_set)
+        consumers, refusal = self._permitted(request, data.client_id, data.consumer_data_set)
         for consumer in consumers:
             channel = self._channel(request, data.client_id)
             if not data.without_sub:
@@ -158,6 +199,28 @@ class Sessions:
             raise refusal
         header = HeartbeatResponseHeader(is_support_heart_beat_v2=True, is_sub_change=changed)
         return Response(ext=to_ext(header))
+
+    def _permitted(
+        self, request: Request, client_id: str, consumers: list[ConsumerData]
+    ) -> tuple[list[ConsumerData], Refused | None]:
+        """The groups that the sender may join, and the first refusal. It leaves the other groups.
+
+        A process names all its groups in one heartbeat, and a forbidden one must not stop the rest.
+        """
+        if request.caller is None:
+            return consumers, None
+        permitted, first = [], None
+        for one in consumers:
+            topics = [
+                on_topic(SUB, each.topic) for each in one.subscription_data_set[:SUBSCRIPTIONS_MAX]
+            ]
+            try:
+                request.require(on_group(SUB, one.group_name), *topics)
+                permitted.append(one)
+            except Refused as refusal:
+                first = first or refusal
+                self._leave((True, one.group_name, client_id), request.session)
+        return permitted, first
 
     def unregister(self, request: Request, header: UnregisterClientRequestHeader) -> Response:
         """UNREGISTER_CLIENT (35): remove the client; this succeeds for an unknown one too."""
@@ -177,7 +240,8 @@ class Sessions:
                 ResponseCode.SYSTEM_ERROR, f"no consumer for this group, {header.consumer_group}"
             )
         body = encode_consumer_list(list(group.channels), request.command.serialize)
-        return Response(body=body)
+        fields = GetConsumerListByGroupResponseHeader(disagreement=group.disagreement())
+        return Response(ext=to_ext(fields), body=body)
 
     # -- look-ups ------------------------------------------------------------------------------
 
@@ -189,6 +253,11 @@ class Sessions:
         """The group's subscription to the topic, from its heartbeats."""
         consumers = self.consumers.get(group)
         return None if consumers is None else consumers.subscriptions.get(topic)
+
+    def revision(self, group: str) -> int:
+        """A number that changes whenever a filter of the group or of one of its members does."""
+        consumers = self.consumers.get(group)
+        return 0 if consumers is None else consumers.revision
 
     def consumer_channel(self, group: str, client_id: str) -> Channel | None:
         consumers = self.consumers.get(group)
@@ -207,9 +276,7 @@ class Sessions:
         return next(reversed(self._producing.get(client_id, {}).values()), None)
 
     def groups_subscribed(self, topic: str) -> list[str]:
-        return sorted(
-            name for name, group in self.consumers.items() if topic in group.subscriptions
-        )
+        return sorted(name for name, group in self.consumers.items() if topic in group.topics)
 
     # -- joining and leaving -------------------------------------------------------------------
 
@@ -249,7 +316,10 @@ class Sessions:
             data.group_name, config.retry_queue_nums, order=self._is_ordered(data)
         )
         group = self.consumers.get(data.group_name)
-        self._admit_subscriptions(group, data)
+        subscriptions, weight = data.subscription_data_set[:SUBSCRIPTIONS_MAX], weight_of(data)
+        key = variant_key(data.message_model, subscriptions)
+        freed = 0 if group is None else _weight_replaced(group, key, channel.client_id)
+        self._admit_subscriptions(data.group_name, weight - freed)
         if group is None:
             self._admit(channel)
             group = self.consumers[data.group_name] = OnlineGroup(
@@ -257,23 +327,54 @@ class Sessions:
             )
         group.consume_type, group.message_model = data.consume_type, data.message_model
         group.consume_from_where = data.consume_from_where
-        group.fingerprint = fingerprint
-        joined = self._join(True, data.group_name, group.channels, channel)
-        resubscribed = self._subscribe(group, data)
+        variant = group.variants.get(key) or Variant(key)
+        joined = self._join_consumer(group, channel, variant)
+        self.subscription_bytes += weight - variant.weight
+        variant.subscriptions, variant.weight = subscriptions, weight
+        group.latest, group.fingerprint = variant, fingerprint
+        resubscribed = self._subscribe(group, subscriptions)
+        _log_disagreement(group)
         if (joined or resubscribed) and config.notify_consumer_ids_changed_enable:
             self._notify(group)
 
     def _touch_consumer(self, data: ConsumerData, channel: Channel, fingerprint: int) -> bool:
         """Apply a heartbeat without subscriptions; False if the client must send them again."""
         group = self.consumers.get(data.group_name)
-        if group is None:
+        if group is None or group.latest is None or group.fingerprint != fingerprint:
             return False
-        same = group.fingerprint == fingerprint
-        if same and self._join(True, data.group_name, group.channels, channel):
+        if self._join_consumer(group, channel, group.latest):
             config = self._groups.get(data.group_name)
             if config is not None and config.notify_consumer_ids_changed_enable:
                 self._notify(group)
-        return same
+        _log_disagreement(group)
+        return True
+
+    def _join_consumer(self, group: OnlineGroup, channel: Channel, variant: Variant) -> bool:
+        """As `_join`, for a member with these subscriptions."""
+        known = group.channels.get(channel.client_id)
+        joined = self._join(True, group.name, group.channels, channel)
+        channel.variant, group.variants[variant.key] = variant, variant
+        variant.members += 1
+        if known is not None:
+            self._release(group, known)
+            if known.variant is not variant:
+                self._revise(group)
+                self.on_resubscribed(known.session)
+        return joined
+
+    def _release(self, group: OnlineGroup, channel: Channel) -> None:
+        """Forget the subscriptions of a former channel, unless other members have them."""
+        variant = channel.variant
+        assert variant is not None, f"{channel.client_id} has no subscriptions"
+        variant.members -= 1
+        if not variant.members:
+            del group.variants[variant.key]
+            self.subscription_bytes -= variant.weight
+            if group.latest is variant:
+                group.latest = None
+
+    def _revise(self, group: OnlineGroup) -> None:
+        group.revision = self._revision = self._revision + 1
 
     def _register_producer(self, group: str, channel: Channel) -> None:
         channels = self.producers.get(group)
@@ -297,13 +398,12 @@ class Sessions:
                 f"({len(self.consumers)} consumer and {len(self.producers)} producer groups)",
             )
 
-    def _admit_subscriptions(self, group: OnlineGroup | None, data: ConsumerData) -> None:
+    def _admit_subscriptions(self, group: str, more: int) -> None:
         """Limit the bytes of all subscriptions; a count would not limit long expressions."""
-        more = weight_of(data) - (group.weight if group is not None else 0)
         if more > 0 and self.subscription_bytes + more > self.subscription_bytes_max:
             raise Refused(
                 ResponseCode.SYSTEM_BUSY,
-                f"group {data.group_name}: subscriptions take {self.subscription_bytes} bytes, "
+                f"group {group}: subscriptions take {self.subscription_bytes} bytes, "
                 f"limit {self.subscription_bytes_max} (SUBSCRIPTION_BYTES_MAX)",
             )
 
@@ -324,23 +424,34 @@ class Sessions:
         self._of_session.setdefault(channel.session.id, set()).add(key)
         return True
 
-    def _subscribe(self, group: OnlineGroup, data: ConsumerData) -> bool:
+    def _subscribe(self, group: OnlineGroup, subscriptions: list[SubscriptionData]) -> bool:
         """Take newer subscriptions, drop those that are gone; whether the set of topics changed."""
-        wanted = {sub.topic: sub for sub in data.subscription_data_set[:SUBSCRIPTIONS_MAX]}
+        wanted = {sub.topic: sub for sub in subscriptions}
         changed = False
-        weight = weight_of(data)
-        self.subscription_bytes += weight - group.weight
-        group.weight = weight
         for topic, sub in wanted.items():
             known = group.subscriptions.get(topic)
             if known is not None and sub.sub_version <= known.sub_version:
                 continue
             changed = changed or known is None
             group.subscriptions[topic] = sub
+            if known is None or filter_key(known) != filter_key(sub):
+                self._revise(group)
         for topic in [topic for topic in group.subscriptions if topic not in wanted]:
             del group.subscriptions[topic]
             changed = True
         return changed
+
+    def _restore_subscriptions(self, group: OnlineGroup) -> None:
+        """The members agree again: a filter of one that has left must not win by its version."""
+        (variant,) = group.variants.values()
+        known = group.subscriptions
+        group.subscriptions = {
+            sub.topic: msgspec.structs.replace(
+                sub, sub_version=max(sub.sub_version, known.get(sub.topic, sub).sub_version)
+            )
+            for sub in variant.subscriptions
+        }
+        self._revise(group)
 
     def _leave(self, key: tuple[bool, str, str], session: Session | None) -> None:
         """Remove a member if `session` is still its connection, or is None."""
@@ -352,8 +463,14 @@ class Sessions:
             return
         del channels[client_id]
         self.channels -= 1
-        if not consumer:
+        if group is None:
             self._stop_producing(client_id, name)
+        else:
+            variants = len(group.variants)
+            self._release(group, channel)
+            if variants > len(group.variants) == 1:
+                self._restore_subscriptions(group)
+            _log_disagreement(group)
         keys = self._of_session.get(channel.session.id)
         if keys is not None:
             keys.discard(key)
@@ -364,7 +481,6 @@ class Sessions:
             if group and (config is None or config.notify_consumer_ids_changed_enable):
                 self._notify(group)
         elif group is not None:
-            self.subscription_bytes -= group.weight
             del self.consumers[name]
         else:
             del self.producers[name]
@@ -405,7 +521,11 @@ class Sessions:
     # -- expiry --------------------------------------------------------------------------------
 
     def expire(self, now: float) -> Slices[int]:
-        """Remove and count the members that were silent for 120 s. `now` is monotonic."""
+        """Remove and count the members that were silent for 120 s. `now` is monotonic.
+
+        Consumers whose account was deleted or disabled are disconnected: they can read nothing
+        more, and would keep their queues from the other members until they expire.
+        """
         scanned = expired = 0
         for consumer, names in ((True, self.consumers), (False, self.producers)):
             for name in list(names):
@@ -415,7 +535,13 @@ class Sessions:
                     if not scanned % SCANNED_A_SLICE:
                         yield
                     channel = channels.get(client_id)
-                    if channel is not None and now - channel.last_seen > EXPIRE_S:
+                    if channel is None:
+                        continue
+                    if consumer and channel.caller is not None and channel.caller.is_revoked:
+                        log.info("client.account_revoked", group=name, client_id=client_id)
+                        channel.session.give_up()
+                        yield
+                    elif now - channel.last_seen > EXPIRE_S:
                         log.info(
                             "client.expired", group=name, client_id=client_id, silent_s=EXPIRE_S
                         )
@@ -442,26 +568,20 @@ class Sessions:
                 await in_slices(self.expire(now))
 
 
-def _permitted(
-    request: Request, consumers: list[ConsumerData]
-) -> tuple[list[ConsumerData], Refused | None]:
-    """The groups that the sender may join, and the refusal of the first other one.
+def _log_disagreement(group: OnlineGroup) -> None:
+    if group.disagrees and not group.disagreed:
+        log.warning("group.subscriptions_differ", group=group.name, how=group.disagreement())
+    elif group.disagreed and not group.disagrees:
+        log.info("group.subscriptions_agree", group=group.name)
+    group.disagreed = group.disagrees
 
-    A process names all its groups in one heartbeat, and a forbidden one must not stop the rest.
-    """
-    if request.caller is None:
-        return consumers, None
-    permitted, first = [], None
-    for one in consumers:
-        topics = [
-            on_topic(SUB, each.topic) for each in one.subscription_data_set[:SUBSCRIPTIONS_MAX]
-        ]
-        try:
-            request.require(on_group(SUB, one.group_name), *topics)
-            permitted.append(one)
-        except Refused as refusal:
-            first = first or refusal
-    return permitted, first
+
+def _weight_replaced(group: OnlineGroup, key: VariantKey, client_id: str) -> int:
+    """The bytes that a member's heartbeat with these subscriptions frees."""
+    known = group.channels.get(client_id)
+    own = None if known is None else known.variant
+    replaced = group.variants.get(key) or (own if own and own.members == 1 else None)
+    return 0 if replaced is None else replaced.weight
 
 
 def _tell(group: OnlineGroup) -> Slices[None]:

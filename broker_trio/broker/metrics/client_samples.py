@@ -42,6 +42,8 @@ def client_samples(sessions: Sessions) -> Iterator[Sample]:
             seen += 1
             if seen % STEP_LINES == 0:
                 yield PAUSE
+        if group.disagrees:
+            yield sample("brokertrio_consumer_subscriptions", len(group.variants), group.name)
         system = "true" if is_system_group(group.name) else "false"
         labels = (CONSUME_MODES.get(group.consume_type, UNKNOWN), PROTOCOL, system)
         for client, count in members.items():

@@ -189,6 +189,7 @@ class ConsumerOffsets:
         self._count_reset(key, self.reset_counts.get(key, 0) + 1)
         self._touched(key)
         self._resets.setdefault(key, {})[queue_id] = offset
+        self._pulled.get(key, {}).pop(queue_id, None)
 
     def has_reset(self, group: str, topic: str, queue_id: int) -> bool:
         """Whether a reset waits for the queue's next pull."""
@@ -263,6 +264,7 @@ class ConsumerOffsets:
         that stayed beyond the end would skip the next ones.
         """
         clamped = 0
+        self._pulled.clear()
         for topic, group, queues in self.items():
             for queue_id, offset in queues.items():
                 end = max_offset(topic, queue_id)

@@ -4,6 +4,7 @@ Each function checks one thing and returns a finding for each subject, also for 
 problem, so that the report names every check. The limits are those at which brokers themselves act.
 """
 
+import shlex
 from collections import Counter
 from collections.abc import Iterator
 from ipaddress import ip_address
@@ -35,7 +36,7 @@ def judge(seen: ClusterSeen) -> list[Finding]:
     if len(seen.nameservers) > 1:
         findings += agreement(seen.nameservers)
     findings += [*ways_back(answering), *addresses(seen), *masters(seen.brokers), *pairs(seen)]
-    findings += drained(seen)
+    findings += [*drained(seen), *subscriptions(answering)]
     findings += [*clocks(seen), *disks(answering), *files(seen), *page_cache(answering)]
     return [*findings, *behind(answering), *versions(answering), *insecure(seen)]
 
@@ -128,6 +129,16 @@ def drained(seen: ClusterSeen) -> Iterator[Finding]:
         text = f"drained at {', '.join(addresses)}: producers are sent elsewhere"
         advice = f"broker-trio cluster undrain {name}, or go on with decommission.yml"
         yield Finding("warn", "drained", name, text, advice)
+
+
+def subscriptions(brokers: list[BrokerSeen]) -> Iterator[Finding]:
+    """Do the members of each consumer group subscribe to the same topics and filters?"""
+    reports = [each.facts.disagreements for each in brokers if each.facts is not None]
+    found = {group: how for report in reports for group, how in (report or {}).items()}
+    for group, how in sorted(found.items()):
+        text = f"its members disagree, so messages are skipped or not read: {how}"
+        advice = shlex.join(["broker-trio", "client", "consumers", group])
+        yield Finding("warn", "subscriptions", group, text, advice)
 
 
 # -- agreement ----------------------------------------------------------------------------------

@@ -50,7 +50,10 @@ class Member(NamedTuple):
 
 
 class ConsumerGroup(NamedTuple):
-    """A consumer group with members online. Its settings are from the latest heartbeat."""
+    """A consumer group with members online. Its settings are from the latest heartbeat.
+
+    `disagreement`: how the subscriptions of its members differ; Apache's brokers do not report it.
+    """
 
     group: str
     members: list[Member]
@@ -58,6 +61,7 @@ class ConsumerGroup(NamedTuple):
     consume_type: str
     message_model: str
     consume_from: str
+    disagreement: str | None = None
 
 
 class Track(NamedTuple):
@@ -107,6 +111,7 @@ class Connections:
             last.consume_type or "",
             last.message_model or "",
             last.consume_from_where or "",
+            next((each.disagreement for each in online.values() if each.disagreement), None),
         )
 
     async def producers(self, group: str = "") -> list[Member]:

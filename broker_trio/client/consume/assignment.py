@@ -12,7 +12,7 @@ from typing import NamedTuple, final
 
 from broker_trio.client.consume.membership import Membership
 from broker_trio.client.consume.rebalance import share_of
-from broker_trio.client.consumer_events import TopicMissing
+from broker_trio.client.consumer_events import SubscriptionsDiffer, TopicMissing
 from broker_trio.client.errors import ClientError, Unreachable
 from broker_trio.client.routes.nameservers import read_queues, readable_address
 from broker_trio.model.names import is_retry
@@ -35,6 +35,7 @@ class Assignment:
         self._first: dict[str, frozenset[MessageQueue]] = {}
         self._missing: set[str] = set()
         self._silent = False  # whether no nameserver answered the last request
+        self._disagreement: str | None = None  # as a broker reported it during this look
 
     def is_late(self, queue: MessageQueue) -> bool:
         """Whether the queue was missing when the member joined: new, or on a lost broker."""
@@ -43,7 +44,7 @@ class Assignment:
     async def look(self) -> OwnQueues:
         """Ask for all topics. A failure is no exception: it makes the result incomplete."""
         by_topic: dict[str, list[MessageQueue]] = {}
-        complete = True
+        complete, self._disagreement = True, None
         session = self._member.session
         for topic in self._member.options.topics:
             if not complete and self._silent and session.routes.known(topic) is None:
@@ -53,6 +54,8 @@ class Assignment:
                 complete = False
             else:
                 by_topic[topic] = found
+        if self._disagreement:
+            self._member.emit(SubscriptionsDiffer(self._member.group, self._disagreement))
         return OwnQueues(by_topic, complete)
 
     async def _look_at(self, topic: str) -> list[MessageQueue] | None:
@@ -88,10 +91,11 @@ class Assignment:
             if address is None:
                 continue
             try:
-                members = await member.calls.members(address)
+                members, disagreement = await member.calls.members(address)
             except ClientError:
                 continue
             if member.session.client_id in members:
+                self._disagreement = self._disagreement or disagreement
                 return members
         member.session.heartbeat.wake()  # no broker lists this client: they were restarted
         return None

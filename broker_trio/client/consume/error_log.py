@@ -14,6 +14,7 @@ from broker_trio.client.consumer_events import (
     OffsetMoved,
     PullFailed,
     ReturnFailed,
+    SubscriptionsDiffer,
     TopicMissing,
 )
 from broker_trio.client.events import Event, Rebalanced
@@ -25,6 +26,10 @@ LINE_MAX: Final = 1_000
 
 TEXTS: Final[dict[type[Event], str]] = {
     TopicMissing: "waits for topic {topic}: {cause}",
+    SubscriptionsDiffer: (
+        "has members with different subscriptions, so messages are skipped or not read: {cause}; "
+        "give all members the same topics and filters, or each its own group"
+    ),
     PullFailed: "cannot read topic {queue.topic} at {queue.broker_name}, tries again: {cause}",
     OffsetMoved: (
         "goes on at offset {after} of {queue}, not at {before}: "
@@ -66,6 +71,12 @@ class ConsumerLog:
             fields = {name: getattr(event, name) for name in event.__dataclass_fields__}
             line = one_line(text.format(**fields))
             self._logger.warning("group %s %s%s", self._group, line, more)
+
+    def advise(self, text: str, now: float) -> None:
+        """Write a warning that has no event."""
+        more = self._due(text, now)
+        if more is not None:
+            self._logger.warning("group %s: %s%s", self._group, one_line(text), more)
 
     def handler_failed(self, what: str, error: Exception, now: float) -> None:
         """Write the traceback. One type of error from one line of code counts as repeated."""

@@ -20,7 +20,10 @@ from broker_trio.model.subscription import SubscriptionData
 from broker_trio.wire.bodies.client import CheckClientConfig, decode_consumer_list
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.lock import LockRequest, decode_lock_result, encode_lock_request
-from broker_trio.wire.headers.client import GetConsumerListByGroupRequestHeader
+from broker_trio.wire.headers.client import (
+    GetConsumerListByGroupRequestHeader,
+    GetConsumerListByGroupResponseHeader,
+)
 from broker_trio.wire.headers.offset import (
     GetMaxOffsetRequestHeader,
     GetMaxOffsetResponseHeader,
@@ -61,6 +64,13 @@ class Pulled(NamedTuple):
     at_end: bool = False
     moved: bool = False
     suggested_id: int = 0
+
+
+class MemberList(NamedTuple):
+    """The members of a group. `disagreement`: how their subscriptions differ, if they do."""
+
+    client_ids: list[str]
+    disagreement: str | None
 
 
 def readable(topic: str, route: TopicRouteData) -> dict[MessageQueue, str]:
@@ -214,12 +224,13 @@ class GroupCalls:
 
     # ---- members and locks
 
-    async def members(self, address: str) -> list[str]:
-        """The client ids of the members that this broker knows. It refuses if it knows none."""
+    async def members(self, address: str) -> MemberList:
+        """The members that this broker knows. It refuses if it knows none."""
         header = GetConsumerListByGroupRequestHeader(consumer_group=self.group)
         code = RequestCode.GET_CONSUMER_LIST_BY_GROUP
         answer = await self._calls.ask(address, code, header)
-        return decode_consumer_list(answer.body, answer.serialize)
+        disagreement = answered(answer, GetConsumerListByGroupResponseHeader).disagreement
+        return MemberList(decode_consumer_list(answer.body, answer.serialize), disagreement)
 
     async def lock(self, address: str, queues: Sequence[MessageQueue]) -> frozenset[MessageQueue]:
         """Take or renew locks of one broker's queues; returns those that are held for 60 s."""

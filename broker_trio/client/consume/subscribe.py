@@ -34,6 +34,7 @@ from broker_trio.client.consume.queues.process_queue import ProcessQueue
 from broker_trio.client.consume.queues.queue_puller import QueuePuller
 from broker_trio.client.consume.rebalance import change
 from broker_trio.client.consume.sql_filter import SqlFilter
+from broker_trio.client.consume.tag_filter import TagFilter
 from broker_trio.client.consumer_events import LockLost
 from broker_trio.client.errors import (
     AccessRefused,
@@ -201,6 +202,9 @@ class Subscription:
         self._tasks.start_soon(task)
 
     async def _join(self) -> None:
+        for wanted in self.options.filters.values():
+            if isinstance(wanted, TagFilter) and wanted.warning:
+                self._member.log.advise(wanted.warning, anyio.current_time())
         await self._find_topics()
         self._session.heartbeat.add_consumer(self._registration())
         self._check_admitted(await self._session.heartbeat.beat())

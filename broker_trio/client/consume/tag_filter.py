@@ -19,6 +19,8 @@ SQL: Final = re.compile(
     r"[<>]|\s=\s|='|\b(in\s*\(|is\s+(not\s+)?null\b|between\s.+\sand\s|like\s*')", re.IGNORECASE
 )
 """Matches operators of SQL92 that no tag contains. Words such as `in` and `or` may be tags."""
+LIKE_A_LIST: Final = re.compile(r"[,;|*]|&&|\sor\s", re.IGNORECASE)
+"""Matches tags that are legal, but were probably meant as several tags or as a pattern."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +45,17 @@ class TagFilter:
         except ValueError as error:
             raise InvalidArgument(f"filter = {expression!r}: {error}") from error
         return cls(built.sub_string, built.tags_set)
+
+    @property
+    def warning(self) -> str:
+        """Why the filter probably matches less than was meant; empty for an ordinary one."""
+        for tag in sorted(self.tags):
+            if LIKE_A_LIST.search(tag):
+                return (
+                    f"filter {self.expression!r} takes {tag!r} as one literal tag: separate tags "
+                    "with ||, as in 'new || paid'; there are no patterns"
+                )
+        return ""
 
     def only(self, messages: list[MessageExt]) -> list[MessageExt]:
         """The messages that have one of the tags."""

@@ -28,6 +28,7 @@ class ConsumerConnection(msgspec.Struct, frozen=True, rename="camel"):
     consume_type: str | None = None
     message_model: str | None = None
     consume_from_where: str | None = None
+    disagreement: str | None = None  # ours: how the members' subscriptions differ
 
 
 class ProducerConnection(msgspec.Struct, frozen=True, rename="camel"):

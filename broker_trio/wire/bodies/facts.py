@@ -35,3 +35,4 @@ class HostFacts(msgspec.Struct, frozen=True, rename="camel"):
     flush: str = ""
     nameservers: list[NameserverView] = []
     route_fingerprint: int | None = None  # equal in nameservers with equal route tables
+    disagreements: dict[str, str] | None = None  # by group: how its members' subscriptions differ

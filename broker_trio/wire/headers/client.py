@@ -5,6 +5,12 @@ import msgspec
 from broker_trio.wire.headers.base import I32, Header
 
 
+class GetConsumerListByGroupResponseHeader(Header, frozen=True, kw_only=True):
+    """Answer to GET_CONSUMER_LIST_BY_GROUP. The field is ours: how the subscriptions differ."""
+
+    disagreement: str | None = None
+
+
 class HeartbeatResponseHeader(Header, frozen=True, kw_only=True):
     """Answer to HEART_BEAT. Without these fields clients use version 1 of the heartbeat."""
 

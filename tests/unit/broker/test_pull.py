@@ -1,13 +1,16 @@
 """Pulls that wait: for the device, or for a message that they want."""
 
+import json
+
 import pytest
 import trio
 
 from broker.fakes import FakeSession, ask_later, request, running
 from broker_trio.model.topic import TopicConfig
-from broker_trio.remoting.dispatch import Parked
+from broker_trio.remoting.dispatch import Parked, Response
 from broker_trio.store.log.read_plan import GetStatus
 from broker_trio.store.log.reader import GetResult
+from broker_trio.wire.records.record import decode_records
 from tests.sim.store_workload import append_batch, draft
 
 
@@ -92,3 +95,86 @@ async def test_any_message_of_a_batch_wakes_its_pull(autojump_clock, kind, subsc
         append_batch(broker.store.appender, draft("b"), items)
         broker.store.write_out()
         assert broker.parts.held.woken == woken
+
+
+def subscribe(broker, session, expression, version, *, client_id="c", kind="SQL92"):
+    wanted = {"topic": "T", "subString": expression, "subVersion": version, "expressionType": kind}
+    group = {"groupName": "G", "subscriptionDataSet": [wanted]}
+    body = json.dumps({"clientID": client_id, "consumerDataSet": [group]}).encode()
+    assert broker.ask(34, body=body, session=session).code == 0
+
+
+def hold(broker, session, **changes: str) -> list[Response]:
+    """Hold a pull; the list gets its answer."""
+    asked, answers = request(11, pull_fields(**changes), session=session), []
+    asked.watch(answers.append)
+    assert isinstance(broker.dispatcher.dispatch(asked), Parked)
+    return answers
+
+
+EU, US = "region = 'eu'", "region = 'us'"
+
+
+@pytest.mark.parametrize("sys_flag", ["2", "6"], ids=["filter of heartbeat", "filter of pull"])
+async def test_held_pull_skips_nothing_after_its_filter_changed(autojump_clock, broker, sys_flag):
+    """It is answered at once with its own offset, and the next pull uses the new filter."""
+    broker.parts.topics.put_many([TopicConfig("T")])
+    session, fields = FakeSession(), {"sysFlag": sys_flag, "expressionType": "SQL92"}
+    subscribe(broker, session, EU, 1)
+    answers = hold(broker, session, subscription=EU, **fields)
+    subscribe(broker, session, US, 2)
+    assert [(one.code, one.ext["nextBeginOffset"]) for one in answers] == [(20, "0")]
+    for body in (b"us-1", b"eu-late", b"us-2"):
+        broker.put(body=body, region=body[:2].decode())
+    found = broker.ask(11, pull_fields(subscription=US, **fields), session=session)
+    assert [one.body for one in decode_records(b"".join(found.body))] == [b"us-1", b"us-2"]
+
+
+async def test_held_pull_skips_nothing_after_another_member_changed_the_filter(
+    autojump_clock, broker
+):
+    broker.parts.topics.put_many([TopicConfig("T")])
+    session = FakeSession()
+    subscribe(broker, session, "eu", 1, kind="TAG")
+    answers = hold(broker, session, sysFlag="2")
+    subscribe(broker, FakeSession(), "us", 2, client_id="d", kind="TAG")
+    broker.put(TAGS="us")
+    broker.put(TAGS="eu")
+    assert [(one.code, one.ext["nextBeginOffset"]) for one in answers] == [(20, "0")]
+
+
+async def test_cold_pull_is_not_held_after_its_filter_changed(autojump_clock, broker):
+    broker.parts.topics.put_many([TopicConfig("T")])
+    session = FakeSession()
+    broker.put()
+    subscribe(broker, session, "eu", 1, kind="TAG")
+    make_cold(broker, lambda: subscribe(broker, session, "us", 2, kind="TAG"))
+    answer = await ask_cold(broker, session, sysFlag="2")
+    assert (answer.code, answer.ext["nextBeginOffset"]) == (20, "0")
+
+
+async def test_new_version_of_the_same_filter_leaves_pulls_held(autojump_clock, broker):
+    """Java's client raises the version at every rebalance."""
+    broker.parts.topics.put_many([TopicConfig("T")])
+    session = FakeSession()
+    subscribe(broker, session, EU, 1)
+    answers = hold(broker, session, sysFlag="2")
+    subscribe(broker, session, EU, 2)
+    broker.put(region="eu")
+    assert [one.code for one in answers] == [0]
+
+
+async def test_held_pull_is_refused_after_its_topic_became_unreadable(autojump_clock, broker):
+    broker.parts.topics.put_many([TopicConfig("T")])
+    answers = hold(broker, FakeSession())
+    broker.parts.topics.put_many([TopicConfig("T", perm=2)])
+    broker.put()
+    assert [one.code for one in answers] == [16]
+
+
+async def test_pulled_messages_count_as_in_flight(autojump_clock, broker):
+    broker.parts.topics.put_many([TopicConfig("T")])
+    broker.put()
+    assert broker.ask(11, pull_fields(sysFlag="5")).code == 0
+    stats = await broker.ask_later(317, {"isOrder": "false"})
+    assert b'"totalInflightDiff":1' in stats.body

@@ -202,3 +202,41 @@ def test_the_number_of_channels_is_limited(kit):
     assert kit.heartbeat(FakeSession(), "b").code == 2
     assert kit.heartbeat(session, "a").code == 0
     assert kit.members() == ["a"]
+
+
+def test_filter_of_a_member_that_left_no_longer_counts(kit):
+    """Its version is the newest, so the heartbeats of the others would never replace it."""
+    stays, leaves = FakeSession(), FakeSession()
+    kit.heartbeat(stays, "a", version=5, expression="A")
+    kit.heartbeat(leaves, "b", version=6, expression="B")
+    kit.sessions.closed(leaves)
+    found = kit.sessions.subscription("G", "T")
+    assert (found.sub_string, found.sub_version) == ("A", 6)
+    kit.sessions.closed(stays)
+    assert kit.sessions.subscription_bytes == 0
+
+
+@pytest.mark.parametrize(
+    ("second", "how"),
+    [
+        ({"subs": ("T", "%RETRY%G"), "version": 9}, None),
+        ({"expression": "B"}, "a reads T with filter '*'; b reads T with filter 'B'"),
+        ({"subs": ("U",)}, "a reads T with filter '*'; b does not read T; 2 topics differ"),
+        ({"model": "BROADCASTING"}, "a is CLUSTERING; b is BROADCASTING"),
+    ],
+)
+def test_member_list_says_how_subscriptions_differ(kit, second, how):
+    """Until the member subscribes as the other one does."""
+    session = FakeSession()
+    kit.heartbeat(FakeSession(), "a")
+    kit.heartbeat(session, "b", **second)
+    assert ask(kit.dispatcher, 38, {"consumerGroup": "G"}).ext.get("disagreement") == how
+    kit.heartbeat(session, "b", version=10)
+    assert ask(kit.dispatcher, 38, {"consumerGroup": "G"}).ext == {}
+
+
+def test_member_without_subscriptions_in_its_heartbeat_agrees(kit):
+    kit.heartbeat(FakeSession(), "a", heartbeatFingerprint=7)
+    kit.heartbeat(FakeSession(), "b", subs=(), withoutSub=True, heartbeatFingerprint=7)
+    assert kit.members() == ["a", "b"]
+    assert kit.sessions.consumer_group("G").disagreement() is None

@@ -84,3 +84,40 @@ def test_consume_selects_by_sql(cluster: Live) -> None:
     assert cluster.run("consume", "offers", "--from-first", "--sql", "price > 10").stdout == "40\n"
     assert "write <>" in cluster.run("consume", "offers", "--sql", "a != 1", code=None).stderr
     assert "TAGS" in cluster.run("consume", "offers", "--sql", "a", "--tag", "b", code=2).stderr
+
+
+def test_disagreeing_members_are_reported_by_commands(cluster: Live) -> None:
+    cluster.run("message", "send", "mixed", "x")
+    with (
+        blocking.connect(cluster.nameservers, instance_name="one") as one,
+        blocking.connect(cluster.nameservers, instance_name="two") as two,
+        one.subscribe("mixed", group="mix", filter="new"),
+    ):
+        assert cluster.json("client", "consumers", "mix")["disagreement"] is None
+        with two.subscribe("mixed", group="mix", filter="paid"):
+            how = cluster.json("client", "consumers", "mix")["disagreement"]
+            assert f"{two.client.client_id} reads mixed with filter 'paid'" in how
+            assert "members disagree" in cluster.run("client", "consumers", "mix").stdout
+            assert "client consumers mix" in cluster.run("doctor", code=None).stdout
+
+
+def test_consume_asks_or_warns_while_the_group_has_members(
+    cluster: Live, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.run("message", "send", "busy", "x")
+    words = ("consume", "busy", "--group", "busy-group")
+    assert cluster.run(*words).stderr == ""
+    with blocking.connect(cluster.nameservers) as mq, mq.subscribe("busy", group="busy-group"):
+        assert "group busy-group has 1 member online" in cluster.run(*words).stderr
+        monkeypatch.setattr("broker_trio.cli.consume.at_terminal", lambda: True)
+        cluster.run("message", "send", "busy", "theirs")
+        refused = cluster.run(*words, stdin="n\n", code=3)
+        assert ("theirs" in refused.stdout, "--no-commit" in refused.stderr) == (False, True)
+        assert cluster.run(*words, "--no-commit").output == "theirs\n"
+        assert "theirs" in cluster.run(*words, stdin="y\n").stdout
+        assert cluster.run(*words, "--yes").stderr == ""
+
+
+def test_consume_warns_of_a_comma_between_tags(cluster: Live) -> None:
+    cluster.run("message", "send", "tagged", "x")
+    assert "separate tags with ||" in cluster.run("consume", "tagged", "--tag", "new,paid").stderr
