@@ -33,6 +33,16 @@ groups:
           next: "broker-trio client consumers {{ $labels.consumer_group }}"
           dashboard: bt-lag
           runbook_url: https://runbooks.example/ConsumerGroupEmpty
+      - alert: ConsumerSubscriptionsDiffer
+        expr: "max by (cluster, consumer_group) (brokertrio_consumer_subscriptions) > 1"
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Members of consumer group {{ $labels.consumer_group }} have different subscriptions"
+          description: "They use {{ $value }} different sets of topics and filters, so messages are skipped or not read."
+          next: "broker-trio client consumers {{ $labels.consumer_group }}"
+          dashboard: bt-lag
+          runbook_url: https://runbooks.example/ConsumerSubscriptionsDiffer
       - alert: DeadLetters
         expr: "sum by (cluster, topic, consumer_group) (increase(rocketmq_send_to_dlq_messages_total[10m]) > 0 or (rocketmq_send_to_dlq_messages_total unless rocketmq_send_to_dlq_messages_total offset 10m)) > 0"
         for: 0s

@@ -53,6 +53,22 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"ConsumerGroupEmpty\",alertstate=\"firing\"})"
         eval_time: 15m
         exp_samples: []
+  - name: "ConsumerSubscriptionsDiffer fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_consumer_subscriptions{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",consumer_group=\"billing\"}", values: "2x100"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"ConsumerSubscriptionsDiffer\",alertstate=\"firing\"})"
+        eval_time: 15m
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
+  - name: "ConsumerSubscriptionsDiffer is silent"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_consumer_subscriptions{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",consumer_group=\"billing\"}", values: "_x40 2x10 stale"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"ConsumerSubscriptionsDiffer\",alertstate=\"firing\"})"
+        eval_time: 15m
+        exp_samples: []
   - name: "DeadLetters fires"
     interval: 15s
     input_series:

@@ -7,6 +7,7 @@ GROUP = f'{BROKER},topic="orders",consumer_group="billing"'
 LAG = (
     "`broker-trio group lag billing --queues` shows whether all queues are behind or one is stuck."
 )
+SUBSCRIPTIONS = f'brokertrio_consumer_subscriptions{{{BROKER},consumer_group="billing"}}'
 GROUPS = (
     AlertRule(
         name="ConsumerLagAge",
@@ -77,6 +78,26 @@ GROUPS = (
             f"rocketmq_consumer_lag_messages{{{GROUP}}}": "5x100",
             f'rocketmq_consumer_connections{{{BROKER},consumer_group="billing"}}': "1x100",
         },
+    ),
+    AlertRule(
+        name="ConsumerSubscriptionsDiffer",
+        severity="ticket",
+        expr="max by (cluster, consumer_group) (brokertrio_consumer_subscriptions) > 1",
+        wait="10m",
+        summary="Members of consumer group {{ $labels.consumer_group }} have different subscriptions",
+        description="They use {{ $value }} different sets of topics and filters, so messages are skipped or not read.",
+        examples={"value": "2"},
+        dashboard="bt-lag",
+        meaning="The members share the queues, but each reads only its own topics and tags from its share. A rolling deployment that changes a subscription does this briefly; two applications with one group name do it permanently.",
+        affected="The group's application. With different filters it skips messages, and the lag does not show that. With different topics some queues are not read.",
+        steps=[
+            "`broker-trio client consumers billing` names the members that differ, and how.",
+            "Finish or roll back the deployment. If the members belong to different applications, give each its own group.",
+            "To get skipped messages, `broker-trio offset reset billing orders --to-time 1h` shows what going back one hour would redeliver.",
+        ],
+        checked_at="15m",
+        fires=[{SUBSCRIPTIONS: "2x100"}],
+        silent={SUBSCRIPTIONS: "_x40 2x10 stale"},
     ),
     AlertRule(
         name="DeadLetters",

@@ -2,6 +2,7 @@
 
 import sys
 import time
+from functools import partial
 from typing import Final
 
 from broker_trio.broker.metrics.message_ages import LOOK_INTERVAL_S
@@ -22,6 +23,21 @@ async def main():
             async for message in orders:
                 async with message:
                     await trio.sleep(2)
+
+trio.run(main)
+"""
+DISAGREEING: Final = """
+import sys, trio
+from broker_trio import connect
+
+async def main():
+    async with (
+        connect(sys.argv[1:]) as one,
+        connect(sys.argv[1:]) as two,
+        one.subscribe("orders", group="billing", filter="new"),
+        two.subscribe("orders", group="billing", filter="paid"),
+    ):
+        await trio.sleep_forever()
 
 trio.run(main)
 """
@@ -48,8 +64,8 @@ def nothing(_site: Site) -> None:
     """The load alone raises the alert."""
 
 
-def read_slowly(site: Site) -> None:
-    command = [sys.executable, "-c", SLOW, *site.watch.told["nameservers"]]
+def run_consumers(program: str, site: Site) -> None:
+    command = [sys.executable, "-c", program, *site.watch.told["nameservers"]]
     site.held.enter_context(child(command, site.folder / "consumer.log"))
 
 
@@ -83,7 +99,7 @@ GROUPS: Final = {
     "consumer_slow": AlertFault(
         "the only consumer takes two seconds for each message, under load",
         raises={"ConsumerLagAge", "ConsumerLagHuge"},
-        do=read_slowly,
+        do=partial(run_consumers, SLOW),
         undo=let_go,
         load=FAST,
         calm=nothing_has_waited,
@@ -96,6 +112,13 @@ GROUPS: Final = {
         load=SENDS,
         calm=nothing_waits,
         finds={"ConsumerGroupEmpty": "nobody of consumer group billing is online"},
+    ),
+    "members_disagree": AlertFault(
+        "two members of a group filter by different tags",
+        raises={"ConsumerSubscriptionsDiffer"},
+        do=partial(run_consumers, DISAGREEING),
+        undo=let_go,
+        finds={"ConsumerSubscriptionsDiffer": "members disagree"},
     ),
     "given_up": AlertFault(
         "a consumer sends three messages back for good",
