@@ -3,6 +3,7 @@
 app.py          starts and stops; assembly.py: creates the services; config.py: the settings
 registrar.py    registers at the nameservers; announcer.py: holds answers until a route exists
 produce/        sends; consume/: pulls and consumers; admin/: the requests of tools
+pending/        the register of delayed messages, timers/ and transactions/
 learnt_forms.py the faster way of sends, batches and pulls that repeat their header
 tables/         topics, groups and consumer offsets; metrics/: counters and samples
 pair/           replication and failover; apache/: replication with an Apache broker

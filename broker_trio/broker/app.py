@@ -179,13 +179,14 @@ class BrokerApp:
             accept_damage=self._config.accept_damage,
         )
         await nursery.start(store.run)
-        await self.access.start(nursery)
-        self._not_ready = "reading topics, groups and offsets"
+        # Nothing may wait until the tables are loaded: retention does not know pending work yet.
         parts = self.parts = BrokerParts(
             self._clock, self._disk, self._entropy, self._config, self.address, store, client
         )
         parts.access = self.access
         parts.load(self._config)
+        self._not_ready = "reading topics, groups and offsets"
+        await self.access.start(nursery)
         tables = Tables(
             parts.topics, parts.groups, parts.offsets, parts.schedule, store, parts.timers
         )

@@ -41,6 +41,8 @@ from broker_trio.broker.passing.lingering import Lingering
 from broker_trio.broker.passing.link import PassLink
 from broker_trio.broker.passing.receiver import PassReceiver
 from broker_trio.broker.passing.replay import SendReplay
+from broker_trio.broker.pending.delayed import DelayedWork
+from broker_trio.broker.pending.register import PendingWork
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.burst import BATCH, Bursts, KnownBatches
 from broker_trio.broker.produce.delays import Schedule
@@ -114,6 +116,7 @@ class BrokerParts:
         self.requests: tuple[RequestService, ...] = (
             self.sql,
             self.replies,
+            self.pending,
             *self._for_clients(clock, entropy, config),
             *self._for_transactions(clock, config),
             *self._for_tools(clock, disk, config),
@@ -148,6 +151,9 @@ class BrokerParts:
         self.timers = TimerService(
             disk, self.store, self.admission, clock, self.topics, config.store
         )
+        self.pending = PendingWork(self.store, self.admission, clock)
+        self.pending.join(DelayedWork(self.schedule, self.store))
+        self.pending.join(self.timers)
         self.sessions = Sessions(self.topics, self.groups, clock)
         self.locks = Locks(clock)
         self.held = HeldPulls(clock, config.pull.held_pulls_max)
@@ -212,6 +218,7 @@ class BrokerParts:
             config=config,
             host=self.store.store_host,
         )
+        self.pending.join(self.transactions)
         self.send.diversions[TRANS_HALF_TOPIC] = self.transactions.writer
         return self.transactions.requests, self.transactions.listing
 
@@ -235,7 +242,15 @@ class BrokerParts:
         )
         return (
             TopicAdmin(
-                store, topics, groups, offsets, sessions, stats, self.registrar, self.identity
+                store,
+                topics,
+                groups,
+                offsets,
+                sessions,
+                stats,
+                self.registrar,
+                self.identity,
+                self.pending,
             ),
             GroupAdmin(groups, topics, offsets, stats, self.registrar),
             OffsetAdmin(
@@ -280,6 +295,7 @@ class BrokerParts:
         classic.slave.on_source.append(self.held.wake_all)
         self.runtime.replica = classic.service
         self.timers.owns = lambda: classic.owns
+        classic.pending = self.pending.counts
 
     def join(self, pairing: Pairing) -> None:
         """Make this broker a replica of a pair, before its services start and it listens."""
@@ -291,6 +307,7 @@ class BrokerParts:
         pairing.join(self.admission, self.send, self.retry, self.registrar, self.pull, self.held)
         self.runtime.replica = pairing.service
         self.timers.owns = lambda: pairing.replica.owns
+        pairing.requests.pending = self.pending.counts
         self.recalls.acks = pairing.replication.acks
 
     def pass_on(

@@ -174,6 +174,7 @@ class RequestCode(IntEnum):
     ACCESS = 26_202  # ours, as 26_203: see wire/access/reports.py
     ACCESS_REPORT = 26_203
     LIST_TRANSACTIONS = 26_301  # ours: the undecided transactions of a master
+    COUNT_PENDING = 26_321  # ours: pending work, see broker/pending/register.py
     POP_MESSAGE = 200050
     ACK_MESSAGE = 200051
     PEEK_MESSAGE = 200052

@@ -4,6 +4,8 @@ Properties are text, name to value. Their names are RocketMQ's; a constant is ca
 then the property's name, without its leading underscores.
 """
 
+from collections import Counter
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 import msgspec
@@ -168,3 +170,39 @@ class MessageExt(msgspec.Struct, frozen=True, kw_only=True):
     def offset_message_id(self) -> str:
         """The broker's id: its address and the record's offset in its commit log."""
         return message_id(encode_host(self.store_host), self.physical_offset)
+
+
+TIMERS_SINCE: Final = "0.7"
+TRANSACTIONS_SINCE: Final = "0.7"
+PENDING_WORDS: Final = {
+    "delay": ("delayed message or retry", "delayed messages or retries"),
+    "timer": ("timer", "timers"),
+    "transaction": ("open transaction", "open transactions"),
+}
+
+
+class PendingCount(msgspec.Struct, frozen=True):
+    """Counts acknowledged messages of one kind that no consumer can see yet.
+
+    `since` is the first release that delivers them correctly, or "" if every release does.
+    """
+
+    kind: str
+    messages: int
+    since: str = ""
+
+
+def by_kind(counts: Iterable[PendingCount]) -> dict[str, int]:
+    """Add up the counts of each kind."""
+    sums = Counter[str]()
+    for one in counts:
+        sums[one.kind] += one.messages
+    return dict(sums)
+
+
+def pending_text(counts: Mapping[str, int]) -> str:
+    """Describe counts by kind, as "1 timer, 2 open transactions"."""
+    return ", ".join(
+        f"{count} {PENDING_WORDS[kind][count != 1] if kind in PENDING_WORDS else kind}"
+        for kind, count in counts.items()
+    )

@@ -23,6 +23,7 @@ BENCHMARK_TOPIC: Final = "BenchmarkTest"
 OFFSET_MOVED_EVENT: Final = "OFFSET_MOVED_EVENT"
 CHECKPOINT_TOPIC: Final = "CHECKPOINT_TOPIC"
 TIMER_TOPIC: Final = "rmq_sys_wheel_timer"
+CANCELLED_TOPIC: Final = "rmq_sys_cancelled_work"  # ours, see store/cancellations.py
 
 SYSTEM_TOPIC_PREFIX: Final = "rmq_sys_"
 REVIVE_PREFIX: Final = "rmq_sys_REVIVE_LOG_"
@@ -48,7 +49,7 @@ SYSTEM_TOPICS: Final = frozenset(
 NOT_SENDABLE: Final = frozenset(
     {
         SCHEDULE_TOPIC, TRANS_HALF_TOPIC, TRANS_OP_HALF_TOPIC, TRANS_CHECK_MAX_TIME_TOPIC,
-        SELF_TEST_TOPIC, OFFSET_MOVED_EVENT, TIMER_TOPIC,
+        SELF_TEST_TOPIC, OFFSET_MOVED_EVENT, TIMER_TOPIC, CANCELLED_TOPIC,
     }
 )  # fmt: skip
 

@@ -17,6 +17,8 @@ from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec
 
+from broker_trio.model.message import PendingCount
+
 STORE_ID_CHARS: Final = 32  # hex digits: 128 random bits, made with the store
 COUNTER_MAX: Final = (1 << 63) - 1
 TEXT_CHARS_MAX: Final = 255  # of names and reasons that a record carries
@@ -296,6 +298,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     classic: Following | None = None  # set by a slave of an Apache master, which has no records
     takeover: TakeoverStatus | None = None  # set by a replica with takeover = "auto"
     hearing: Hearing | None = None  # set by a witness
+    pending: tuple[PendingCount, ...] = ()  # set by a replica
 
 
 def is_member(store_id: StoreId, record: Record) -> bool:

@@ -4,6 +4,7 @@ store.py        the interface for the broker; config.py: settings; replica.py: c
 log/            the commit log; queues/: the consume queues; index/: the key index
 dispatcher.py   passes each new record (entry.py) to the consume queues and the index
 recovery/       checkpoints and the start after a crash; retention.py: deletes old files
+cancellations.py  the deleted topics whose delayed messages, timers and transactions are void
 open_files.py   limits the open files; snapshot.py: small state files
 stats.py        counters; troubles.py: logs refusals and late flushes
 """

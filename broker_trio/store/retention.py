@@ -12,7 +12,7 @@ never one
 * whose records are not yet on disk in consume queues and index: after a crash the ends of its
   queues would be unknown, and their offsets would be assigned again;
 * that has the anchor of `watermarks.py`, by which the next start recognises the log;
-* that one of the `holds` needs, because it has a message that no consumer can see yet.
+* that one of the `holds` needs, because it has pending work (`broker/pending/register.py`).
 
 The first two are checked with the watermarks on disk, not with those in memory.
 
@@ -22,7 +22,7 @@ the answer. The refusal ends when the share is below the limit again.
 After a deletion `delete_expired` removes the same messages from queues and index.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Final, NamedTuple, final
@@ -94,7 +94,8 @@ class Retention:
         self._config, self._stats, self._needed_from = config, stats, needed_from
         self.used_ratio = 0.0
         self._refusal: Refused | None = None
-        self.holds: list[Callable[[], int]] = []
+        self._is_held = False  # whether a hold has stopped the last deletion for space
+        self.holds: list[Callable[[], Awaitable[int]]] = []
         """Each returns the first commit-log offset that must stay, or `NO_BOUND`."""
 
     async def run(self) -> None:
@@ -122,6 +123,8 @@ class Retention:
             f"the disk is full: {self._disk.root} is used to {self.used_ratio:.1%}, "
             f"limit {limit:.1%} (store.disk_used_ratio_refuse)"
         )
+        if self._is_held:
+            remark += "; pending work keeps the oldest segment: broker-trio cluster pending"
         if refusing and self._log.refusal is None:
             log.error("retention.refusing", root=self._disk.root, used=round(self.used_ratio, 4))
         self._refusal = Refused(ResponseCode.SERVICE_NOT_AVAILABLE, remark) if refusing else None
@@ -129,12 +132,19 @@ class Retention:
         return self.used_ratio
 
     @contextmanager
-    def reserve(self) -> Iterator[None]:
+    def reserve(self, releases: int | None = None) -> Iterator[None]:
         """Allow appends above `disk_used_ratio_refuse`. The block must not await.
 
         It is for appends that release a hold: if they were refused, the disk would stay full.
+        `releases` is the offset of the record that is no longer needed afterwards. Unless it is in
+        the oldest segment, the append gets only the first half of the reserve: it frees nothing
+        yet, and must leave room for the one that does.
         """
-        self._log.refuse("disk_used", None)
+        config = self._config
+        oldest_end = self._log.min_offset + config.commit_log_segment_bytes
+        has_room = self.used_ratio < (1 + config.disk_used_ratio_refuse) / 2
+        if releases is None or releases < oldest_end or has_room:
+            self._log.refuse("disk_used", None)
         try:
             yield
         finally:
@@ -154,18 +164,27 @@ class Retention:
             raise self._log.fail(error) from error
         return count
 
-    def _keep_from(self) -> int:
-        """The end of the segments that may be deleted."""
-        return min(self._needed_from(), self._log.flushed_offset, *[hold() for hold in self.holds])
+    async def held_from(self) -> int:
+        """The first offset that pending work needs, or the log's end. Raises `OSError`."""
+        return min([self._log.max_offset, *[await hold() for hold in self.holds]])
+
+    def _stored_from(self) -> int:
+        """The first offset that the store itself needs."""
+        return min(self._needed_from(), self._log.flushed_offset)
+
+    async def _keep_from(self) -> int:
+        """The end of the segments that may be deleted. The log may grow or be cut meanwhile."""
+        return min(self._stored_from(), await self.held_from(), self._stored_from())
 
     async def _delete_expired(self, used: float) -> int:
         now_ms, config = self._clock.wall_ms(), self._config
         any_hour = used > config.disk_used_ratio_delete
         if not any_hour and not is_delete_hour(now_ms, config.delete_when_hours):
             return 0
+        keep_from = await self._keep_from()
         oldest = self._log.segments.all[:DELETED_AT_ONCE_MAX]
         aged = [Aged(segment.end, segment.modified_ms) for segment in oldest]
-        count = expired_count(aged, self._keep_from(), now_ms, config.retention_hours)
+        count = expired_count(aged, keep_from, now_ms, config.retention_hours)
         for _ in range(count):
             await self._drop_first("age")
         self._stats.expired_by_age += count
@@ -173,17 +192,25 @@ class Retention:
 
     async def _delete_for_space(self) -> int:
         count = 0
-        while count < DELETED_AT_ONCE_MAX and self._over_force():
+        while count < DELETED_AT_ONCE_MAX and await self._over_force():
             await self._drop_first("space")
             count += 1
         self._stats.expired_by_space += count
         return count
 
-    def _over_force(self) -> bool:
+    async def _over_force(self) -> bool:
         if self.check_space() <= self._config.disk_used_ratio_force:
+            self._is_held = False
             return False
-        segments = self._log.segments.all
-        return bool(segments) and segments[0].end <= self._keep_from()
+        keep_from, segments = await self._keep_from(), self._log.segments.all
+        is_held = bool(segments) and keep_from < segments[0].end <= self._stored_from()
+        if is_held and not self._is_held:
+            hint = "broker-trio cluster pending"
+            log.warning(
+                "retention.held", offset=keep_from, used=round(self.used_ratio, 4), hint=hint
+            )
+        self._is_held = is_held
+        return bool(segments) and segments[0].end <= keep_from
 
     async def _drop_first(self, cause: str) -> None:
         dropped = self._log.drop_first()

@@ -21,6 +21,7 @@ import trio
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.runtime.seams import Clock, Disk, Entropy
+from broker_trio.store.cancellations import Cancellations
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.dispatcher import Arrival, LogDispatcher
 from broker_trio.store.index.index import Index
@@ -69,6 +70,7 @@ class Store:
         self.queues = ConsumeQueues(disk, config)
         self.index = Index(disk, config)
         self.reader = StoreReader(self.log, self.queues, self.index, config, stats=self.stats)
+        self.cancellations = Cancellations(self.log, self.queues, self.reader)
         self._dispatcher = LogDispatcher(self.log, self.queues, self.index, self.stats)
         self.appender = Appender(
             clock, self.log, self.queues, self._dispatcher, self.stats, store_host

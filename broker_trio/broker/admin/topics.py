@@ -14,6 +14,7 @@ from broker_trio.broker.admin.changes import kept, told
 from broker_trio.broker.admin.whole import whole
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.metrics.counters import BrokerStats
+from broker_trio.broker.pending.register import PendingWork
 from broker_trio.broker.registrar import BrokerIdentity, Registrar
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
@@ -66,10 +67,11 @@ class TopicAdmin:
         stats: BrokerStats,
         registrar: Registrar,
         identity: BrokerIdentity,
+        pending: PendingWork,
     ) -> None:
         self._store, self._topics, self._groups = store, topics, groups
         self._offsets, self._sessions, self._stats = offsets, sessions, stats
-        self._registrar, self._identity = registrar, identity
+        self._registrar, self._identity, self._pending = registrar, identity, pending
 
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
@@ -147,15 +149,21 @@ class TopicAdmin:
         return Response()
 
     def delete(self, _request: Request, header: DeleteTopicRequestHeader) -> Later:
-        """DELETE_TOPIC_IN_BROKER (215): delete topic, queues and offsets, but not the route."""
+        """DELETE_TOPIC_IN_BROKER (215): delete topic, pending work, queues and offsets.
+
+        The route stays until the tool deletes it at the nameservers.
+        """
         self._refuse_system(header.topic)
 
         async def later() -> Response:
             for topic in [header.topic, *self._pop_retry_topics(header.topic)]:
+                had_work = self._pending.cancel(topic)
                 self._topics.delete(topic)
                 self._offsets.delete_topic(topic)
                 self._stats.forget_topic(topic)
                 await self._store.queues.delete_topic(topic, self._store.log.max_offset)
+                if had_work:
+                    await self._store.wait_flushed(self._store.log.max_offset)
             return await self._published()
 
         return later

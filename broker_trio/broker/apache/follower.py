@@ -11,6 +11,7 @@ PAIR_ORDER (26004) promotes and PAIR_STATUS (26003) reports, as in a pair, but t
 The broker checks `apache_promotion.guards` itself, unless the operator accepts a loss.
 """
 
+from collections.abc import Callable
 from typing import Any, Final, final
 
 import msgspec
@@ -28,6 +29,7 @@ from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.apache_promotion import guards, loss
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, StoreCorrupt, StoreFailed
+from broker_trio.model.message import PendingCount
 from broker_trio.model.pair import Following, MemberStatus, PairState
 from broker_trio.model.route import MASTER_ID
 from broker_trio.remoting.client import RemotingClient
@@ -86,6 +88,7 @@ class Classic:
         self._config, self._address = config, address
         self.kept = load_state(disk)
         self.refused = 0  # messages that came while this was a slave
+        self.pending: Callable[[], tuple[PendingCount, ...]] = tuple
         self._promoting = trio.Lock()
         self._following = trio.CancelScope()
         self._ended = trio.Event()
@@ -216,6 +219,7 @@ class Classic:
             durable_end=store.log.flushed_offset,
             confirm_offset=store.confirm_offset,
             classic=following,
+            pending=self.pending(),
         )
 
     # -- promotion --------------------------------------------------------------------------------

@@ -55,7 +55,7 @@ class OffsetRequests:
         self, _request: Request, header: QueryConsumerOffsetRequestHeader
     ) -> Response | Later:
         """QUERY_CONSUMER_OFFSET (14). Without a commit, QUERY_NOT_FOUND (22) lets the client choose
-        its start. In a young queue the answer is offset 0 instead, which clients rely on."""
+        its start. In a young queue the answer is its first offset, which clients rely on."""
         offset = self._offsets.query(header.consumer_group, header.topic, header.queue_id)
         if offset >= 0:
             return _found(offset)
@@ -63,24 +63,28 @@ class OffsetRequests:
         if (
             header.set_zero_if_not_found is False
             or queue is None
-            or queue.min_offset > 0
-            or queue.max_offset == 0
+            or queue.min_offset == queue.max_offset
         ):
             raise _no_offset(header)
         unit = queue.unit_at(0)
         if unit is not None:
-            return self._young(header, unit)
+            return self._young(header, 0, unit)
 
         async def later() -> Response:
-            return self._young(header, decode_unit(await queue.units(0, 1)))
+            first = queue.min_offset
+            if not await queue.has_its_first():
+                raise _no_offset(header)
+            return self._young(header, first, decode_unit(await queue.units(first, 1)))
 
         return later
 
-    def _young(self, header: QueryConsumerOffsetRequestHeader, unit: Unit | None) -> Response:
-        """Answer offset 0 if the queue's first message is recent enough to be in memory."""
+    def _young(
+        self, header: QueryConsumerOffsetRequestHeader, first: int, unit: Unit | None
+    ) -> Response:
+        """Answer the queue's first offset if that message is recent enough to be in memory."""
         if unit is None or self._store.log.max_offset - unit.physical_offset > self._memory_bytes:
             raise _no_offset(header)
-        return _found(0)
+        return _found(first)
 
     def update(self, _request: Request, header: UpdateConsumerOffsetRequestHeader) -> Response:
         """UPDATE_CONSUMER_OFFSET (15): commit, at most the queue's end, so no message is skipped.

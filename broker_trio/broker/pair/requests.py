@@ -9,8 +9,10 @@ No order overrides the rules in docs/internals/failover-rules.md. The broker log
 result (`pair.order`), so an audit does not depend on the operator's own notes.
 """
 
+from collections.abc import Callable
 from typing import Any, Final, final
 
+import msgspec
 import structlog
 import trio
 
@@ -18,6 +20,7 @@ from broker_trio.broker.pair.machine import Want, Wish, refuse
 from broker_trio.broker.pair.replica import PairLog, PairReplica
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
+from broker_trio.model.message import PendingCount
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock
 from broker_trio.wire.bodies import pair as bodies
@@ -34,6 +37,7 @@ class PairRequests:
     def __init__(self, replica: PairReplica, clock: Clock, commit_log: PairLog) -> None:
         self._replica, self._clock, self._log = replica, clock, commit_log
         self._name = replica.settings.broker_name
+        self.pending: Callable[[], tuple[PendingCount, ...]] = tuple
 
     def routes(self) -> tuple[Route[Any], ...]:
         """Return the routes. Apache's broker has none of them."""
@@ -74,7 +78,8 @@ class PairRequests:
         """PAIR_STATUS: answer with the status of this replica."""
         asked = bodies.decode(request.command.body, bodies.Naming)
         self._check_name(asked.broker_name or self._name)
-        return Response(body=bodies.encode(self._replica.status()))
+        status = msgspec.structs.replace(self._replica.status(), pending=self.pending())
+        return Response(body=bodies.encode(status))
 
     def order(self, request: Request, _header: object) -> Later:
         """PAIR_ORDER: obey and answer with the new status, or refuse with the reason."""

@@ -24,8 +24,9 @@ Each message is delivered at least once:
 * A level waits for a record that is not visible yet: a new master shows the records of earlier
   epochs only when its slave has confirmed them.
 * A record that is unreadable or names no real topic is counted and skipped, so it blocks no level.
+* A message for a topic that was deleted after it is skipped, without waiting for its time.
 * An offset outside its queue is clamped whenever it is used. A truncation can leave it above the
-  end, where the level would wait for ever, and retention can leave it below the beginning.
+  end, where the level would wait for ever. A saved one can be below the beginning.
 """
 
 import math
@@ -247,6 +248,12 @@ class Schedule:
         """Each level's next offset to deliver, for GET_ALL_DELAY_OFFSET (45) and for slaves."""
         return {level: self._positions.get(level, 0) for level in self.levels}
 
+    def undelivered_from(self, *, durable: bool) -> dict[int, int]:
+        """The same, on a slave too. With `durable`, only deliveries that are on disk count."""
+        self._settle()
+        known = self._positions if self._active and not durable else self._durable
+        return {level: known.get(level, 0) for level in self.levels}
+
     def tell_foreign(self) -> None:
         """Log the number of messages that wait in levels above the highest of the setting."""
         highest = len(self._store.queues.delay_levels.seconds)
@@ -339,13 +346,14 @@ class Schedule:
     async def _is_deliverable(self, level: int, offset: int) -> bool:
         (unit,) = await self._units(level, offset, 1)
         data = None if unit is None else await self._store.reader.record_at(unit.physical_offset)
-        if data is None:
+        if unit is None or data is None:
             return False
         try:
-            from_schedule(data)
+            topic = from_schedule(data).topic
         except RemoteProtocolError:
             return False
-        return True
+        await self._store.cancellations.catch_up()
+        return not self._store.cancellations.covers(topic, unit.physical_offset)
 
     # -- delivery ------------------------------------------------------------------------------
 
@@ -380,6 +388,7 @@ class Schedule:
         if begin == end:
             return IDLE_S
         pause = 0.0
+        await self._store.cancellations.catch_up()
         for unit in await self._units(level, begin, min(end - begin, BATCH_MAX)):
             pause = await self._deliver_one(level, offset, unit)
             if pause > 0:
@@ -412,7 +421,8 @@ class Schedule:
             return self._pass(level, offset, "no unit in the queue")
         latest_s = self._waiting_since(level).due_by(offset) - self._clock.monotonic()
         wait_s = min((unit.tags_code - self._clock.wall_ms()) / 1000, latest_s)
-        if wait_s > 0:
+        cancellations = self._store.cancellations
+        if wait_s > 0 and unit.physical_offset >= cancellations.newest:
             return wait_s
         if self._store.bound <= unit.physical_offset < self._store.log.max_offset:
             return RETRY_S  # a previous master confirmed it, and it is not visible here yet
@@ -421,23 +431,29 @@ class Schedule:
             return self._pass(level, offset, "no readable record")
         try:
             draft = from_schedule(data)
+            if cancellations.covers(draft.topic, unit.physical_offset):
+                return 0.0
+            if wait_s > 0 or not cancellations.is_current:
+                return wait_s if wait_s > 0 else RETRY_S
             self._make_readable(draft)
-            self._admission.admit(None, 1, len(draft.body)).append(draft)
+            with self._store.retention.reserve(unit.physical_offset):
+                self._admission.admit(None, 1, len(draft.body)).append(draft)
         except (RemoteProtocolError, LocalProtocolError) as error:
             return self._pass(level, offset, str(error))
         except Refused as refusal:
-            self.refused += 1
-            if level not in self._standing:
-                self._standing.add(level)
-                log.warning(
-                    "schedule.stands", delay_level=level, offset=offset, reason=refusal.remark
-                )
-            return RETRY_S
+            return self._stall(level, offset, refusal)
         self.delivered += 1
         if level in self._standing:
             self._standing.remove(level)
             log.info("schedule.goes_on", delay_level=level, offset=offset)
         return 0.0
+
+    def _stall(self, level: int, offset: int, refusal: Refused) -> float:
+        self.refused += 1
+        if level not in self._standing:
+            self._standing.add(level)
+            log.warning("schedule.stands", delay_level=level, offset=offset, reason=refusal.remark)
+        return RETRY_S
 
     def _make_readable(self, draft: Draft) -> None:
         """Make the target queue readable. A failure is only logged, so that it blocks no level."""

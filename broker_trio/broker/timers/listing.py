@@ -9,7 +9,6 @@ import trio
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.timers import apache_files
 from broker_trio.broker.timers.progress import DoneBefore
-from broker_trio.broker.timers.recalls import catch_up
 from broker_trio.broker.timers.records import Timer, second_of, timer_of
 from broker_trio.broker.timers.service import TimerService
 from broker_trio.model.codes import RequestCode
@@ -54,7 +53,7 @@ class TimerListing:
 
     async def _list(self, request: Request, header: ListTimersRequestHeader) -> Response:
         """LIST_TIMERS (26311)."""
-        await catch_up(self._timers)
+        await self._timers.catch_up()
         most = min(header.count, LISTED_MAX)
         if most <= 0:
             found = []

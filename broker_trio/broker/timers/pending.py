@@ -21,6 +21,7 @@ from broker_trio.runtime.slices import Slices
 LOW: Final = 2**32 - 1
 SIZE_UNIT: Final = 256
 CELLS_AT_ONCE: Final = 16_384
+PAGE_CELLS: Final = 256
 SWEEP_MIN: Final = 1_024
 TOPICS_MAX: Final = 10_000  # that are counted by name
 OTHER_TOPICS: Final = "(other)"
@@ -137,6 +138,13 @@ class PendingTimers:
     def oldest(self, most: int) -> list[int]:
         """Return the lowest pending offsets, among the `CELLS_AT_ONCE` from `floor` on."""
         return list(islice(compress(count(self.floor), self._cells[:CELLS_AT_ONCE]), most))
+
+    def of_topic(self, topic: str) -> Iterator[list[int]]:
+        """Yield the offsets of the timers that may be of a topic, in pages that may be empty."""
+        if self.by_topic[topic] or self.by_topic[OTHER_TOPICS]:
+            for begin in range(self.floor, self.end, PAGE_CELLS):
+                offsets = range(begin, begin + PAGE_CELLS)
+                yield [at for at in offsets if at in self and self.may_be_of(at, topic)]
 
     def in_order(
         self, most: int, *, after: Filed | None = None, before_second: int = 1 << 32

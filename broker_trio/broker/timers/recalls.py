@@ -5,7 +5,7 @@ it succeeds until the message's time. A handle that names no pending timer store
 """
 
 from functools import partial
-from typing import Any, Final, final
+from typing import Any, final
 
 import trio
 
@@ -27,20 +27,6 @@ from broker_trio.wire.timers import (
     RecallMessageResponseHeader,
     decode_handle,
 )
-
-CATCH_UP_S: Final = 2.0
-
-
-async def catch_up(timers: TimerService) -> None:
-    """Wait until the index has all stored timers. Raises `Refused` if that takes too long."""
-    with trio.move_on_after(CATCH_UP_S):
-        await timers.caught_up()
-        return
-    raise Refused(
-        ResponseCode.SYSTEM_BUSY,
-        f"the newest timers were not confirmed and read within {CATCH_UP_S:g} s, "
-        f"{timers.tracker.behind} are unread: try again",
-    )
 
 
 def _illegal(cause: str) -> Refused:
@@ -94,7 +80,7 @@ class Recalls:
         return partial(self._recall, request, (handle.second, handle.topic, handle.key))
 
     async def _recall(self, request: Request, name: TimerName) -> Response:
-        await catch_up(self._timers)
+        await self._timers.catch_up()
         timers, tracker, now_ms = self._timers, self._timers.tracker, self._clock.wall_ms()
         waits = await tracker.has(name, recall=False)
         known = waits or await tracker.has(name, recall=True)

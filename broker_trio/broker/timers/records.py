@@ -20,6 +20,7 @@ from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.message import (
     PROPERTIES_SIZE_MAX,
     PROPERTY_CRC32,
+    PROPERTY_REAL_QID,
     PROPERTY_TIMER_DEQUEUE_MS,
     PROPERTY_TIMER_ENQUEUE_MS,
     PROPERTY_TIMER_ROLL_TIMES,
@@ -104,6 +105,11 @@ def timer_of(data: bytes) -> Timer | None:
 
 def _number(text: bytes | None) -> int:
     return int(text) if text is not None and len(text) < 19 and text.isdigit() else 0
+
+
+def queue_id_of(timer: Timer) -> int:
+    """Return the id of the queue for which a timer waits."""
+    return _number(decode_record(timer.data).properties.get(PROPERTY_REAL_QID, "").encode())
 
 
 def is_copy(copy: Timer, original: Timer) -> bool:

@@ -25,8 +25,10 @@ from broker_trio.broker.timers.pending import OTHER_TOPICS, TOPICS_MAX
 from broker_trio.broker.timers.progress import DoneBefore, TimerProgress
 from broker_trio.broker.timers.records import PROGRESS, TIMERS, Timer
 from broker_trio.broker.timers.tracker import TimerTracker
+from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
-from broker_trio.model.names import TIMER_TOPIC
+from broker_trio.model.message import TIMERS_SINCE, PendingCount
+from broker_trio.model.names import CANCELLED_TOPIC, TIMER_TOPIC
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
@@ -37,6 +39,7 @@ FLOOR_LAG_MAX: Final = 1_024  # finished timers that a start may read although n
 ADOPTED_MAX: Final = 16
 LINGER_S: Final = 0.01  # new timers wait for more, because a round for each socket read is costly
 IDLE_S: Final = 3_600.0
+CATCH_UP_S: Final = 2.0
 
 log = structlog.get_logger()
 
@@ -55,7 +58,9 @@ def count_for(counts: Counter[str], topic: str, count: int = 1) -> None:
 
 @final
 class TimerService:
-    """The timers of one broker, and their task."""
+    """The timers of one broker, and their task. Implements `PendingKind`."""
+
+    kind = "timer"
 
     def __init__(
         self,
@@ -78,10 +83,10 @@ class TimerService:
         self._pause = trio.CancelScope()
         self._working = trio.Lock()
         self._wake, self._round = trio.Event(), trio.Event()
-        self._seen = self._read = (0, 0)  # the ends of both queues: visible, and in the index
+        self._seen = (0, 0, 0)  # the visible ends of both queues, and of the cancellations
+        self._read = (0, 0)  # the ends of both queues in the index
         self._begin()
         store.arrivals.append(self._arrived)
-        store.retention.holds.append(lambda: self.tracker.needed_from())  # noqa: PLW0108
 
     def _begin(self) -> None:
         self.tracker = TimerTracker(self._store, self.events)
@@ -93,7 +98,9 @@ class TimerService:
     def _arrived(self, _entries: list[Entry]) -> None:
         end = self._store.queues.max_offset
         timers = end(TIMER_TOPIC, TIMERS)
-        if timers and (seen := (timers, end(TIMER_TOPIC, PROGRESS))) != self._seen:
+        if timers and self._seen != (
+            seen := (timers, end(TIMER_TOPIC, PROGRESS), end(CANCELLED_TOPIC, 0))
+        ):
             self._seen = seen
             self._wake_within(LINGER_S)
 
@@ -122,8 +129,19 @@ class TimerService:
         """Wait until the records that were appended before this call are in the index."""
         ends = self.tracker.end_of(TIMERS), self.tracker.end_of(PROGRESS)
         await self.next_round()
-        while self._read[0] < ends[0] or self._read[1] < ends[1]:
+        while self._read[0] < ends[0] or self._read[1] < ends[1] or not self.tracker.has_cancelled:
             await self._round.wait()
+
+    async def catch_up(self) -> None:
+        """The same, but raises `Refused` if that takes too long."""
+        with trio.move_on_after(CATCH_UP_S):
+            await self.caught_up()
+            return
+        raise Refused(
+            ResponseCode.SYSTEM_BUSY,
+            f"the newest timers were not confirmed and read within {CATCH_UP_S:g} s, "
+            f"{self.tracker.behind} are unread: try again",
+        )
 
     def adopt(self, checkpoint: bytes, physical_end: int) -> None:
         """Take the progress that an Apache master had when its log ended at `physical_end`."""
@@ -161,6 +179,40 @@ class TimerService:
         if waiting.cancelled_caught:
             problem = f"not written within {within_s:g} s, half of stop_grace_s"
             log.warning("timers.no_files_for_apache", problem=problem)
+
+    # -- for the register of pending work ---------------------------------------------------------
+
+    def _count(self) -> int:
+        """A record that the tracker has not read yet counts as a timer."""
+        tracker = self.tracker
+        read_end = 0 if tracker.is_stale else tracker.pending.end
+        begin = max(read_end, self._store.queues.min_offset(TIMER_TOPIC, TIMERS))
+        return tracker.pending.messages + max(0, tracker.end_of(TIMERS) - begin)
+
+    def counts(self) -> list[PendingCount]:
+        return [PendingCount(self.kind, self._count(), TIMERS_SINCE)]
+
+    async def count_of(self, topic: str, queues: range | None) -> int:
+        if not self._count():
+            return 0
+        await self.catch_up()
+        by_topic, found = self.tracker.pending.by_topic, Counter[bool]()
+        if queues is None and not by_topic[OTHER_TOPICS]:
+            return by_topic[topic]
+
+        def count(timer: Timer) -> None:
+            found[queues is None or records.queue_id_of(timer) in queues] += 1
+
+        await self.tracker.visit(topic, count)
+        return found[True]
+
+    async def needed_from(self) -> int:
+        return self.tracker.needed_from()
+
+    def cancel(self, topic: str) -> bool:
+        pending = self.tracker.pending
+        unread = self._count() - pending.messages
+        return bool(unread or pending.by_topic[topic] or pending.by_topic[OTHER_TOPICS])
 
     # -- the task ---------------------------------------------------------------------------------
 
@@ -235,6 +287,7 @@ class TimerService:
             self._closed_s > 0
             and self.owns()
             and not tracker.is_stale
+            and tracker.has_cancelled
             and tracker.progress_end == tracker.end_of(PROGRESS)
             and tracker.pending.end >= self._copies_end
         )

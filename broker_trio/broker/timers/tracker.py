@@ -8,7 +8,7 @@ the task of `TimerService` changes it; other tasks may read it.
 """
 
 from collections import Counter, deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import islice
 from typing import Final, NamedTuple, final
 
@@ -60,6 +60,7 @@ class TimerTracker:
         self.pending = PendingTimers()
         self.progress = self.logged = TimerProgress()  # `logged` is the one that the log has
         self.progress_end = 0  # the queue offset up to which queue 1 is known
+        self.cancelled_to = 0  # the cancellations up to this commit-log offset are applied
         self._floors = deque([_Floor(0, 0, 0)])
 
     @property
@@ -121,11 +122,24 @@ class TimerTracker:
                 return True
         return False
 
+    async def visit(self, topic: str, each: Callable[[Timer], None]) -> None:
+        """Read the pending timers of a topic, and pass each to `each`."""
+        pending = self.pending
+        for offsets in pending.of_topic(topic):
+            while offsets:
+                timers = await self.read(offsets)
+                del offsets[: len(timers)]
+                for timer in timers:
+                    if timer is not None and timer.topic == topic and timer.offset in pending:
+                        each(timer)
+            await trio.lowlevel.checkpoint()
+
     # -- following --------------------------------------------------------------------------------
 
     async def follow(self) -> None:
         """Read the newest progress and the next timers. `behind` says whether there are more."""
         await self._read_progress()
+        await self._drop_cancelled()
         queues = self._store.queues
         begin = max(self.progress.floor, queues.min_offset(TIMER_TOPIC, TIMERS))
         if begin > self.pending.end:
@@ -140,6 +154,28 @@ class TimerTracker:
                 await self._take(timer)
             pending.skip_to(offset + 1)
         await self.sweep()
+
+    async def _drop_cancelled(self) -> None:
+        """Remove the timers of deleted topics. `_take` leaves out those that are not read yet."""
+        cancellations = self._store.cancellations
+
+        def drop(timer: Timer) -> None:
+            if cancellations.covers(timer.topic, timer.position):
+                self.pending.remove(timer.offset)
+
+        await cancellations.catch_up()
+        newest = cancellations.newest
+        if newest != self.cancelled_to:
+            for topic in cancellations.topics_after(self.cancelled_to):
+                await self.visit(topic, drop)
+            self.cancelled_to = newest
+
+    @property
+    def has_cancelled(self) -> bool:
+        """Whether no timer of a deleted topic is left."""
+        cancellations = self._store.cancellations
+        is_applied = cancellations.is_current and self.cancelled_to == cancellations.newest
+        return is_applied or not self.pending.count
 
     async def _read_progress(self) -> None:
         queues = self._store.queues
@@ -183,6 +219,8 @@ class TimerTracker:
     async def _take(self, timer: Timer) -> None:
         """Add a record, and remove those that it cancels or replaces."""
         pending = self.pending
+        if self._store.cancellations.covers(timer.topic, timer.position):
+            return
         if timer.is_recall:
             pending.add(timer)
             for recall in (False, True):

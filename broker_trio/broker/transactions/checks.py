@@ -47,6 +47,7 @@ def check_command(half: MessageExt, one: OpenTransaction, broker_name: str) -> C
         queue_id=int(half.properties[PROPERTY_REAL_QID]),
         queue_offset=one.queue_offset,
         physical_offset=one.physical_offset,
+        prepared_transaction_offset=0,
     )
     header = CheckTransactionStateRequestHeader(
         topic=one.key.topic,

@@ -115,6 +115,23 @@ class TransactionHistory:
         await trio.lowlevel.checkpoint_if_cancelled()  # a former master must not act on it
         return message if is_real else None
 
+    async def copy_of_expired(self, physical_offset: int, uniq_key: str) -> MessageExt | None:
+        """Return a copy of the half message that retention has deleted at this offset, or None."""
+        store = self._store
+        if physical_offset >= store.log.min_offset:
+            return None
+        await self.visible()
+        store.index.catch_up()
+        for topic in (HALVES, GIVEN_UP):
+            offsets = await store.index.query(
+                topic, uniq_key, RECORDS_MAX, 0, OFFSET_MAX, steps_max=OFFSET_MAX
+            )
+            for offset in offsets:
+                copy = await self.half_at(offset)
+                if copy is not None and records.original_offset(copy) == physical_offset:
+                    return copy
+        return None
+
     async def queued(self, topic: str, queue_offset: int) -> MessageExt | None:
         """Return a record of a system topic by its queue offset, or None."""
         found = await self._store.reader.get(topic, 0, queue_offset, count_max=1)
@@ -140,8 +157,13 @@ class TransactionHistory:
                     continue
                 if topic != key.topic or message.sys_flag & SysFlag.TRANSACTION_COMMIT:
                     found.add(_key_record(message))
+        await store.cancellations.catch_up()
         await trio.lowlevel.checkpoint_if_cancelled()
-        return fate_of(half.physical_offset, sorted(found), is_closed)
+        fate = fate_of(half.physical_offset, sorted(found), is_closed)
+        is_cancelled = store.cancellations.covers(key.topic, max(found).physical_offset)
+        if is_cancelled and fate is TransactionFate.GIVEN_UP:
+            return TransactionFate.ROLLED_BACK
+        return fate
 
     async def open_from(self, apache: OpenFrom) -> OpenFrom:
         """Return where reading begins; `apache` has the offsets of the group that checks there.

@@ -97,12 +97,21 @@ def real_draft(half: MessageExt) -> Draft:
 
 
 def copy_draft(half: MessageExt, topic: str, checks: int) -> Draft:
-    """Return a copy for a system topic, without the count if the properties have no room."""
+    """Return a copy for a system topic, without the count if the properties have no room.
+
+    It notes the offset of its original, by which the producer's own decision names it.
+    """
     counted = {**half.properties, PROPERTY_TRANSACTION_CHECK_TIMES: str(checks)}
     draft = copy_of(half, topic, 0, counted)
     if len(draft.properties) > PROPERTIES_SIZE_MAX:
-        return copy_of(half, topic, 0, half.properties)
+        draft = copy_of(half, topic, 0, half.properties)
+    draft.prepared_transaction_offset = original_offset(half)
     return draft
+
+
+def original_offset(half: MessageExt) -> int:
+    """Return the commit-log offset of the half message that the producer sent."""
+    return half.physical_offset if checks_of(half) is None else half.prepared_transaction_offset
 
 
 def op_draft(closed: Iterable[int], open_from: OpenFrom, now_ms: int, host: bytes) -> Draft:

@@ -201,7 +201,8 @@ class TransactionRequests:
     async def _end_stored(self, header: EndTransactionRequestHeader, half: MessageExt) -> None:
         key = records.key_of(half)
         check_sender(header, key)
-        if half.queue_offset != header.tran_state_table_offset:
+        is_named = half.physical_offset == header.commit_log_offset  # or else it is a copy
+        if is_named and half.queue_offset != header.tran_state_table_offset:
             raise Refused(
                 ResponseCode.SYSTEM_ERROR,
                 f"The transaction state table offset wrong: {header.tran_state_table_offset}",
@@ -286,6 +287,9 @@ class TransactionRequests:
 
     async def _serve(self, waiting: WaitingRequest) -> Response | Parked:
         half = await self._history.half_at(waiting.physical_offset)
+        for field in ("transactionId", "msgId"):
+            if half is None and (uniq_key := waiting.request.command.ext.get(field)):
+                half = await self._history.copy_of_expired(waiting.physical_offset, str(uniq_key))
         if half is None:
             raise Refused(
                 ResponseCode.SYSTEM_ERROR,

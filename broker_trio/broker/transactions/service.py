@@ -24,12 +24,14 @@ from broker_trio.broker.transactions import records
 from broker_trio.broker.transactions.checks import TransactionChecks
 from broker_trio.broker.transactions.history import TransactionFate, TransactionHistory
 from broker_trio.broker.transactions.listing import TransactionList
-from broker_trio.broker.transactions.records import HALVES, OPS, OpenFrom
+from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS, OpenFrom
 from broker_trio.broker.transactions.requests import TransactionRequests
 from broker_trio.broker.transactions.table import OpenTransaction
 from broker_trio.broker.transactions.writer import TransactionWriter
 from broker_trio.metrics.collector import Sample
+from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
+from broker_trio.model.message import PROPERTY_REAL_QID, TRANSACTIONS_SINCE, PendingCount
 from broker_trio.model.topic import TopicConfig
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.queues.units import decode_unit
@@ -46,6 +48,8 @@ log = structlog.get_logger()
 @final
 class BrokerTransactions:
     """Connects the parts. A replica sets `is_master`, and calls `role_changed`."""
+
+    kind = "transaction"
 
     def __init__(
         self,
@@ -71,7 +75,6 @@ class BrokerTransactions:
         self._term, self._changed = trio.CancelScope(), trio.Event()
         self._held_from = 0
         self._problem = ""
-        store.retention.holds.append(self._hold)
         topics.on_change.append(self._forget_deleted)
 
     def role_changed(self) -> None:
@@ -174,9 +177,6 @@ class BrokerTransactions:
         query = self._offsets.query
         return OpenFrom(query(CHECKS_GROUP, HALVES, 0), query(CHECKS_GROUP, OPS, 0))
 
-    def _hold(self) -> int:
-        return self._held_from if self._store.queues.next_offset(HALVES, 0) else NO_BOUND
-
     async def _move_hold(self) -> None:
         """Let retention delete up to the first half message that may be open."""
         store, queue = self._store, self._store.queues.get(HALVES, 0)
@@ -199,6 +199,42 @@ class BrokerTransactions:
         if str(error) != self._problem:
             self._problem = str(error)
             log.warning("transaction.postponed", problem=self._problem)
+
+    # -- for the register of pending work ---------------------------------------------------------
+
+    def counts(self) -> list[PendingCount]:
+        """Without the table, every half message from the first open one on counts."""
+        queues, count = self._store.queues, len(self.writer.table.by_key)
+        if not self.writer.is_loaded:
+            begin = max(self._published().halves, queues.min_offset(HALVES, 0))
+            count = max(0, queues.next_offset(HALVES, 0) - begin)
+        return [PendingCount(self.kind, count, TRANSACTIONS_SINCE)]
+
+    def _open_for(self, topic: str) -> list[OpenTransaction]:
+        if not self.writer.is_loaded and self._store.queues.next_offset(HALVES, 0):
+            text = "this broker is no master, or is still reading its transactions: try again"
+            raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, text)
+        return [one for one in self.writer.table.by_key.values() if one.key.topic == topic]
+
+    async def count_of(self, topic: str, queues: range | None) -> int:
+        found = self._open_for(topic)
+        if queues is None:
+            return len(found)
+        count = 0
+        for one in found:
+            half = await self._history.half_at(one.physical_offset)
+            count += half is not None and int(half.properties[PROPERTY_REAL_QID]) in queues
+        return count
+
+    async def needed_from(self) -> int:
+        return self._held_from if self._store.queues.next_offset(HALVES, 0) else NO_BOUND
+
+    def cancel(self, topic: str) -> bool:
+        """Roll the open transactions back. Those that were given up are in no table."""
+        if found := self._open_for(topic):
+            self.writer.roll_back_all(found)
+        queues = self._store.queues
+        return queues.next_offset(GIVEN_UP, 0) > queues.min_offset(GIVEN_UP, 0)
 
     # -- metrics ----------------------------------------------------------------------------------
 

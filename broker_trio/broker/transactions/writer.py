@@ -205,6 +205,14 @@ class TransactionWriter:
         self.table.remove(one)
         self.stats.decided(one, self._clock.wall_ms()).rollbacks += 1
 
+    def roll_back_all(self, ones: Sequence[OpenTransaction]) -> None:
+        """Roll back with few op records. After `Refused`, the earlier ones stay rolled back."""
+        for at in range(0, len(ones), OP_OFFSETS_MAX):
+            part = ones[at : at + OP_OFFSETS_MAX]
+            self.mark([offset for one in part for offset in one.queue_offsets()])
+            for one in part:
+                self.table.remove(one)
+
     def give_up(self, one: OpenTransaction, half: MessageExt) -> None:
         """Move a half message to the topic of those that are no longer checked."""
         self._deliver(records.copy_draft(half, GIVEN_UP, one.checks))

@@ -6,6 +6,7 @@ import click
 
 from broker_trio.cli.cluster.drained import drained
 from broker_trio.cli.cluster.holdings import holdings
+from broker_trio.cli.cluster.pending import pending
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import (
@@ -40,6 +41,7 @@ def cluster() -> None:
 
 
 cluster.add_command(holdings)
+cluster.add_command(pending)
 
 
 @cluster.command("list")

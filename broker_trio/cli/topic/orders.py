@@ -141,11 +141,16 @@ def config_lines(name: str, rows: list[dict[str, Any]]) -> list[str]:
 def delete(*, name: str, guard: OrderGuard) -> None:
     """Delete a topic and its messages.
 
-    On every broker, then at every nameserver.
+    On every broker, then at every nameserver. Its delayed messages, timers and open transactions
+    are cancelled.
     """
     brokers, loss = guard.carry_out(
         lambda admin, consent: admin.topics.delete(name, **consent), {"topic": name}
     )
     messages = 0 if loss is None else loss.messages
     text = f"{name}: deleted on {', '.join(brokers)}, with {messages} messages"
+    if loss is not None and loss.pending:
+        from broker_trio.model.message import pending_text  # noqa: PLC0415
+
+        text += f"; cancelled: {pending_text(loss.pending)}"
     guard.answer({"topic": name, "messages": messages, "brokers": brokers}, loss, text)

@@ -11,14 +11,21 @@ import msgspec
 
 from broker_trio.client.admin.asking import Asked, ask_each, left_alone
 from broker_trio.client.admin.brokers import Brokers
-from broker_trio.client.admin.guard import refuse
+from broker_trio.client.admin.guard import Loss, refuse
+from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.client.admin.offsets import Offsets, waiting
 from broker_trio.client.admin.problems import NoSuchGroup
 from broker_trio.client.errors import BrokerRefused, InvalidName
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.group import SubscriptionGroupConfig
-from broker_trio.model.names import RETRY_PREFIX, check_group, is_retry, is_system_group
+from broker_trio.model.names import (
+    RETRY_PREFIX,
+    check_group,
+    is_retry,
+    is_system_group,
+    retry_topic,
+)
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.bodies.group import (
     GroupForbidden,
@@ -252,7 +259,7 @@ class Groups:
             for name, config in before.answers.items()
         )
         if disabled and not accept_loss:
-            loss = waiting(await self._offsets.lag(group))
+            loss = await self._waiting_for(group, {name: masters[name] for name in after})
             refuse(loss, f"{loss.messages} messages wait for group {group}, which may read no more")
         if dry_run:
             return Asked(dict(after), before.problems).some()
@@ -272,6 +279,12 @@ class Groups:
         asked = await ask_each({name: name for name in after}, one)
         return Asked(asked.answers, {**before.problems, **asked.problems}).done()
 
+    async def _waiting_for(self, group: str, masters: Mapping[str, str]) -> Loss:
+        """The group's unread messages, and its retries that still wait for their delay."""
+        pending = PendingCounts(self._calls)
+        retries = await pending.loss(retry_topic(group), masters, dict.fromkeys(masters))
+        return waiting(await self._offsets.lag(group)).with_pending(retries)
+
     async def delete(
         self, group: str, *, offsets: bool, accept_loss: bool = False, dry_run: bool = False
     ) -> list[str]:
@@ -289,7 +302,7 @@ class Groups:
         if not names:
             known(group, found, masters)
         if not accept_loss:
-            loss = waiting(await self._offsets.lag(group))
+            loss = await self._waiting_for(group, {name: masters[name] for name in names})
             refuse(loss, f"{loss.messages} messages wait for group {group}")
         if dry_run:
             return names

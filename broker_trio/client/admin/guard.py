@@ -13,6 +13,7 @@ import msgspec
 
 from broker_trio.client.admin.problems import listed
 from broker_trio.client.errors import ClientError
+from broker_trio.model.message import pending_text
 from broker_trio.model.route import Perm
 from broker_trio.model.topic import TopicConfig
 
@@ -24,6 +25,7 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
     - `members`: online consumers of a group that would be deleted.
     - `unread`: by group, how many of the messages it has not consumed.
     - `unreadable`: queues that would accept messages which no consumer can read.
+    - `pending`: by kind, the delayed messages, timers and transactions that are not delivered yet.
     - `uncounted`: brokers that did not answer, with the reason.
     """
 
@@ -33,11 +35,17 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
     unread: dict[str, int] = {}
     unreadable: int = 0
     uncounted: dict[str, str] = {}
+    pending: dict[str, int] = {}
 
     @property
     def is_nothing(self) -> bool:
         """Whether the change loses no message."""
-        return not (self.messages or self.members or self.unreadable or self.uncounted)
+        return not any((self.messages, self.members, self.unreadable, self.uncounted, self.pending))
+
+    def with_pending(self, other: "Loss") -> "Loss":
+        """This loss, with the pending work of the other and the brokers that did not count it."""
+        uncounted = {**other.uncounted, **self.uncounted}
+        return msgspec.structs.replace(self, pending=other.pending, uncounted=uncounted)
 
     def text(self, held: str) -> str:
         """The loss in words. `held` describes its messages and members, if it has any."""
@@ -47,6 +55,8 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
             parts.append(f"not consumed yet by {listed(waiting)}")
         elif self.messages and self.unread:
             parts.append(f"consumed by {listed(self.unread)}")
+        if self.pending:
+            parts.append(f"not delivered yet: {pending_text(self.pending)}")
         if self.unreadable:
             parts.append(f"{self.unreadable} queues would take messages that nobody can read")
         parts += [f"not counted: {name} ({why})" for name, why in self.uncounted.items()]

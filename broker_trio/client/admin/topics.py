@@ -15,6 +15,7 @@ import msgspec
 from broker_trio.client.admin.asking import Asked, ask_each, left_alone
 from broker_trio.client.admin.brokers import Brokers, headless
 from broker_trio.client.admin.guard import refuse
+from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.client.admin.loss.topic_loss import TopicLosses
 from broker_trio.client.admin.loss.topic_order import TopicOrder
 from broker_trio.client.admin.offsets import Offsets
@@ -71,7 +72,8 @@ class Topics:
 
     def __init__(self, calls: Calls, nameservers: Nameservers, brokers: Brokers) -> None:
         self._calls, self._nameservers, self._brokers = calls, nameservers, brokers
-        self._losses = TopicLosses(Offsets(calls, nameservers, brokers), self.groups_of)
+        offsets = Offsets(calls, nameservers, brokers)
+        self._losses = TopicLosses(offsets, PendingCounts(calls), self.groups_of)
 
     # -- looking -------------------------------------------------------------------------------
 
@@ -227,9 +229,9 @@ class Topics:
     async def delete(
         self, topic: str, *, accept_loss: bool = False, dry_run: bool = False
     ) -> list[str]:
-        """Delete the topic and its messages; returns the names of its brokers.
+        """Delete the topic, its messages and its pending work; returns the names of its brokers.
 
-        Raises `NoRoute`, `DoneInPart`, and `LossRefused` if the topic has messages;
+        Raises `NoRoute`, `DoneInPart`, and `LossRefused` if the topic has either;
         `accept_loss=True` deletes it anyway. `dry_run=True` deletes nothing.
         """
         route = await self._nameservers.route(topic)

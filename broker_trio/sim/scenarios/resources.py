@@ -49,9 +49,12 @@ def never_deleting(plant: Plant) -> Plant:
     The broker would be right to delete its oldest segment then, but the checkers want all messages.
     """
 
+    async def everything() -> int:
+        return 0
+
     def held(app: BrokerApp) -> None:
         assert app.parts is not None
-        app.parts.store.retention.holds.append(lambda: 0)
+        app.parts.store.retention.holds.append(everything)
         plant(app)
 
     return held

@@ -159,6 +159,14 @@ class ConsumeQueue:
         except trio.WouldBlock:
             return None
 
+    async def has_its_first(self) -> bool:
+        """Whether the queue began at `min_offset`, as that of a recreated topic does above 0.
+
+        A queue that was rebuilt or copied from a log with expired messages looks the same.
+        """
+        before = await self.units(self.min_offset - 1, 1) if self.min_offset else b""
+        return not before or is_pre_blank(before)
+
     def _unit_blocking(self, queue_offset: int) -> bytes:
         if queue_offset >= self.written_offset:
             return self.units_nowait(queue_offset, 1)

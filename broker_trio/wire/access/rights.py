@@ -123,6 +123,11 @@ def _timers(command: Command, cluster: str) -> list[Need]:
     return [on_cluster(GET, cluster) if str(command.ext.get("count", 0)) == "0" else ADMINISTRATION]
 
 
+def _pending(command: Command, cluster: str) -> list[Need]:
+    topic = command.ext.get("topic")
+    return [on_topic(READ, str(topic)) if topic else on_cluster(GET, cluster)]
+
+
 def _lock(command: Command, _cluster: str) -> list[Need]:
     return [on_group(SUB, decode_lock_request(command.body, command.serialize).consumer_group)]
 
@@ -205,6 +210,7 @@ _ROWS: Final[dict[str, Rule]] = {
        GET_NAMESRV_CONFIG GET_ALL_PRODUCER_INFO GET_BROKER_HA_STATUS PAIR_STATUS HOST_FACTS
        LIST_TRANSACTIONS""": _cluster(GET),
     "LIST_TIMERS": _timers,
+    "COUNT_PENDING": _pending,
     """PUT_KV_CONFIG DELETE_KV_CONFIG WIPE_WRITE_PERM_OF_BROKER ADD_WRITE_PERM_OF_BROKER
        REGISTER_TOPIC_IN_NAMESRV CLEAN_EXPIRED_CONSUMEQUEUE CLEAN_UNUSED_TOPIC
        DELETE_EXPIRED_COMMITLOG""": _cluster(UPDATE),

@@ -5,6 +5,9 @@ it wants at most, and the DataVersion (JSON text) of the first page. Without the
 asks for everything, so `…_seq` is optional here although Apache marks it as required.
 """
 
+import msgspec
+
+from broker_trio.model.message import PendingCount
 from broker_trio.wire.headers.base import I32, Header
 
 
@@ -145,3 +148,17 @@ class UpdateGroupForbiddenRequestHeader(Header, frozen=True, kw_only=True):
     group: str
     topic: str
     readable: bool | None = None
+
+
+class CountPendingRequestHeader(Header, frozen=True, kw_only=True):
+    """COUNT_PENDING (ours): of the broker, of a topic, or of its queues before `queue_end`."""
+
+    topic: str | None = None
+    queue_begin: I32 = 0
+    queue_end: I32 | None = None
+
+
+class PendingAnswer(msgspec.Struct, frozen=True):
+    """Answer to COUNT_PENDING, without the kinds that have no message."""
+
+    counts: list[PendingCount] = []

@@ -21,7 +21,7 @@ BODY = {
 OURS = {
     (33, 34, 46, 106, 3004, 3009, 26_202): "",
     (105,): "Pub|Sub|Get Topic:t",
-    (29, 30, 31, 32): "Sub|Get Topic:t",
+    (29, 30, 31, 32, 26_321): "Sub|Get Topic:t",
     (14,): "Sub|Get Topic:t, Sub|Get Group:g",
     (15,): "Sub|Update Topic:t, Sub|Update Group:g",
     (35, 36, 41, 42, 309): "Sub Group:g",

@@ -110,6 +110,27 @@ async def test_a_new_group_on_a_young_queue_starts_at_0(autojump_clock, broker):
     assert (await broker.ask_later(14, query())).ext == {"offset": "1"}
 
 
+@pytest.mark.parametrize("wait_s", [0, 3], ids=["buffered", "in its file"])
+async def test_a_new_group_starts_at_the_first_offset_of_a_recreated_topic(
+    autojump_clock, broker, wait_s
+):
+    """Its offsets go on where the deleted topic's ended."""
+    for _ in range(5):
+        broker.put()
+    await broker.ask_later(215, {"topic": "T"})
+    assert (await broker.ask_later(14, query())).code == 22
+    broker.put()
+    await trio.sleep(wait_s)
+    assert (await broker.ask_later(14, query())).ext == {"offset": "5"}
+
+
+async def test_a_queue_whose_first_message_expired_is_not_young(autojump_clock, broker):
+    second = [broker.put() for _ in range(5)][1]
+    await trio.sleep(3)
+    await broker.store.queues.get("T", 0).expire(second.physical_offset)
+    assert (await broker.ask_later(14, query())).code == 22
+
+
 async def test_a_new_group_on_an_old_queue_is_told_22(autojump_clock, broker):
     """The client's own start rule decides where message 0 is far back in the log."""
     broker.put(body=b"x" * 60_000)

@@ -502,7 +502,7 @@ async def test_a_slave_holds_retention_by_its_master_s_offset(autojump_clock):
         for offset, place in enumerate((*places, parts.store.log.max_offset)):
             parts.offsets.adopt(f"{HALVES}@{CHECKS_GROUP}", {0: offset}, 0)
             await trio.sleep(1.5)
-            assert parts.transactions._hold() == place
+            assert await parts.transactions.needed_from() == place
 
 
 @pytest.mark.parametrize("born_ms", [-(2**63), 0, 2**63 - 1])

@@ -186,7 +186,11 @@ async def test_what_the_marks_on_disk_need_stays(nursery: trio.Nursery) -> None:
 async def test_a_hold_keeps_segments_on_a_full_disk(autojump_clock: object, rig: Rig) -> None:
     """Deleting stops at the hold, and only an append inside `reserve` passes the refusal."""
     retention = rig.store.retention
-    retention.holds.append(lambda: 5_000)
+
+    async def hold() -> int:
+        return 5_000
+
+    retention.holds.append(hold)
     await trio.sleep(3)
     rig.use(0.99)
     await retention.sweep()
@@ -197,3 +201,16 @@ async def test_a_hold_keeps_segments_on_a_full_disk(autojump_clock: object, rig:
         rig.store.appender.append(draft("moved"))
     with pytest.raises(Refused, match="disk_used_ratio_refuse"):
         rig.store.appender.append(draft("new"))
+
+
+async def test_half_of_the_reserve_is_kept_for_the_append_that_frees_a_segment(
+    autojump_clock: object, rig: Rig
+) -> None:
+    retention, segment = rig.store.retention, NO_HOUR.commit_log_segment_bytes
+    for share, releases in ((0.93, segment), (0.96, segment - 1)):
+        rig.use(share)
+        retention.check_space()
+        with retention.reserve(releases):
+            rig.store.appender.append(draft("delivered"))
+    with retention.reserve(segment), pytest.raises(Refused, match="disk_used_ratio_refuse"):
+        rig.store.appender.append(draft("later"))

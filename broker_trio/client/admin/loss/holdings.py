@@ -3,7 +3,7 @@
     messages in [min, max) of its queues ─┬─ a group has a lower committed offset ──────▶ unread
                                           ├─ dead letters of a group ─────────────────▶ dead letters
                                           └─ no group has ever read the topic ─────────▶ unowned
-    delay levels, next to deliver < end ─────────────────────────────────────────────────▶ delayed
+    pending work of every kind but transactions ─────────────────────────────────────────▶ delayed
     transactions that are open or given up ────────────────────────────────────────────▶ undecided
 
 A group reads a topic if it subscribes to it now or has an offset in it on any broker. Without an
@@ -13,21 +13,21 @@ their offsets at the clients and are not counted.
 
 from collections import Counter
 from collections.abc import Collection, Mapping
-from typing import Final, NamedTuple, final
+from typing import NamedTuple, final
 
 import msgspec
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.admin.groups import readers_of
+from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.client.admin.offsets import Lag, Offsets, below
-from broker_trio.client.admin.statistics import Statistics
 from broker_trio.client.admin.topics import Topics
-from broker_trio.client.admin.transactions.undecided import undecided_at
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.message import by_kind
 from broker_trio.model.names import DLQ_PREFIX, is_dlq, is_system_topic
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.bodies.coding.codec import decode_body
@@ -35,8 +35,6 @@ from broker_trio.wire.bodies.route import decode_route
 from broker_trio.wire.bodies.topic_config import TopicOffset, TopicStatsTable
 from broker_trio.wire.headers.admin import GetTopicStatsInfoRequestHeader
 from broker_trio.wire.headers.route import GetRouteInfoRequestHeader
-
-DELAYS: Final = "scheduleMessageOffset_"  # its value: "next to deliver,end"
 
 Queues = Mapping[MessageQueue, TopicOffset]
 
@@ -99,17 +97,6 @@ def parted(
     return parts
 
 
-def delayed(info: Mapping[str, str]) -> int:
-    """How many delayed messages and timers wait, from the broker's runtime information."""
-    timers = (info.get(name, "") for name in ("timerCongestNum", "timerOffsetBehind"))
-    waiting = sum(int(count) for count in timers if count.isdecimal())
-    for name, value in info.items():
-        at, _, end = value.partition(",")
-        if name.startswith(DELAYS) and at.isdecimal() and end.isdecimal():
-            waiting += max(int(end) - int(at), 0)
-    return waiting
-
-
 @final
 class AllHoldings:
     """Counts the holdings of any broker name in one cluster."""
@@ -119,13 +106,13 @@ class AllHoldings:
         self._brokers = Brokers(nameservers)
         self._topics = Topics(calls, nameservers, self._brokers)
         self._offsets = Offsets(calls, nameservers, self._brokers)
-        self._statistics = Statistics(calls, nameservers, self._brokers)
+        self._pending = PendingCounts(calls)
 
     async def of(self, broker: str) -> Holdings:
         """The holdings of a broker name, from its master. Raises `NoSuchBroker`."""
         address = (await self._brokers.masters(broker=broker))[broker]
-        info = await self._statistics.runtime(address)
-        undecided = await self._undecided(address)  # before the queues, into which commits go
+        pending = by_kind(await self._pending.at(address))  # before the queues, into which it goes
+        undecided = await self._undecided(address)
         tables = (await self._topics.tables()).all()
         topics = [name for name in tables.get(broker, {}) if not is_system_topic(name)]
         queues = await self._bounds(address, topics)
@@ -140,19 +127,14 @@ class AllHoldings:
             unread=parts.unread,
             unowned=parts.unowned,
             dead_letters=parts.dead_letters,
-            delayed=delayed(info),
+            delayed=sum(count for kind, count in pending.items() if kind != "transaction"),
             only_here=sorted(users.intersection(topics) - elsewhere),
             undecided=undecided,
         )
 
     async def _undecided(self, address: str) -> list[Unread]:
-        try:
-            listed = await undecided_at(self._calls, None, address)
-        except BrokerRefused as refusal:
-            if refusal.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED:
-                return []
-            raise
-        counts = Counter((one.producer_group, one.topic) for one in listed.transactions)
+        listed = await self._pending.undecided(address)
+        counts = Counter((one.producer_group, one.topic) for one in listed)
         return [Unread(group, topic, count) for (group, topic), count in sorted(counts.items())]
 
     async def _readers(self, topics: set[str], lags: Mapping[str, Lag]) -> dict[str, list[str]]:

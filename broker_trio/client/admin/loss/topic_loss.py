@@ -9,6 +9,7 @@ from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import headless
 from broker_trio.client.admin.groups import readers_of
 from broker_trio.client.admin.guard import Loss
+from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.client.admin.offsets import Offsets, below
 from broker_trio.client.admin.problems import reasons
 from broker_trio.client.routes.nameservers import masters
@@ -22,8 +23,8 @@ GroupsOf = Callable[[str], Awaitable[list[str]]]
 class TopicLosses:
     """Counts by the offsets of each broker. `groups_of` returns the groups that read a topic."""
 
-    def __init__(self, offsets: Offsets, groups_of: GroupsOf) -> None:
-        self._offsets, self._groups_of = offsets, groups_of
+    def __init__(self, offsets: Offsets, pending: PendingCounts, groups_of: GroupsOf) -> None:
+        self._offsets, self._pending, self._groups_of = offsets, pending, groups_of
 
     async def whole(self, topic: str, route: TopicRouteData) -> Loss:
         """The loss if the topic is deleted on all of its brokers."""
@@ -33,17 +34,26 @@ class TopicLosses:
             for data in route.queue_datas
             if data.broker_name in addresses
         }
-        loss = await self.of(topic, addresses, queues)
+        loss = await self.of(topic, addresses, queues, whole=True)
         silent = {**loss.uncounted, **reasons(headless(route))}
         return msgspec.structs.replace(loss, uncounted=silent)
 
     async def of(
-        self, topic: str, addresses: Mapping[str, str], queues: Mapping[str, range]
+        self,
+        topic: str,
+        addresses: Mapping[str, str],
+        queues: Mapping[str, range],
+        *,
+        whole: bool = False,
     ) -> Loss:
         """The loss of these queues. `queues`: ids by broker name; `addresses`: the masters.
 
         Each queue needs a request of its own, because a broker does not list hidden queues.
+        With `whole`, pending work counts whichever queue it is for. It is counted first, so that a
+        message which is delivered meanwhile is not missed.
         """
+        wanted = dict.fromkeys(queues) if whole else queues
+        pending = await self._pending.loss(topic, addresses, wanted)
 
         async def one(broker: str) -> dict[MessageQueue, TopicOffset]:
             found = {}
@@ -62,7 +72,7 @@ class TopicLosses:
             queues=len(held),
             unread=unread,
             uncounted={**reasons(asked.problems), **problems},
-        )
+        ).with_pending(pending)
 
     async def _unread(
         self, topic: str, held: Mapping[MessageQueue, TopicOffset]

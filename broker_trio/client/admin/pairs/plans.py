@@ -23,6 +23,7 @@ from broker_trio.client.admin.pairs.view import (
 )
 from broker_trio.model.apache_promotion import guards as apache_guards
 from broker_trio.model.apache_promotion import loss as apache_loss
+from broker_trio.model.message import by_kind, pending_text
 from broker_trio.model.pair import (
     LEADING,
     DurableState,
@@ -91,7 +92,7 @@ def plan_promote(view: PairView, target: MemberStatus, *, one_copy: bool = False
     if one_copy and settled.min == 2:
         text = f"{label(target)} acknowledges with its copy alone until a slave is restored"
         steps.append(_step(view, target, "degrade", text, PairState.OWNER, members=1))
-    notes = []
+    notes = _pending_notes(target)
     if settled.min == 2 and not one_copy:
         notes.append("sends are refused until a slave is in sync; with --one-copy they are taken")
     if one_copy:
@@ -103,6 +104,12 @@ def plan_promote(view: PairView, target: MemberStatus, *, one_copy: bool = False
         loss=_loss(view, target), notes=notes, already=not steps,
         next_=_after_refused_promote(view, target, name),
     )  # fmt: skip
+
+
+def _pending_notes(target: MemberStatus) -> list[str]:
+    """Say which pending work the new master has, which the stored bytes alone do not show."""
+    text = pending_text(by_kind(target.pending))
+    return [f"{label(target)} continues the pending work: up to {text}"] if text else []
 
 
 def _after_refused_promote(view: PairView, target: MemberStatus, name: str) -> str:
@@ -149,7 +156,7 @@ def plan_force(
 ) -> PairPlan:
     """Plan a forced record, for `--accept-loss` or, without nameservers, `--fenced HOST`."""
     guards = [not_fenced(target)]
-    notes = [f"recorded: {risk.operator} accepted it: {risk.reason}"]
+    notes = [f"recorded: {risk.operator} accepted it: {risk.reason}", *_pending_notes(target)]
     if fenced_host:
         guards += [is_a_member(target), above_the_floor(view, target)]
         fact = f"{view.knowing} of {view.witness_count} nameservers answered"
@@ -276,7 +283,7 @@ def plan_classic(view: PairView, target: MemberStatus, risk: Risk | None) -> Pai
     checks = [] if risk is not None else apache_guards(target, following)
     order = Order(broker_name=view.broker_name, verb="promote", risk=risk)
     text = f"{label(target)} follows no more, takes writes and registers as the master"
-    notes = []
+    notes = _pending_notes(target)
     if risk is not None:
         notes.append(f"logged: {risk.operator} accepted it: {risk.reason}")
     for topic, count in sorted(following.unserved.items()):

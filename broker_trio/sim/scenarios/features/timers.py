@@ -105,7 +105,7 @@ class TimerBook:
 
     async def check_kept(self) -> None:
         store = await self._store()
-        begin = min(hold() for hold in store.retention.holds)
+        begin = await store.retention.held_from()
         waiting = await _messages(store, TIMER_TOPIC)
         kept = {one.body for one in waiting if one.physical_offset >= begin}
         if lost := self.owed.keys() - kept - (await self.arrivals()).keys():

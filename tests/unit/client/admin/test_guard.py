@@ -138,9 +138,9 @@ def sends_after_the_count(
     """A producer that is quicker than the order: one message when the first count is made."""
     real, counts = TopicLosses.of, 0
 
-    async def of(self: TopicLosses, *args: Any) -> Loss:
+    async def of(self: TopicLosses, *args: Any, **named: Any) -> Loss:
         nonlocal counts
-        loss = await real(self, *args)
+        loss = await real(self, *args, **named)
         counts += 1
         if counts == 1:
             await cluster.send("orders", b"late", queue=queue)

@@ -4,7 +4,8 @@ from enum import IntEnum
 
 import pytest
 
-from broker_trio.client.admin.loss.holdings import AllHoldings, Unread, delayed, parted
+from broker_trio.client.admin.loss.holdings import AllHoldings, Unread, parted
+from broker_trio.client.admin.loss.pending import counts_in
 from broker_trio.client.admin.offsets import Lag
 from broker_trio.client.admin.problems import NoSuchBroker
 from broker_trio.client.admin.transactions import undecided
@@ -61,7 +62,7 @@ def test_what_no_group_reads_is_told_apart() -> None:
 def test_delays_are_counted_over_all_levels() -> None:
     """Next to deliver and end of each level; what is no pair of numbers says nothing."""
     info = {"scheduleMessageOffset_1": "3,5", "scheduleMessageOffset_3": "0,4", "putTps": "1,9"}
-    assert delayed({**info, "scheduleMessageOffset_9": "x,4"}) == 2 + 4
+    assert counts_in({**info, "scheduleMessageOffset_9": "x,4"})[0].messages == 2 + 4
 
 
 @pytest.mark.rocketmq(brokers=2, nameservers=2)

@@ -1,0 +1,86 @@
+"""Reports the messages in the delay levels, retries among them, to the register.
+
+A level is a queue with one offset, so all messages from that offset on are pending. Only their
+records name their topics. Unlike a timer, such a message is never copied to the end of the commit
+log, because that would change its place in the queue: it keeps its segment until it is due.
+"""
+
+from collections import Counter
+from typing import Final, final
+
+from broker_trio.broker.produce.delays import Schedule, real_queue
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.message import DELAY_LEVELS_S, PendingCount
+from broker_trio.model.names import SCHEDULE_TOPIC
+from broker_trio.store.queues.units import decode_unit
+from broker_trio.store.replica import NO_BOUND
+from broker_trio.store.store import Store
+from broker_trio.wire.records.record import decode_record
+
+READ_AT_ONCE: Final = 256
+OTHER_LEVELS_SINCE: Final = "0.8"
+
+
+@final
+class DelayedWork:
+    """Implements `PendingKind` for the delay levels."""
+
+    kind = "delay"
+
+    def __init__(self, schedule: Schedule, store: Store) -> None:
+        self._schedule, self._store = schedule, store
+
+    def _waiting(self, *, durable: bool = False) -> dict[int, range]:
+        """Return the queue offsets of the undelivered messages, by queue id."""
+        queues, found = self._store.queues, {}
+        for level, offset in self._schedule.undelivered_from(durable=durable).items():
+            begin = max(offset, queues.min_offset(SCHEDULE_TOPIC, level - 1))
+            if offsets := range(begin, queues.next_offset(SCHEDULE_TOPIC, level - 1)):
+                found[level - 1] = offsets
+        return found
+
+    def counts(self) -> list[PendingCount]:
+        """A cancelled message counts until those before it in its level are delivered."""
+        delays_s, by_release = self._store.queues.delay_levels.seconds, Counter[str]()
+        for at, offsets in self._waiting().items():
+            is_default = at < min(len(delays_s), len(DELAY_LEVELS_S))
+            is_default = is_default and delays_s[at] == DELAY_LEVELS_S[at]
+            by_release["" if is_default else OTHER_LEVELS_SINCE] += len(offsets)
+        return [PendingCount(self.kind, count, since) for since, count in by_release.items()]
+
+    async def count_of(self, topic: str, queues: range | None) -> int:
+        count, name = 0, topic.encode()
+        for queue_id, offsets in self._waiting().items():
+            offset = offsets.start
+            while offset < offsets.stop:
+                most = min(READ_AT_ONCE, offsets.stop - offset)
+                got = await self._store.reader.get(SCHEDULE_TOPIC, queue_id, offset, count_max=most)
+                records = map(bytes, got.records)
+                count += sum(self._is_for(one, topic, queues) for one in records if name in one)
+                offset = max(offset + 1, got.next_begin_offset)
+        return count
+
+    def _is_for(self, data: bytes, topic: str, queues: range | None) -> bool:
+        try:
+            message = decode_record(data)
+            real_topic, queue_id = real_queue(message.properties)
+        except RemoteProtocolError:
+            return False  # its level skips it too
+        is_cancelled = self._store.cancellations.covers(topic, message.physical_offset)
+        return real_topic == topic and not is_cancelled and (queues is None or queue_id in queues)
+
+    async def needed_from(self) -> int:
+        """A message is needed until its delivery is on disk."""
+        store, first = self._store, NO_BOUND
+        for queue_id, offsets in self._waiting(durable=True).items():
+            queue = store.queues.get(SCHEDULE_TOPIC, queue_id)
+            if queue is None or offsets.start >= queue.max_offset:  # it is not visible yet
+                first = min(first, store.log.max_offset - store.undispatched_bytes)
+                continue
+            unit = queue.unit_at(offsets.start) or decode_unit(await queue.units(offsets.start, 1))
+            first = min(first, 0 if unit is None else unit.physical_offset)
+        return first
+
+    def cancel(self, topic: str) -> bool:
+        """Only the records name their topics, so any message may be one of this topic."""
+        return bool(self._waiting(durable=True))

@@ -1,0 +1,121 @@
+"""Joins all kinds of pending work, for whatever deletes or counts messages.
+
+    delay levels, retries ─┐                  ┌─▶ retention: keeps their records
+    timers ────────────────┼─▶ PendingWork ───┼─▶ the deletion of a topic: cancels them
+    open transactions ─────┘                  ├─▶ COUNT_PENDING: the safety checks of commands
+                                              └─▶ PAIR_STATUS: the plan of a promotion
+
+A feature that delivers messages later implements `PendingKind` and joins. Commands and playbooks
+name no kind, so they need no change for a new one.
+"""
+
+from functools import partial
+from typing import Any, Protocol, final
+
+import structlog
+
+from broker_trio.broker.produce.admission import Admission
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.message import PendingCount
+from broker_trio.remoting.dispatch import Request, Response, Route
+from broker_trio.runtime.seams import Clock
+from broker_trio.store.cancellations import cancellation_of
+from broker_trio.store.store import Store
+from broker_trio.wire.bodies.coding.codec import encode_body
+from broker_trio.wire.headers.admin import CountPendingRequestHeader, PendingAnswer
+
+log = structlog.get_logger()
+
+
+class PendingKind(Protocol):
+    """Messages that wait in a system topic of the commit log until the broker delivers them."""
+
+    kind: str
+
+    def counts(self) -> list[PendingCount]:
+        """Count without I/O, on a slave too. A count may be too high, but never too low."""
+        ...
+
+    async def count_of(self, topic: str, queues: range | None) -> int:
+        """Count those for these queues of a topic, or for all. Raises `Refused`, `OSError`."""
+        ...
+
+    async def needed_from(self) -> int:
+        """Return the first commit-log offset that retention must keep, or `NO_BOUND`."""
+        ...
+
+    def cancel(self, topic: str) -> bool:
+        """Begin to cancel the messages for a topic that is being deleted. Raises `Refused`.
+
+        Return whether some may be left. `Store.cancellations` then covers them, and the kind must
+        neither deliver nor copy them.
+        """
+        ...
+
+
+@final
+class PendingWork:
+    """The register of one broker. It handles COUNT_PENDING."""
+
+    def __init__(self, store: Store, admission: Admission, clock: Clock) -> None:
+        self._store, self._admission, self._clock = store, admission, clock
+        self.kinds: list[PendingKind] = []
+
+    def join(self, kind: PendingKind) -> None:
+        self.kinds.append(kind)
+        self._store.retention.holds.append(kind.needed_from)
+
+    def counts(self) -> tuple[PendingCount, ...]:
+        """Count all pending work without I/O. A count may be too high, but never too low."""
+        return tuple(one for kind in self.kinds for one in kind.counts() if one.messages)
+
+    async def counts_of(self, topic: str, queues: range | None = None) -> tuple[PendingCount, ...]:
+        """Count the work for these queues of a topic, or for all. Raises `Refused`, `OSError`."""
+        await self._store.cancellations.catch_up()
+        found = [PendingCount(kind.kind, await kind.count_of(topic, queues)) for kind in self.kinds]
+        return tuple(one for one in found if one.messages)
+
+    def cancel(self, topic: str) -> bool:
+        """Cancel all work for a topic, and return whether there may have been any.
+
+        It lasts once the commit log is flushed. Raises `Refused` if the log takes no record now.
+        """
+        store = self._store
+        before = store.log.max_offset
+        try:
+            with store.retention.reserve():
+                left = [kind.cancel(topic) for kind in self.kinds]
+                if any(left):
+                    draft = cancellation_of(topic, self._clock.wall_ms())
+                    self._admission.admit(None, 1, len(draft.body), 0).append(draft)
+                    log.info("pending.cancelled", topic=topic)
+        except Refused as refusal:
+            raise Refused(
+                ResponseCode.SERVICE_NOT_AVAILABLE,
+                f"the pending work of topic {topic[:255]} cannot be cancelled now, so the topic "
+                f"stays: {refusal.remark}",
+            ) from refusal
+        finally:
+            store.write_out()
+        return store.log.max_offset > before
+
+    def routes(self) -> tuple[Route[Any], ...]:
+        return (
+            Route(
+                RequestCode.COUNT_PENDING,
+                CountPendingRequestHeader,
+                lambda request, header: partial(self._count, request, header),
+                note="ours: pending work of all kinds",
+            ),
+        )
+
+    async def _count(self, request: Request, header: CountPendingRequestHeader) -> Response:
+        """COUNT_PENDING (26321)."""
+        if not header.topic:
+            counts = self.counts()
+        elif header.queue_end is None:
+            counts = await self.counts_of(header.topic)
+        else:
+            counts = await self.counts_of(header.topic, range(header.queue_begin, header.queue_end))
+        return Response(body=encode_body(PendingAnswer(list(counts)), request.command.serialize))

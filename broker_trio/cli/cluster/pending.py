@@ -1,0 +1,47 @@
+"""`broker-trio cluster pending`: counts acknowledged messages that no consumer can see yet."""
+
+from typing import TYPE_CHECKING
+
+import click
+
+from broker_trio.cli.common.cluster_options import cluster_command
+from broker_trio.cli.common.output import answer, one_line, print_table
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.ops.access.run import ClusterTarget, run
+
+if TYPE_CHECKING:
+    from broker_trio.client.admin.asking import Asked
+    from broker_trio.model.message import PendingCount
+
+
+@click.command()
+@cluster_command
+def pending(*, target: ClusterTarget, as_json: bool) -> None:
+    """Count the messages that wait at each master.
+
+    Delayed messages and retries, timers, and open transactions. Retention keeps all of them, even
+    on a full disk.
+    """
+
+    async def work(cluster: Cluster) -> "Asked[str, list[PendingCount]]":
+        from broker_trio.client.admin.asking import ask_each  # noqa: PLC0415
+        from broker_trio.client.admin.loss.pending import PendingCounts  # noqa: PLC0415
+
+        return await ask_each(
+            await cluster.admin.brokers.masters(), PendingCounts(cluster.calls).at
+        )
+
+    asked = run(target, work)
+    brokers, problems = asked.some(), {name: str(why) for name, why in asked.problems.items()}
+    rows = [
+        (name, one.kind, one.messages, one.since or "any")
+        for name, counts in brokers.items()
+        for one in counts
+    ]
+    columns = ("broker", "kind", "messages", "needs release")
+    answer(
+        {"brokers": brokers, "problems": problems},
+        (lambda: print_table("", columns, rows)) if rows else "no pending work",
+        *(one_line(f"not counted: {name}: {why}") for name, why in problems.items()),
+        as_json=as_json,
+    )

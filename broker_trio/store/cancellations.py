@@ -1,0 +1,71 @@
+"""Reads from the commit log for which topics the pending work was cancelled.
+
+    log   … delayed message for t … timer for t … cancellation of t … timer for t …
+              never delivered         never delivered                   delivered
+
+The deletion of a topic appends one such record, however many messages wait. It is flushed,
+replicated and cut with the log, and retention deletes it only after all records that it covers.
+It counts once it is visible, so that a record which a failover may still cut cancels nothing.
+"""
+
+from typing import Final, final
+
+from broker_trio.model.names import CANCELLED_TOPIC
+from broker_trio.store.log.appender import Draft
+from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.log.reader import StoreReader
+from broker_trio.store.queues.queues import ConsumeQueues
+from broker_trio.wire.records.record import decode_record
+
+READ_AT_ONCE: Final = 32
+
+
+def cancellation_of(topic: str, now_ms: int) -> Draft:
+    """Return the record that cancels all earlier pending work for a topic."""
+    return Draft(CANCELLED_TOPIC, 0, topic.encode(), b"", 0, 0, now_ms, bytes(8), 0)
+
+
+@final
+class Cancellations:
+    """The newest cancellation of each topic, as far as `catch_up` has read."""
+
+    def __init__(self, commit_log: CommitLog, queues: ConsumeQueues, reader: StoreReader) -> None:
+        self._log, self._queues, self._reader = commit_log, queues, reader
+        self._opening, self._read_end = commit_log.openings, 0
+        self._positions: dict[str, int] = {}
+        self.newest = 0  # the commit-log offset from which on no record is covered
+
+    @property
+    def is_current(self) -> bool:
+        """Whether every cancellation in the log is known. Until then nothing may be delivered."""
+        end = self._queues.next_offset(CANCELLED_TOPIC, 0)
+        return self._opening == self._log.openings and self._read_end >= end
+
+    def covers(self, topic: str, physical_offset: int) -> bool:
+        """Whether the message for this topic that waits in this record is cancelled."""
+        return physical_offset < self._positions.get(topic, 0)
+
+    def topics_after(self, physical_offset: int) -> list[str]:
+        """Return the topics that were cancelled after this offset."""
+        return [topic for topic, at in self._positions.items() if at > physical_offset]
+
+    async def catch_up(self) -> None:
+        """Read the new visible cancellations. Without one it does not wait. Raises `OSError`."""
+        while True:
+            if self._opening != self._log.openings:
+                self._opening, self._read_end = self._log.openings, 0
+                self._positions, self.newest = {}, 0
+            self._read_end = max(self._read_end, self._queues.min_offset(CANCELLED_TOPIC, 0))
+            opening, begin = self._opening, self._read_end
+            if begin >= self._queues.max_offset(CANCELLED_TOPIC, 0):
+                return
+            got = await self._reader.get(CANCELLED_TOPIC, 0, begin, count_max=READ_AT_ONCE)
+            if (opening, begin) != (self._log.openings, self._read_end):
+                continue  # the log was cut, or another task has read them
+            for message in map(decode_record, got.records):
+                topic = message.stored_body.decode("utf-8", "replace")
+                self._positions[topic] = self.newest = message.physical_offset
+            self._read_end = max(begin + 1, got.next_begin_offset)
+            if self._positions and min(self._positions.values()) < self._log.min_offset:
+                kept = self.topics_after(self._log.min_offset)
+                self._positions = {topic: self._positions[topic] for topic in kept}
