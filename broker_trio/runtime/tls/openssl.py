@@ -4,6 +4,7 @@ import ssl
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from ssl import SSLContext
 from typing import Any, Final, final
 
@@ -26,9 +27,22 @@ VERIFY_MODES: Final = {
     "optional": ssl.CERT_OPTIONAL,
     "require": ssl.CERT_REQUIRED,
 }
-EXPIRED: Final = 10  # this and the next two are results of OpenSSL's verification
+EXPIRED: Final = 10  # this and the next three are results of OpenSSL's verification
 UNTRUSTED: Final = (2, 7, 18, 19, 20, 21)
 MISNAMED: Final = (62, 64)
+WRONG_PURPOSE: Final = 26
+FOR_CLIENTS_ONLY: Final = (
+    "its certificate is not for servers: add serverAuth to its extended key usage"
+)
+FOR_SERVERS_ONLY: Final = (
+    "its certificate is for servers only, but tls.client_certificates asks whoever connects for "
+    'one, other servers too: add clientAuth to its extended key usage, or set that to "none"'
+)
+WRONG_KEY: Final = (
+    "its private key does not belong to its first certificate: "
+    "use the key that the certificate was issued for, and put certificates of CAs last"
+)
+KEY_MISMATCHES: Final = ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
 CERTIFICATE_ALERTS: Final = (
     "TLSV13_ALERT_CERTIFICATE_REQUIRED",
     "TLSV1_ALERT_UNKNOWN_CA",
@@ -41,22 +55,43 @@ CERTIFICATE_ALERTS: Final = (
 class OpenSslSession:
     """Implements `TlsSession`."""
 
-    def __init__(self, context: SSLContext, *, is_server: bool, name: str | None = None) -> None:
+    def __init__(
+        self,
+        context: SSLContext,
+        *,
+        is_server: bool,
+        name: str | None = None,
+        for_tls12: SSLContext | None = None,
+    ) -> None:
+        """`for_tls12` takes over if `context` refuses the version of the client's hello."""
         self.has_ended = False
+        self._for_tls12, self._hello = for_tls12, b""
+        self._begin(context, is_server=is_server, name=name)
+
+    def _begin(self, context: SSLContext, *, is_server: bool, name: str | None = None) -> None:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._ssl = context.wrap_bio(self._incoming, self._outgoing, is_server, name)
         self._handshake_bytes = 0
 
     def handshake(self, received: bytes) -> bool:
         self._handshake_bytes += self._incoming.write(received)
+        hello, self._hello = self._hello + received, b""
         try:
             self._ssl.do_handshake()
         except ssl.SSLWantReadError:
             if self._handshake_bytes > HANDSHAKE_BYTES_MAX:
                 raise TlsError(f"a TLS handshake of over {HANDSHAKE_BYTES_MAX} bytes") from None
+            if self._outgoing.pending:
+                self._for_tls12 = None  # the hello was accepted
+            elif self._for_tls12 is not None:
+                self._hello = hello
             return False
         except ssl.SSLError as error:
-            raise TlsError(self._explain(error)) from error
+            context, self._for_tls12 = self._for_tls12, None
+            if context is None or error.reason != "UNSUPPORTED_PROTOCOL":
+                raise TlsError(self._explain(error)) from error
+            self._begin(context, is_server=True)
+            return self.handshake(hello)
         return True
 
     def output(self) -> bytes:
@@ -103,6 +138,8 @@ class OpenSslSession:
                 return chain[0].say_misnamed(self._ssl.server_hostname or "")
             if chain and error.verify_code == EXPIRED and chain[0].expires_s * 1_000 <= wall_ms():
                 return chain[0].say_expired()
+            if error.verify_code == WRONG_PURPOSE:
+                return FOR_SERVERS_ONLY if self._ssl.server_side else FOR_CLIENTS_ONLY
             return f"its certificate or one of its CAs is refused: {error.verify_message}"
         if not self._ssl.server_side:
             if error.reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
@@ -149,17 +186,25 @@ def load(settings: TlsSection, certificate_pem: bytes, ca_pem: bytes) -> TlsIden
     with _reading("ca_file", settings.ca_file):
         authorities = read_certificates(ca_pem)
     client = _context(ssl.PROTOCOL_TLS_CLIENT, settings.ca_file, settings.certificate_file)
-    server = _context(ssl.PROTOCOL_TLS_SERVER, settings.ca_file, settings.certificate_file)
     client.verify_flags |= NO_CHECK_TIME
-    server.verify_flags |= NO_CHECK_TIME
-    server.verify_mode = VERIFY_MODES[settings.client_certificates]
-    server.num_tickets = 0  # after a failover clients come to a host that could not resume
+    server, for_tls12 = _server_context(settings), None
     server.set_ecdh_curve(CURVE)
+    if settings.client_certificates != "none":
+        # In TLS 1.2 the curve binds the key of a client's certificate too. It stays for TLS 1.3,
+        # where a client could otherwise choose a finite field of 8,192 bits.
+        server.minimum_version, for_tls12 = ssl.TLSVersion.TLSv1_3, _server_context(settings)
     with _reading("certificate_file", settings.certificate_file):
         _try_handshake(client, server)
-    return TlsIdentity(
-        lambda: OpenSslSession(server, is_server=True), OpenSslClient(client), chain, authorities
-    )
+    accept = partial(OpenSslSession, server, is_server=True, for_tls12=for_tls12)
+    return TlsIdentity(accept, OpenSslClient(client), chain, authorities)
+
+
+def _server_context(settings: TlsSection) -> SSLContext:
+    context = _context(ssl.PROTOCOL_TLS_SERVER, settings.ca_file, settings.certificate_file)
+    context.verify_flags |= NO_CHECK_TIME
+    context.verify_mode = VERIFY_MODES[settings.client_certificates]
+    context.num_tickets = 0  # after a failover clients come to a host that could not resume
+    return context
 
 
 def _context(protocol: int, ca_file: str, certificate_file: str) -> SSLContext:
@@ -204,6 +249,8 @@ def _reading(setting: str, path: str) -> Iterator[None]:
         yield
     except ssl.SSLError as error:
         cause = _words(error) if error.reason else "a key or certificate is missing or damaged"
+        if error.reason in KEY_MISMATCHES:
+            cause = WRONG_KEY
         raise ConfigError(f"{setting} {path}: {cause}") from error
     except (OSError, ValueError) as error:
         raise ConfigError(f"{setting} {path}: {getattr(error, 'strerror', '') or error}") from error

@@ -172,7 +172,10 @@ def own_texts(*, bits: int = 2048, purpose: x509.ObjectIdentifier = SERVER) -> d
 
 @pytest.mark.parametrize(
     ("flaw", "cause"),
-    [({"bits": 1024}, "key too small"), ({"purpose": ExtendedKeyUsageOID.CLIENT_AUTH}, "purpose")],
+    [
+        ({"bits": 1024}, "key too small"),
+        ({"purpose": ExtendedKeyUsageOID.CLIENT_AUTH}, "serverAuth"),
+    ],
 )
 def test_preflight_refuses_a_certificate_that_a_start_would(
     flaw: dict[str, Any], cause: str

@@ -7,6 +7,8 @@ import sys
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from broker_trio.broker.config import BrokerConfig, ReplicationSection, check
 from broker_trio.broker.pair.stream.keys import PairKeys
@@ -16,9 +18,11 @@ from broker_trio.model.tls.certificate import read_certificate, read_certificate
 from broker_trio.model.tls.settings import TlsSection
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.host import read_file
+from broker_trio.runtime.tls.openssl import OpenSslClient
+from broker_trio.runtime.tls.seam import TlsError
 from tests.fuzz.mutate import hunt
 from tests.seeds import short_and_long
-from tests.tls_files import identity_of
+from tests.tls_files import authority, identity_of, shake_hands
 
 BEGIN = b"-----BEGIN CERTIFICATE"
 
@@ -27,9 +31,29 @@ def halves(pem: bytes) -> tuple[bytes, bytes]:
     return pem[: pem.index(BEGIN)], pem[pem.index(BEGIN) :]
 
 
-def loaded(files, certificate: bytes, ca: bytes):
+def loaded(files, certificate: bytes, ca: bytes, **settings):
     return identity_of(
-        TlsSection(certificate_file=files.write(certificate), ca_file=files.write(ca))
+        TlsSection(certificate_file=files.write(certificate), ca_file=files.write(ca), **settings)
+    )
+
+
+def key_pem(key) -> bytes:
+    return key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+
+
+def company_certificate(curve, purpose) -> bytes:
+    """A key and its certificate from our CA, for one purpose."""
+    key, issuer = ec.generate_private_key(curve), authority("ours")
+    ca = x509.load_pem_x509_certificate(issuer.certificate.encode())
+    draft = x509.CertificateBuilder(
+        ca.subject, x509.Name.from_rfc4514_string("CN=host"), key.public_key(), 1,
+        ca.not_valid_before_utc.replace(tzinfo=None), ca.not_valid_after_utc.replace(tzinfo=None),
+    ).add_extension(x509.ExtendedKeyUsage([purpose]), critical=False)  # fmt: skip
+    signer = serialization.load_pem_private_key(issuer.key.encode(), None)
+    return key_pem(key) + draft.sign(signer, hashes.SHA256()).public_bytes(
+        serialization.Encoding.PEM
     )
 
 
@@ -84,9 +108,51 @@ def test_a_wrong_key_is_named(files):
         serialization.BestAvailableEncryption(b"password"),
     )
     other, _ = halves(files.certificate("host"))
-    for wrong, text in ((b"", "missing"), (other, "key values mismatch"), (encrypted, "encrypted")):
+    of_other_type = key_pem(ed25519.Ed25519PrivateKey.generate())
+    for wrong, text in (
+        (b"", "missing"),
+        (other, "does not belong to its first certificate"),
+        (of_other_type, "does not belong to its first certificate"),
+        (encrypted, "encrypted"),
+    ):
         with pytest.raises(ConfigError, match=rf"certificate_file \S+pem: .*{text}"):
             loaded(files, wrong + certificate, files.ca())
+
+
+def test_a_certificate_for_servers_only_names_the_setting_that_needs_more(files):
+    pem = company_certificate(ec.SECP256R1(), ExtendedKeyUsageOID.SERVER_AUTH)
+    assert loaded(files, pem, files.ca()).chain[0].subject == "host"
+    with pytest.raises(ConfigError, match=r"for servers only.*client_certificates.*clientAuth"):
+        loaded(files, pem, files.ca(), client_certificates="optional")
+
+
+def client_of(files, version, certificate=b""):
+    context = ssl.create_default_context(cadata=files.ca().decode())
+    context.maximum_version = version
+    if certificate:
+        context.load_cert_chain(files.write(certificate))
+    return OpenSslClient(context).connect("host")
+
+
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+@pytest.mark.parametrize("curve", [ec.SECP256R1(), ec.SECP384R1(), ec.SECP521R1()])
+def test_client_certificates_of_every_usual_curve_are_accepted(files, version, curve):
+    """The hello arrives in two parts."""
+    server = identity_of(files.section("host", client_certificates="require")).accept()
+    client = client_of(files, version, company_certificate(curve, ExtendedKeyUsageOID.CLIENT_AUTH))
+    client.handshake(b"")
+    hello = client.output()
+    assert not server.handshake(hello[:40])
+    assert not server.handshake(hello[40:])
+    client.handshake(server.output())
+    shake_hands(client, server)
+    assert server.decrypt(client.encrypt(b"hello")) == b"hello"
+
+
+def test_tls_1_2_without_a_required_certificate_is_refused(files):
+    server = identity_of(files.section("host", client_certificates="require")).accept()
+    with pytest.raises(TlsError, match="did not return a certificate"):
+        shake_hands(client_of(files, ssl.TLSVersion.TLSv1_2), server)
 
 
 def test_only_our_own_ca_counts_for_expiry(files):
