@@ -247,6 +247,14 @@ def _speaker(observed: Observed) -> Callable[[HttpLine], Awaitable[None]]:
     context = WorkerContext(None)
 
     async def speak(line: Any) -> None:
-        await TCPServer(app, config, context, ConnectionState({"line": line}), line)
+        server = TCPServer(app, config, context, ConnectionState({"line": line}), line)
+        try:
+            await server
+        finally:
+            # The server, its protocol and an open request refer to each other, and a running
+            # program does not collect old cycles (runtime/pauses/garbage.py).
+            if wrapper := getattr(server, "protocol", None):
+                vars(wrapper.protocol).clear()
+            vars(server).clear()
 
     return speak

@@ -5,6 +5,7 @@ A running program collects young objects only, so a cycle among older ones would
 
 import gc
 import socket
+import ssl
 from collections import Counter
 from contextlib import contextmanager
 from functools import partial
@@ -12,7 +13,11 @@ from functools import partial
 import pytest
 import trio
 
+from broker_trio.metrics.collector import Identity, MetricsCollector
+from broker_trio.metrics.exposition import Exposition
+from broker_trio.metrics.http import Observed, Readiness, serve
 from broker_trio.model.codes import RequestCode
+from broker_trio.runtime.network import RealNetwork
 from broker_trio.wire.frames.serialize import encode
 from tests.hostile import asks
 from tests.hostile.programs import frame
@@ -20,6 +25,7 @@ from tests.hostile.test_loopback import running
 from tests.hostile.test_tls import CLOSED_S, FRAME, attacked
 from tests.sim.clients import until
 from tests.simulated import simulated
+from tests.tls_files import RealFiles
 
 # msgspec leaves these once for each type that it meets, as when a periodic task first runs.
 FIRST_USE = ("_get_class_mro_and_typevar_mappings.<locals>.inner", "cell", "tuple")
@@ -140,3 +146,40 @@ async def test_a_tls_peer_leaves_no_cycle(world, tmp_path):
         await visits(port)
         with no_cycles(ignored=SIMULATED_PIPES):
             await visits(port)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scheme", ["http", "https"])
+async def test_a_scrape_leaves_no_cycle(tmp_path, scheme):
+    """The server closes, or the client does: after the response, or in the middle of a request."""
+    files = RealFiles(tmp_path)
+    network = files.network(RealNetwork(), "127.0.0.1", mode="permissive")
+    context = ssl.create_default_context(cadata=files.ca().decode())
+    exposition = Exposition(MetricsCollector(Identity("c", "broker", "b"), []))
+    observed = Observed(exposition, partial(Readiness, True), tls=network)
+
+    def scrape(request, waits):
+        with socket.create_connection(("127.0.0.1", int(address.rpartition(":")[2]))) as plain:
+            is_tls = scheme == "https"
+            with (
+                context.wrap_socket(plain, server_hostname="127.0.0.1") if is_tls else plain as peer
+            ):
+                peer.sendall(request)
+                while waits and peer.recv(1 << 16) and b"keep-alive" not in request:
+                    pass
+
+    async def scrapes():
+        for path in (b"/metrics", b"/livez", b"/missing"):
+            head = b"GET %b HTTP/1.1\r\nHost: h\r\nConnection: " % path
+            for rest in (b"close\r\n\r\n", b"keep-alive\r\n\r\n"):
+                for waits in (True, False):
+                    await trio.to_thread.run_sync(scrape, head + rest, waits)
+        await trio.to_thread.run_sync(scrape, head, False)
+        await trio.sleep(0.3)
+
+    async with trio.open_nursery() as nursery:
+        address = await nursery.start(serve, observed, "127.0.0.1:0")
+        await scrapes()
+        with no_cycles():
+            await scrapes()
+        nursery.cancel_scope.cancel()
