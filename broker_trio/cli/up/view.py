@@ -24,6 +24,7 @@ from broker_trio.cli.common.output import Column, print_json, print_table
 from broker_trio.cli.common.progress import cut_line
 from broker_trio.cli.up.scrape import Totals
 from broker_trio.cli.up.secure import SecureFiles
+from broker_trio.model.addresses import is_loopback
 from broker_trio.ops.access.advice import option_for
 from broker_trio.ops.access.default_nameservers import ENVIRONMENT, unasked_nameservers
 
@@ -279,7 +280,13 @@ def ending(exit_code: int | None) -> str:
     return f"exit code {exit_code}"
 
 
-OPEN = "No accounts and no TLS (--secure has both); only this machine can connect."
+LISTEN_VARIABLES = (
+    "BROKER_TRIO__LISTEN",
+    "BROKER_TRIO__HTTP__ADDRESS",
+    "BROKER_TRIO__REPLICATION__LISTEN",
+)
+OPEN = "No accounts and no TLS (--secure has both)."
+LOCAL = "No accounts and no TLS (--secure has both); only this machine can connect."
 SECURED = "Clients need TLS and an account; the variables below name the administrator."
 ALONE = {
     "ASYNC_FLUSH": "Each broker is a single master with ASYNC_FLUSH: a send is acknowledged from "
@@ -310,6 +317,19 @@ def option_of(nameservers: Sequence["Process"]) -> str:
     return "" if by_themselves else option_for(addresses)
 
 
+def who_can_connect(*, is_secure: bool) -> str:
+    """Brokers inherit the variables that move their listeners off the loopback."""
+    exposed = [
+        f"{address} ({name})"
+        for name in LISTEN_VARIABLES
+        if (address := os.environ.get(name)) and not is_loopback(address)
+    ]
+    if not exposed:
+        return SECURED if is_secure else LOCAL
+    where = f"Other machines can connect: a broker listens on {' and '.join(exposed)}."
+    return f"{SECURED if is_secure else OPEN} {where}"
+
+
 def advice(
     masters: Sequence["Child"],
     option: str,
@@ -326,7 +346,7 @@ def advice(
     lines = [
         "",
         textwrap.fill(promise, width - 1),
-        textwrap.fill(SECURED if secure else OPEN, width - 1),
+        textwrap.fill(who_can_connect(is_secure=secure is not None), width - 1),
         "",
         "Try, in another terminal:",
         *(f"  {line}" for line in (secure.exports() if secure else ())),

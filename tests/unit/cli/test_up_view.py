@@ -155,6 +155,18 @@ def test_advice_names_nameservers_that_are_not_the_default(child: Callable[..., 
     assert f"topic list{option}" in advice([child()], option, "ASYNC_FLUSH", "sync")
 
 
+@pytest.mark.parametrize("name", ["BROKER_TRIO__LISTEN", "BROKER_TRIO__HTTP__ADDRESS"])
+def test_advice_names_a_listener_that_other_machines_reach(
+    child: Callable[..., Child], monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    monkeypatch.setenv(name, "127.0.0.1:10911")
+    assert "only this machine" in advice([child()], "", "ASYNC_FLUSH", "sync", width=500)
+    monkeypatch.setenv(name, "0.0.0.0:10911")
+    text = advice([child()], "", "ASYNC_FLUSH", "sync", width=500)
+    assert "only this machine" not in text
+    assert f"listens on 0.0.0.0:10911 ({name})" in text
+
+
 def test_on_a_deployed_host_its_own_cluster_is_not_meant(
     child: Callable[..., Child], told: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
