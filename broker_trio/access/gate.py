@@ -21,7 +21,7 @@ from broker_trio.access.judge import RESOURCE_CHARS_MAX, ActiveAccount, RightsJu
 from broker_trio.access.table_file import AccountFile
 from broker_trio.model.access.account import ANONYMOUS, INNER, NAME_CHARS_MAX, Account
 from broker_trio.model.access.policy import Need, allows_anything
-from broker_trio.model.access.secret import Secret
+from broker_trio.model.access.secret import SECRET_CHARS_MIN, Secret
 from broker_trio.model.addresses import host_of, is_loopback
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
@@ -53,6 +53,7 @@ FAILURE_WAIT_S: Final = 1.0
 FAILURES_MAX: Final = 10  # in a row; then the connection is closed behind the last answer
 IGNORED_MAX: Final = 1_000  # requests that follow meanwhile; then it is closed at once
 LAST_ANSWER_S: Final = 0.1
+UNKNOWN_CHARS_SHOWN: Final = 3
 
 
 @final
@@ -245,12 +246,19 @@ class AccessGate:
             cause, need = "right", self.judge.lacking(sender.account, needs, host_of(sender.peer))
             if need is None:
                 return True
-        gap = self._audit.failed(sender.claimed, sender.peer, cause, need, count)
+        gap = self._audit.failed(self._shown(sender), sender.peer, cause, need, count)
         if sender.is_enforced:
             self._audit.refused(gap)
             raise _refusal(sender, need)
         self._audit.results["gap"] += count
         return False
+
+    def _shown(self, sender: RequestSender) -> str:
+        """The sender's name for logs. An unknown one is cut: it may be a swapped secret."""
+        name = sender.claimed
+        if len(name) < SECRET_CHARS_MIN or name == INNER or self._file.table.get(name):
+            return name
+        return f"{name[:UNKNOWN_CHARS_SHOWN]}…"
 
     def _admit(self, sender: RequestSender, count: int, *, is_allowed: bool = False) -> None:
         if is_allowed or self.decide(sender, sender.needs, count):
@@ -300,7 +308,8 @@ class AccessGate:
         except RemoteProtocolError:  # only the body names the resource
             need = None
         command.ext = {}
-        self._audit.refused(self._audit.failed(sender.claimed, sender.peer, sender.cause, need))
+        gap = self._audit.failed(self._shown(sender), sender.peer, sender.cause, need)
+        self._audit.refused(gap)
         failures = self._failures[session.id] = self._failures.get(session.id, 0) + 1
 
         async def later() -> Parked:

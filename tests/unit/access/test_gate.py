@@ -429,6 +429,19 @@ async def test_the_audit_log_has_each_change_and_no_secret(world):
     assert "canary" not in str(lines)
 
 
+@pytest.mark.parametrize("mode", ["permissive", "enforcing"])
+@simulated(30)
+async def test_a_secret_given_as_the_name_is_not_logged(world, mode):
+    """A known name is shown whole, however long it is."""
+    secured = await started(world, account("billing-service"), auth=mode)
+    line = await Line.to(secured)
+    with capture_logs() as lines:
+        for name, secret in (("canary-canary", "billing-service"), ("billing-service", "mistyped")):
+            await line.ask(signer_of(Account(name, Secret(secret)))(send()))
+    assert [gap.user for gap in secured.access("b0").audit.gaps()] == ["can…", "billing-service"]
+    assert "canary" not in str(lines)
+
+
 def test_refusals_take_one_line_a_minute_and_bounded_memory():
     clock = ManualClock()
     noted = audit.AccessAudit(clock)
