@@ -184,8 +184,9 @@ class BrokerParts:
         """Create the handlers for the requests of producers and consumers."""
         store, topics, groups, stats = self.store, self.topics, self.groups, self.stats
         retry = self.retry = Retry(
-            store, self.admission, topics, groups, self.locks, stats, entropy, config.store
-        )
+            store, self.admission, topics, groups, self.sessions, self.offsets, self.locks, stats,
+            entropy, config.store,
+        )  # fmt: skip
         host = store.store_host
         self.send = Send(store, self.admission, topics, retry, stats, entropy, config, host)
         pull = self.pull = PullRequests(

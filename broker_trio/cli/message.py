@@ -27,7 +27,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.errors import NoRoute, NotAllowed
 from broker_trio.model.errors import BodyUnreadable, ClientError
 from broker_trio.model.message import PROPERTY_REAL_TOPIC
-from broker_trio.model.names import SCHEDULE_TOPIC, TIMER_TOPIC, TRANS_HALF_TOPIC
+from broker_trio.model.names import SCHEDULE_TOPIC, TIMER_TOPIC, TRANS_HALF_TOPIC, split_namespace
 from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget, client_of, run
 from broker_trio.ops.errors import Failure
@@ -321,7 +321,8 @@ async def way_of(
             steps, problem = await steps_of(cluster, unique_key)
         if found[0].topic in WAITING_TOPICS:  # groups get a copy, which has another offset id
             topic, found = found[0].properties.get(PROPERTY_REAL_TOPIC), []
-    topic = topic or next((step["topic"] for step in steps if step["topic"]), None)
+    if not topic and (topic := next((step["topic"] for step in steps if step["topic"]), None)):
+        found = found or await in_any_namespace(cluster, topic, unique_key)
     if topic and not found:
         with suppress(NoRoute):  # the topic may have been deleted since
             found = await admin.messages.by_key(topic, unique_key, unique=True)
@@ -340,6 +341,23 @@ async def way_of(
         "groups": groups,
         "advice": advice,
     }
+
+
+async def in_any_namespace(cluster: Cluster, traced: str, unique_key: str) -> "list[MessageExt]":
+    """The message in the topic that a trace names: Java's clients leave out their namespace."""
+
+    async def look(topic: str) -> "list[MessageExt]":
+        with suppress(NoRoute):
+            return await cluster.admin.messages.by_key(topic, unique_key, unique=True)
+        return []
+
+    if found := await look(traced):
+        return found
+    with suppress(NotAllowed):  # an account that may not list topics can still name one
+        for topic in await cluster.admin.topics.names():
+            if topic != traced == split_namespace(topic)[1] and (found := await look(topic)):
+                break
+    return found
 
 
 async def steps_of(

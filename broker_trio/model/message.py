@@ -12,6 +12,7 @@ import msgspec
 
 from broker_trio.model.compression import unpacked
 from broker_trio.model.hosts import encode_host, message_id
+from broker_trio.model.names import group_of
 
 PROPERTY_KEYS: Final = "KEYS"  # index keys, separated by spaces
 PROPERTY_TAGS: Final = "TAGS"
@@ -146,6 +147,16 @@ class MessageExt(msgspec.Struct, frozen=True, kw_only=True):
             return self.stored_body
         kind = (self.sys_flag & SysFlag.COMPRESSION_MASK) >> 8
         return unpacked(self.stored_body, kind, self.message_id)
+
+    @property
+    def first_topic(self) -> str:
+        """The topic that it was sent to at first.
+
+        RETRY_TOPIC counts only in retries and dead letters: elsewhere any producer may set it.
+        """
+        if group_of(self.topic) is None:
+            return self.topic
+        return self.properties.get(PROPERTY_RETRY_TOPIC) or self.topic
 
     @property
     def uniq_key(self) -> str | None:

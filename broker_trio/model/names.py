@@ -4,12 +4,14 @@
     %DLQ%<group>              its dead letters               %RETRY%<group>+<topic>  pop retry, V2
     %LMQ%<name>               light queues, no topic config  <cluster>_REPLY_TOPIC   for replies
     rmq_sys_…                 system topics                  CID_RMQ_SYS_…           system groups
+    <namespace>%<name>        a topic or group of a client that has a namespace
 
 Legal characters are `%|a-zA-Z0-9_-`. So every name is a harmless file name, too: it has no dot, no
 slash, and at most 255 bytes.
 """
 
 import re
+from collections.abc import Callable
 from typing import Final
 
 TBW102: Final = "TBW102"  # template of topics that their first message creates
@@ -82,6 +84,31 @@ def is_retry(topic: str) -> bool:
 
 def is_dlq(topic: str) -> bool:
     return topic.startswith(DLQ_PREFIX)
+
+
+def group_of(topic: str) -> str | None:
+    """The group whose retries or dead letters the topic holds; None for any other topic."""
+    return topic.split("%", 2)[2] if topic.startswith((RETRY_PREFIX, DLQ_PREFIX)) else None
+
+
+def split_namespace(name: str) -> tuple[str, str]:
+    """The namespace of a topic or group, empty if it has none, and the name within it."""
+    namespace, _, rest = name.partition("%")
+    return (namespace, rest) if namespace and rest else ("", name)
+
+
+def full_topic(name: str, group: str, consumes: Callable[[str], bool]) -> str:
+    """The topic that a member of `group` means by `name`, as in the property RETRY_TOPIC.
+
+    Java's consumers strip their namespace from it, and the bare name may be another tenant's topic.
+    But a client without a namespace may also have a `%` in its group. So the name stays as it is
+    only if the group `consumes` that topic, and not the one in its namespace.
+    """
+    namespace, _ = split_namespace(group)
+    if not namespace or split_namespace(name)[0] == namespace or group_of(name) is not None:
+        return name
+    full = f"{namespace}%{name}"
+    return name if is_system_topic(name) or (consumes(name) and not consumes(full)) else full
 
 
 def is_lmq(topic: str) -> bool:

@@ -318,6 +318,8 @@ class Send:
         scanned = self._scan(target, (header.properties or "").encode())
         draft.properties, draft.tags_code = scanned.stored, scanned.tags_code
         asked = draft.queue_id  # the answer names this queue even for a delayed message
+        if target.is_retry:
+            draft = self._retry.with_full_topic(request, draft)
         if scanned.special or target.is_retry:
             draft = self._special(draft, scanned, header)
         if scanned.diverted_to:

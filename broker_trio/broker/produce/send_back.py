@@ -20,12 +20,14 @@ import trio
 
 from broker_trio.broker.consume.named_record import named_record
 from broker_trio.broker.consume.queue_locks import Locks
+from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome, Acks
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.delays import copy_of, to_schedule
 from broker_trio.broker.produce.properties import checked
 from broker_trio.broker.tables.groups import BrokerGroups
+from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model import names
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -45,8 +47,9 @@ from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Entropy
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.store import Draft, Store
+from broker_trio.wire.access.rights import SUB, on_topic
 from broker_trio.wire.headers.send import ConsumerSendMsgBackRequestHeader
-from broker_trio.wire.records.properties import format_properties
+from broker_trio.wire.records.properties import format_properties, parse_properties
 from broker_trio.wire.records.record import decode_record
 
 RECONSUME_TIMES_MAX: Final = 2**31 - 1  # the limit of the record's field, which a client may send
@@ -77,6 +80,8 @@ class Retry:
         admission: Admission,
         topics: BrokerTopics,
         groups: BrokerGroups,
+        sessions: Sessions,
+        offsets: ConsumerOffsets,
         locks: Locks,
         stats: BrokerStats,
         entropy: Entropy,
@@ -84,6 +89,7 @@ class Retry:
     ) -> None:
         self._store, self._admission, self._topics = store, admission, topics
         self._groups, self._locks, self._stats, self._entropy = groups, locks, stats, entropy
+        self._sessions, self._offsets = sessions, offsets
         self._sync = config.flush_disk_type == "SYNC_FLUSH"
         self._flush_timeout_s = config.flush_timeout_ms / 1000
         self.acks: Acks | None = None  # of a broker in a pair
@@ -112,6 +118,26 @@ class Retry:
             return self._topics.ensure_retry(group, config.retry_queue_nums)
         return self._topics.ensure_dlq(group)
 
+    def with_full_topic(self, request: Request, draft: Draft) -> Draft:
+        """Return a message for a retry topic with the namespace in its RETRY_TOPIC.
+
+        Consumers and tools take it for a message of that topic. So this raises `Refused` unless
+        the sender may consume the topic.
+        """
+        properties = parse_properties(draft.properties)
+        if (named := properties.get(PROPERTY_RETRY_TOPIC)) is None:
+            return draft
+        group = draft.topic.removeprefix(names.RETRY_PREFIX)
+        topic = names.full_topic(named, group, partial(self._consumes, group))
+        request.require(on_topic(SUB, topic))
+        if topic == named:
+            return draft
+        kept = checked(format_properties({**properties, PROPERTY_RETRY_TOPIC: topic}))
+        return msgspec.structs.replace(draft, properties=kept)
+
+    def _consumes(self, group: str, topic: str) -> bool:
+        return bool(self._sessions.subscription(group, topic) or self._offsets.queues(group, topic))
+
     def redirect(
         self, draft: Draft, properties: dict[str, str], reconsume_max: int | None
     ) -> Draft:
@@ -127,7 +153,9 @@ class Retry:
             return draft
         dlq = self._topics.ensure_dlq(group)
         kept = checked(format_properties({**properties, PROPERTY_DELAY: DELAY_OF_SENT}))
-        self._stats.group_topic(group, draft.topic).dead_letters += 1
+        first = properties.get(PROPERTY_RETRY_TOPIC, "")
+        counted = first if self._consumes(group, first) else draft.topic  # senders invent no label
+        self._stats.group_topic(group, counted).dead_letters += 1
         return msgspec.structs.replace(draft, topic=dlq.topic_name, queue_id=0, properties=kept)
 
     # -- a message that is sent back -------------------------------------------------------------
@@ -173,7 +201,7 @@ class Retry:
         size = len(draft.body) + len(draft.properties)
         appended = self._admission.admit(None, 1, size).append(draft)
         self._store.write_out()
-        stats = self._stats.group_topic(config.group_name, _topic_of(message))
+        stats = self._stats.group_topic(config.group_name, message.first_topic)
         stats.send_backs += 1
         stats.dead_letters += dead
         if self.acks is not None:
@@ -197,7 +225,7 @@ class Retry:
 
     def _copy(self, message: MessageExt, target: TopicConfig, cause: str | None) -> Draft:
         properties = dict(message.properties)
-        properties[PROPERTY_RETRY_TOPIC] = _topic_of(message)
+        properties[PROPERTY_RETRY_TOPIC] = message.first_topic
         properties.setdefault(PROPERTY_ORIGIN_MESSAGE_ID, message.offset_message_id)
         properties[PROPERTY_DELAY] = DELAY_OF_RETURNED  # `to_schedule` sets the level of a retry
         properties[PROPERTY_WAIT] = "false"
@@ -220,10 +248,3 @@ def one_line(cause: str) -> str:
     """Shorten a client's text for a property, and blank separators and control characters."""
     text = "".join(char if char.isprintable() else " " for char in cause[:CAUSE_CHARS_MAX])
     return text.strip()
-
-
-def _topic_of(message: MessageExt) -> str:
-    """The topic that the consumer subscribed to. A producer cannot name another one."""
-    if not (names.is_retry(message.topic) or names.is_dlq(message.topic)):
-        return message.topic
-    return message.properties.get(PROPERTY_RETRY_TOPIC, message.topic)

@@ -40,7 +40,15 @@ from broker_trio.model.message import (
     PROPERTY_WAIT,
     MessageExt,
 )
-from broker_trio.model.names import DLQ_PREFIX, TBW102, dlq_topic, is_dlq, retry_topic
+from broker_trio.model.names import (
+    DLQ_PREFIX,
+    TBW102,
+    dlq_topic,
+    full_topic,
+    is_dlq,
+    retry_topic,
+    split_namespace,
+)
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
 from broker_trio.wire.records.properties import format_properties
@@ -274,6 +282,8 @@ class DeadLetters:
                 raise ClientError(
                     f"message {message.message_id} does not say which topic it came from"
                 )
+            if split_namespace(group)[0]:  # Apache's broker stores the name as the client gave it
+                topic = full_topic(topic, group, (await self._groups.topics_of(group)).__contains__)
             properties.pop(PROPERTY_RETRY_TOPIC, None)
             properties.pop(PROPERTY_ORIGIN_MESSAGE_ID, None)
         header: SendMessageRequestHeader = SendMessageV2RequestHeader(

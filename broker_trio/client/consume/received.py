@@ -9,7 +9,6 @@ from broker_trio.model.message import (
     OUR_DLQ_CAUSE,
     PROPERTY_CLUSTER,
     PROPERTY_REPLY_TO_CLIENT,
-    PROPERTY_RETRY_TOPIC,
     PROPERTY_SHARDING_KEY,
     MessageExt,
 )
@@ -35,7 +34,7 @@ class Received:
     @property
     def topic(self) -> str:
         """The topic that it was sent to, even when it is read from a retry topic."""
-        return self.record.properties.get(PROPERTY_RETRY_TOPIC) or self.record.topic
+        return self.record.first_topic
 
     @property
     def body(self) -> bytes:

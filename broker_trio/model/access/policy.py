@@ -3,6 +3,9 @@
     resource   `*`, or Cluster | Namespace | Topic | Group, a colon, and a name, a `prefix*` or `*`
     order      Custom before Default; a name before the longest prefix before `*`
 
+`Namespace:dev` stands for `Topic:dev%*` and `Group:dev%*`. Retries and dead letters belong to their
+group, but an entry that begins with `Topic:%RETRY%` or `Topic:%DLQ%` goes before the group's.
+
 An entry counts if it names the resource, one of the wanted actions and the client's address.
 Without such an entry the request is refused. The words are those of Apache RocketMQ 5.
 """
@@ -15,7 +18,7 @@ from typing import Final, Literal, NamedTuple, TypeVar, get_args
 
 import msgspec
 
-from broker_trio.model.names import TRACE_TOPIC
+from broker_trio.model.names import DLQ_PREFIX, RETRY_PREFIX, TRACE_TOPIC, split_namespace
 
 Action = Literal["All", "Any", "Pub", "Sub", "Create", "Update", "Delete", "Get", "List"]
 PolicyType = Literal["Custom", "Default"]
@@ -28,6 +31,7 @@ DECISIONS: Final[tuple[Decision, ...]] = get_args(Decision)
 RESOURCE_KINDS: Final = ("Cluster", "Namespace", "Topic", "Group")
 SOURCES_MAX: Final = 64  # addresses and networks of one entry
 ADDRESSES_CACHED_MAX: Final = 4_096
+_GROUP_TOPICS: Final = (f"Topic:{RETRY_PREFIX}", f"Topic:{DLQ_PREFIX}")
 _PATTERN: Final = re.compile(r"\*|[^*\s]{1,255}\*?")
 
 
@@ -36,6 +40,7 @@ class Need(NamedTuple):
 
     actions: tuple[Action, ...]
     resource: str
+    topic: str = ""  # as `Topic:%DLQ%g`, where the need is for that topic of the group
 
 
 class PolicyEntry(msgspec.Struct, frozen=True):
@@ -112,7 +117,7 @@ def read_resource(text: str) -> str:
 def deciding(entries: Iterable[PolicyEntry], need: Need, host: str) -> PolicyEntry | None:
     """The entry that decides for a client at the IP address `host`; None if none counts."""
     counting = (entry for entry in (*entries, TRACES) if _counts(entry, need, host))
-    return max(counting, key=_rank, default=None)
+    return max(counting, key=lambda entry: _rank(entry, need), default=None)
 
 
 def allows_anything(entries: Iterable[PolicyEntry], host: str) -> bool:
@@ -124,8 +129,20 @@ def allows_anything(entries: Iterable[PolicyEntry], host: str) -> bool:
     return any(not networks or _is_among(host, networks) for networks in allowing)
 
 
+def _pattern(entry: PolicyEntry, need: Need) -> str:
+    """The entry's resource; that of a namespace as a prefix of the needed kind of resource."""
+    if not entry.resource.startswith("Namespace:"):
+        return entry.resource
+    kind, _, name = need.resource.partition(":")
+    if kind not in {"Topic", "Group"} or not split_namespace(name)[0]:
+        return entry.resource
+    prefix = entry.resource.replace("Namespace", kind, 1)
+    return prefix if prefix.endswith("*") else prefix + "%*"
+
+
 def _counts(entry: PolicyEntry, need: Need, host: str) -> bool:
-    pattern, resource = entry.resource, need.resource
+    pattern = _pattern(entry, need)
+    resource = need.topic if pattern.startswith(_GROUP_TOPICS) else need.resource
     return (
         (resource.startswith(pattern[:-1]) if pattern.endswith("*") else resource == pattern)
         and ("All" in entry.actions or any(action in entry.actions for action in need.actions))
@@ -133,9 +150,10 @@ def _counts(entry: PolicyEntry, need: Need, host: str) -> bool:
     )
 
 
-def _rank(entry: PolicyEntry) -> tuple[bool, bool, int, bool]:
-    is_name = not entry.resource.endswith("*")
-    return entry.type == "Custom", is_name, len(entry.resource), entry.decision == "Deny"
+def _rank(entry: PolicyEntry, need: Need) -> tuple[int, ...]:
+    pattern = _pattern(entry, need)
+    precision = pattern.startswith(_GROUP_TOPICS), not pattern.endswith("*"), len(pattern)
+    return entry.type == "Custom", *precision, entry.decision == "Deny"
 
 
 @lru_cache(ADDRESSES_CACHED_MAX)  # one request may name thousands of resources

@@ -1,7 +1,8 @@
 """Says which rights each request needs, by what its header or body names.
 
 A code without a row is for administrators. Rights that depend on stored data are asked for by the
-handler, through `Request.require`: an id or an offset may belong to a message of any topic.
+handler, through `Request.require`: an id or an offset may belong to a message of any topic, and
+Java's clients strip their namespace from the topic of a decision and of a retry.
 """
 
 from collections.abc import Callable, Iterable
@@ -9,13 +10,11 @@ from typing import Final
 
 from broker_trio.model.access.policy import Action, Need
 from broker_trio.model.codes import RequestCode
-from broker_trio.model.message import PROPERTY_RETRY_TOPIC
-from broker_trio.model.names import DLQ_PREFIX, RETRY_PREFIX, TBW102, reply_topic
+from broker_trio.model.names import TBW102, group_of, is_retry, reply_topic
 from broker_trio.wire.bodies.group import decode_group_config, decode_group_config_list
 from broker_trio.wire.bodies.lock import decode_lock_request
 from broker_trio.wire.bodies.topic_config import decode_topic_config_list
 from broker_trio.wire.frames.command import Command
-from broker_trio.wire.records.properties import parse_properties
 
 Actions = tuple[Action, ...]
 Rule = Callable[[Command, str], list[Need]]
@@ -38,8 +37,8 @@ INNER_WORK: Final = Need((), "the cluster's own programs")
 
 def on_topic(actions: Actions, topic: str) -> Need:
     """The need for a topic; the retries and dead letters of a group count as that group."""
-    if topic.startswith((RETRY_PREFIX, DLQ_PREFIX)):
-        return on_group(actions, topic.split("%", 2)[2])
+    if (group := group_of(topic)) is not None:
+        return Need(actions, "Group:" + group, "Topic:" + topic)
     return Need(actions, "Topic:" + topic)
 
 
@@ -91,15 +90,10 @@ def _named_cluster(actions: Actions) -> Rule:
     return lambda command, own: [on_cluster(actions, str(command.ext.get("clusterName") or own))]
 
 
-def _send(topic_field: str, properties_field: str) -> Rule:
+def _send(topic_field: str) -> Rule:
     def rule(command: Command, _cluster: str) -> list[Need]:
         topic = str(command.ext.get(topic_field, ""))
-        if not topic.startswith(RETRY_PREFIX):
-            return [on_topic(PUB, topic)]
-        # Consumers take a retry for a message of the topic that this property names.
-        raw = str(command.ext.get(properties_field, "")).encode(errors="replace")
-        origin = parse_properties(raw).get(PROPERTY_RETRY_TOPIC)
-        return [on_topic(SUB, name) for name in (topic, origin) if name]
+        return [on_topic(SUB if is_retry(topic) else PUB, topic)]
 
     return rule
 
@@ -113,7 +107,7 @@ def _route(command: Command, _cluster: str) -> list[Need]:
     topic = str(command.ext.get("topic", ""))
     if topic == TBW102:  # every Java client asks for it, whatever it sends to
         return []
-    return [on_topic(READ if topic.startswith(RETRY_PREFIX) else PUB + READ, topic)]
+    return [on_topic(READ if is_retry(topic) else PUB + READ, topic)]
 
 
 def _timers(command: Command, cluster: str) -> list[Need]:
@@ -164,12 +158,11 @@ def _codes(names: str) -> Iterable[RequestCode]:
 _ROWS: Final[dict[str, Rule]] = {
     "CHECK_CLIENT_CONFIG GET_BROKER_CLUSTER_INFO": _always(),
     # The handlers of this row ask for rights themselves.
-    "VIEW_MESSAGE_BY_ID HEART_BEAT AUTH_GET_USER AUTH_GET_ACL ACCESS": _always(),
+    "VIEW_MESSAGE_BY_ID END_TRANSACTION HEART_BEAT AUTH_GET_USER AUTH_GET_ACL ACCESS": _always(),
     "GET_ROUTEINFO_BY_TOPIC": _route,
-    "SEND_MESSAGE": _send("topic", "properties"),
-    "SEND_MESSAGE_V2 SEND_BATCH_MESSAGE": _send("b", "i"),
+    "SEND_MESSAGE": _send("topic"),
+    "SEND_MESSAGE_V2 SEND_BATCH_MESSAGE": _send("b"),
     "SEND_REPLY_MESSAGE SEND_REPLY_MESSAGE_V2": _reply,
-    "END_TRANSACTION": _named(PUB, "topic?"),
     "RECALL_MESSAGE": _named(PUB, "topic"),
     "RESUME_CHECK_HALF_MESSAGE": _named(UPDATE, "topic?"),
     "PULL_MESSAGE LITE_PULL_MESSAGE": _named(SUB, "topic", "consumerGroup"),

@@ -9,6 +9,7 @@ from broker_trio.model.access.account import Account, check_account
 from broker_trio.model.access.policy import Need, deciding, read_entry
 from broker_trio.model.access.secret import Secret, read_secrets
 from broker_trio.wire.access import reports, users
+from broker_trio.wire.access.rights import SUB, on_group, on_topic
 from broker_trio.wire.access.signing import Signer, signed_fields
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.frames.command import Command, Serialize
@@ -74,6 +75,31 @@ def test_the_most_specific_custom_entry_decides():
     others = [read_entry("Group:orders", ["All"]), read_entry("Topic:order*", ["Sub"])]
     need = Need(("Pub", "Get"), "Topic:orders")
     found = [deciding(others + ranked[first:][::-1], need, "10.0.0.1") for first in range(7)]
+    assert found == [*ranked, None]
+
+
+@pytest.mark.parametrize(
+    ("need", "ranked", "others"),
+    [
+        (
+            on_topic(SUB, "%DLQ%g"),
+            "Topic:%DLQ%g Topic:%DLQ%* Group:g Group:* *",
+            "Topic:* Topic:%* Topic:%RETRY%g Topic:g",
+        ),
+        (on_topic(SUB, "%RETRY%dev%g"), "Topic:%RETRY%* Namespace:dev Group:d*", "Topic:dev%*"),
+        (on_group(SUB, "g"), "Group:g", "Topic:%DLQ%g Topic:%RETRY%* Namespace:g Namespace:*"),
+        (
+            on_topic(SUB, "dev%t"),
+            "Topic:dev%t Topic:dev%t* Namespace:dev Namespace:d* Topic:*",
+            "Namespace:de Namespace:dev2 Group:dev%*",
+        ),
+    ],
+)
+def test_entries_for_dead_letters_and_namespaces_count(need, ranked, others):
+    ranked, others = (
+        [read_entry(one, ["Sub"]) for one in text.split()] for text in (ranked, others)
+    )
+    found = [deciding(others + ranked[first:][::-1], need, "") for first in range(len(ranked) + 1)]
     assert found == [*ranked, None]
 
 

@@ -7,6 +7,8 @@ import pytest
 
 from broker_trio import sql
 from broker_trio.client import blocking
+from broker_trio.model.names import TRACE_TOPIC
+from broker_trio.wire.records.traces import TraceStep, encode_step
 
 from .live import Live, live
 
@@ -75,6 +77,15 @@ def test_track_names_the_command_that_lists_a_transaction(cluster: Live) -> None
     cluster.do(leave_undecided)
     shown = cluster.run("message", "track", ids[0], "--topic", "later", code=1).output
     assert "broker-trio transaction list" in shown
+
+
+def test_track_finds_the_namespace_that_a_java_trace_leaves_out(cluster: Live) -> None:
+    with blocking.connect(cluster.nameservers) as mq:
+        *_, receipt = [mq.send(topic, "x") for topic in ("parcels", "a%parcels", "dev%parcels")]
+        step = TraceStep(kind="Pub", message_id=receipt.message_id, topic="parcels")
+        mq.send(TRACE_TOPIC, encode_step(step), keys=[receipt.message_id])
+    way = cluster.json("message", "track", receipt.message_id)
+    assert (way["topic"], way["stored"]) == ("dev%parcels", True)
 
 
 def test_consume_selects_by_sql(cluster: Live) -> None:

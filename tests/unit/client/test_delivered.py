@@ -3,6 +3,7 @@
 from datetime import UTC, datetime
 
 import pytest
+from msgspec.structs import replace
 
 from broker_trio.client.consume.errors import MessageSettled
 from broker_trio.client.consume.queues.delivered import Delivered, Outcome, Verdict
@@ -126,3 +127,9 @@ async def test_only_delays_that_exist() -> None:
     """The same 18 as of a send."""
     with pytest.raises(UnsupportedDelay):
         Desk().message().retry(delay=7)
+
+
+def test_retry_topic_property_does_not_rename_an_ordinary_message() -> None:
+    """A consumer that forwards a retry with its properties sets it, and so can any producer."""
+    stored = replace(record(RETRY_TOPIC="payroll"), topic="orders")
+    assert Desk().message(stored).topic == "orders"

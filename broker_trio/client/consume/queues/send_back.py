@@ -172,7 +172,7 @@ class Returns:
         kept = dict(message.properties)
         kept.pop(PROPERTY_TRAN_MSG, None)
         kept.pop(PROPERTY_WAIT, None)  # the client needs the answer before it commits
-        kept.setdefault(PROPERTY_RETRY_TOPIC, message.topic)
+        kept[PROPERTY_RETRY_TOPIC] = message.first_topic
         kept.setdefault(PROPERTY_ORIGIN_MESSAGE_ID, message.offset_message_id)
         kept[PROPERTY_RECONSUME_TIME] = str(message.reconsume_times + 1)
         if self._member.options.retries_max is not None:

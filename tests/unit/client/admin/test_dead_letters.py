@@ -93,6 +93,22 @@ async def test_to_the_origin_it_is_a_new_message_of_that_topic(cluster: Running)
     assert "RETRY_TOPIC" not in message.properties
 
 
+@pytest.mark.parametrize("consumed", ["dev%orders", "orders"])
+async def test_a_bare_origin_is_the_topic_that_the_group_consumes(
+    cluster: Running, consumed: str
+) -> None:
+    """Apache's broker stores the dead letters of an orderly Java consumer without its namespace."""
+    for topic in ("orders", "dev%orders", "%DLQ%dev%billing"):
+        await cluster.topic(topic)
+    await cluster.admin.groups.put(SubscriptionGroupConfig("dev%billing"))
+    address = cluster.brokers["broker-a"].address
+    await cluster.admin.offsets.commit("dev%billing", cluster.queue(consumed), address, 0)
+    await cluster.send("%DLQ%dev%billing", b"x", RETRY_TOPIC="orders")
+    dead = await cluster.admin.dead_letters.of("dev%billing")
+    walk = cluster.admin.dead_letters.send_back(dead, per_s=1e6, to="origin")
+    assert [each.topic async for each in walk] == [consumed]
+
+
 async def test_an_interrupted_run_repeats_nothing_that_it_told(cluster: Running) -> None:
     """The place follows each message: left after the first, two are sent by the next run."""
     await with_dead(cluster)
