@@ -3,8 +3,8 @@
     python -m tests.bench.timers [--count N]
 
 Nine tenths are due in one second, the others at random within 40 days. As many plain messages go
-first, so that the key index has its memory before the timers come. A full run rewrites the table in
-docs/operating/timers.md. The exit code is 1 if a limit is exceeded.
+first, so that the key index has its memory before the timers come. The result is printed as a
+Markdown table. The exit code is 1 if a limit is exceeded.
 """
 
 import argparse
@@ -27,7 +27,6 @@ from tests.interop.clusters import Program, listens, ours, take_port
 from tests.interop.waiting import wait_for
 from tests.unit.broker.test_burst import frame
 
-PAGE = Path(__file__).parents[2] / "docs/operating/timers.md"
 MILLION, AT_ONCE = 1_000_000, 50
 MEMORY_MB_MAX, STEP_MS_MAX = 30, 10
 KEY = "K" * 32
@@ -154,8 +153,6 @@ def main():
         ]
     )
     sys.stdout.write(text)
-    if asked.count == MILLION:
-        PAGE.write_text(PAGE.read_text().partition("| phase |")[0] + text)
     return added_mb > MEMORY_MB_MAX or max(row[2] for row in timed) > STEP_MS_MAX
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from tests.unit.cli.secured import secured
 
 DOCS = Path(__file__).parents[2] / "docs"
+ACCOUNTS = "operating/accounts.md"
 
 
 def blocks(page, language, nameserver):
@@ -20,11 +21,11 @@ def test_the_programs_send_with_the_account_that_the_commands_made(tmp_path, mon
     with secured(tmp_path / "broker-trio") as site:
         monkeypatch.chdir(site.files.folder)
         site.run("topic", "create", "orders")
-        for line in "".join(blocks("account-commands.md", "sh", site.nameserver)).splitlines():
+        for line in "".join(blocks(ACCOUNTS, "sh", site.nameserver)).splitlines():
             site.run(*shlex.split(line, comments=True)[1:], code=int("exits with 1" in line))
         Path("profiles.toml").touch(mode=0o600)
-        Path("profiles.toml").write_text(*blocks("account-commands.md", "toml", site.nameserver))
-        for program in blocks("client-security.md", "python", site.nameserver):
+        Path("profiles.toml").write_text(*blocks(ACCOUNTS, "toml", site.nameserver))
+        for program in blocks("client/security.md", "python", site.nameserver):
             exec(program, {})
         read = site.run("consume", "orders", "--group", "g", "--from-first", "--count", 2)
         assert sorted(read.stdout.split()) == ["o-17", "o-18"]

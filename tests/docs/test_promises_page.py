@@ -13,16 +13,30 @@ from broker_trio.sim.world import World
 DOCS = Path(__file__).parents[2] / "docs"
 PAGE = DOCS / "operating/promises.md"
 PROOF = DOCS / "internals/promises-proved.md"
-FAULTS = [
-    "kill −9", "power loss", "disk failure", "slave loss", "cut between the two",
-    "cut from the nameservers", "both cuts", "clock step",
-]  # fmt: skip
+IN_EVERY_MODE = "A change of the wall clock loses and refuses nothing"
+FAILURES = {  # the simulator's name of each fault, and the page's
+    "kill −9": "crash of the master",
+    "power loss": "power loss",
+    "disk failure": "disk failure",
+    "slave loss": "slave down",
+    "cut between the two": "partition between the replicas",
+    "cut from the nameservers": "partition from the nameservers",
+    "both cuts": "partition from both",
+    "clock step": IN_EVERY_MODE,
+}
+FAULTS = list(FAILURES)
+HEADINGS = {
+    "no pair": "Single broker",
+    "ASYNC_MASTER": "Asynchronous pair",
+    " SYNC_MASTER, 2": "Synchronous pair",
+    "degraded": "Degraded pair",
+}
 
 
-def tables(page: Path) -> list[list[list[str]]]:
-    """The page's tables as rows of cells, without their rulers."""
+def tables(text: str) -> list[list[list[str]]]:
+    """The text's tables as rows of cells, without their rulers."""
     found: list[list[list[str]]] = [[]]
-    for line in page.read_text().splitlines():
+    for line in text.splitlines():
         if not line.startswith("|"):
             found.append([])
         elif set(line) - set("|-"):
@@ -32,7 +46,7 @@ def tables(page: Path) -> list[list[list[str]]]:
 
 def table_of(page: Path, column: str) -> list[list[str]]:
     """The page's only table with that column."""
-    (found,) = [table for table in tables(page) if column in table[0]]
+    (found,) = [table for table in tables(page.read_text()) if column in table[0]]
     return found
 
 
@@ -57,15 +71,22 @@ def test_every_cell_names_a_scenario_that_checks_it() -> None:
             assert all(name.startswith("pair_") == is_pair for name in named(cell)), what
 
 
-def test_what_is_promised_is_what_is_proved() -> None:
-    """Both pages have the same rows and columns, and a promise where there is a scenario."""
-    promised, proved = table_of(PAGE, FAULTS[0]), table_of(PROOF, FAULTS[0])
-    assert promised[0] == proved[0]
-    for ours, theirs in zip(promised[1:], proved[1:], strict=True):
-        assert ours[0] == theirs[0]
-        assert [cell == "–" for cell in ours] == [cell == "–" for cell in theirs], ours[0]
-        assert all(ours), ours[0]
-    events = [row[0] for row in table_of(PAGE, "promise")]
+def failures_of(mode: str) -> set[str]:
+    """The failures in the table under that heading, without qualifiers such as ", SYNC_FLUSH"."""
+    section = PAGE.read_text().split(f"\n## {mode}\n")[1].partition("\n## ")[0]
+    ((_, *rows),) = tables(section)
+    assert all(all(row) for row in rows), mode
+    return {row[0].partition(",")[0] for row in rows}
+
+
+def test_guarantees_and_scenarios_cover_the_same_failures() -> None:
+    """Each mode's table lists exactly the faults that have a scenario in that mode."""
+    for mode, *cells in table_of(PROOF, FAULTS[0])[1:]:
+        (heading,) = [heading for words, heading in HEADINGS.items() if words in mode]
+        proved = {FAILURES[fault] for fault, cell in zip(FAULTS, cells, strict=True) if cell != "–"}
+        assert proved == failures_of(heading) | {IN_EVERY_MODE}, mode
+    assert IN_EVERY_MODE in PAGE.read_text()
+    events = [row[0] for row in table_of(PAGE, "guarantee")]
     assert events == [row[0] for row in table_of(PROOF, "checked by")]
 
 

@@ -8,5 +8,5 @@ disk_probe.py   notices a disk that hangs
 memory.py       keeps on disk what a restart must not forget
 handover.py     hands the pair to the slave before the master stops
 
-The rules T1 to T11 are in docs/internals/takeover-rules.md.
+The rules T1 to T11 are in docs/internals/failover-rules.md.
 """

@@ -1,4 +1,4 @@
-"""Decides which order a replica gives itself, by docs/internals/takeover-rules.md. Does no I/O.
+"""Decides which order a replica gives itself, by docs/internals/failover-rules.md. Does no I/O.
 
     Situation ─▶ intent ─▶ Intent(order, cause, obstacle)     without an obstacle it is carried out
               └▶ against_announcing                           asked before each sending of a record

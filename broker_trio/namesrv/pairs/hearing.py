@@ -1,6 +1,6 @@
 """Remembers when each owner of a pair last asked for its lease, and how well it was then.
 
-A slave reads this before it takes over (T2 of docs/internals/takeover-rules.md). The nameserver
+A slave reads this before it takes over (T2 of docs/internals/failover-rules.md). The nameserver
 only reports ages on its own clock; the slave judges them by its own settings. Nothing is saved, so
 the report also says for how long this nameserver has listened. This module does no I/O.
 """

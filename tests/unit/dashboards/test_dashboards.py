@@ -27,11 +27,11 @@ from tests.interop.error_panels import ERRORS
 from tests.interop.faults import FAULTS
 from tests.interop.monitored import binary
 from tests.interop.runbooks import ON_HOSTS, RUN_HERE
+from tests.unit.ops.playbooks import page_of
 
 BOARDS = sorted((ROOT / "grafana/dashboards").glob("*.json"))
 RULE_TESTS = sorted((ROOT / "grafana/rules_test").glob("*.yml"))
 RUNBOOKS = ROOT / "docs/operating/runbooks"
-VERBS = ROOT / "docs/operating/verbs"
 DRILLS = ROOT / "docs/operating/drills.md"
 HEADINGS = ["Meaning", "Impact", "What to do", "If that does not help", "Rule"]
 
@@ -106,9 +106,9 @@ def test_playbooks_of_runbooks_are_there_and_take_their_options() -> None:
     for command in commands:
         book, *options = command.replace("DRILL", "kill_master").split()
         assert (ROOT / "playbooks" / book).is_file(), book
-        page = DRILLS if "/" in book else VERBS / f"{book.removesuffix('.yml')}.md"
+        page = DRILLS.read_text() if "/" in book else page_of(book)
         for option in re.findall(r"-e (\w+)=", " ".join(options)):
-            assert f"-e {option}=" in page.read_text(), (book, option)
+            assert f"-e {option}=" in page, (book, option)
 
 
 def test_no_runbook_lacks_its_alert() -> None:

@@ -19,7 +19,7 @@ def page() -> str:
             "main"
         ]
         parts.append(f"\n## {role}\n\n{main['short_description']}\n")
-        parts.append("\n| variable | type | default | what |\n|---|---|---|---|\n")
+        parts.append("\n| variable | type | default | meaning |\n|---|---|---|---|\n")
         for name, option in sorted(main["options"].items()):
             default = "required" if option.get("required") else f"`{json.dumps(option['default'])}`"
             words = " ".join(option["description"].split()).replace("|", "\\|")

@@ -2,6 +2,7 @@
 
 import importlib
 import importlib.util
+import re
 import sys
 import types
 from pathlib import Path
@@ -25,6 +26,14 @@ ansible.module_utils.__path__.append(str(PLAYBOOKS / "module_utils"))
 def tree(path: Path) -> Any:
     """A YAML file; an empty dict where there is none."""
     return yaml.safe_load(path.read_text()) if path.exists() else {}
+
+
+def page_of(playbook: str) -> str:
+    """The text of the page that the table of playbooks links to, for a name like `site.yml`."""
+    docs = ROOT / "docs/operating"
+    row = rf"(?m)^\| `{re.escape(playbook)}` \|.*\]\(([\w-]+\.md)"
+    (page,) = re.findall(row, (docs / "playbooks.md").read_text())
+    return (docs / page).read_text()
 
 
 def plugin(path: str) -> types.ModuleType:

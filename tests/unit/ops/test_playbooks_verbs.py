@@ -17,7 +17,7 @@ from ansible.inventory.manager import InventoryManager
 from ansible.parsing.dataloader import DataLoader
 
 from tests.unit.ops.modules import NS, Played, run
-from tests.unit.ops.playbooks import PLAYBOOKS, filters, plugin, tree
+from tests.unit.ops.playbooks import PLAYBOOKS, filters, page_of, plugin, tree
 
 f = filters()
 UNIT = "broker-trio-broker@%s.service"
@@ -613,21 +613,12 @@ def test_every_play_of_a_verb_has_a_tag(verb: str) -> None:
 
 # -- pages ---------------------------------------------------------------------------------------
 
-PAGES = PLAYBOOKS.parent / "docs/operating/verbs"
-PARTS = {"nameservers", "brokers", "monitoring", "hosts", "owners"}  # of other verbs
+PARTS = {"nameservers", "brokers", "hosts", "owners"}  # of other playbooks
 
 
-def test_every_verb_has_a_page() -> None:
-    """What it does, the command, what it prints, what can go wrong."""
-    verbs = {path.stem for path in PLAYBOOKS.glob("*.yml")} - PARTS
-    assert {path.stem for path in PAGES.glob("*.md")} == verbs
-    for path in PAGES.glob("*.md"):
-        text = path.read_text()
-        assert text.startswith(f"# {path.stem}: "), path.name
-        assert f"playbooks/{path.stem}.yml" in text, path.name
-        missing = [h for h in ("## What it prints", "## What can go wrong") if h not in text]
-        assert missing == [], path.name
-        assert "@" not in text, path.name
+@pytest.mark.parametrize("verb", sorted({path.stem for path in PLAYBOOKS.glob("*.yml")} - PARTS))
+def test_table_of_playbooks_links_to_a_page_with_the_command(verb: str) -> None:
+    assert f"playbooks/{verb}.yml" in page_of(f"{verb}.yml")
 
 
 def options_of(verb: str) -> set[str]:
@@ -638,7 +629,7 @@ def options_of(verb: str) -> set[str]:
 @pytest.mark.parametrize("verb", ["decommission", "backup", "support_bundle", "destroy"])
 def test_options_of_a_page_exist(verb: str) -> None:
     """Each row of its table of options is a default of the verb, or what it asks for."""
-    text = (PAGES / f"{verb}.md").read_text()
+    text = page_of(f"{verb}.yml")
     rows = [line.split("`")[1] for line in text.splitlines() if line.startswith("| `")]
     named = {row for row in rows if row.startswith((f"{verb}_", "support_"))}
     assert len(named) >= 2

@@ -1,1 +1,1 @@
-"""Runs pairs under `takeover = "auto"`, by the rules of docs/internals/takeover-rules.md."""
+"""Runs pairs under `takeover = "auto"`, by the rules of docs/internals/failover-rules.md."""

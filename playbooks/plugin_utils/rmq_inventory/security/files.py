@@ -143,7 +143,7 @@ def _certificate_problems(
         if not all(leads_to(chain, trust) for chain, trust in both_ways if chain and trust):
             yield (
                 "its CA would change in one step, which cuts off programs and clients: "
-                "put the CA in use back, and see docs/operating/verbs/rotate.md"
+                "put the CA in use back, and see docs/operating/security.md"
             )
 
 

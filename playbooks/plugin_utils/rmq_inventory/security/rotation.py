@@ -74,7 +74,7 @@ def _problems(variables: Variables, what: str) -> Iterator[str]:
     if what != "ca":
         return
     if option(variables, "tls_certificate") or option(variables, "tls_trust"):
-        yield "certificates of your own are changed by site.yml: see docs/operating/verbs/rotate.md"
+        yield "certificates of your own are changed by site.yml: see docs/operating/security.md"
     elif not Path(ca_folder(variables), "next/ca.pem").exists():
         yield f"no next CA in {ca_folder(variables)}/next/: {secure_command(variables)} --next-ca"
 

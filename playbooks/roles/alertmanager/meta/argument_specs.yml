@@ -1,34 +1,34 @@
 ---
 argument_specs:
   main:
-    short_description: Alertmanager with routes by severity, from Debian's package.
+    short_description: Alertmanager from Debian's package, routed by severity.
     options:
       alertmanager_port:
         type: int
         default: 9093
-        description: Port of its API, on the host's cluster address.
+        description: API port.
       alertmanager_debs:
         type: str
         default: ""
         description: >-
-          Folder on the controller with prometheus-alertmanager's .deb and all that it depends on; empty asks
-          the host's own package sources.
+          Controller directory with the .deb files of prometheus-alertmanager and its dependencies; empty uses
+          the host's package sources.
       alertmanager_page:
         type: dict
         default: {}
         description: >-
-          Receiver of alerts of severity page, as in Alertmanager but without its name, such as
-          {webhook_configs: [{url: …}]}; empty sends them nowhere. Keep its secrets in the vault.
+          Alertmanager receiver, without its name, for severity page; empty discards the alerts. Keep its
+          secrets in the vault.
       alertmanager_ticket:
         type: dict
         default: {}
-        description: The same for alerts of severity ticket.
+        description: Receiver for severity ticket.
       alertmanager_watchdog:
         type: dict
         default: {}
-        description: Receiver of the alert Watchdog, which fires each minute; it raises the alarm when that stops.
+        description: Dead man's switch that receives the Watchdog alert every minute.
       alertmanager_arguments:
         type: list
         elements: str
         default: []
-        description: Further arguments of the program.
+        description: Extra command-line arguments.

@@ -1,26 +1,28 @@
 ---
 argument_specs:
   main:
-    short_description: User, folders, kernel settings and firewall of a host.
+    short_description: The host's user, directories, kernel settings and firewall.
     options:
       base_user:
         type: str
         default: broker-trio
-        description: User and group that the programs run as.
+        description: User and group that the servers run as.
       base_firewall:
         type: bool
         default: true
-        description: Open the programs' ports to the inventory's hosts and base_client_networks only.
+        description: Restrict the cluster's ports to the inventory's hosts and base_client_networks.
       base_client_networks:
         type: list
         elements: str
         default: []
-        description: Networks of clients, as 10.1.0.0/16; the firewall drops connections from others.
+        description: Client networks that the firewall admits, such as 10.1.0.0/16.
       base_operator_networks:
         type: list
         elements: str
         default: []
-        description: Networks that reach Prometheus, Alertmanager and node exporters where auth_mode is enforcing; clients then do not.
+        description: >-
+          Networks that reach Prometheus, Alertmanager and node exporters, instead of clients, when auth_mode
+          is enforcing.
       base_sysctl:
         type: dict
         default:
@@ -28,5 +30,5 @@ argument_specs:
           net.ipv4.tcp_max_syn_backlog: 8192
           vm.swappiness: 1
         description: >-
-          Kernel settings. Many clients reconnect at once after a failover, so backlogs are long;
-          a broker whose memory is swapped out may lose its lease.
+          Kernel settings. Long backlogs absorb reconnects after a failover; a broker that is swapped out may
+          lose its lease.

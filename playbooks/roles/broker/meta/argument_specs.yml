@@ -1,71 +1,73 @@
 ---
 argument_specs:
   main:
-    short_description: A broker, alone or a member of a pair.
+    short_description: A single broker, or a replica of a pair.
     options:
       cluster_name:
         type: str
         required: true
-        description: The cluster's name, as clients and metrics see it.
+        description: Cluster name, as seen by clients and metrics.
       broker_name:
         type: str
         default: ""
-        description: Name of the broker; both members of a pair have the same.
+        description: Broker name, shared by both replicas of a pair.
       broker_id:
         type: int
         default: 0
-        description: 0 is the master of a new cluster, 1 the slave; afterwards the pair keeps a record of its master.
+        description: Initial role, 0 for master and 1 for slave; ignored once the pair exists.
       broker_instances:
         type: list
         elements: dict
         default: []
-        description: Several brokers on a host, each with its own broker_name and broker_id (and port, data and address).
+        description: >-
+          Several brokers on one host, each with its broker_name and broker_id (optionally port, data and
+          address).
       broker_disks:
         type: list
         elements: path
         default: []
-        description: Folders on disks of their own; the first broker's store is below the first, the second's below the second.
+        description: Directories on separate disks, one per broker of the host.
       broker_port:
         type: int
         default: 10911
-        description: Port for clients; the VIP channel is two below, replication one and HTTP two above.
+        description: Client port; the VIP channel is port - 2, replication port + 1, HTTP port + 2.
       broker_data:
         type: str
         default: ""
-        description: Folder of the store; empty is /var/lib/broker-trio/<name>-<replica id>.
+        description: Store directory; empty means /var/lib/broker-trio/NAME-REPLICA_ID.
       broker_on_root_disk:
         type: bool
         default: false
-        description: Keep the store on the root disk, which it may fill.
+        description: Allow the store on the root disk, which it may fill.
       broker_mode:
         type: str
         choices: [sync, async]
         default: sync
-        description: Of a pair, whether SEND_OK waits for the second copy.
+        description: Replication mode; sync makes SEND_OK wait for the slave.
       broker_takeover:
         type: str
         choices: [manual, auto]
         default: manual
-        description: Of a pair, whether it replaces a lost master by itself. Releases before 0.6.0 run as manual.
+        description: Failover mode of a pair. Release 0.4.0 always runs as manual.
       broker_alone:
         type: str
         choices: [go_on, refuse]
         default: go_on
-        description: Under auto, whether a master without its slave acknowledges with one copy or refuses sends.
+        description: Whether a master without its slave runs degraded or refuses sends, under automatic failover.
       broker_address:
         type: str
         default: ""
-        description: Of a pair, a free IPv4 address in the network of both hosts, which moves to the master; empty is none.
+        description: Floating IPv4 address of a pair, which follows the master; empty means none.
       broker_flush:
         type: str
         choices: ["", SYNC_FLUSH, ASYNC_FLUSH]
         default: ""
-        description: Whether SEND_OK waits for the disk; empty is SYNC_FLUSH in a pair, else ASYNC_FLUSH.
+        description: Whether SEND_OK waits for fsync; empty means SYNC_FLUSH in a pair, otherwise ASYNC_FLUSH.
       broker_pair_key:
         type: str
         default: ""
-        description: Secret of the pair, at least 16 characters, from the vault.
+        description: Shared secret of the pair, at least 16 characters. Keep it in the vault.
       broker_settings:
         type: dict
         default: {}
-        description: Further settings of the broker, by section; they override the others.
+        description: Broker settings by section; they override other variables.

@@ -1,21 +1,21 @@
 ---
 argument_specs:
   main:
-    short_description: A nameserver, which keeps routes and the records of pairs.
+    short_description: A nameserver, which stores routes and epoch records.
     options:
       cluster_name:
         type: str
         required: true
-        description: The cluster's name, as clients and metrics see it.
+        description: Cluster name, as seen by clients and metrics.
       nameserver_port:
         type: int
         default: 9876
-        description: Port for clients and brokers; HTTP is two above.
+        description: Port for clients and brokers; HTTP is port + 2.
       nameserver_data:
         type: str
         default: /var/lib/broker-trio/nameserver
-        description: Folder of the records of pairs.
+        description: Directory for epoch records.
       nameserver_settings:
         type: dict
         default: {}
-        description: Further settings of the nameserver, by section; they override the others.
+        description: Nameserver settings by section; they override other variables.

@@ -1,20 +1,20 @@
 ---
 argument_specs:
   main:
-    short_description: The node exporter of every host, from Debian's package.
+    short_description: The node exporter from Debian's package.
     options:
       node_exporter_port:
         type: int
         default: 9100
-        description: Port of its metrics, on the host's cluster address.
+        description: Metrics port.
       node_exporter_debs:
         type: str
         default: ""
         description: >-
-          Folder on the controller with prometheus-node-exporter's .deb and all that it depends on; empty asks
-          the host's own package sources.
+          Controller directory with the .deb files of prometheus-node-exporter and its dependencies; empty
+          uses the host's package sources.
       node_exporter_arguments:
         type: list
         elements: str
         default: []
-        description: Further arguments of the program, such as --collector.systemd.
+        description: Extra command-line arguments, such as --collector.systemd.

@@ -1,26 +1,26 @@
 ---
 argument_specs:
   main:
-    short_description: Prometheus with our rules and targets from the inventory, from Debian's package.
+    short_description: Prometheus from Debian's package, with rules and targets.
     options:
       cluster_name:
         type: str
         required: true
-        description: The cluster's name, as clients and metrics see it.
+        description: Cluster name, as seen by clients and metrics.
       prometheus_port:
         type: int
         default: 9090
-        description: Port of its page and API, on the host's cluster address.
+        description: Port of the web UI and API.
       prometheus_debs:
         type: str
         default: ""
         description: >-
-          Folder on the controller with prometheus' .deb and all that it depends on; empty asks the host's own
+          Controller directory with the .deb files of prometheus and its dependencies; empty uses the host's
           package sources.
       prometheus_scrape_interval:
         type: str
         default: 5s
-        description: How often programs are scraped; alerts of severity page wait for 15 s, three times as long.
+        description: Scrape interval; the alerts work at up to 1m.
       prometheus_retention:
         type: str
         default: 15d
@@ -28,18 +28,18 @@ argument_specs:
       prometheus_runbooks:
         type: str
         default: https://runbooks.example/
-        description: Where you serve docs/operating/runbooks; alerts link to an address below it.
+        description: Base URL where you serve docs/operating/runbooks; alerts link to it.
       prometheus_compat_rocketmq_exporter:
         type: bool
         default: false
-        description: Also record rocketmq-exporter's names, for dashboards that ask for those.
+        description: Also record rocketmq-exporter's metric names.
       prometheus_arguments:
         type: list
         elements: str
         default: []
-        description: Further arguments of the program.
+        description: Extra command-line arguments.
       prometheus_scrape_configs:
         type: list
         elements: dict
         default: []
-        description: Jobs of your own, as Prometheus' scrape_configs, beside ours.
+        description: Additional Prometheus scrape_configs.

@@ -1,19 +1,18 @@
 ---
 argument_specs:
   main:
-    short_description: Releases beside each other, installed from a bundle without a network.
+    short_description: Releases, installed side by side from a bundle.
     options:
       runtime_bundle:
         type: str
         default: ""
         description: >-
-          The bundle on the controller, for a new cluster and for upgrade.yml; empty is the newest in .bundles/ of the
-          checkout. Running hosts keep their release.
+          Bundle on the controller, for a new cluster and upgrade.yml; empty means the newest in .bundles/.
       runtime_release:
         type: str
         default: ""
-        description: Another release that a host still has, to be run instead; rollback.yml sets it.
+        description: An installed release to run instead; set by rollback.yml.
       runtime_root:
         type: str
         default: /opt/broker-trio
-        description: Where releases are installed; the link `current` in it names the one that runs.
+        description: Directory for releases; its link `current` names the active one.
