@@ -9,7 +9,7 @@ one, and a `Cancelled` raised through all frames of its reader. Simulated networ
 all the time, so they use alarms: a heap beside Trio's own deadlines, from which a task is simply
 rescheduled. On any other clock than `jumping_clock` the same waits are cancel scopes.
 
-Only this module and simulate.py use private names of Trio, each with a comment.
+In the simulator, only this module and simulate.py use private names of Trio, each with a comment.
 """
 
 from collections.abc import Callable

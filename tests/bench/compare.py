@@ -2,8 +2,7 @@
 
     uv run python -m tests.bench.compare [--only GROUP] [--rounds 3] [--scale 1]
 
-Page and data are saved after each group. The exit code is 1 if a load failed, but not if it only
-missed its goal.
+Page and data are saved after each group. The exit code is 1 if a load failed.
 """
 
 import argparse
@@ -18,6 +17,7 @@ from pathlib import Path
 
 import msgspec
 
+from broker_trio import __version__
 from broker_trio.native import WHY_MISSING
 from tests.bench import features, java_load, lifecycle, light, peers
 from tests.bench.compare_page import Group, table, with_table
@@ -41,10 +41,12 @@ def missing(name: str) -> str | None:
 
 
 def machine() -> str:
+    """Our version, and what it runs on."""
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / (1 << 30)
     whose = " of the system" if sys.base_prefix == "/usr" else ""
     return (
-        f"{len(os.sched_getaffinity(0))} cores ({platform.machine()}), {memory:.0f} GiB, "
+        f"{__version__} on {len(os.sched_getaffinity(0))} cores ({platform.machine()}), "
+        f"{memory:.0f} GiB, "
         f"Linux {platform.release().partition('-')[0]}, Python {platform.python_version()}{whose} "
         f"{'without' if WHY_MISSING else 'with'} the C module"
     )

@@ -169,7 +169,7 @@ def table(document):
         ratios = [f"{rates[name] / rates['java']:.2f}" for name in ("python", "python, asyncio")]
         rows.append([result["row"], *figures, *ratios])
     return "".join(f"| {' | '.join(row)} |\n" for row in rows) + (
-        f"\nMachine: {document['machine']}. Rounds: {document['rounds']}. "
+        f"\nVersion {document['machine']}. Rounds: {document['rounds']}. "
         f"Other programs used {document['busy_cores']:.1f} cores before the run.\n"
     )
 

@@ -28,6 +28,7 @@ TIMES_HEAD: Final = (
     "| fault | system | our client: pause, s | failed | Java: pause, s | failed "
     "| runs | load average | rates |"
 )
+RUNS_MIN: Final = 3  # times of fewer runs are not shown
 COUNTS_HEAD: Final = "| system | runs | acknowledged | lost | out of order | two writers |"
 
 
@@ -63,11 +64,12 @@ def with_tables(page: str, runs: list[Run]) -> str:
 
 
 def time_rows(runs: list[Run]) -> list[list[str]]:
-    """Return a row for each fault and system that was run."""
+    """Return a row for each fault and system that was run often enough."""
     rows = []
     for fault, fault_name in FAULTS.items():
         for system, name in SYSTEMS.items():
-            if own := [run for run in runs if (run["system"], run["fault"]) == (system, fault)]:
+            own = [run for run in runs if (run["system"], run["fault"]) == (system, fault)]
+            if len(own) >= RUNS_MIN:
                 cells = [
                     spread([run[client][key] for run in own], style)
                     for client in CLIENTS

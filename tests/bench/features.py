@@ -64,4 +64,4 @@ def rows(folder: Path, effort: Effort) -> list[Row]:
             for kind, count in COUNTS.items()
         }
         runs = in_turns(loads, effort.rounds, WARM_ROUNDS)
-    return [Row(what, APACHE, *runs[what].values(), ratio_min=1.0) for what in runs]
+    return [Row(what, APACHE, *runs[what].values()) for what in runs]

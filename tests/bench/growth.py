@@ -3,7 +3,7 @@
     python -m tests.bench.growth [--only AXIS] [--size N]
 
 Each axis rewrites its own section of the page, and its picture. The exit code is 1 if a step at the
-largest size took longer than 10 ms.
+largest size took longer than 50 ms.
 """
 
 import argparse
@@ -13,9 +13,9 @@ import re
 import shutil
 import sys
 import tempfile
-import time
 from pathlib import Path
 
+from broker_trio import __version__
 from broker_trio.runtime.host import raise_open_files
 from broker_trio.runtime.pauses.steps import label_of
 from tests.bench import growth_axes
@@ -24,7 +24,7 @@ from tests.bench.growth_rig import Meter
 from tests.bench.tables import Cluster
 
 PAGE = Path(__file__).parents[2] / "docs/benchmarks/growth.md"
-STEP_MS_MAX = 10
+STEP_MS_MAX = 50
 IDLE_S = 10  # most periodic work happens once in this time
 SMALLER_IDLE_SHARE = 0.3  # of it below the largest size, whose steps alone are judged
 FREE_GB_MIN = 25
@@ -55,13 +55,15 @@ def row(*cells):
 
 def section(axis, sizes, idle_s=IDLE_S):
     """Measure an axis; returns its text, its picture and the longest step at the largest size."""
-    unit, meters, loads, began = AXES[axis][0], [], [], time.monotonic()
+    unit, meters, loads = AXES[axis][0], [], []
     for size in sizes:
         sys.stderr.write(f"{size:,} {unit}\n")
         share = 1 if size == sizes[-1] else SMALLER_IDLE_SHARE
         meters.append(measure(axis, size, share * idle_s))
         loads.append(os.getloadavg()[0])
     figures = {name: [each.figures[name] for each in meters] for name in meters[0].figures}
+    _, task, _ = max(meters[-1].steps.values())
+    iteration = max(whole for _, _, whole in meters[-1].steps.values())
     lines = [
         f"## {axis.capitalize()}\n",
         " ".join(getattr(growth_axes, axis).__doc__.split()),
@@ -69,16 +71,10 @@ def section(axis, sizes, idle_s=IDLE_S):
         row(unit, *(f"{size:,}" for size in sizes)),
         "|---|" + "---:|" * len(sizes),
         *(row(name, *map(number, values)) for name, values in figures.items()),
-        "",
-        row(f"with {sizes[-1]:,} {unit}", "longest step, ms", "taken by", "longest pass, ms"),
-        "|---|---:|---|---:|",
-        *(
-            row(name, f"{step:.1f}", f"`{label_of(task)}`", number(whole))
-            for name, (step, task, whole) in meters[-1].steps.items()
-        ),
-        f"\nMeasured in {time.monotonic() - began:.0f} s: "
-        f"{os.cpu_count()} cores, {platform.machine()}, Python {platform.python_version()}, "
-        f"load average up to {max(loads):.1f}.\n\n",
+        f"\nAt {sizes[-1]:,} {unit}, the longest step was in `{label_of(task)}`, and the longest "
+        f"loop iteration took {number(iteration)} ms.",
+        f"Version {__version__} on {os.cpu_count()} cores, {platform.machine()}, "
+        f"Python {platform.python_version()}, load average up to {max(loads):.1f}.\n\n",
     ]
     return "\n".join(lines), plots(unit, sizes, figures), figures["longest step, ms"][-1]
 

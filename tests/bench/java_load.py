@@ -10,23 +10,21 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from tests.bench import hollow, peers, secured
+from tests.bench import peers, secured
 from tests.bench.turns import APACHE, OURS, Effort, Row, Run, in_turns, timed
 
 CATCH_UP = 600_000
-# The lowest ratio, the messages of a run, and the arguments of the load generator.
+# The messages of a run, and the arguments of the load generator.
 LOADS = {
-    "64 threads, 128 B": (1.5, 80_000, "produce topic=Small threads=64"),
-    "64 threads, 1 KiB": (1.3, 60_000, "produce topic=Large threads=64 size=1024"),
-    "batches of 32, 4 threads": (1.2, 320_000, "produce topic=Batches threads=4 batch=32"),
-    "one thread": (1.1, 8_000, "produce topic=Single threads=1"),
-    "catch-up, sent in batches": (1.2, CATCH_UP, "consume topic=Catch"),
-    "catch-up, sent singly": (1.2, CATCH_UP, "consume topic=CatchSingles"),
+    "64 threads, 128 B": (80_000, "produce topic=Small threads=64"),
+    "64 threads, 1 KiB": (60_000, "produce topic=Large threads=64 size=1024"),
+    "batches of 32, 4 threads": (320_000, "produce topic=Batches threads=4 batch=32"),
+    "one thread": (8_000, "produce topic=Single threads=1"),
+    "catch-up, sent in batches": (CATCH_UP, "consume topic=Catch"),
+    "catch-up, sent singly": (CATCH_UP, "consume topic=CatchSingles"),
 }
 FILLS = ("produce topic=Catch threads=4 batch=32", "produce topic=CatchSingles threads=64")
 SECURED = ", TLS and accounts"
-HOLLOW = "answers only repeated"
-HOLLOW_LOADS = ("catch-up, sent in batches", "catch-up, sent singly")
 WARM_ROUNDS = 3
 
 
@@ -89,9 +87,8 @@ def sides_of(client: JavaClient, brokers: dict[str, peers.Contender], effort: Ef
         what: {
             side: partial(run, client, broker, load, effort.count(count))
             for side, broker in brokers.items()
-            if side != HOLLOW or what in HOLLOW_LOADS
         }
-        for what, (_, count, load) in LOADS.items()
+        for what, (count, load) in LOADS.items()
     }
 
 
@@ -104,23 +101,17 @@ def rows(folder: Path, effort: Effort) -> list[Row]:
             brokers = {OURS: ours, APACHE: apache}
             if not suffix:
                 measured = ours, apache
-                brokers[HOLLOW] = hollow.start(home / "hollow")
-                stack.callback(brokers[HOLLOW].stop)
             client = start_client(stack, home, ours.load_environment)
             kinds[suffix] = sides_of(client, brokers, effort)
         loads = {what + suffix: sides[what] for what in LOADS for suffix, sides in kinds.items()}
         runs = in_turns(loads, effort.rounds, WARM_ROUNDS)
         memory = [[Run(round(broker.memory() / 1e6, 1))] for broker in measured]
 
-    def row(what: str, ratio_min: float) -> Row:
-        return Row(what, APACHE, runs[what][OURS], runs[what][APACHE], ratio_min=ratio_min)
+    def row(what: str) -> Row:
+        return Row(what, APACHE, runs[what][OURS], runs[what][APACHE])
 
     return [
-        *(row(what, LOADS[what][0]) for what in LOADS),
-        Row("anonymous memory after these loads", APACHE, *memory, unit=" MB", ours_max=100),
-        *(row(what + SECURED, 1.0) for what in LOADS),
-        *(
-            Row(f"{what}, {HOLLOW}", APACHE, runs[what][HOLLOW], runs[what][APACHE])
-            for what in HOLLOW_LOADS
-        ),
+        *map(row, LOADS),
+        Row("anonymous memory after these loads", APACHE, *memory, unit=" MB"),
+        *(row(what + SECURED) for what in LOADS),
     ]

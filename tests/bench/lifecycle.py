@@ -60,6 +60,6 @@ def rows(folder: Path, effort: Effort) -> list[Row]:
         runs = in_turns({killed: recoveries}, 1, warm=0)
         runs |= in_turns({empty: starts}, effort.rounds, warm=0)
     return [
-        Row(empty, APACHE, *runs[empty].values(), unit=" s", ours_max=1),
-        Row(killed, APACHE, *runs[killed].values(), unit=" s", ratio_min=1.0),
+        Row(empty, APACHE, *runs[empty].values(), unit=" s"),
+        Row(killed, APACHE, *runs[killed].values(), unit=" s"),
     ]

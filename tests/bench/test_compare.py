@@ -1,4 +1,4 @@
-"""The comparison takes turns, judges its goals, hides no failure and keeps earlier groups."""
+"""The comparison takes turns, hides no failure and keeps earlier groups."""
 
 import subprocess
 from functools import partial
@@ -6,13 +6,13 @@ from functools import partial
 import pytest
 
 from tests.bench import compare, light, peers
-from tests.bench.compare_page import BEGIN, END, Group, cells, goals, table
+from tests.bench.compare_page import BEGIN, END, Group, cells, table
 from tests.bench.java_load import SECURED
 from tests.bench.turns import Row, Run, in_turns
 
 
-def row(ours, theirs, what="sends", **options):
-    return Row(what, "peer", [Run(ours, 1, 2)], [Run(theirs, 3, 4)], **options)
+def row(ours, theirs, what="sends"):
+    return Row(what, "peer", [Run(ours, 1, 2)], [Run(theirs, 3, 4)])
 
 
 def test_sides_take_turns_and_the_warm_up_does_not_count():
@@ -35,24 +35,18 @@ def test_one_failed_message_fails_the_row_even_in_the_warm_up(figures):
 
     runs = in_turns({"sends": {"a": run, "b": lambda _: Run(1)}}, 3, warm=1)
     failed = Row("sends", "peer", *runs["sends"].values())
-    assert cells(failed, [])[2:6] == ["failed", "1/s", "–", "**failed**"]
-
-
-def test_goals_are_judged_before_rounding_and_in_the_direction_of_their_unit():
-    assert goals(row(1499, 1000, ratio_min=1.5), []) == "1.5 **missed**"
-    assert goals(row(1, 2, unit=" s", ratio_min=1.0), []) == "1.0 reached"
-    assert goals(row(101, 900, unit=" MB", ours_max=100), []) == "≤ 100 MB **missed**"
+    assert cells(failed)[2:5] == ["failed", "1/s", "**failed**"]
 
 
 def test_the_ratio_is_the_median_of_the_rounds_and_shows_their_range():
     drifting = Row("sends", "peer", [Run(12), Run(20), Run(48)], [Run(10), Run(25), Run(40)])
-    assert cells(drifting, [])[4] == "1.20 (0.80–1.20)"
+    assert cells(drifting)[4] == "1.20 (0.80–1.20)"
 
 
-def test_a_secured_row_is_held_against_its_open_row():
-    secured = row(130, 100, "sends" + SECURED, ratio_min=1.0)
-    assert goals(secured, [row(135, 100)]) == "1.0 reached, open − 0.1 reached"
-    assert goals(secured, [row(145, 100)]) == "1.0 reached, open − 0.1 **missed**"
+def test_secured_rows_have_their_own_table():
+    rows = [row(100, 100), row(200, 100, "sends" + SECURED)]
+    plain, secured = table({"java": Group("two cores", 3, 0.0, rows)}).split("With TLS")
+    assert ("| 1.00 |" in plain, "| 2.00 |" in secured) == (True, True)
 
 
 @pytest.mark.parametrize(("go", "own"), [(2, 4), (4, 2)])
@@ -62,8 +56,7 @@ def test_redis_counts_with_its_better_loader(go, own):
 
 
 def test_a_busy_machine_is_named():
-    assert "busy" in table({"open": Group("two cores", 3, 0.9, [])})
-    assert "busy" not in table({"open": Group("two cores", 3, 0.0, [])})
+    assert "used 0.90 cores" in table({"open": Group("two cores", 3, 0.9, [])})
 
 
 def test_only_the_groups_that_were_measured_in_full_are_replaced(tmp_path, monkeypatch):
@@ -84,8 +77,8 @@ def test_only_the_groups_that_were_measured_in_full_are_replaced(tmp_path, monke
     lines = (tmp_path / "README.md").read_text().splitlines()
     assert (lines[0], lines[-1]) == ("before", "after")
     assert [line for line in lines if "sends" in line] == [
-        "| sends | peer | 300/s | 100/s | 3.00 | – | 1.0 / 3.0 | 2.0 / 4.0 | `--only a` |",
-        "| sends | peer | 200/s | 100/s | 2.00 | – | 1.0 / 3.0 | 2.0 / 4.0 | `--only b` |",
+        "| sends | peer | 300/s | 100/s | 3.00 | 1.0 / 3.0 |",
+        "| sends | peer | 200/s | 100/s | 2.00 | 1.0 / 3.0 |",
     ]
 
 

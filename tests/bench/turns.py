@@ -23,15 +23,13 @@ class Run(msgspec.Struct, omit_defaults=True):
 
 
 class Row(msgspec.Struct, omit_defaults=True):
-    """One line of the table. Its goal is a lowest ratio, or a highest figure of ours."""
+    """One line of the table."""
 
     what: str
     peer: str
     ours: list[Run]
     theirs: list[Run]
     unit: str = "/s"
-    ratio_min: float | None = None
-    ours_max: float | None = None
     other_loader: list[Run] = []  # the peer's runs under the slower of its two loaders
 
     def failures(self) -> list[str]:

@@ -5,7 +5,7 @@ together with Trio's epoll descriptor, which is readable as soon as any other so
 signal needs the loop. It takes the ordinary turn instead if another task can run, a timer is about
 to expire, it is cancelled, or its last turn is `TURN_S` ago. Nobody waits longer for it.
 
-This is the only module that reads Trio's internals, and it changes none of them. Where they are
+Outside the simulator, only this module reads Trio's internals; it changes none. Where they are
 missing or the loop is not a plain one on Linux, every read takes its turn.
 """
 
