@@ -1,15 +1,7 @@
-"""docs/compatibility.md, made from the dispatch tables: which request is answered, by whom, how.
-
-    uv run python -m tests.docs.compatibility > docs/compatibility.md
-
-A test compares the page with what this makes, so that a new route without a row cannot land.
-"""
+"""Generates docs/compatibility.md from the dispatch tables."""
 
 import random
-import sys
 from typing import Final
-
-import trio
 
 from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.assembly import BrokerParts
@@ -26,12 +18,13 @@ from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.network import RealNetwork
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.store import Store
+from tests.docs.markdown import GENERATED
 
 TO_CLIENTS: Final = {
-    RequestCode.CHECK_TRANSACTION_STATE: "asks a producer about an undecided transaction",
+    RequestCode.CHECK_TRANSACTION_STATE: "checks with a producer about an undecided transaction",
     RequestCode.NOTIFY_CONSUMER_IDS_CHANGED: "sent to the members of a group that changed",
-    RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT: "brings a reply to its requester",
-    RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT: "asked of each client when 223 comes",
+    RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT: "delivers a reply",
+    RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT: "sent to each client on request 223",
     RequestCode.GET_CONSUMER_RUNNING_INFO: "relayed to the client that is named",
     RequestCode.CONSUME_MESSAGE_DIRECTLY: "relayed to the client that is named",
 }
@@ -47,29 +40,34 @@ IN_PAIRS: Final = (
 """Requests that a broker answers where it is in a pair; the table here is of one that is not."""
 
 WHY_REFUSED: Final = {
-    RequestCode.RESET_CONSUMER_CLIENT_OFFSET: "for clients; resets (222) happen in the broker, "
-    "which is Apache's default, and need it not",
-    RequestCode.QUERY_ASSIGNMENT: "clients then share the queues out themselves",
+    RequestCode.RESET_CONSUMER_CLIENT_OFFSET: "the broker applies resets (222), as by default in "
+    "Apache's",
+    RequestCode.QUERY_ASSIGNMENT: "clients rebalance by themselves",
     RequestCode.SET_MESSAGE_REQUEST_MODE: "there is no POP: every group pulls",
 }
 """What a refusal means to whoever asks."""
 
-HEAD: Final = """# Compatibility
+HEAD: Final = f"""# Compatibility with Apache RocketMQ
 
-Request code by request code: what the broker and the nameserver do with it.
-This page is generated from the dispatch tables; a test keeps it current
-(`uv run python -m tests.docs.compatibility > docs/compatibility.md`).
+{GENERATED}
 
-- **full**: as Apache RocketMQ 5.4.0 answers it, for what the note does not except.
-- **partial**: answered; the note says what is refused, and with which code.
-- **refused**: answered with code 3, `request type … not supported`, and nothing else happens.
+## Supported clients, and gRPC
 
-Header serialisations: JSON (0), ROCKETMQ (1) and, between our own programs, CBOR (2).
-A request is answered in the one it came in.
+Clients and tools that use the remoting protocol work unmodified: Java, Go, C++, Node and `mqadmin`.
+Request headers may be JSON (0), ROCKETMQ (1) or our own CBOR (2); the response uses the same.
+
+gRPC (the RocketMQ 5 SDKs) and pop consumption are not supported. Apache's proxy in cluster mode can
+forward the sends of gRPC producers.
+
+## Request codes
+
+- **full**: as in Apache RocketMQ 5.4.0, except for the note.
+- **partial**: the note says what is refused.
+- **refused**: code 3, `request type … not supported`, with no other effect.
 """
 
 CHOICES_HEAD: Final = """
-## Other than Apache's, by choice
+## Deliberate differences from Apache RocketMQ
 
 | when | Apache RocketMQ 5.4.0 | here, and why |
 |---|---|---|"""
@@ -77,7 +75,7 @@ CHOICES: Final = (
     (
         "a recall names no pending timer",
         "it succeeds",
-        "604, so that success always means that the message does not come",
+        "604, so that success always means no delivery",
     ),
     (
         "a recall is stored",
@@ -92,26 +90,25 @@ CHOICES: Final = (
     (
         "a client sends to `rmq_sys_wheel_timer`, or a timer with `TIMER_DEL_UNIQKEY`",
         "it is stored",
-        "16 and 13: such a message could make or cancel timers of other topics",
+        "16 and 13: such a message could create or cancel timers of other topics",
     ),
     (
-        "a topic is deleted and made again",
+        "a topic is deleted and recreated",
         "its queues begin at offset 0",
-        "they go on where they ended: a place that a client or a group still has names no other "
-        "message",
+        "they continue, so that an old offset never refers to a new message",
     ),
     (
-        "a topic is made without a `message.type`",
+        "a topic is created without a `message.type`",
         "it has none",
-        "it has `NORMAL`, which Apache's programs take it for: its dashboard hides topics without "
-        "a type. Topics that a first message makes have none here, either",
+        "it has `NORMAL`, because Apache's dashboard hides topics without a type. Auto-created "
+        "topics have none",
     ),
     (
         "a consumer has an [SQL92 filter](client/filters.md)",
         "refused unless `enablePropertyFilter` is set; the constant `0.0` is a compile error",
-        "always on, and `0.0` is allowed. Code 23 names the place and the cause of a mistake, and "
+        "always on, and `0.0` is allowed. Code 23 names the position and cause of an error, and "
         "also refuses more than 32,768 characters, 1,024 operators or 64 levels. As at Apache, "
-        "words behind a complete expression are ignored",
+        "trailing words are ignored",
     ),
     (
         "a transaction is committed twice, or after its rollback",
@@ -132,7 +129,7 @@ CHOICES: Final = (
     (
         "a pull carries an SQL92 filter that does not compile",
         "it gets every message",
-        "23, so that a mistake does not go unnoticed",
+        "23, so that the error is noticed",
     ),
     (
         "a broker starts",
@@ -141,17 +138,17 @@ CHOICES: Final = (
     ),
     (
         "client ids of one connection",
-        "as many as come",
+        "unlimited",
         "64, then heartbeats are refused with 29: each member of a group costs the others. A proxy "
         "before many clients needs a connection for each 64",
     ),
     (
         "a connection begins with a `PROXY` line, as HAProxy's `send-proxy` writes it",
         "the client's address is taken from it",
-        "it is closed and counted as `malformed`: whoever reaches the port could name any address",
+        "it is closed and counted as `malformed`: any client could claim any address",
     ),
     (
-        "a group is made by an administrator or by a pull",
+        "a group is created by an administrator or by a pull",
         "its `%RETRY%` topic comes with the first heartbeat",
         "the topic comes with the group, so that tools find its lag",
     ),
@@ -188,7 +185,7 @@ def row(code: RequestCode, tables: dict[str, Dispatcher]) -> str:
         who.insert(0, "broker of a pair")
         support = "full"
         passes = code == RequestCode.PAIR_PASS
-        notes = ["ours: sends passed on to the master" if passes else "ours: who owns a pair"]
+        notes = ["ours: forwarded sends" if passes else "ours: failover"]
     if code in TO_CLIENTS:
         who.append("to clients")
         support = "full" if support == "refused" else support
@@ -210,8 +207,4 @@ async def page() -> str:
     total = ", ".join(f"{count} {kind}" for kind, count in counts.items())
     head = "| code | name | where | support | note |\n|---|---|---|---|---|"
     choices = [f"| {' | '.join(choice)} |" for choice in CHOICES]
-    return "\n".join([HEAD, f"## {total}\n", head, *rows, CHOICES_HEAD, *choices, ""])
-
-
-if __name__ == "__main__":
-    sys.stdout.write(trio.run(page))
+    return "\n".join([HEAD, f"{total}.\n", head, *rows, CHOICES_HEAD, *choices, ""])
