@@ -1,11 +1,20 @@
 """The generated files of the repository are up to date."""
 
+import re
+
+from tests.docs import navigation
 from tests.docs.markdown import prose, table
 from tests.regenerate import outputs, stale, write
 
 
 def test_generated_files_are_up_to_date():
     assert stale(outputs()) == [], "run: uv run python -m tests.regenerate"
+
+
+def test_index_and_navigation_list_every_page_once():
+    listed = re.findall(r'"([^" ]+\.md)"', navigation.config())
+    pages = [path.relative_to(navigation.DOCS).as_posix() for path in navigation.DOCS.rglob("*.md")]
+    assert sorted(listed) == sorted(pages), "list each page in docs/README.md"
 
 
 def test_changed_missing_and_left_over_files_are_found_and_fixed(tmp_path):

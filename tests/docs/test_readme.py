@@ -1,4 +1,4 @@
-"""The README, word for word: its commands run, and its figures were measured."""
+"""The README, word for word: its commands and its Python run."""
 
 import re
 from pathlib import Path
@@ -13,9 +13,9 @@ README = (ROOT / "README.md").read_text()
 
 def test_the_first_two_commands_are_the_promised_ones():
     """A newcomer pastes these two lines and nothing else."""
-    blocks = re.findall(r"```\n(.*?)```", README, re.DOTALL)
+    blocks = re.findall(r"```\w*\n(.*?)```", README, re.DOTALL)
     assert blocks[0] == "pip install uv && uv run broker-trio up\n"
-    assert "pip install uv && uv run pytest\n" in blocks
+    assert blocks[1] == "pip install uv && uv run pytest\n"
 
 
 @pytest.mark.slow
@@ -27,3 +27,10 @@ def test_sending_and_reading_back_works_as_written(cluster, tmp_path):
     assert (sent.returncode, sent.stdout.count("replicated")) == (0, 3), sent.stderr
     got = shell(consume, tmp_path, **where)
     assert (got.returncode, sorted(got.stdout.split())) == (0, ["one", "three", "two"]), got.stderr
+
+
+@pytest.mark.slow
+def test_python_example_prints_its_comment(cluster, capsys):
+    (program,) = re.findall(r"```python\n(.*?)```", README, re.DOTALL)
+    exec(program.replace("127.0.0.1:9876", cluster["nameservers"][0]), {})
+    assert capsys.readouterr().out == program.rpartition("# ")[2]
