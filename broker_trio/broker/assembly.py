@@ -278,10 +278,10 @@ class BrokerParts:
         self.groups.load(log_is_empty=empty)
         self.offsets.load(log_is_empty=empty)
         self.schedule.load(log_is_empty=empty)
+        queues, is_lost = self.store.queues, not self.topics.table
         self.topics.create_system_topics(config.cluster_name, config.broker_name)
-        queues = self.store.queues
-        counts = {topic: _queue_count(queues.queues_of(topic)) for topic in queues.topics()}
-        self.topics.restore(counts)
+        held = [topic for topic in queues.topics() if is_lost or not queues.is_left_over(topic)]
+        self.topics.restore({topic: _queue_count(queues.queues_of(topic)) for topic in held})
         self.groups.bring_topics(self.topics.ensure_retry)
         self.offsets.clamp(self.store.queues.max_offset)
 

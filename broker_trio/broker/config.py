@@ -10,7 +10,7 @@ import msgspec
 
 from broker_trio.model.access.config import AuthSection, auth_problems
 from broker_trio.model.addresses import BROKER_PORT, door_problems, floating_problem, listen_problem
-from broker_trio.model.message import DELAY_LEVELS_MAX
+from broker_trio.model.message import DELAY_LEVEL_S_MAX, DELAY_LEVELS_MAX
 from broker_trio.model.parse.addresses import PORT_MAX
 from broker_trio.model.route import Perm
 from broker_trio.model.settings.convert import (
@@ -231,10 +231,10 @@ def check(config: BrokerConfig) -> list[str]:
     ):
         problems.append("store.disk_used_ratio_delete <= _force <= _refuse < 1 does not hold")
     levels = store.delay_levels_s
-    if len(levels) > DELAY_LEVELS_MAX or not all(0 <= delay_s < 1 << 31 for delay_s in levels):
+    if len(levels) > DELAY_LEVELS_MAX or not all(0 <= s <= DELAY_LEVEL_S_MAX for s in levels):
         problems.append(
             f"store.delay_levels_s = {list(levels)}, allowed up to {DELAY_LEVELS_MAX} levels of "
-            f"0 to {(1 << 31) - 1} seconds"
+            f"0 to {DELAY_LEVEL_S_MAX} seconds"
         )
     if store.message_size_max + (1 << 16) + 8 > store.commit_log_segment_bytes:
         problems.append(

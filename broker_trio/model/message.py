@@ -80,6 +80,7 @@ KEYS_SEPARATOR: Final = " "
 PROPERTIES_SIZE_MAX: Final = 32767  # bytes as stored: a signed short holds the length
 
 DELAY_LEVELS_MAX: Final = 256
+DELAY_LEVEL_S_MAX: Final = (1 << 31) - 1
 # The default delay levels 1 to 18 in seconds; index 0 is level 1.
 DELAY_LEVELS_S: Final = (
     1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200,

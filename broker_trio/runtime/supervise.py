@@ -32,7 +32,7 @@ from typing import Any, Final, Protocol
 import structlog
 import trio
 
-from broker_trio.model.errors import ConfigError, StoreFailed
+from broker_trio.model.errors import ConfigError, StoreCorrupt, StoreFailed
 from broker_trio.runtime.notify import Notifier
 from broker_trio.runtime.pauses.garbage import GarbageSchedule
 from broker_trio.runtime.pauses.steps import StepWatch
@@ -186,8 +186,8 @@ async def supervise(
         while isinstance(cause, ExceptionGroup) and len(cause.exceptions) == 1:
             cause = cause.exceptions[0]
         code = exit_code(error)
-        # A port or a store that is taken is no defect: a traceback would only hide what to fix.
-        is_refused = isinstance(cause, OSError) and not supervisor.was_ready
+        # A taken port or a damaged store is no defect: a traceback would only hide what to fix.
+        is_refused = isinstance(cause, OSError | StoreCorrupt) and not supervisor.was_ready
         if isinstance(cause, ConfigError) or (is_refused and code == EXIT_CRASHED):
             notifier.status(f"cannot start: {cause}")
             _log.critical("process.cannot_start", role=name, problem=str(cause))

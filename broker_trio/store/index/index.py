@@ -241,6 +241,10 @@ class Index:
 
     # -- starting ---------------------------------------------------------------------------------
 
+    def check_files(self) -> None:
+        """Raise `StoreCorrupt` as `load` would, and change nothing."""
+        self._start.check()
+
     def load(self) -> None:
         """Find the files. Raises `StoreCorrupt`."""
         assert not self._files, "loaded twice"

@@ -45,8 +45,8 @@ class IndexStart:
         self._slots, self._items = slots, items
         self._journal = IndexJournal()
 
-    def load(self) -> None:
-        """Find the files. Raises `StoreCorrupt` if their length does not fit the settings."""
+    def check(self) -> None:
+        """Raise `StoreCorrupt` if the length of a file does not fit the settings."""
         size_wanted = file_size(self._slots, self._items)
         for name in self._disk.list(INDEX_FOLDER):
             path = f"{INDEX_FOLDER}/{name}"
@@ -54,6 +54,13 @@ class IndexStart:
             if not name.isdigit() or size > size_wanted:
                 problem = f"an index file has {size_wanted} bytes; it may be deleted, with its like"
                 raise StoreCorrupt(f"{self._disk.root}/{path}", size, problem)
+
+    def load(self) -> None:
+        """Find the files. Raises like `check`."""
+        self.check()
+        size_wanted = file_size(self._slots, self._items)
+        for name in self._disk.list(INDEX_FOLDER):
+            size = self._disk.stat(f"{INDEX_FOLDER}/{name}").size
             file = IndexFile(self._open, name, self._slots, self._items)
             if size < size_wanted:
                 self._open.open_to_write(file.path).truncate(size_wanted)

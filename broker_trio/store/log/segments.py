@@ -132,7 +132,8 @@ class Segments:
             if base % self.segment_bytes or size > self.segment_bytes:
                 raise StoreCorrupt(
                     f"{self._disk.root}/{path}", size,
-                    f"segments have {self.segment_bytes} bytes and begin at multiples of that",
+                    f"segments have {self.segment_bytes} bytes and begin at multiples of that; "
+                    "store.commit_log_segment_bytes must be the files' length",
                 )  # fmt: skip
             if size < self.segment_bytes:
                 self._short[base] = base + size

@@ -10,7 +10,7 @@ Invariants:
 * Unit k refers to the record whose queueOffset is k, or is a pre-blank. A put that would leave a
   hole raises `StoreCorrupt` (Apache's broker logs it and shifts every later message of the queue).
   Only a queue without readable messages begins anew at that offset.
-* 0 <= min_offset <= max_offset. Both only grow, except in `truncate` and `recover`.
+* 0 <= min_offset <= max_offset. Both only grow, except in `truncate`, `recover` and `begin_at`.
 * Physical offsets ascend. `physical_end` is the end of the last unit's record, 0 without one.
 * Files have nothing after `written_offset`, except for units that `hide` hid: the log still has
   their records, so the same units are put again at the same offsets.
@@ -271,6 +271,16 @@ class ConsumeQueue:
         self.physical_end = unit.physical_offset + unit.size if unit and known else 0
 
     # -- starting ---------------------------------------------------------------------------------
+
+    def has_files(self) -> bool:
+        """Whether its folder has any. Changes nothing; raises `StoreCorrupt` as `load` would."""
+        return bool(self._files.listed())
+
+    def last_in_files(self) -> Unit | None:
+        """The last unit, between `load` and `recover`. Blocks."""
+        self.written_offset = self._files.capacity_unit  # so that the search reads the files
+        end = self._drive(first_at_or_after(self.first_unit, self.written_offset, 1 << 62))
+        return decode_unit(self._files.read_blocking(end - 1))
 
     def load(self) -> bool:
         """Find the files; whether none was missing or damaged. Raises `StoreCorrupt`."""

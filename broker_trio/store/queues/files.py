@@ -22,6 +22,7 @@ from broker_trio.store.open_files import OpenFiles
 from broker_trio.store.queues.units import PRE_BLANK, UNIT_BYTES
 
 CONSUME_QUEUE_FOLDER: Final = "consumequeue"
+SIZE_ADVICE: Final = "store.consume_queue_segment_units must be the files' length divided by 20"
 
 
 @final
@@ -67,16 +68,23 @@ class QueueFiles:
         """The error to raise; `position` is a byte of the file, or of the queue without `path`."""
         return StoreCorrupt(f"{self._files.disk.root}/{path or self.folder}", position, problem)
 
-    def load(self) -> bool:
-        """Find the files; whether none was missing or damaged. Raises `StoreCorrupt`."""
-        whole, previous = True, None
+    def listed(self) -> list[tuple[str, int, int]]:
+        """Path, segment number and size of each file. Changes nothing; raises `StoreCorrupt`."""
+        found = []
         for name in self._files.disk.list(self.folder):
             path = f"{self.folder}/{name}"
             if len(name) != 20 or not name.isdigit() or int(name) % self._bytes:
-                raise self.corrupt(0, f"not a segment of {self._bytes} bytes", path)
-            segment, size = int(name) // self._bytes, self._files.disk.stat(path).size
+                raise self.corrupt(0, f"not a segment of {self._bytes} bytes; {SIZE_ADVICE}", path)
+            size = self._files.disk.stat(path).size
             if size > self._bytes:
-                raise self.corrupt(size, f"a segment has {self._bytes} bytes", path)
+                raise self.corrupt(size, f"a segment has {self._bytes} bytes; {SIZE_ADVICE}", path)
+            found.append((path, int(name) // self._bytes, size))
+        return found
+
+    def load(self) -> bool:
+        """Find the files; whether none was missing or damaged. Raises `StoreCorrupt`."""
+        whole, previous = True, None
+        for path, segment, size in self.listed():
             if size == 0 or not whole or (previous is not None and segment != previous + 1):
                 self._files.unlink(self.folder, path)
                 whole = False

@@ -15,9 +15,11 @@ left has expired as well; otherwise they are lost.
 
 Files of a topic that the marks call deleted are the rest of an interrupted deletion, and are
 removed, unless they have a message at or after the topic's next offset. Then the topic was created
-again, and continues from that offset.
+again, and continues from that offset. This does not hold once Apache's broker has run on the store:
+it begins such a topic at 0.
 """
 
+from collections.abc import Iterator
 from typing import NamedTuple, final
 
 from broker_trio.model.errors import StoreCorrupt
@@ -44,6 +46,7 @@ class Trust(NamedTuple):
     marks_hold: bool
     log_min: int
     cut_at: int  # offset at which the log was cut after the marks, -1 for never
+    is_foreign: bool
 
 
 @final
@@ -54,25 +57,29 @@ class QueueStart:
         self._disk, self._table = disk, table
         self._marks = QueueMarks()
         self._damaged: set[ConsumeQueue] = set()
-        self._expected: dict[ConsumeQueue, int] = {}  # max offset before the stop
+        self._expected: dict[ConsumeQueue, QueueMark] = {}  # as it was before the stop
         self.min_physical = 0  # the log's first offset by which all min offsets were found
+
+    def in_folders(self) -> Iterator[ConsumeQueue]:
+        """A queue for each folder, neither loaded nor in the table. Raises `StoreCorrupt`."""
+        for topic in self._disk.list(CONSUME_QUEUE_FOLDER):
+            for name in self._disk.list(f"{CONSUME_QUEUE_FOLDER}/{topic}"):
+                if not name.isdigit() or str(int(name)) != name:
+                    path = f"{self._disk.root}/{CONSUME_QUEUE_FOLDER}/{topic}/{name}"
+                    raise StoreCorrupt(path, 0, "not the folder of a queue id")
+                yield self._table.new(topic, int(name))
 
     def load(self) -> None:
         """Find the queues and repair damaged files. Raises `StoreCorrupt`."""
         table = self._table
         assert not table.topics, "loaded twice"
         self._marks = snapshot.load(self._disk, QUEUE_MARKS_PATH, QueueMarks) or QueueMarks()
-        for topic in self._disk.list(CONSUME_QUEUE_FOLDER):
-            for name in self._disk.list(f"{CONSUME_QUEUE_FOLDER}/{topic}"):
-                if not name.isdigit() or str(int(name)) != name:
-                    path = f"{self._disk.root}/{CONSUME_QUEUE_FOLDER}/{topic}/{name}"
-                    raise StoreCorrupt(path, 0, "not the folder of a queue id")
-                queue = table.new(topic, int(name))
-                whole = queue.load()
-                if queue.file_count:
-                    table.add(queue)
-                    if not whole:
-                        self._damaged.add(queue)
+        for queue in self.in_folders():
+            whole = queue.load()
+            if queue.file_count:
+                table.add(queue)
+                if not whole:
+                    self._damaged.add(queue)
 
     def recover(self, trust: Trust, check: UnitCheck) -> int:
         """Find the end of each queue; returns the physical offset to dispatch again from.
@@ -84,6 +91,8 @@ class QueueStart:
         if not trust.marks_hold:
             known = {}
         deleted = {t: unpack_deleted(rows) for t, rows in marks.deleted.items()}
+        if trust.is_foreign:
+            deleted = {}
         again_from = trust.durable
         self.min_physical = marks.min_physical
         for queue in self._table:
@@ -127,7 +136,7 @@ class QueueStart:
     def _expect(self, queue: ConsumeQueue, mark: QueueMark, trust: Trust) -> None:
         """Remember the queue's next offset, unless the log's cut removed the messages before it."""
         if not 0 <= trust.cut_at < mark.physical_end:
-            self._expected[queue] = mark.max_offset
+            self._expected[queue] = mark
 
     def _restore_deleted(self, topic: str, next_offsets: dict[int, int]) -> None:
         table = self._table
@@ -161,10 +170,14 @@ class QueueStart:
                 lost = lost or had_messages
         return lost
 
+    def cut(self, physical_end: int) -> None:
+        """The log ends there. A slave gets later messages again, under the same offsets."""
+        self._expected = {q: m for q, m in self._expected.items() if m.physical_end <= physical_end}
+
     def settle(self) -> None:
         """After the log was dispatched: queues without messages continue at their next offset."""
-        for queue, max_offset in self._expected.items():
-            if queue.min_offset == queue.max_offset < max_offset:
-                queue.begin_at(max_offset)
+        for queue, mark in self._expected.items():
+            if queue.min_offset == queue.max_offset < mark.max_offset:
+                queue.begin_at(mark.max_offset)
         self._expected.clear()
         self._damaged.clear()

@@ -12,8 +12,8 @@ A start calls `load` (reads names) → `recover` (finds the ends), dispatches th
 that `recover` returned, and calls `correct_min`. `opening.py` explains these steps.
 
 The offsets of a queue never go back within a store's lifetime, not even when its topic is deleted
-and created again (`table.py`). The only exception is the loss of the log's tail: no message has
-those offsets any more.
+and created again (`table.py`). There are two exceptions: the loss of the log's tail, after which no
+message has those offsets any more, and a log that Apache's broker wrote (`deletions.py`).
 """
 
 import errno
@@ -26,6 +26,7 @@ import trio
 
 from broker_trio.runtime.seams import Disk
 from broker_trio.runtime.slices import Slices, for_each, in_slices
+from broker_trio.store import snapshot
 from broker_trio.store.batches import PackedBatch
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
@@ -33,6 +34,7 @@ from broker_trio.store.open_files import OPEN_FILES_MAX, OpenFiles
 from broker_trio.store.queues.adding import HIDDEN, add_next_units
 from broker_trio.store.queues.consume_queue import ConsumeQueue, UnitCheck
 from broker_trio.store.queues.delay_levels import DelayLevels
+from broker_trio.store.queues.deletions import DELETIONS_PATH, Deletions
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH, Deleted, QueueMarks, encode_marks
 from broker_trio.store.queues.opening import QueueStart, Trust
 from broker_trio.store.queues.table import QueueTable
@@ -72,7 +74,9 @@ class ConsumeQueues:
         self._flushes_since_marks = 0
         self.dispatched_offset = self.durable_offset = 0
         self.min_physical = 0
-        self.cuts = 0  # calls of `truncate` and `hide`
+        self.cuts = 0  # how often units were removed or hidden
+        self.deletions = self._saved_deletions = Deletions()
+        self._dead_end = 0  # no later record is dead
         self.ignored_count = 0
         self.expired_files = 0
 
@@ -109,13 +113,18 @@ class ConsumeQueues:
         found: dict[str, int] = {}
         for topic in filterfalse(known.__contains__, self._table.topics):
             for queue in self._table.topics[topic].values():
-                if queue.min_offset < queue.max_offset:
+                if queue.min_offset < queue.max_offset and not self.is_left_over(topic):
                     found[topic] = max(found.get(topic, 0), queue.queue_id + 1)
         for topic in filterfalse(known.__contains__, self._next):
             for queue_id, offset in self._next[topic].items():
                 if offset > self.max_offset(topic, queue_id):
                     found[topic] = max(found.get(topic, 0), queue_id + 1)
         return found
+
+    def is_left_over(self, topic: str) -> bool:
+        """Whether Apache's broker knew all its records, so that it is not missing by accident."""
+        known_to = self.deletions.topics_known_to
+        return known_to > 0 and all(q.physical_end <= known_to for q in self.queues_of(topic))
 
     def __iter__(self) -> Iterator[ConsumeQueue]:
         return iter(self._table)
@@ -186,20 +195,26 @@ class ConsumeQueues:
         again.
         """
         table, dirty, ignored, at = self._table, self._dirty, 0, 0
+        if not entries:
+            return
+        end = entries[-1].physical_offset + entries[-1].size
+        if entries[0].physical_offset < self._dead_end:
+            entries = self.deletions.living(entries)
         entries = self.delay_levels.timed(entries)
         while (at := add_next_units(entries, at, table.topics, dirty)) < len(entries):
             topic, queue_id, offset, position, size, code, *_ = entries[at]
             queue = self.get(topic, queue_id) or table.add(table.new(topic, queue_id))
             if offset < queue.max_offset and topic in table.deleted:
                 self._begin_anew(topic, position)
+            if offset == 0 and 0 < queue.physical_end <= position:  # its topic was created again
+                self._remove(queue)
+                queue = table.add(table.new(topic, queue_id))
             if queue.put(offset, position, size, code):
                 dirty[queue] = None
             else:
                 ignored += 1
             at += 1
-        if entries:
-            last = entries[-1]
-            self.dispatched_offset = max(self.dispatched_offset, last.physical_offset + last.size)
+        self.dispatched_offset = max(self.dispatched_offset, end)
         self.ignored_count += ignored
         self._buffer(len(entries) - ignored)
 
@@ -257,7 +272,7 @@ class ConsumeQueues:
 
     async def _flush(self, *, marks: bool, without: Sequence[str] = ()) -> None:
         """`without`: deleted topics to leave out of the marks."""
-        table = self._table
+        table, deletions = self._table, self.deletions
         self._flushes_since_marks += 1
         due = self._flushes_since_marks >= MARKS_EVERY
         marks = marks or table.is_changed or (due and (bool(self._dirty) or self._files.is_touched))
@@ -269,9 +284,15 @@ class ConsumeQueues:
             if now is not None:
                 await self._disk.replace(QUEUE_MARKS_PATH, await in_slices(encode_marks(now)))
                 self._flushes_since_marks = 0
+            await self._save(deletions)  # after the marks, which have the dead queues no more
             finished = True
         finally:
             table.is_changed |= not finished and marks
+
+    async def _save(self, deletions: Deletions) -> None:
+        if deletions is not self._saved_deletions:
+            await snapshot.save(self._disk, DELETIONS_PATH, deletions)
+            self._saved_deletions = deletions
 
     def _write_all(
         self, *, marks: bool, without: Sequence[str]
@@ -297,10 +318,21 @@ class ConsumeQueues:
 
     # -- starting ---------------------------------------------------------------------------------
 
+    def find_files(self) -> list[tuple[str, int]]:
+        """Topic and id of each queue with files. Changes nothing; raises `StoreCorrupt`."""
+        return [(q.topic, q.queue_id) for q in self._start.in_folders() if q.has_files()]
+
     def load(self) -> None:
         """Find the queues by their files. Raises `StoreCorrupt`."""
         self.delay_levels.load()
+        self._set(snapshot.load(self._disk, DELETIONS_PATH, Deletions) or Deletions())
+        self._saved_deletions = self.deletions
         self._start.load()
+
+    async def save_deletions(self, deletions: Deletions) -> None:
+        """Use these deletions, between `load` and `recover`. Raises `OSError`."""
+        self._set(deletions)
+        await self._save(self.deletions)
 
     def recover(
         self,
@@ -311,6 +343,7 @@ class ConsumeQueues:
         marks_hold: bool = True,
         log_min: int = 0,
         cut_at: int = -1,
+        is_foreign: bool = False,
     ) -> int:
         """Find the end of each queue; returns the physical offset to dispatch the log from.
 
@@ -319,10 +352,11 @@ class ConsumeQueues:
         the marks. `cut_at`: the offset at which the log was cut since the marks, -1 for never.
         `log_min`: the first offset of the log; units of older records cannot come again, and leave
         no hole. The result is below `durable` if a queue lost units, and `log_min` if it lost all.
-        Blocks; raises `OSError`.
+        `is_foreign`: Apache's broker ran last. Blocks; raises `OSError`.
         """
-        again_from = self._start.recover(Trust(durable, clean, marks_hold, log_min, cut_at), check)
-        again_from = max(again_from, log_min)
+        trust = Trust(durable, clean, marks_hold, log_min, cut_at, is_foreign)
+        again_from = max(self._start.recover(trust, check), log_min)
+        self._remove_dead()  # a power loss may have brought their files back
         self.min_physical = self._start.min_physical
         self._next.clear()
         self.dispatched_offset = self.durable_offset = again_from
@@ -338,6 +372,31 @@ class ConsumeQueues:
 
     # -- removing ---------------------------------------------------------------------------------
 
+    def apply_deletions(self, deletions: Deletions) -> None:
+        """Use these deletions, and remove the queues that have only dead records.
+
+        `flush` makes it durable. Raises `OSError`.
+        """
+        self._set(deletions)
+        self._remove_dead()
+
+    def _set(self, deletions: Deletions) -> None:
+        if deletions != self.deletions:
+            self.deletions, self._dead_end = deletions, deletions.end()
+
+    def _remove_dead(self) -> None:
+        for queue in list(self) if self._dead_end else ():
+            topic, queue_id = queue.topic, queue.queue_id
+            if 0 < queue.physical_end <= self.deletions.floor_of(topic, queue_id):
+                if self._next.get(topic, {}).get(queue_id) == queue.max_offset:
+                    del self._next[topic][queue_id]
+                self._remove(queue)
+
+    def _remove(self, queue: ConsumeQueue) -> None:
+        self.cuts += 1
+        self._dirty.pop(queue, None)
+        self._table.remove_queue(queue)
+
     def truncate(self, physical_end: int) -> None:
         """Remove the units of records from `physical_end` on, where the log was cut.
 
@@ -346,6 +405,8 @@ class ConsumeQueues:
         """
         for queue in self:
             queue.truncate(physical_end)
+        self._start.cut(physical_end)
+        self._set(self.deletions.cut(physical_end))
         self._put_to(physical_end)
 
     def hide(self, physical_end: int) -> None:
@@ -373,6 +434,7 @@ class ConsumeQueues:
             await trio.lowlevel.checkpoint()
         self.min_physical = max(self.min_physical, min_physical)
         self.expired_files += dropped
+        self._set(self.deletions.expired(min_physical))
         await self._forget_deleted(min_physical)
         self._table.is_changed |= dropped > 0
         return dropped

@@ -72,6 +72,17 @@ class QueueTable:
         del self.deleted[topic], self.topics[topic]
         self.is_changed = True
 
+    def remove_queue(self, queue: ConsumeQueue) -> None:
+        """Remove one queue with its files. Raises `OSError`."""
+        self.is_changed = True
+        if len(self.topics[queue.topic]) == 1:
+            self.deleted.pop(queue.topic, None)
+            self.remove(queue.topic)
+            return
+        del self.topics[queue.topic][queue.queue_id]
+        queue.unlink_all()
+        self.files.remove_folder(f"{CONSUME_QUEUE_FOLDER}/{queue.topic}", queue.folder)
+
     def remove(self, topic: str) -> None:
         """Remove a topic's queues with their files and folders. Raises `OSError`."""
         folder = f"{CONSUME_QUEUE_FOLDER}/{topic}"

@@ -17,6 +17,7 @@ never acknowledged as durable. In these cases it was, and messages are lost that
     without watermarks: a record behind P is no newer than the checkpoint's physicMsgTimestamp, or
         all records before P are older than that
     without watermarks and checkpoint: there is any record behind P
+    without watermarks: there are consume queues, and no segment
 """
 
 from typing import NamedTuple
@@ -42,6 +43,8 @@ class StoreFacts(NamedTuple):
     checkpoint: Checkpoint | None
     segments: tuple[FirstRecord, ...]
     missing_from: int | None  # first offset whose file is missing or too short
+    has_queues: bool = False  # files of consume queues
+    is_foreign: bool = False  # the checkpoint is that of Apache's broker
 
     @property
     def min_offset(self) -> int:
@@ -128,6 +131,8 @@ def _lost(facts: StoreFacts, scan: Scan, end: int, later: RecordInfo | None) -> 
     if facts.marks is not None:
         durable = facts.marks.log_flushed
         return f"the log was on disk up to {durable}{behind}" if end < durable else ""
+    if facts.has_queues and not facts.segments:
+        return "the consume queues show that it had messages"
     if facts.checkpoint is not None and facts.checkpoint.log_ms:
         durable_ms = facts.checkpoint.log_ms
         if later is not None and later.store_timestamp_ms <= durable_ms:

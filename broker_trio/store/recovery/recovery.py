@@ -4,6 +4,8 @@
        ─▶ lower the watermarks ─▶ drop segments ─▶ cut ─▶ write the tail again ─▶ fsync
        ─▶ queues and index to the same end ─▶ fsync ─▶ watermarks, checkpoint ─▶ open
 
+* Unless the watermarks vouch for the log, a first scan only reads it, so that a refused start
+  changes no file. What Apache's broker left in its queues is saved next (`adoption.py`).
 * The scan dispatches records before the plan is known. That is safe: only valid records are
   dispatched, and units and keys behind the plan's end are removed with the log's tail.
 * The log does not change before the plan is known, nor if the plan says that messages are `lost`.
@@ -34,10 +36,13 @@ from broker_trio.store.index.index import Index
 from broker_trio.store.log import scan as scans
 from broker_trio.store.log.commit_log import COMMIT_LOG_FOLDER, CommitLog
 from broker_trio.store.log.segments import Segment
+from broker_trio.store.queues.files import CONSUME_QUEUE_FOLDER
+from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.queues.units import Unit
 from broker_trio.store.recovery import checkpoint as checkpoints
 from broker_trio.store.recovery import watermarks as watermarks_file
+from broker_trio.store.recovery.adoption import adopt_queues
 from broker_trio.store.recovery.plan import (
     Begin,
     FirstRecord,
@@ -118,15 +123,11 @@ class Recovery:
         self._segments.load()
         facts = await self._facts()
         begin = begin_at(facts)
+        await self._load_derived(facts, begin)
         scan_from = await self._open_derived(facts, begin)
         if not facts.clean:  # the scan may take minutes
             log.info("recovery.begun", scan_from=scan_from, trusted=begin.reason)
-        scan = await self._scan(begin, scan_from)
-        durable = None if facts.marks is None else facts.marks.log_flushed
-        later = None
-        if durable is None or scan.end < durable or not scan.ends_in_zeros:
-            later = await scans.find_later(self._segments, scan.end)
-        plan = make_plan(facts, begin, scan, later)
+        scan, plan = await self._scan(facts, begin, scan_from, self._dispatch)
         self._judge(plan)
         newest = scan.newest or await self._anchored(facts.marks, plan.end)
         marks = await self._carry_out(plan, facts, newest)
@@ -153,6 +154,11 @@ class Recovery:
 
     async def _facts(self) -> StoreFacts:
         marks = watermarks_file.load_watermarks(self._disk)
+        checkpoint = checkpoints.load_checkpoint(self._disk)
+        if marks is None:
+            is_foreign = checkpoint is not None and not self._disk.exists(QUEUE_MARKS_PATH)
+        else:
+            is_foreign = checkpoint is not None and checkpoint.log_ms > marks.checkpoint_ms
         if marks is not None and not await self._anchor_holds(marks):
             log.warning("recovery.watermarks_stale", log_flushed=marks.log_flushed)
             marks = None
@@ -167,9 +173,11 @@ class Recovery:
         return StoreFacts(
             clean=checkpoints.stopped_cleanly(self._disk),
             marks=marks,
-            checkpoint=checkpoints.load_checkpoint(self._disk),
+            checkpoint=checkpoint,
             segments=tuple(firsts),
             missing_from=self._segments.missing_from,
+            has_queues=bool(self._disk.list(CONSUME_QUEUE_FOLDER)),
+            is_foreign=is_foreign,
         )
 
     async def _anchor_holds(self, marks: Watermarks) -> bool:
@@ -193,11 +201,39 @@ class Recovery:
         found = None if segment is None else await scans.record_at(segment, anchor.physical_offset)
         return None if found is None else Entry(*found)
 
+    async def _load_derived(self, facts: StoreFacts, begin: Begin) -> None:
+        """Find the files of queues and index, once it is known that the start is not refused."""
+        marks, checkpoint = facts.marks, facts.checkpoint
+        has_all = marks is not None and marks.log_flushed <= self._segments.capacity_end
+        if has_all and facts.missing_from is None and not facts.is_foreign:
+            self._queues.load()
+            self._index.load()
+            return
+        durable_end = begin.queues_from
+        durable_ms = 0 if checkpoint is None else checkpoint.scan_from_ms
+
+        def note_durable(entries: list[Entry]) -> None:
+            nonlocal durable_end
+            for entry in entries:
+                if facts.clean or entry.store_timestamp_ms <= durable_ms:
+                    durable_end = max(durable_end, entry.physical_offset + entry.size)
+
+        _, plan = await self._scan(facts, begin, begin.scan_from, note_durable)
+        if not self._accept_damage:
+            self._judge(plan)
+        found = self._queues.find_files()
+        self._index.check_files()
+        self._queues.load()
+        self._index.load()
+        if checkpoint is not None and facts.is_foreign and self._disk.exists(CONSUME_QUEUE_FOLDER):
+            await adopt_queues(
+                self._queues, self._segments, found, checkpoint_ms=checkpoint.log_ms,
+                durable_end=durable_end, log_end=plan.end,
+            )  # fmt: skip
+
     async def _open_derived(self, facts: StoreFacts, begin: Begin) -> int:
         """Find the ends of queues and index; returns the offset at which the scan has to begin."""
         self.progress.begin("opening queues and index", 0)
-        self._queues.load()
-        self._index.load()
         ours = await self._is_ours(facts)
         at_end = facts.marks is not None and begin.queues_from == facts.marks.log_flushed
         queues_from = self._queues.recover(
@@ -207,6 +243,7 @@ class Recovery:
             marks_hold=ours,
             log_min=facts.min_offset,
             cut_at=-1 if facts.marks is None else facts.marks.truncated_at,
+            is_foreign=facts.is_foreign,
         )
         index_from = self._index.recover(begin.index_from, clean=facts.clean, marks_hold=ours)
         self._was_marked_cut = facts.marks is not None and facts.marks.truncated_at >= 0
@@ -258,15 +295,22 @@ class Recovery:
             and (found.topic, found.queue_id, found.queue_offset) == (topic, queue_id, queue_offset)
         )
 
-    async def _scan(self, begin: Begin, scan_from: int) -> scans.Scan:
+    async def _scan(
+        self, facts: StoreFacts, begin: Begin, scan_from: int, on_entries: scans.OnEntries
+    ) -> tuple[scans.Scan, RecoveryPlan]:
         self.progress.begin("scanning", self._segments.capacity_end - scan_from)
-        return await scans.scan(
+        scan = await scans.scan(
             self._segments,
             scan_from,
             doubt_from=begin.doubt_from,
-            on_entries=self._dispatch,
+            on_entries=on_entries,
             progress=self.progress,
         )
+        durable = None if facts.marks is None else facts.marks.log_flushed
+        later = None
+        if durable is None or scan.end < durable or not scan.ends_in_zeros:
+            later = await scans.find_later(self._segments, scan.end)
+        return scan, make_plan(facts, begin, scan, later)
 
     def _dispatch(self, entries: list[Entry]) -> None:
         for derived in (self._queues, self._index):
@@ -295,11 +339,15 @@ class Recovery:
         position = plan.end - (0 if segment is None else segment.base)
         log.error("recovery.damage", path=path, position=position, problem=plan.lost,
                   accepted=self._accept_damage)  # fmt: skip
-        if not self._accept_damage:
-            raise StoreCorrupt(
-                f"{self._disk.root}/{path}", position,
-                f"{plan.reason}; {plan.lost}; accept_damage opens the store without it",
-            )  # fmt: skip
+        if self._accept_damage:
+            return
+        problem = f"{plan.reason}; {plan.lost}; accept_damage opens the store without it"
+        if not self._segments.all and not self._segments.behind_gap:
+            problem = (
+                f"the commit log is missing, but {plan.lost}; mount its disk here, or move it here "
+                "if Apache's storePathCommitLog put it elsewhere"
+            )
+        raise StoreCorrupt(f"{self._disk.root}/{path}", position, problem)
 
     # -- doing ------------------------------------------------------------------------------------
 

@@ -11,7 +11,7 @@ import trio.testing
 from structlog.testing import capture_logs
 from trio.testing import MockClock
 
-from broker_trio.model.errors import StoreFailed
+from broker_trio.model.errors import StoreCorrupt, StoreFailed
 from broker_trio.runtime.notify import Notifier
 from broker_trio.runtime.supervise import exit_code, run_role, run_stages, supervise
 
@@ -217,18 +217,23 @@ async def test_a_crash_is_an_exit_code(
 
 
 @pytest.mark.parametrize(
+    "error", [OSError("listen on 127.0.0.1:1: in use"), StoreCorrupt("commitlog", 0, "missing")]
+)
+@pytest.mark.parametrize(
     ("is_ready", "event"), [(False, "process.cannot_start"), (True, "process.crashed")]
 )
-async def test_os_error_has_a_traceback_only_after_the_start(is_ready: bool, event: str) -> None:
-    """A port that is taken is the operator's to fix; the same error later is a defect."""
+async def test_operating_error_has_a_traceback_only_after_the_start(
+    is_ready: bool, event: str, error: Exception
+) -> None:
+    """A taken port or a damaged store is the operator's to fix; the same error later is a defect."""
 
     async def role(stopping: trio.Event, *, task_status: trio.TaskStatus[None]) -> None:
         if is_ready:
             task_status.started()
             await trio.testing.wait_all_tasks_blocked()
-        raise OSError("listen on 127.0.0.1:1: Address already in use")
+        raise error
 
     with capture_logs() as logs:
         assert await supervise("broker", role, grace_s=5, notifier=SILENT) == 1
     assert (logs[-1]["event"], "exc_info" in logs[-1]) == (event, is_ready)
-    assert "Address already in use" in logs[-1]["problem"]
+    assert str(error) in logs[-1]["problem"]

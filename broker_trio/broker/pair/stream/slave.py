@@ -320,6 +320,7 @@ class Slave:
                 raise RefusedPeerError("role", f"the master ends it: {message.reason[:300]}")
             else:
                 raise RemoteProtocolError(f"{type(message).__name__} from a master")
+            inbox.apply_deletions()
             if inbox.gone:
                 await self._drop_queues(inbox.gone)
 

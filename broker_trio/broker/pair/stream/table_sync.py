@@ -12,6 +12,9 @@ step. Parts are encoded one by one as they are sent, and checked one by one as t
 A slave deletes the consume queues of a deleted topic once it has dispatched its log up to where the
 master's ended after the deletion. If the topic has later messages, it was created again and stays.
 
+A log that Apache's broker wrote has records of queues that it deleted. The table `deletions` says
+which (`store/queues/deletions.py`); its entry "" has the two offsets that belong to no topic.
+
 Delay offsets carry the master's log end, and apply once the slave has fsynced its log up to there.
 Otherwise a message that was delivered just before a failover would be skipped.
 
@@ -34,6 +37,7 @@ from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.pair import NO_EPOCH, Epoch
 from broker_trio.model.topic import DataVersion, TopicConfig
 from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.queues.deletions import Deletions
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.replica import ReplicaLog
 from broker_trio.wire.replication import FRAME_BYTES_MAX, Metadata, encode
@@ -52,6 +56,7 @@ Numbers = dict[Number, Number]
 Barred = dict[str, dict[str, int]]
 
 TOPICS, GROUPS, OFFSETS, DELAYS = "topics", "groups", "offsets", "delays"
+DELETIONS: Final = "deletions"
 
 
 class Delays(Protocol):
@@ -109,9 +114,13 @@ def _copied(offsets: ConsumerOffsets, keys: Iterable[str]) -> dict[str, Place]:
     return {key: (dict(table.get(key, ())), resets.get(key, 0)) for key in keys}
 
 
+def _texts(numbers: Mapping[int, int]) -> dict[str, int]:
+    return {str(key): number for key, number in numbers.items()}
+
+
 def _offset_entry(place: Place) -> dict[str, int]:
     queues, resets = place
-    entry = {str(queue_id): offset for queue_id, offset in queues.items()}
+    entry = _texts(queues)
     return {**entry, RESETS: resets} if resets else entry
 
 
@@ -155,6 +164,7 @@ class Outbox:
         self._tables = tables
         self._versions: dict[str, DataVersion] = {}
         self._delays: dict[int, int] | None = None
+        self._deletions = Deletions()
         self._watched = {
             TOPICS: tables.topics.watched,
             GROUPS: tables.groups.watched,
@@ -186,6 +196,10 @@ class Outbox:
             put = {str(level): offset for level, offset in delays.items()}
             yield from parts_of(DELAYS, put, (), NO_VERSION, log_end, full=True)
             self._delays = delays
+        if (deletions := tables.store.queues.deletions) != self._deletions:
+            floors = {"": {0: deletions.floor, 1: deletions.topics_known_to}, **deletions.floors}
+            yield from parts_of(DELETIONS, floors, (), NO_VERSION, log_end, full=True, entry=_texts)
+            self._deletions = deletions
 
     def _configs(
         self, table: str, now: Mapping[str, Any], version: DataVersion, more: dict[str, Any]
@@ -234,6 +248,7 @@ class TableInbox:
         self._tables = tables
         self._kept: dict[str, dict[str, Any]] = {}
         self.gone: dict[str, int] = {}  # deleted topics, and where the master's log ended then
+        self._deletions: tuple[Deletions, int] | None = None  # Apache's, and the same
 
     def take(self, part: Metadata) -> None:
         """Apply a master's part. A bad one changes nothing and raises `RemoteProtocolError`."""
@@ -258,8 +273,19 @@ class TableInbox:
                 tables.offsets.adopt_all(kept, full=part.full)
             case "delays":
                 tables.delays.adopt({int(level): at for level, at in kept.items()}, part.log_end)
+            case "deletions":
+                rest = kept.pop("", {})
+                told = Deletions(floors=kept, floor=rest.get(0, 0), topics_known_to=rest.get(1, 0))
+                self._deletions = told.cut(part.log_end), part.log_end
             case _:
                 pass  # a table of a later version
+
+    def apply_deletions(self) -> None:
+        """Remove the queues that Apache's broker deleted, once all their records are here."""
+        queues = self._tables.store.queues
+        if self._deletions is not None and self._deletions[1] <= queues.dispatched_offset:
+            queues.apply_deletions(self._deletions[0])
+            self._deletions = None
 
     @staticmethod
     def _gone(table: Mapping[str, Any], kept: Mapping[str, Any], part: Metadata) -> list[str]:
@@ -322,6 +348,8 @@ def _checked(part: Metadata) -> dict[str, Any]:
             return {check_name(key): _queues(entry) for key, entry in part.put.items()}
         case "delays":
             return {str(level): at for level, at in _convert(part.put, Numbers).items()}
+        case "deletions":
+            return {topic: _convert(floors, Numbers) for topic, floors in part.put.items()}
         case _:
             return part.put
 

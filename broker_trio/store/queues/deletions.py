@@ -1,0 +1,77 @@
+"""Remembers which records belong to queues that Apache's broker deleted.
+
+    log      old0 old1 old2 … (topic deleted, created again) … new0 new1
+                             ^ floor: this queue's records before it are dead
+
+Apache's broker deletes a topic's queue files and writes nothing into the log, and a new topic of
+that name begins at offset 0 again. Where a queue has a new message, the log shows that by itself
+(`ConsumeQueues.put_all`). For the other queues only Apache's files or answers tell, so this is kept
+in `broker_trio/deletions.cbor`. Without the file, rebuilding the queues brings old messages back.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from broker_trio.store.entry import Entry
+
+DELETIONS_PATH: Final = "broker_trio/deletions.cbor"
+
+
+class Deletions(msgspec.Struct, frozen=True, kw_only=True):
+    """Commit-log offsets, none of which is behind the log's end."""
+
+    floors: dict[str, dict[int, int]] = {}  # by topic and queue id
+    floor: int = 0  # of all other queues
+    topics_known_to: int = 0  # an unknown topic without a later record was deleted, not lost
+    checkpoint_ms: int = -1  # of the store of Apache's broker that was taken over last
+
+    def floor_of(self, topic: str, queue_id: int) -> int:
+        """The offset before which the queue's records are dead."""
+        return self.floors.get(topic, {}).get(queue_id, self.floor)
+
+    def end(self) -> int:
+        """The offset from which no record is dead."""
+        return max([self.floor, *(at for one in self.floors.values() for at in one.values())])
+
+    def living(self, entries: list[Entry]) -> list[Entry]:
+        """The entries of the records that are not dead."""
+        return [e for e in entries if e.physical_offset >= self.floor_of(e.topic, e.queue_id)]
+
+    def with_floors(self, floors: Mapping[tuple[str, int], int]) -> "Deletions":
+        """A copy with these floors by topic and queue id."""
+        table = {topic: dict(queues) for topic, queues in self.floors.items()}
+        for (topic, queue_id), floor in floors.items():
+            table.setdefault(topic, {})[queue_id] = floor
+        return replace(self, floors=table)
+
+    def except_living(self, queues: Iterable[tuple[str, int]], floor: int) -> "Deletions":
+        """A copy in which all records before `floor` are dead, except those of `queues`."""
+        higher = self._above(floor)
+        dead = replace(self, floors=higher, floor=max(floor, self.floor))
+        return dead.with_floors(dict.fromkeys(queues, 0))
+
+    def cut(self, physical_end: int) -> "Deletions":
+        """A copy for a log that ends at `physical_end`: new records there are not dead."""
+        floors = {
+            topic: {queue_id: min(at, physical_end) for queue_id, at in queues.items()}
+            for topic, queues in self.floors.items()
+        }
+        known_to = min(self.topics_known_to, physical_end)
+        floor = min(self.floor, physical_end)
+        return replace(self, floors=floors, floor=floor, topics_known_to=known_to)
+
+    def expired(self, min_physical: int) -> "Deletions":
+        """A copy without the floors that a log which begins at `min_physical` does not need."""
+        if self.floor > min_physical:
+            return self
+        return replace(self, floors=self._above(min_physical), floor=0)
+
+    def _above(self, physical_offset: int) -> dict[str, dict[int, int]]:
+        return {
+            topic: kept
+            for topic, queues in self.floors.items()
+            if (kept := {queue_id: at for queue_id, at in queues.items() if at > physical_offset})
+        }

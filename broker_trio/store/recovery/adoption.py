@@ -1,0 +1,58 @@
+"""Reads what only the queue files of Apache's broker say, before recovery builds them again.
+
+    a record without a queue    its topic was deleted, if its unit had certainly been on disk
+    due time − store time       the delay of a level, from the newest unit of its queue
+
+After a clean stop all units were on disk. After any other, only those that the checkpoint covers:
+a younger record gets its queue back, as it does when Apache's broker recovers, and is never lost.
+"""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from broker_trio.model.message import DELAY_LEVEL_S_MAX, DELAY_LEVELS_MAX
+from broker_trio.model.names import SCHEDULE_TOPIC
+from broker_trio.store.log.scan import record_at
+from broker_trio.store.log.segments import Segments
+from broker_trio.store.queues.queues import ConsumeQueues
+
+
+async def adopt_queues(
+    queues: ConsumeQueues,
+    segments: Segments,
+    found: Sequence[tuple[str, int]],
+    *,
+    checkpoint_ms: int,
+    durable_end: int,
+    log_end: int,
+) -> None:
+    """Save Apache's delay levels and deletions, after `queues.load`. Raises `OSError`.
+
+    `found`: the queues that had files. The units of all records before `durable_end` were on disk.
+    """
+    if queues.deletions.checkpoint_ms == checkpoint_ms:
+        return  # an interrupted start did it, and may have cut Apache's files since
+    await queues.delay_levels.take(await _delay_levels(queues, segments))
+    deletions = replace(queues.deletions, topics_known_to=log_end, checkpoint_ms=checkpoint_ms)
+    if found:  # else an operator may have removed them, to have them built again
+        deletions = deletions.except_living(found, durable_end)
+    await queues.save_deletions(deletions)
+
+
+async def _delay_levels(queues: ConsumeQueues, segments: Segments) -> tuple[int, ...]:
+    """The present levels, corrected for each one in which the log has a message."""
+    seconds = list(queues.delay_levels.seconds)
+    for queue in queues.queues_of(SCHEDULE_TOPIC):
+        unit = queue.last_in_files() if queue.queue_id < DELAY_LEVELS_MAX else None
+        segment = None if unit is None else segments.find(unit.physical_offset)
+        if unit is None or segment is None:
+            continue
+        record = await record_at(segment, unit.physical_offset)
+        if record is None or record.topic != SCHEDULE_TOPIC:
+            continue
+        delay_s, rest = divmod(unit.tags_code - record.store_timestamp_ms, 1_000)
+        if not rest and 0 <= delay_s <= DELAY_LEVEL_S_MAX:
+            seconds += seconds[-1:] * (queue.queue_id + 1 - len(seconds))
+            seconds[queue.queue_id] = delay_s
+    return tuple(seconds)
