@@ -204,6 +204,7 @@ class BrokerApp:
                 client=await nursery.start(self._apache_client),
                 config=self._config,
                 address=self.address,
+                own_settings=parts.runtime.properties,
             )
             parts.join_classic(classic)
         if self._config.classic.serve:

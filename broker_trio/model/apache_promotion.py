@@ -12,6 +12,7 @@ from broker_trio.model.pair import Following, MemberStatus, PairGuard
 from broker_trio.model.parse.sizes import size_text
 
 STILL_MS: Final = 1_500  # a log whose end did not move for so long is not written to
+STALE_MS: Final = 10_000  # tables are stale if the master lived on for longer after their last copy
 
 
 def guards(status: MemberStatus, following: Following) -> list[PairGuard]:
@@ -31,14 +32,27 @@ def guards(status: MemberStatus, following: Following) -> list[PairGuard]:
             following.answered_ms >= 0 and not lacks,
             f"it lacks {size_text(lacks)}" if lacks else f"its log ended at {following.master_end}",
         ),
-        PairGuard(
-            "its topics, groups and offsets are here",
-            following.tables_ms >= 0,
-            f"taken {following.tables_ms / 1_000:.1f} s ago"
-            if following.tables_ms >= 0
-            else "they never were taken",
-        ),
+        _tables_guard(following),
     ]
+
+
+def _tables_guard(following: Following) -> PairGuard:
+    name = "its topics, groups and offsets are here"
+    if following.tables_ms < 0:
+        return PairGuard(name, False, "they never were taken")
+    fact = f"taken {following.tables_ms / 1_000:.1f} s ago"
+    ages = (following.tables_ms, following.answered_ms, following.heard_ms)
+    stale_ms = following.tables_ms - min(age for age in ages if age >= 0)
+    if stale_ms > STALE_MS:
+        fact += f", and the master went on for {stale_ms / 1_000:.1f} s after that"
+    return PairGuard(name, stale_ms <= STALE_MS, fact)
+
+
+def settings_guard(following: Following) -> PairGuard:
+    """Whether messages will be as safe, and kept as long, as they were at the master."""
+    weaker = [str(one) for one in following.settings if one.is_weaker]
+    fact = "; ".join(weaker) or "no setting is weaker"
+    return PairGuard("durability and retention are no less than its", not weaker, fact)
 
 
 def loss(status: MemberStatus, following: Following) -> str:

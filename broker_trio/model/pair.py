@@ -144,11 +144,29 @@ class PairGuard(msgspec.Struct, frozen=True):
     fact: str
 
 
+class SettingDifference(msgspec.Struct, frozen=True):
+    """Holds a setting of Apache's broker that ours has otherwise, with both values as Apache's.
+
+    `key` is our setting, if there is one. `is_weaker`: ours keeps messages less safe or less long.
+    """
+
+    name: str
+    apache: str
+    ours: str
+    key: str = ""
+    is_weaker: bool = False
+
+    def __str__(self) -> str:
+        here = f"here {self.ours or 'off'} ({self.key})" if self.key else "no equivalent here"
+        return f"{self.name} is {self.apache} at Apache, {here}"
+
+
 class Following(msgspec.Struct, frozen=True, kw_only=True):
     """Holds what a slave knows of its Apache master. Times are ages, and -1 means never.
 
     `still_ms` is how long the master's log had not grown when it last answered. `unserved` counts
     the messages in the topics of services that it lacks, which only earlier releases report.
+    `heard_ms` is the age of the last bytes of its log or its heartbeat.
     """
 
     master: str
@@ -161,6 +179,8 @@ class Following(msgspec.Struct, frozen=True, kw_only=True):
     tables_ms: int = -1
     unserved: dict[str, int] = {}
     problem: str = ""
+    heard_ms: int = -1
+    settings: tuple[SettingDifference, ...] = ()
 
 
 class ReplicationLag(msgspec.Struct, frozen=True, kw_only=True):

@@ -14,10 +14,9 @@ from broker_trio.broker.pair.slave_reads import SlaveService
 from broker_trio.broker.registrar import BrokerIdentity
 from broker_trio.model.addresses import host_of, port_of
 from broker_trio.model.names import TOPIC_LENGTH_MAX, TRACE_TOPIC
-from broker_trio.model.settings.apache import levels_text
+from broker_trio.model.settings.apache import apache_texts, levels_text
 from broker_trio.remoting.apache_settings import as_texts, door_settings
 from broker_trio.runtime.host import processors
-from broker_trio.store.queues.units import UNIT_BYTES
 
 Shown = dict[str, int | str | bool]
 
@@ -63,29 +62,15 @@ def shown_settings(
     own: Shown = {
         "authenticationEnabled": config.auth.is_on,
         "authorizationEnabled": config.auth.is_on,
-        "brokerClusterName": config.cluster_name,
         "brokerIP1": host.strip("[]"),
         "brokerIP2": host_of(identity.ha_address).strip("[]"),
         "brokerId": replica.broker_id if replica else config.broker_id,
-        "brokerName": config.broker_name,
         "brokerRole": replica.broker_role if replica else "ASYNC_MASTER",
         "clientCallbackExecutorThreads": processors(),  # `exportMetrics` reads the CPUs here
-        "flushConsumerOffsetInterval": config.pull.offsets_persist_interval_ms,
         "haListenPort": port_of(identity.ha_address),
         "listenPort": port,
-        "litePullMessageEnable": config.pull.lite_pull_enable,
         "messageDelayLevel": levels_text(delay_levels_s),
-        "namesrvAddr": ";".join(config.nameservers),
-        "regionId": config.region_id,
-        "registerNameServerPeriod": config.register_interval_s * 1_000,
         "slaveReadEnable": replica is not None and config.pull.slave_read_enable,
-        "slaveTimeout": config.replication.slave_timeout_ms,
-        "storePathRootDir": config.data,
-        "timerMaxDelaySec": config.timers.delay_s_max,
-        "traceOn": config.trace_on,
-        "transactionCheckInterval": config.transactions.check_interval_ms,
-        "transactionCheckMax": config.transactions.checks_max,
-        "transactionTimeOut": config.transactions.timeout_ms,
         "useTLS": config.tls.is_on,
     }
     hot: Shown = {
@@ -93,28 +78,4 @@ def shown_settings(
         for field in msgspec.structs.fields(Settings)
     }
     doors = door_settings(config.listen, config.remoting)
-    return dict(sorted({**doors, **as_texts(FIXED | own | _of_store(config) | hot)}.items()))
-
-
-def _of_store(config: BrokerConfig) -> Shown:
-    store = config.store
-    return {
-        "deleteWhen": ";".join(f"{hour:02}" for hour in store.delete_when_hours),
-        "diskMaxUsedSpaceRatio": round(store.disk_used_ratio_delete * 100),
-        "diskSpaceCleanForciblyRatio": round(store.disk_used_ratio_force * 100),
-        "diskSpaceWarningLevelRatio": round(store.disk_used_ratio_refuse * 100),
-        "fileReservedTime": store.retention_hours,
-        "flushDiskType": store.flush_disk_type,
-        "flushIntervalCommitLog": store.flush_interval_ms,
-        "flushIntervalConsumeQueue": store.queue_flush_interval_ms,
-        "mappedFileSizeCommitLog": store.commit_log_segment_bytes,
-        "mappedFileSizeConsumeQueue": store.consume_queue_segment_units * UNIT_BYTES,
-        "maxHashSlotNum": store.index_slots,
-        "maxIndexNum": store.index_items,
-        "maxMessageSize": store.message_size_max,
-        "maxTransferBytesOnMessageInDisk": store.pull_bytes_cold_max,
-        "maxTransferBytesOnMessageInMemory": store.pull_bytes_hot_max,
-        "maxTransferCountOnMessageInDisk": store.pull_count_cold_max,
-        "maxTransferCountOnMessageInMemory": store.pull_count_hot_max,
-        "syncFlushTimeout": store.flush_timeout_ms,
-    }
+    return dict(sorted((doors | apache_texts(config) | as_texts(FIXED | own | hot)).items()))

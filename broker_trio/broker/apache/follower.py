@@ -32,6 +32,7 @@ from broker_trio.model.errors import Refused, StoreCorrupt, StoreFailed
 from broker_trio.model.message import PendingCount
 from broker_trio.model.pair import Following, MemberStatus, PairState
 from broker_trio.model.route import MASTER_ID
+from broker_trio.model.settings.apache import setting_differences
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.remoting.tls.network import TlsNetwork
@@ -81,11 +82,12 @@ class Classic:
         client: RemotingClient,
         config: BrokerConfig,
         address: str,
+        own_settings: Callable[[], dict[str, str]],
     ) -> None:
         """Call this once store and tables are loaded, before listening. Raises `StoreCorrupt`."""
         self._store, self._tables, self._schedule = store, tables, schedule
         self._registrar, self._clock, self._disk = registrar, clock, disk
-        self._config, self._address = config, address
+        self._config, self._address, self._own_settings = config, address, own_settings
         self.kept = load_state(disk)
         self.refused = 0  # messages that came while this was a slave
         self.pending: Callable[[], tuple[PendingCount, ...]] = tuple
@@ -209,6 +211,8 @@ class Classic:
             still_ms=max(0, _age_ms(watch.moved_at, watch.asked_at)),
             tables_ms=_age_ms(watch.tables_at, now),
             problem=watch.problem,
+            heard_ms=_age_ms(watch.heard_at, now),
+            settings=tuple(setting_differences(self.slave.master.config, self._own_settings())),
         )
         return MemberStatus(
             broker_name=self._config.broker_name,
@@ -245,12 +249,16 @@ class Classic:
         store.write_out()
         await store.wait_flushed(store.log.max_offset)
         store.dispatch()
-        self._tables.offsets.clamp(store.queues.max_offset)
+        queues, known_to = store.queues, self.slave.master.topics_known_to
+        deletions = msgspec.structs.replace(queues.deletions, topics_known_to=known_to)
+        queues.apply_deletions(deletions.cut(store.log.max_offset))
+        self._tables.offsets.clamp(queues.max_offset)
         await self._save(FollowerState(followed=True, promoted_ms=max(1, self._clock.wall_ms())))
         log.warning("classic.promoted", end=store.log.max_offset, lost=lost)
         store.on_progress = None
         topics = self._tables.topics
         topics.create_system_topics(self._config.cluster_name, self._config.broker_name)
+        topics.restore(queues.held_topics(topics.table))  # created after the last copy
         self._schedule.set_active(active=True)
         self._registrar.become(MASTER_ID, "")
 

@@ -45,6 +45,7 @@ CONNECT_S: Final = 3.0
 READ_BYTES: Final = 256 << 10
 TABLES_S: Final = 1.0
 TABLES_SHARE: Final = 10  # after a slow round, the pause is so many times its duration
+TABLES_S_MAX: Final = 2.0  # but no longer: a master that stalled has the most news
 UNFLUSHED_BYTES_MAX: Final = 64 << 20
 
 log = structlog.get_logger("classic")
@@ -59,7 +60,7 @@ class MasterWatch:
         self.following = False
         self.end = 0  # of the master's log, when last asked
         self.asked_at = self.moved_at = float("-inf")  # when it was asked, and when `end` changed
-        self.tables_at = self.level_at = float("-inf")
+        self.tables_at = self.level_at = self.heard_at = float("-inf")
         self.away = True  # the last question had no answer
         self.problem = ""
         self.sessions = self.cuts = self.cut_bytes = self.bytes_received = 0
@@ -99,7 +100,7 @@ class ClassicSlave:
         self._name, self._cluster = broker_name, cluster
         self._may_cut, self._followed = may_cut, followed
         self._all = tables
-        self._master = MasterTables(client, address, tables)
+        self.master = MasterTables(client, address, tables)
         self._overlap = OVERLAP_BYTES
         self._news, self._heard = trio.Event(), trio.Event()
         self._began = 0  # the offset at which the comparison began
@@ -126,7 +127,7 @@ class ClassicSlave:
     async def answers(self) -> bool:
         """Return whether the master answers a request now."""
         try:
-            await self._master.facts()
+            await self.master.facts()
         except LOST:
             return False
         return True
@@ -134,7 +135,7 @@ class ClassicSlave:
     def close(self) -> None:
         """Clean up after `run` was cancelled."""
         self.watch.following = False
-        self._master.close()
+        self.master.close()
 
     # -- the log ----------------------------------------------------------------------------------
 
@@ -161,7 +162,7 @@ class ClassicSlave:
 
     async def _session(self) -> None:
         """Follow for one connection, until the master closes it."""
-        facts = self.watch.facts = await self._master.facts()
+        facts = self.watch.facts = await self.master.facts()
         self.watch.ended_at(facts.end, self._store.log.max_offset, self._clock.monotonic())
         store = self._store
         why = why_not(
@@ -176,6 +177,7 @@ class ClassicSlave:
         found = beginning(low, end, facts, self._overlap)
         if isinstance(found, str):
             raise RefusedPeerError("log", found)
+        await store.queues.delay_levels.take(facts.delay_levels_s)
         if found.anew:
             await self._replica_log.begin_at(found.at)
         door = self._door or f"{self._address.rpartition(':')[0]}:{facts.door}"
@@ -222,7 +224,7 @@ class ClassicSlave:
                     await self._take(piece.data)
             store.write_out()
             watch.bytes_received += len(data)
-            watch.problem = ""
+            watch.problem, watch.heard_at = "", self._clock.monotonic()
             if not watch.following:
                 watch.following = True
                 for hook in self.on_source:
@@ -303,8 +305,8 @@ class ClassicSlave:
             facts = self.watch.facts
             if facts is not None and facts.broker_name == self._name:
                 try:
-                    end = await self._master.round(lambda: self._splitter)
-                except (*LOST, Refused) as error:
+                    end = await self.master.round(lambda: self._splitter)
+                except (*LOST, Refused, OSError) as error:
                     self.watch.away = True
                     if str(error) != problem:
                         problem = str(error)
@@ -314,4 +316,4 @@ class ClassicSlave:
                     self.watch.ended_at(end, self._store.log.max_offset, now)
                     self.watch.tables_at, problem = now, ""
             took = self._clock.monotonic() - begun
-            await trio.sleep(max(TABLES_S, took * TABLES_SHARE))
+            await trio.sleep(min(max(TABLES_S, took * TABLES_SHARE), TABLES_S_MAX))

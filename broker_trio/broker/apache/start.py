@@ -18,6 +18,8 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.message import DELAY_LEVELS_S
+from broker_trio.model.settings.apache import read_levels
 
 OVERLAP_BYTES: Final = 64 << 10
 WIDER: Final = 16  # the factor by which the overlap grows if all of it differs
@@ -35,6 +37,7 @@ class MasterFacts(NamedTuple):
     begin: int
     end: int
     odd: str = ""  # names a setting that makes it use another protocol
+    delay_levels_s: tuple[int, ...] = DELAY_LEVELS_S
 
 
 class Beginning(NamedTuple):
@@ -59,6 +62,7 @@ def facts_of(config: Mapping[str, str], runtime: Mapping[str, str], door: int) -
          if config.get(name) == "true"),
         "",
     )  # fmt: skip
+    levels = config.get("messageDelayLevel")
     try:
         return MasterFacts(
             config["brokerName"],
@@ -68,6 +72,7 @@ def facts_of(config: Mapping[str, str], runtime: Mapping[str, str], door: int) -
             int(config.get("haListenPort", door)),
             *ends_of(runtime),
             odd=odd,
+            delay_levels_s=read_levels(levels) if levels else DELAY_LEVELS_S,
         )
     except KeyError as missing:
         text = f"the master's configuration (request 26) does not say {missing}"

@@ -15,6 +15,7 @@ from typing import Final, final
 import structlog
 import trio
 
+from broker_trio.broker.apache.deleted import DeletedQueues
 from broker_trio.broker.apache.start import MasterFacts, ends_of, facts_of
 from broker_trio.broker.pair.stream.table_sync import TABLE_ENTRIES_MAX, Tables, check_name
 from broker_trio.model.addresses import HA_OFFSET, port_of
@@ -50,13 +51,22 @@ class MasterTables:
         self._changed: set[str] = set()  # offset keys that changed since the last round
         self._own: set[str] = set()  # those that a consumer changed, not the master
         self._told_of_timers = False
+        self._deleted = DeletedQueues(self._call, tables.store.queues)
+        self.config: dict[str, str] = {}  # the master's settings
+        self.topics_known_to = 0  # the table has the topics of all earlier records, unless deleted
         tables.offsets.watched.append(self._changed)
 
     async def facts(self) -> MasterFacts:
         """Fetch the master's identity and the range of its log. Raises like `ask`."""
-        config = parse_config((await self.ask(RequestCode.GET_BROKER_CONFIG)).body)
+        await self._read_config()
         door = int(port_of(self.address)) + HA_OFFSET
-        return facts_of(config, await self._runtime(), door)
+        return facts_of(self.config, await self._runtime(), door)
+
+    async def _read_config(self) -> None:
+        code = RequestCode.GET_BROKER_CONFIG
+        body = (await self.ask(code)).body
+        if body != self._bodies.get(code):
+            self.config, self._bodies[code] = parse_config(body), body
 
     async def _runtime(self) -> dict[str, str]:
         answer = await self.ask(RequestCode.GET_BROKER_RUNTIME_INFO)
@@ -70,13 +80,13 @@ class MasterTables:
             raise RemoteProtocolError(text[:300])
         return answer
 
-    async def _call(self, code: int) -> Command:
+    async def _call(self, code: int, ext: dict[str, str] | None = None) -> Command:
         try:
             with trio.fail_after(CALL_S):
-                return await self._client.call(self.address, Command(code))
+                return await self._client.call(self.address, Command(code, ext=dict(ext or {})))
         except trio.TooSlowError:
             await self._client.drop(self.address)
-            raise
+            raise trio.TooSlowError(f"no answer to request {code} in {CALL_S:g} s") from None
 
     async def round(self, agreement: Callable[[], object | None]) -> int:
         """Copy all tables once, and return the master's log end. Raises like `ask`.
@@ -85,11 +95,14 @@ class MasterTables:
         """
         agreed = agreement()
         topics, groups = self._tables.topics, self._tables.groups
-        code = RequestCode.GET_ALL_TOPIC_CONFIG
+        code, own_end = RequestCode.GET_ALL_TOPIC_CONFIG, self._tables.store.log.max_offset
         body = (await self.ask(code)).body
+        if body != self._bodies.get(code):
+            self._deleted.topics_changed()
         if body != self._bodies.get(code) or self._versions.get(code) != topics.data_version:
             self._topics(body)
             self._bodies[code], self._versions[code] = body, topics.data_version
+        self.topics_known_to = own_end
         code = RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG
         body = (await self.ask(code)).body
         if body != self._bodies.get(code) or self._versions.get(code) != groups.data_version:
@@ -100,7 +113,9 @@ class MasterTables:
             self._offsets(body)
         delays = await self._maybe(RequestCode.GET_ALL_DELAY_OFFSET)
         timers = await self._call(RequestCode.GET_TIMER_CHECK_POINT)  # refused without timers
-        _, end = ends_of(await self._runtime())
+        await self._read_config()
+        runtime = await self._runtime()
+        _, end = ends_of(runtime)
         if agreed is None or agreed is not agreement():
             return end
         if timers.code == ResponseCode.SUCCESS and self._tables.timers is not None:
@@ -115,6 +130,7 @@ class MasterTables:
                 raise RemoteProtocolError(f"delay positions below 0: {positions}"[:200])
             self._tables.delays.adopt(positions, end)
             self._delays = (delays, agreed)
+        await self._deleted.sweep(end, runtime.get("dispatchBehindBytes", "0"))
         return end
 
     async def _maybe(self, code: int) -> bytes:

@@ -98,6 +98,9 @@ def risk_of(operator: str, reason: str) -> "Risk":
 @click.argument("replica")
 @click.option("--one-copy", is_flag=True, help="Then acknowledge alone until a slave is restored.")
 @click.option("--accept-loss", is_flag=True, help="Own although acknowledged messages may be lost.")
+@click.option(
+    "--accept-settings", is_flag=True, help="Replace Apache with less durability or retention."
+)
 @click.option("--fenced", default="", metavar="HOST", help="HOST is off and stays off: no lease.")
 @click.option("--operator", default="", help="Who accepts the risk; you where it is left out.")
 @click.option("--reason", default="", help="Why the risk is accepted; it is kept in the record.")
@@ -108,6 +111,7 @@ def promote(
     *,
     one_copy: bool,
     accept_loss: bool,
+    accept_settings: bool,
     fenced: str,
     operator: str,
     reason: str,
@@ -127,7 +131,7 @@ def promote(
         target = find(view, replica)
         risk = risk_of(operator, reason) if accept_loss or fenced else None
         if target.classic is not None:
-            return commands.plan_classic(view, target, risk)
+            return commands.plan_classic(view, target, risk, accept_settings=accept_settings)
         if risk is not None:
             return commands.plan_force(view, target, risk, fenced_host=fenced)
         return commands.plan_promote(view, target, one_copy=one_copy)

@@ -23,6 +23,7 @@ from broker_trio.client.admin.pairs.view import (
 )
 from broker_trio.model.apache_promotion import guards as apache_guards
 from broker_trio.model.apache_promotion import loss as apache_loss
+from broker_trio.model.apache_promotion import settings_guard
 from broker_trio.model.message import by_kind, pending_text
 from broker_trio.model.pair import (
     LEADING,
@@ -276,14 +277,21 @@ def plan_fence(view: PairView, target: MemberStatus, *, fenced: bool) -> PairPla
     return _plan(verb, view, target, [], steps, notes=notes, already=already)
 
 
-def plan_classic(view: PairView, target: MemberStatus, risk: Risk | None) -> PairPlan:
-    """Plan that `target` replaces the lost Apache master which it followed."""
+def plan_classic(
+    view: PairView, target: MemberStatus, risk: Risk | None, *, accept_settings: bool = False
+) -> PairPlan:
+    """Plan that `target` replaces the lost Apache master which it followed.
+
+    `accept_settings`: also if it has less durability or retention.
+    """
     following = target.classic
     assert following is not None
     checks = [] if risk is not None else apache_guards(target, following)
+    if following.settings and risk is None and not accept_settings:
+        checks.append(settings_guard(following))
     order = Order(broker_name=view.broker_name, verb="promote", risk=risk)
     text = f"{label(target)} follows no more, takes writes and registers as the master"
-    notes = _pending_notes(target)
+    notes = [*_pending_notes(target), *map(str, following.settings)]
     if risk is not None:
         notes.append(f"logged: {risk.operator} accepted it: {risk.reason}")
     for topic, count in sorted(following.unserved.items()):
@@ -307,6 +315,11 @@ def _after_refused_classic(target: MemberStatus, following: Following) -> str:
         return (
             f"mqadmin updateBrokerConfig -b {following.master} -k brokerPermission -v 4, wait "
             f"until it is level (broker-trio pair status {target.broker_name}), stop it, then again"
+        )
+    if all(guard.ok for guard in apache_guards(target, following)):
+        return (
+            "start the master again, and restart this broker with those keys changed; or accept "
+            f"them: broker-trio promote {label(target)} --accept-settings"
         )
     return "start the master once more until it is level; the last resort: --accept-loss"
 

@@ -1,0 +1,217 @@
+"""A slave of an Apache master ends up with what the master had, or its promotion says otherwise."""
+
+import msgspec
+import pytest
+import trio
+from structlog.testing import capture_logs
+
+from broker_trio.broker.apache.tables import MasterTables
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.pair.stream.table_sync import Outbox, TableInbox, Tables
+from broker_trio.broker.produce.delays import to_schedule
+from broker_trio.client.admin.pairs.plans import plan_classic
+from broker_trio.client.admin.pairs.view import PairView
+from broker_trio.model.codes import RequestCode
+from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.model.message import DELAY_LEVELS_S
+from broker_trio.model.topic import TopicConfig
+from broker_trio.sim.simulate import simulate
+from broker_trio.sim.world import Node, World
+from broker_trio.wire.replication import FRAME_BYTES_MAX, ReplicationFrames
+from tests.sim.apache_store import delete_topic, put
+from tests.sim.programs import ClassicPrograms
+from tests.sim.store_workload import draft
+from tests.simulated import simulated
+
+
+class Move(ClassicPrograms):
+    """The master `a` has the store settings `at_master`, and deletes topics as Apache's does."""
+
+    def __init__(self, world: World, **at_master: object) -> None:
+        super().__init__(world)
+        self.at_master = at_master
+
+    def broker_config(self, node: Node) -> BrokerConfig:
+        config = super().broker_config(node)
+        store = msgspec.structs.replace(config.store, **self.at_master if node.name == "a" else {})
+        return msgspec.structs.replace(config, store=store)
+
+    async def fill(self, topic: str, *counts: int) -> None:
+        self.parts("a").topics.put(TopicConfig(topic, 2, 2))
+        for queue_id, count in enumerate(counts):
+            for _ in range(count):
+                await put(self.parts("a").store, topic, queue_id, b"x")
+
+    def delete(self, topic: str) -> None:
+        self.parts("a").topics.delete(topic)
+        delete_topic(self.parts("a").store, topic)
+
+    def ends(self, name: str) -> dict:
+        queues = self.parts(name).store.queues
+        return {(q.topic, q.queue_id): (q.max_offset, q.physical_end) for q in queues}
+
+    async def promote(self) -> None:
+        await self.world.nodes["a"].stop()
+        await self.follower.promote(accept_loss=False)
+
+    def plan(self, **options: bool):
+        status = self.follower.status()
+        view = PairView("pair", {}, {}, {}, 1, {status.address: status})
+        return plan_classic(view, status, None, **options)
+
+
+async def with_deletions(world: World, *, is_late: bool) -> Move:
+    move = Move(world)
+    await move.up("ns0", "a", *[] if is_late else ["b"])
+    for topic in ("again", "empty", "gone", "kept"):
+        await move.fill(topic, 5, 3)
+    await trio.sleep(4)
+    for topic in ("again", "empty", "gone"):
+        move.delete(topic)
+    await move.fill("again", 2)
+    await move.fill("empty")
+    await move.up(*["b"] if is_late else [])
+    await trio.sleep(8)
+    return move
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["attached", "late"])
+@simulated(1)
+async def test_deleted_topics_stay_deleted_after_promotion(world: World, *, is_late: bool) -> None:
+    move = await with_deletions(world, is_late=is_late)
+    expected = move.ends("a")
+    assert {key: end[0] for key, end in expected.items()} == {
+        ("again", 0): 2, ("kept", 0): 5, ("kept", 1): 3,
+    }  # fmt: skip
+    assert move.ends("b") == expected
+    await move.promote()
+    world.nodes["b"].kill(power=True)
+    await move.up("b")
+    assert move.ends("b") == expected
+    assert move.parts("b").topics.get("gone") is None
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_slave_that_crashes_during_deletions_has_the_masters_queues(seed: int) -> None:
+    async def main(world: World) -> None:
+        move = Move(world)
+        await move.up("ns0", "a", "b")
+        for round_number in range(4):
+            await move.fill("T", 3, round_number % 2)
+            await trio.sleep(1.5)
+            move.delete("T")
+            await move.fill("T", seed % 2)
+            await trio.sleep((seed + round_number * 4) / 4)
+            world.nodes["b"].kill(power=True)
+            await move.up("b")
+            await trio.sleep(6)
+            ends = {key: end for key, end in move.ends("b").items() if end[0]}
+            assert ends == move.ends("a")
+
+    simulate(seed, main)
+
+
+@simulated(2)
+async def test_slave_of_the_promoted_broker_is_told_of_deletions(world: World) -> None:
+    """It has the whole log, and cannot ask Apache's broker."""
+    move = await with_deletions(world, is_late=True)
+    b = move.parts("b")
+    tables = Tables(b.topics, b.groups, b.offsets, b.schedule, b.store)
+    told, frames = b.store.queues.deletions, ReplicationFrames(FRAME_BYTES_MAX)
+    frames.receive_data(b"".join(Outbox(tables).collect()))
+    b.store.queues.apply_deletions(type(told)())
+    inbox = TableInbox(tables)
+    while (part := frames.next_message()) is not None:
+        inbox.take(part)
+    inbox.apply_deletions()
+    assert told.floors.keys() == {"again", "empty", "gone"}
+    assert b.store.queues.deletions == told
+
+
+@simulated(3)
+async def test_topic_created_after_the_last_copy_is_restored_at_promotion(world: World) -> None:
+    move = Move(world)
+    await move.up("ns0", "a", "b")
+    await trio.sleep(3)
+    await put(move.parts("a").store, "newest", 0, b"x")
+    await move.level()
+    await move.promote()
+    assert move.parts("b").topics.get("newest") is not None
+
+
+@simulated(4)
+async def test_message_in_a_19th_delay_level_comes_on_time_after_promotion(world: World) -> None:
+    levels = (*DELAY_LEVELS_S, 40)
+    move = Move(world, delay_levels_s=levels)
+    await move.up("ns0", "a", "b")
+    await move.fill("T")
+    store, sent = move.parts("a").store, trio.current_time()
+    store.appender.append(to_schedule(draft("late"), 19, levels))
+    store.write_out()
+    await trio.sleep(5)
+    await move.promote()
+    await trio.sleep_until(sent + 38)
+    assert move.parts("b").store.queues.max_offset("T", 0) == 0
+    await trio.sleep(4)
+    assert move.parts("b").store.queues.max_offset("T", 0) == 1
+
+
+@simulated(5)
+async def test_less_durability_or_retention_refuses_the_plan_until_accepted(world: World) -> None:
+    move = Move(world, flush_disk_type="SYNC_FLUSH", retention_hours=120,
+                message_size_max=5_000)  # fmt: skip
+    await move.up("ns0", "a", "b")
+    await trio.sleep(4)
+    await world.nodes["a"].stop()
+    await trio.sleep(3)
+    plan = move.plan()
+    assert "fileReservedTime is 120 at Apache" in plan.refusal
+    assert "SYNC_FLUSH at Apache, here ASYNC_FLUSH (store.flush_disk_type)" in plan.refusal
+    assert "maxMessageSize" not in plan.refusal
+    assert "--accept-settings" in plan.next
+    accepted = move.plan(accept_settings=True)
+    assert not accepted.refused
+    assert [note for note in accepted.notes if "store.message_size_max" in note]
+
+
+@simulated(6)
+async def test_stall_of_the_master_is_logged_and_copying_resumes(world: World, monkeypatch) -> None:
+    move = Move(world)
+    await move.up("ns0", "a", "b")
+    await trio.sleep(3)
+    client = move.follower.slave.master._client
+    call, until = type(client).call, trio.current_time() + 6.5
+
+    async def stalled(self, *asked, **options):
+        if self is client:
+            await trio.sleep_until(until)
+        return await call(self, *asked, **options)
+
+    monkeypatch.setattr(type(client), "call", stalled)
+    with capture_logs() as logs:
+        await trio.sleep_until(until)
+    move.parts("a").offsets.commit("g", "T", 0, 7)
+    await trio.sleep(3)
+    assert move.parts("b").offsets.queues("g", "T") == {0: 7}
+    assert ["no answer" in one["problem"] for one in logs if one["event"] == "classic.tables"] == [
+        True
+    ]
+
+
+@simulated(7)
+async def test_stale_tables_refuse_the_promotion(world: World, monkeypatch) -> None:
+    """The log goes on being copied while requests for the tables fail."""
+    move = Move(world)
+    await move.up("ns0", "a", "b")
+    await trio.sleep(3)
+    maybe = MasterTables._maybe
+
+    async def refusing(self, code):
+        if code == RequestCode.GET_ALL_CONSUMER_OFFSET:
+            raise RemoteProtocolError("no permission")
+        return await maybe(self, code)
+
+    monkeypatch.setattr(MasterTables, "_maybe", refusing)
+    await trio.sleep(20)
+    with pytest.raises(Refused, match="the master went on for"):
+        await move.promote()
