@@ -136,6 +136,7 @@ public class Scenarios {
     static void configure(ClientConfig c, Map<String, String> opt) {
         c.setNamesrvAddr(opt.get("namesrv"));
         c.setInstanceName("interop" + System.nanoTime());
+        if (Account.NAMESPACE != null) c.setNamespace(Account.NAMESPACE);
         c.setEnableTrace(opt.containsKey("trace"));
         if (opt.containsKey("defaults")) return;
         c.setPollNameServerInterval(1000);
@@ -217,14 +218,18 @@ public class Scenarios {
                     (queues, m, key) -> queues.get(((Integer) key) % queues.size()), i % 3)));
                 break;
             case "transaction": {
-                TransactionMQProducer t = new TransactionMQProducer("interop_transaction");
+                TransactionMQProducer t = new TransactionMQProducer("interop_transaction", Account.HOOK);
                 configure(t, opt);
                 t.setTransactionListener(new TransactionListener() {
-                    public LocalTransactionState executeLocalTransaction(Message m, Object a) { return LocalTransactionState.COMMIT_MESSAGE; }
+                    public LocalTransactionState executeLocalTransaction(Message m, Object a) {
+                        return opt.containsKey("undecided") ? LocalTransactionState.UNKNOW : LocalTransactionState.COMMIT_MESSAGE;
+                    }
                     public LocalTransactionState checkLocalTransaction(MessageExt m) { return LocalTransactionState.COMMIT_MESSAGE; }
                 });
                 t.start();
-                try { out.add(result(t.sendMessageInTransaction(message(topic, 0, opt), null))); } finally { t.shutdown(); }
+                try {
+                    out.add(result(t.sendMessageInTransaction(message(topic, 0, opt), null)));
+                } finally { if (!opt.containsKey("undecided")) t.shutdown(); } // else it stays for the check
                 break;
             }
             case "until": return until(topic, opt);
@@ -325,8 +330,10 @@ public class Scenarios {
         int fail = Integer.parseInt(opt.getOrDefault("fail", "0"));
         if (opt.containsKey("ordered")) {
             c.registerMessageListener((MessageListenerOrderly) (ms, ctx) -> {
-                for (MessageExt m : ms) got.add(shown(m));
-                return ConsumeOrderlyStatus.SUCCESS;
+                boolean later = false;
+                for (MessageExt m : ms) { got.add(shown(m)); later |= m.getReconsumeTimes() < fail; }
+                ctx.setSuspendCurrentQueueTimeMillis(100);
+                return later ? ConsumeOrderlyStatus.SUSPEND_CURRENT_QUEUE_A_MOMENT : ConsumeOrderlyStatus.SUCCESS;
             });
         } else {
             c.registerMessageListener((MessageListenerConcurrently) (ms, ctx) -> {
@@ -344,7 +351,7 @@ public class Scenarios {
 
     /** traced TOPIC trace=: the id of one message, whose producer stays to write its trace. */
     static Object traced(String topic, Map<String, String> opt) throws Exception {
-        DefaultMQProducer p = new DefaultMQProducer("traced_producer");
+        DefaultMQProducer p = new DefaultMQProducer("traced_producer", Account.HOOK);
         configure(p, opt);
         p.start();
         return p.send(new Message(topic, new byte[] {'j'}), 20000).getMsgId();

@@ -27,6 +27,14 @@ ACCOUNTS: Final = [
             {"group": "Topic-*", "actions": ["Sub"]},
         ],
     },
+    {
+        "name": "dev",
+        "allow": [
+            {"topic": "dev%*", "actions": ["Pub", "Sub"]},
+            {"group": "dev%*", "actions": ["Sub"]},
+            {"topic": f"{CLUSTER}_REPLY_TOPIC", "actions": ["Pub"]},
+        ],
+    },
     {"name": "mistyped", "allow": [{"resource": "*", "actions": ["All"]}]},
     {"name": "viewer", "allow": [{"resource": "*", "actions": ["Get", "List"]}]},
     {"name": "apache", "allow": [{"cluster": CLUSTER, "actions": ["Update", "Get"]}]},
