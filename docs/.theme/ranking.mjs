@@ -3,13 +3,13 @@
 
 const STOP_WORDS = new Set(
   `a about an and any are as at be by can could do does for from get happen happens has have how i
-  if in into is it its me mean much must my of on or our s should that the their them there this to we
+  if in into is it its me mean much must my of on or our s should that the their them there this to use we
   what when where which who why will with would you your`.split(/\s+/),
 );
 const SYNONYMS = new Map(
   Object.entries({
     died: "die", dies: "die", kept: "keep", loss: "lose", lost: "lose", sent: "send",
-    leader: "master", follower: "slave", user: "account", users: "account",
+    leader: "master", follower: "slave", partitions: "queue", user: "account", users: "account",
   }),
 );
 // The index and these pages mention everything, and are seldom the answer.

@@ -1,0 +1,50 @@
+"""The site's ranking answers everyday questions with its first hit."""
+
+import json
+import re
+import shutil
+import subprocess
+
+import pytest
+
+from tests.docs.navigation import DOCS
+
+ANSWERS = {
+    "How do I add a broker?": "operating/scaling",
+    "What do I lose if both replicas lose power?": "operating/promises",
+    "Which port does a Go client use?": "operating/ports",
+    "How do I restore backups?": "operating/backup",
+    "How do I create a user?": "operating/accounts",
+    "How do I rotate a TLS certificate?": "operating/security",
+    "How long are messages kept?": "operating/topics",
+    "How do I resend dead letters?": "commands",
+    "Is gRPC supported?": "compatibility",
+    "ReplicationLag": "operating/runbooks/ReplicationLag",
+    "what is the": None,
+}
+PROGRAM = """
+import { readFileSync } from "node:fs";
+import { ranking } from "./.theme/ranking.mjs";
+const [sections, questions] = JSON.parse(readFileSync(0, "utf8"));
+const find = ranking(sections);
+console.log(JSON.stringify(questions.map((question) => find(question)[0]?.location)));
+"""
+
+
+def sections():
+    """The pages, split at their headings as the site's index has them."""
+    for path in sorted(set(DOCS.rglob("*.md")) - {DOCS / "README.md"}):
+        text = re.sub(r"]\(.*?\)|<!--.*?-->", "", path.read_text())
+        parts = [part.partition("\n") for part in re.split(r"\n##+ ", text)]
+        location = path.relative_to(DOCS).with_suffix("").as_posix()
+        for title, _, body in parts:
+            yield {"location": location, "page": parts[0][0], "title": title, "text": body}
+
+
+@pytest.mark.skipif(not shutil.which("node"), reason="needs node")
+def test_first_hit_is_the_page_with_the_answer():
+    done = subprocess.run(
+        ["node", "--input-type=module", "--eval", PROGRAM], cwd=DOCS, check=True, timeout=60,
+        input=json.dumps([list(sections()), list(ANSWERS)]), stdout=subprocess.PIPE, text=True,
+    )  # fmt: skip
+    assert dict(zip(ANSWERS, json.loads(done.stdout), strict=True)) == ANSWERS
