@@ -21,6 +21,13 @@
         msg: "{{ hostvars | bt_plan_line(ansible_play_hosts_all, bundle.release) }}"
       run_once: true
       tags: [always]
+
+    - name: Name the settings that an earlier release lacks
+      ansible.builtin.debug:
+        msg: "{{ hostvars | bt_settings_left_out(groups, ansible_play_hosts_all) }}"
+      when: hostvars | bt_settings_left_out(groups, ansible_play_hosts_all) | length > 0
+      run_once: true
+      tags: [always]
   roles:
     - role: base
     - role: runtime

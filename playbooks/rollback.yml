@@ -25,13 +25,14 @@
       vars:
         rollback_known: "{{ ansible_play_hosts_all | map('extract', hostvars, ['rollback_now', 'facts', 'releases']) | flatten | unique }}"
 
-    - name: Refuse to leave timers and transactions to a release without them
+    - name: Refuse to leave pending work to a release that does not deliver it
       rmq_pending:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
+        release: "{{ rollback_to }}"
       when:
-        - rollback_to is version('0.7', '<')
         - rollback_now.facts.release | default('0', true) is version('0.7', '>=')
+        - rollback_to.split('-')[0] is version(rollback_now.facts.release.split('-')[0], '<')
         - not rollback_abandon | default(false) | bool
 
     - name: Let the deployment install it

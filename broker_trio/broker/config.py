@@ -19,6 +19,7 @@ from broker_trio.model.settings.convert import (
     NameserverAddresses,
     PeerAddress,
 )
+from broker_trio.model.settings.since import Since06, Since07
 from broker_trio.model.tls.settings import TlsSection
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.store.config import StoreConfig
@@ -90,7 +91,7 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     peer: PeerAddress = ""
     others: BrokerAddresses = ()
     key_file: str = ""
-    next_key_file: str = ""  # a second key that is accepted during a rotation; may be absent
+    next_key_file: Since07[str] = ""  # a second key, accepted during a rotation; may be absent
     listen: ListenAddress = ""  # for replication; empty = port + 1 of the broker's `listen`
     in_sync_replicas_min: int = 2  # of mode sync
     slave_timeout_ms: int = 3_000
@@ -100,11 +101,11 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     chunk_bytes: int = 256 << 10
     catch_up_bytes_per_s: int = 100 << 20
     gap_bytes_max: int = 256 << 20  # a slave that lacks more is not in sync
-    takeover: Literal["manual", "auto"] = "manual"  # with auto, a pair recovers without an operator
-    alone: Literal["go_on", "refuse"] = "go_on"  # under auto: what a master without its slave does
-    takeover_after_ms: int = 3_000  # under auto: a master that is silent for so long is replaced
-    takeover_lag_max_messages: int = -1  # the lag up to which an async slave takes over; -1 = never
-    floating_address: str = ""  # IPv4; `broker-trio address` keeps it on the host of the master
+    takeover: Since06[Literal["manual", "auto"]] = "manual"  # auto: failover without an operator
+    alone: Since06[Literal["go_on", "refuse"]] = "go_on"  # under auto: a master without its slave
+    takeover_after_ms: Since06[int] = 3_000  # under auto: a master silent for so long is replaced
+    takeover_lag_max_messages: Since06[int] = -1  # of an async slave that takes over; -1 = never
+    floating_address: Since06[str] = ""  # IPv4; `broker-trio address` keeps it on the master's host
 
     @property
     def is_on(self) -> bool:
@@ -123,8 +124,8 @@ class ClassicSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     door: PeerAddress = ""  # the master's host:port for replication; empty = ask the master
     broker_id: int = 1
     serve: bool = False
-    user: str = ""  # the account at an Apache master that asks for one
-    secret_file: str = ""  # holds the secret of that account
+    user: Since07[str] = ""  # the account at an Apache master that asks for one
+    secret_file: Since07[str] = ""  # holds the secret of that account
 
     @property
     def is_on(self) -> bool:
@@ -155,15 +156,15 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     log_json: bool = False
     store: StoreConfig = StoreConfig()
     remoting: RemotingLimits = RemotingLimits()
-    tls: TlsSection = TlsSection()
+    tls: Since07[TlsSection] = TlsSection()
     topics: TopicsSection = TopicsSection()
-    transactions: TransactionsSection = TransactionsSection()
-    timers: TimersSection = TimersSection()
+    transactions: Since07[TransactionsSection] = TransactionsSection()
+    timers: Since07[TimersSection] = TimersSection()
     pull: PullSection = PullSection()
     http: HttpSection = HttpSection()
     replication: ReplicationSection = ReplicationSection()
     classic: ClassicSection = ClassicSection()
-    auth: AuthSection = AuthSection()
+    auth: Since07[AuthSection] = AuthSection()
 
     @property
     def may_be_reached(self) -> bool:

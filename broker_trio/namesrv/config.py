@@ -16,6 +16,7 @@ import msgspec
 from broker_trio.model.access.config import AuthSection, auth_problems
 from broker_trio.model.addresses import NAMESERVER_PORT, door_problems
 from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
+from broker_trio.model.settings.since import Since07
 from broker_trio.model.tls.settings import TlsSection
 from broker_trio.remoting.limits import RemotingLimits
 
@@ -81,9 +82,9 @@ class NameserverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     routes: RoutesSection = RoutesSection()
     hot: HotSection = HotSection()
     remoting: RemotingLimits = RemotingLimits()
-    tls: TlsSection = TlsSection()
+    tls: Since07[TlsSection] = TlsSection()
     witness: WitnessSection = WitnessSection()
-    auth: AuthSection = AuthSection()
+    auth: Since07[AuthSection] = AuthSection()
 
     @property
     def may_be_reached(self) -> bool:

@@ -7,6 +7,8 @@ from typing import Final, Literal
 
 import msgspec
 
+from broker_trio.model.settings.since import Since08
+
 KIB: Final = 1 << 10
 MIB: Final = 1 << 20
 GIB: Final = 1 << 30
@@ -40,7 +42,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     pull_count_cold_max: int = 8
     pull_scan_units_max: int = 800
     query_count_max: int = 64
-    delay_levels_s: tuple[int, ...] = ()  # Apache's messageDelayLevel; empty = 1s 5s … 1h 2h
+    delay_levels_s: Since08[tuple[int, ...]] = ()  # Apache's messageDelayLevel; empty = 1s … 2h
 
 
 TINY: Final = StoreConfig(

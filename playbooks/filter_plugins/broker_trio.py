@@ -43,7 +43,7 @@ FILTERS = (
     pairs.chosen, pairs.handed_over, pairs.owner_known, pairs.recorded,
     preflight.bundle_facts, preflight.first_day_problems, preflight.is_new,
     preflight.missing_parts, preflight.notes,
-    programs.broker_file, programs.nameserver_file,
+    programs.broker_file, programs.nameserver_file, programs.settings_left_out,
     rejoin.rejoin,
     releases.bundle_keeper, releases.common_previous, releases.common_release,
     releases.hosts_to_ask, releases.kept_release, releases.newest_bundle, releases.plan_line,

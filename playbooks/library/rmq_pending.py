@@ -1,9 +1,9 @@
 #!/usr/bin/python
-"""Names the timers and transactions that a release before 0.7.0 would never deliver."""
+"""Names the pending work that an earlier release would not deliver correctly."""
 
 DOCUMENTATION = r"""
 module: rmq_pending
-short_description: Refuse a rollback while timers or transactions are pending
+short_description: Refuse a rollback while work is pending that the release lacks
 description:
   - Reads only. A broker that does not answer is a warning, because the rollback may be what mends it.
 author: [broker_trio]
@@ -13,12 +13,14 @@ attributes:
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
   program: {description: The command to ask with., type: str, default: /opt/broker-trio/current/bin/broker-trio}
+  release: {description: The release to return to., type: str, required: true}
 """
 
 EXAMPLES = r"""
-- name: Refuse while timers or transactions are pending
+- name: Refuse while work is pending that the release lacks
   rmq_pending:
     nameservers: [10.0.0.1:9876]
+    release: 0.4.0
 """
 
 RETURN = r"""
@@ -28,35 +30,57 @@ msg:
   type: str
 """
 
+import re
+from collections import Counter
+
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.rmq_cli import OPTIONS, Cli
 
 REFUSAL = (
-    "%d timers and %d transactions are pending, which a release before 0.7.0 does not deliver: "
-    "wait until `broker-trio timer status` and `broker-trio transaction list` show none, "
+    "release %s would not deliver these pending messages correctly (%s): "
+    "wait until `broker-trio cluster pending` and `broker-trio transaction list` show none of them, "
     "or accept their loss with -e rollback_abandon=true"
 )
+USAGE = 2
 
 
-def refusal_of(cli, warn):
-    """Why the rollback must wait, or ""."""
+def version_of(release):
+    """Major and minor version; nothing for "", which is before every release."""
+    return [int(number) for number in re.findall(r"\d+", release)[:2]]
+
+
+def refusal_of(cli, warn, release):
+    """Why the rollback to a release must wait, or ""."""
 
     def ask(*words):
         answer = cli.ask(*words)
+        if answer.code == USAGE:  # 0.7.0 has no register
+            return {}
         data = answer.data if answer.code == 0 else {"problems": {"the cluster": answer.problem}}
         for name, problem in data["problems"].items():
-            warn("%ss of %s are not counted: %s" % (words[0], name, problem))
+            warn("`%s` did not count %s: %s" % (" ".join(words), name, problem))
         return data
 
-    brokers = ask("timer", "status").get("brokers", {})
-    timers = sum(sum(each["pending"].values()) for each in brokers.values())
-    transactions = len(ask("transaction", "list").get("transactions", ()))
-    return REFUSAL % (timers, transactions) if timers or transactions else ""
+    pending = Counter()
+    for counts in ask("cluster", "pending").get("brokers", {}).values():
+        for each in counts:
+            if version_of(release) < version_of(each["since"]):
+                pending[each["kind"]] += each["messages"]
+    if version_of(release) < [0, 7]:
+        # 0.7.0 has only these two commands, and the second lists given-up transactions too.
+        brokers = ask("timer", "status").get("brokers", {})
+        pending |= Counter(
+            timer=sum(sum(each["pending"].values()) for each in brokers.values()),
+            transaction=len(ask("transaction", "list").get("transactions", ())),
+        )
+    counted = ", ".join("%s: %d" % each for each in sorted(pending.items()))
+    return REFUSAL % (release, counted) if counted else ""
 
 
 def main():
-    module = AnsibleModule(argument_spec=OPTIONS, supports_check_mode=True)
-    refusal = refusal_of(Cli(module), module.warn)
+    spec = {**OPTIONS, "release": {"type": "str", "required": True}}
+    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    refusal = refusal_of(Cli(module), module.warn, module.params["release"])
     if refusal:
         module.fail_json(msg=refusal)
     module.exit_json(changed=False)

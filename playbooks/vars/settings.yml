@@ -1,6 +1,7 @@
 ---
-# Written from the programs' settings: uv run python -m tests.unit.ops.settings_keys
-# Which keys broker_settings and nameserver_settings may have; a key without others is a value.
+# Written from the programs' settings: uv run python -m tests.regenerate
+# known_settings: the keys of broker_settings and nameserver_settings, by section.
+# settings_since: the first release of each key or section that 0.4 lacks.
 known_settings:
   broker:
     accept_damage: {}
@@ -186,3 +187,21 @@ known_settings:
       lease_ms: {}
       new: {}
       others: {}
+settings_since:
+  broker:
+    auth: '0.7'
+    classic.secret_file: '0.7'
+    classic.user: '0.7'
+    replication.alone: '0.6'
+    replication.floating_address: '0.6'
+    replication.next_key_file: '0.7'
+    replication.takeover: '0.6'
+    replication.takeover_after_ms: '0.6'
+    replication.takeover_lag_max_messages: '0.6'
+    store.delay_levels_s: '0.8'
+    timers: '0.7'
+    tls: '0.7'
+    transactions: '0.7'
+  nameserver:
+    auth: '0.7'
+    tls: '0.7'

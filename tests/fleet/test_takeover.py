@@ -224,7 +224,7 @@ def test_an_old_release_is_upgraded_to_auto_and_rolled_back(
         lab.execute(
             "ns1", "/usr/local/bin/broker-trio", "produce", TOPIC, "--delay", "3h", text="later\n"
         )
-        assert "1 timers and 0 transactions" in fleet.play("rollback", good=False).said
+        assert "(timer: 1)" in fleet.play("rollback", good=False).said
         with fleet.load("rollback", *AGAIN) as ledger:
             fleet.play("rollback", rollback_abandon=True)
         ledger.must_be_whole("rollback from automatic takeover")

@@ -18,6 +18,8 @@ from typing import Final
 
 import msgspec
 
+from broker_trio.model.settings.since import split_since
+
 WIDTH: Final = 100
 FIELD: Final = re.compile(r"^    (\w+): .*?(?:  # (.*))?$", re.MULTILINE)
 HEADS: Final = {
@@ -60,7 +62,7 @@ def section_lines(config: msgspec.Struct, section: str) -> list[str]:
             inner += ["", *section_lines(value, name)]
         else:
             key = f"#{field.encode_name} = {toml_text(value)}"
-            lines += key_lines(key, comments.get(field.name, ""), field.type)
+            lines += key_lines(key, comments.get(field.name, ""), split_since(field.type)[0])
     return lines + inner
 
 

@@ -1,4 +1,5 @@
 """Reads settings from TOML files and environment variables into frozen structs.
 
 load.py finds each setting's field and reports mistakes, convert.py converts the value.
+since.py marks the settings that earlier releases lack.
 """

@@ -28,6 +28,7 @@ from broker_trio.model.parse.sizes import read_size
 from broker_trio.model.parse.times import read_duration
 from broker_trio.model.parse.toml import read_toml
 from broker_trio.model.parse.words import read_boolean, read_list
+from broker_trio.model.settings.since import split_since
 
 
 class Address(NamedTuple):
@@ -48,6 +49,7 @@ SIZE_NAMES: Final = ("_bytes", "_bytes_max", "_size_max", "_bytes_per_s")
 
 def read_setting(name: str, kind: object, value: object) -> object:
     """Convert a value for the field `name` of type `kind`. Raises `ValueError` with the reason."""
+    kind, _ = split_since(kind)
     if typing.get_origin(kind) is Annotated:
         plain, marker = typing.get_args(kind)[:2]
         return _read_address(marker, is_list=typing.get_origin(plain) is tuple, value=value)

@@ -7,7 +7,7 @@ inventory ──▶ settings ──▶ TOML ──┬─▶ role: writes the fil
 import importlib.util
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from rmq_secured import NEXT
@@ -21,24 +21,22 @@ from rmq_inventory.instances import (
     nameservers_of,
     peer_of,
 )
-from rmq_inventory.releases import connection_limits, knows_takeover
-from rmq_inventory.security.modes import is_secured, key_file, sections
+from rmq_inventory.releases import connection_limits, lacking_settings
+from rmq_inventory.security.modes import KINDS, is_secured, key_file, sections
 from rmq_inventory.variables import option
 
 Tree = dict[str, Any]
 KEY_FILE = "/run/credentials/broker-trio-broker@%s.service/pair-key"
-TAKEOVER_KEYS = (
-    "takeover",
-    "alone",
-    "takeover_after_ms",
-    "takeover_lag_max_messages",
-    "floating_address",
-)
-"""The keys of [replication] with which a release without takeover refuses to start."""
 
 
 def nameserver_file(hostvars: HostVars, groups: Groups, host: str, release: str = "") -> str:
-    """The settings of a nameserver as TOML."""
+    """The settings of a nameserver as TOML, without those that its release lacks."""
+    tree = nameserver_tree(hostvars, groups, host, release)
+    return to_toml(for_release(tree, "nameserver", release)[0])
+
+
+def nameserver_tree(hostvars: HostVars, groups: Groups, host: str, release: str) -> Tree:
+    """The settings that the inventory gives a nameserver."""
     variables, mine = hostvars[host], nameserver_of(hostvars[host])
     everybody = nameservers_of(hostvars, groups["nameservers"])
     tree = {
@@ -53,7 +51,7 @@ def nameserver_file(hostvars: HostVars, groups: Groups, host: str, release: str 
         **connection_limits(release),
         **sections(hostvars, groups, host),
     }
-    return to_toml(merged(tree, option(variables, "nameserver_settings")))
+    return merged(tree, option(variables, "nameserver_settings"))
 
 
 def broker_file(
@@ -61,10 +59,7 @@ def broker_file(
 ) -> str:
     """The settings of one broker of a host as TOML, without those that its release lacks."""
     tree = merged(connection_limits(release), broker_tree(hostvars, groups, host, each))
-    if "replication" in tree and not knows_takeover(release):
-        pair = tree["replication"]
-        tree["replication"] = {key: pair[key] for key in pair if key not in TAKEOVER_KEYS}
-    return to_toml(tree)
+    return to_toml(for_release(tree, "broker", release)[0])
 
 
 def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -> Tree:
@@ -102,6 +97,46 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
         if each["floating"]:
             tree["replication"]["floating_address"] = each["floating"]
     return merged(tree, option(variables, "broker_settings"))
+
+
+def for_release(tree: Tree, role: str, release: str) -> tuple[Tree, list[str]]:
+    """The settings that a release has, and the dotted names of the others.
+
+    Accounts or TLS that are switched on stay, so that the release refuses the file and does not
+    run without them.
+    """
+    lacking, left_out = lacking_settings(role, release), list[str]()
+    security = lacking.intersection(KINDS, tree)
+    lacking -= {kind for kind in security if tree[kind].get("mode", "disabled") != "disabled"}
+
+    def kept(table: Mapping[str, Any], path: str) -> Tree:
+        left_out.extend(path + key for key in table if path + key in lacking)
+        return {
+            key: kept(value, f"{path}{key}.") if isinstance(value, Mapping) else value
+            for key, value in table.items()
+            if path + key not in lacking
+        }
+
+    return kept(tree, ""), left_out
+
+
+def settings_left_out(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> str:
+    """Which settings of the inventory the hosts' `release_wanted` lacks; "" if there is none."""
+    names: dict[str, set[str]] = {}
+    for host in hosts:
+        release, trees = hostvars[host]["release_wanted"], []
+        if host in groups.get("nameservers", []) and lacking_settings("nameserver", release):
+            trees += [("nameserver", nameserver_tree(hostvars, groups, host, release))]
+        if host in groups.get("brokers", []) and lacking_settings("broker", release):
+            mine = instances_of(hostvars[host])
+            trees += [("broker", broker_tree(hostvars, groups, host, each)) for each in mine]
+        for role, tree in trees:
+            names.setdefault(release, set()).update(for_release(tree, role, release)[1])
+    return "; ".join(
+        f"release {release} lacks these settings, so its files omit them: {', '.join(sorted(found))}"
+        for release, found in names.items()
+        if found
+    )
 
 
 def merged(tree: Mapping[str, Any], more: Mapping[str, Any]) -> Tree:

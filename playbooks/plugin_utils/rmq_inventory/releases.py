@@ -7,29 +7,48 @@ is new in a new cluster ──▶ gets the newest bundle's
 A release is called `<version>-<digest of its bundle>`.
 """
 
+import functools
 import os
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
 from typing import Any
+
+import yaml
 
 from rmq_inventory.instances import PROGRAMS, Groups, HostVars, hosts_of
 
 Answer = Mapping[str, Any]
 """What `rmq_host` answered of a host: `facts`, or an error."""
-TAKEOVER_SINCE = (0, 6)
-ACCOUNTS_SINCE = (0, 7)
-MANY_CONNECTIONS_SINCE = (0, 7)
+SETTINGS_FILE = Path(__file__).resolve().parents[2] / "vars/settings.yml"
+MANY_CONNECTIONS_SINCE = "0.7"
+
+
+@functools.cache
+def settings_since() -> Mapping[str, Mapping[str, str]]:
+    """By role, the first release of each key or section that not every release has."""
+    found: Mapping[str, Mapping[str, str]] = yaml.safe_load(SETTINGS_FILE.read_text())[
+        "settings_since"
+    ]
+    return found
+
+
+def lacking_settings(role: str, release: str) -> set[str]:
+    """The dotted names of the keys and sections that a release refuses; "" is this checkout."""
+    return {
+        name for name, first in settings_since()[role].items() if not _is_at_least(release, first)
+    }
 
 
 def knows_takeover(release: str) -> bool:
     """Whether a release has automatic takeover and floating addresses; "" is this checkout."""
-    return _is_at_least(release, TAKEOVER_SINCE)
+    return "replication.takeover" not in lacking_settings("broker", release)
 
 
 def knows_accounts(release: str) -> bool:
     """Whether a release has accounts and TLS."""
-    return _is_at_least(release, ACCOUNTS_SINCE)
+    return "auth" not in lacking_settings("broker", release)
 
 
 def connection_limits(release: str) -> dict[str, Any]:
@@ -38,9 +57,9 @@ def connection_limits(release: str) -> dict[str, Any]:
     return {"remoting": limits} if _is_at_least(release, MANY_CONNECTIONS_SINCE) else {}
 
 
-def _is_at_least(release: str, first: tuple[int, int]) -> bool:
+def _is_at_least(release: str, first: str) -> bool:
     version = re.match(r"(\d+)\.(\d+)", release)
-    return version is None or tuple(map(int, version.groups())) >= first
+    return version is None or tuple(map(int, version.groups())) >= tuple(map(int, first.split(".")))
 
 
 def newest_bundle(paths: Sequence[str]) -> str:

@@ -636,16 +636,33 @@ def test_options_of_a_page_exist(verb: str) -> None:
     assert named <= options_of(verb)
 
 
-def test_a_rollback_waits_for_timers_but_not_for_a_silent_cluster():
-    """The rollback may be what mends that cluster."""
-    refusal_of, warnings = plugin("library/rmq_pending.py").refusal_of, []
+def rollback_refusal(release, *answers):
+    """The refusal and the warnings, after these answers of the command line."""
+    cli, warnings = Mock(**{"ask.side_effect": answers}), []
+    return plugin("library/rmq_pending.py").refusal_of(cli, warnings.append, release), warnings
+
+
+def test_a_rollback_waits_for_each_kind_that_its_release_lacks():
+    """Also for a kind that the module has never heard of."""
+    rows = [("delay", 5, ""), ("delay", 1, "0.8"), ("timer", 2, "0.7"), ("lease", 3, "0.10")]
+    counts = [{"kind": kind, "messages": count, "since": since} for kind, count, since in rows]
+    register = Mock(code=0, data={"brokers": {"a": counts, "b": counts}, "problems": {}})
+    assert "(delay: 2, lease: 6)" in rollback_refusal("0.7.0-12ab", register)[0]
+    assert "(lease: 6)" in rollback_refusal("0.9.0-12ab", register)[0]
+    assert rollback_refusal("0.10.0-12ab", register) == ("", [])
+
+
+def test_a_rollback_from_a_release_without_a_register_waits_for_timers_and_transactions():
     timers = Mock(code=0, data={"brokers": {"a": {"pending": {"t": 2}}}, "problems": {}})
     undecided = Mock(code=0, data={"transactions": [{}], "problems": {}})
-    silent = Mock(code=4, problem="no answer")
-    cli = Mock(**{"ask.side_effect": [timers, undecided, silent, silent]})
-    assert refusal_of(cli, warnings.append).startswith("2 timers and 1 transactions")
-    assert refusal_of(cli, warnings.append) == ""
-    assert warnings[0] == "timers of the cluster are not counted: no answer"
+    refusal, warnings = rollback_refusal("0.4.0-0a", Mock(code=2), timers, undecided)
+    assert ("(timer: 2, transaction: 1)" in refusal, warnings) == (True, [])
+
+
+def test_a_rollback_does_not_wait_for_a_silent_cluster():
+    """The rollback may be what fixes that cluster."""
+    refusal, warnings = rollback_refusal("0.4.0-0a", *[Mock(code=4, problem="no answer")] * 3)
+    assert (refusal, warnings[0]) == ("", "`cluster pending` did not count the cluster: no answer")
 
 
 def read_host(name: str, release: str = "", *programs: str) -> dict[str, Any]:

@@ -1,0 +1,35 @@
+"""Marks a setting, or a whole section, with the first release that has it.
+
+    delay_levels_s: Since08[tuple[int, ...]] = ()
+
+A program refuses unknown keys, so the playbooks leave a setting out of the files of earlier
+releases. One without a mark is in `FIRST_RELEASE`; the generator of the playbooks' list of settings
+refuses any other.
+"""
+
+import typing
+from typing import Annotated, Any, Final, NamedTuple, TypeVar
+
+FIRST_RELEASE: Final = "0.4"
+
+T = TypeVar("T")
+
+
+class Since(NamedTuple):
+    """The major and minor version of a release."""
+
+    release: str
+
+
+Since06 = Annotated[T, Since("0.6")]
+Since07 = Annotated[T, Since("0.7")]
+Since08 = Annotated[T, Since("0.8")]
+
+
+def split_since(kind: Any) -> tuple[Any, str]:
+    """Return a field's type without its mark, and the release of that mark or ""."""
+    if typing.get_origin(kind) is Annotated:
+        plain, *others, last = typing.get_args(kind)
+        if isinstance(last, Since):
+            return (Annotated[(plain, *others)] if others else plain), last.release
+    return kind, ""
