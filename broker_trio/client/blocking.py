@@ -15,6 +15,7 @@ one.
 """
 
 import atexit
+import inspect
 from collections.abc import (
     AsyncIterator,
     Awaitable,
@@ -26,11 +27,12 @@ from collections.abc import (
     Sequence,
 )
 from concurrent.futures import Future
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import partial
 from types import TracebackType
-from typing import Any, Final, Literal, ParamSpec, Self, TypeVar, Unpack, final, overload
+from typing import Any, Final, Generic, Literal, ParamSpec, Self, TypeVar, Unpack, final, overload
 
+import anyio
 from anyio.from_thread import BlockingPortal
 
 from broker_trio.client.connect import Client
@@ -93,7 +95,7 @@ class BlockingClient:
             entered = loop.portal.wrap_async_context_manager(self._client)
             entered.__enter__()
         except BaseException:
-            loop.stop()
+            loop.stop(cancel=True)  # after Ctrl-C the client may be entered, and nobody leaves it
             raise
         self._loop, self._entered = loop, entered
         return self
@@ -196,21 +198,32 @@ class BlockingClient:
 
         return BlockingSubscription(self.portal, self.wait(make))
 
-    def request(self, topic: str, body: bytes | str, **named: Unpack[OnewayNames]) -> Reply:
+    @overload
+    def request(
+        self, topic: str, body: bytes | str, *, codec: None = None, **named: Unpack[OnewayNames]
+    ) -> Reply: ...
+
+    @overload
+    def request(
+        self, topic: str, body: T, *, codec: Codec[T], **named: Unpack[OnewayNames]
+    ) -> Reply: ...
+
+    def request(self, topic: str, body: Any, **named: Any) -> Reply:
         """Wait for a consumer's reply; the arguments and errors are those of `Client.request`."""
         return self.wait(self._client.request, topic, body, **named)
 
     def reply(
         self,
         request: Received,
-        body: bytes | str,
+        body: bytes | str | T,
         *,
+        codec: Codec[T] | None = None,
         properties: Mapping[str, str] | None = None,
         timeout_s: float | None = None,
     ) -> bool:
         """Answer a request; the arguments and errors are those of `Client.reply`."""
-        reply = self._client.reply
-        return self.wait(reply, request, body, properties=properties, timeout_s=timeout_s)
+        reply = partial(self._client.reply, request, body, codec=codec)
+        return self.wait(reply, properties=properties, timeout_s=timeout_s)
 
     def send_batch(
         self,
@@ -224,6 +237,37 @@ class BlockingClient:
     def send_oneway(self, topic: str, body: bytes | str, **named: Unpack[OnewayNames]) -> str:
         """Send without an answer; the arguments and errors are those of `Client.send_oneway`."""
         return self.wait(self._client.send_oneway, topic, body, **named)
+
+
+@final
+class _Call(Generic[T]):
+    """One call on the event loop, which runs once however often it is started.
+
+    After Ctrl-C in `_Loop.start` it is unknown whether the loop has got it, so the caller keeps
+    this object and starts it again.
+    """
+
+    def __init__(self, function: Callable[[], Any]) -> None:
+        self._function = function
+        self._scope: anyio.CancelScope | None = None
+        self.outcome: Future[T] = Future()
+
+    async def run(self, *, cancel: bool = False) -> None:
+        """`cancel`: end its waiting. A function that does not wait runs in any case."""
+        is_first = self._scope is None
+        scope = self._scope = self._scope or anyio.CancelScope()
+        if cancel:
+            scope.cancel()
+        if not is_first:
+            return
+        with scope:
+            try:
+                result = self._function()
+                self.outcome.set_result(await result if inspect.isawaitable(result) else result)
+            except BaseException as error:
+                self.outcome.set_exception(error)
+                if not isinstance(error, Exception):
+                    raise
 
 
 @final
@@ -241,11 +285,14 @@ class _Loop:
 
     def call(self, function: Callable[..., Any], *args: object) -> Any:
         """Call a function and wait for its result; Ctrl-C cancels it. Raises as `start` does."""
-        running = self.start(function, *args)
+        call = _Call[Any](partial(function, *args))
         try:
-            return running.result()
+            self.start(call.run)
+            return call.outcome.result()
         except BaseException:
-            running.cancel()  # does nothing where the error is the call's own
+            if not call.outcome.done():
+                with suppress(ClientClosed):  # then nothing is left to cancel
+                    self.start(partial(call.run, cancel=True))
             raise
 
     def start(self, function: Callable[..., Any], *args: object) -> Future[Any]:
@@ -269,13 +316,13 @@ class BlockingSubscription:
     def __init__(self, portal: BlockingPortal, subscription: Subscription) -> None:
         self._loop, self.subscription = _Loop(portal), subscription
         self._life: Future[None] | None = None
-        self._coming: dict[type, Future[Any]] = {}
+        self._coming: dict[type, _Call[Any]] = {}
         """Waits that Ctrl-C interrupted, by type of iterator: the next call resumes them."""
 
     def __enter__(self) -> Self:
         joined: Future[None] = Future()
-        self._life = self._loop.start(self._live, joined)
         try:
+            self._life = self._loop.start(self._live, joined)
             joined.result()
         except CTRL_C:  # leave the group before the program goes on
             self._loop.call(partial(self.subscription.end, calm=False))
@@ -326,21 +373,14 @@ class BlockingSubscription:
 
         Ctrl-C ends only the wait: a message that arrives meanwhile is returned by the next call.
         """
-
-        async def following() -> T | None:
-            try:
-                return await anext(iterator)
-            except StopAsyncIteration:
-                return None
-
+        kind = type(iterator)
+        coming: _Call[T | None] = self._coming.pop(kind, _Call(lambda: anext(iterator, None)))
         try:
-            kept: Future[T | None] | None = self._coming.pop(type(iterator), None)
-            coming = kept or self._loop.start(following)
-            try:
-                return coming.result()
-            except CTRL_C:
-                self._coming[type(iterator)] = coming
-                raise
+            self._loop.start(coming.run)
+            return coming.outcome.result()
+        except CTRL_C:
+            self._coming[kind] = coming
+            raise
         except ClientClosed:
             if self.subscription.ended.is_set():
                 return None

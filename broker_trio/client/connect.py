@@ -12,7 +12,7 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from datetime import datetime
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, final, overload
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, cast, final, overload
 
 from broker_trio.client.arguments import texts_of, wrong
 from broker_trio.client.errors import ClientClosed, InvalidArgument
@@ -405,16 +405,34 @@ class Client:
 
     # ---- request and reply
 
+    @overload
     async def request(
-        self, topic: str, body: bytes | str, **named: Unpack["OnewayNames"]
+        self, topic: str, body: bytes | str, *, codec: None = None, **named: Unpack["OnewayNames"]
+    ) -> "Reply": ...
+
+    @overload
+    async def request(
+        self, topic: str, body: T, *, codec: "Codec[T]", **named: Unpack["OnewayNames"]
+    ) -> "Reply": ...
+
+    async def request(
+        self,
+        topic: str,
+        body: Any,
+        *,
+        codec: "Codec[Any] | None" = None,
+        **named: Unpack["OnewayNames"],
     ) -> "Reply":
         """Send a message, and return the first reply of a consumer.
 
-        The arguments and errors are those of `send`, without delay and codec. `timeout_s` is for
-        sending and waiting together. Raises `NoReply` if the request was stored and none came.
+        The arguments and errors are those of `send`, without a delay. `codec` encodes the request;
+        `Reply.decode` decodes the reply. `timeout_s` is for sending and waiting together. Raises
+        `NoReply` if the request was stored and none came.
         """
         from broker_trio.client.replies import Requester  # noqa: PLC0415
 
+        if codec is not None:
+            body = _encoded(body, codec)
         producer = self._sender()
         if self._requester is None:
             self._requester = Requester(self.session, producer)
@@ -423,8 +441,9 @@ class Client:
     async def reply(
         self,
         request: "Received",
-        body: bytes | str,
+        body: bytes | str | T,
         *,
+        codec: "Codec[T] | None" = None,
         properties: Mapping[str, str] | None = None,
         timeout_s: float | None = None,
     ) -> bool:
@@ -435,7 +454,8 @@ class Client:
         """
         from broker_trio.client.replies import reply_to  # noqa: PLC0415
 
-        return await reply_to(self.session, self._sender(), request, body, properties, timeout_s)
+        data = cast("bytes | str", body) if codec is None else _encoded(cast("T", body), codec)
+        return await reply_to(self.session, self._sender(), request, data, properties, timeout_s)
 
     # ---- administration
 

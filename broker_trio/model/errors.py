@@ -6,6 +6,14 @@ from broker_trio.model.codes import ResponseCode
 class BrokerTrioError(Exception):
     """Base class of every exception that this package raises on purpose."""
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """`pickle` would call the class with its text, but subclasses take other arguments."""
+        return _without_init, (type(self), self.args), vars(self)
+
+
+def _without_init(kind: type[BrokerTrioError], args: tuple[object, ...]) -> BrokerTrioError:
+    return kind.__new__(kind, *args)
+
 
 class ClientError(BrokerTrioError):
     """Base class of the exceptions that a client raises.

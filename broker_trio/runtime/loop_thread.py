@@ -34,7 +34,7 @@ class LoopThread:
             self._ready.set_result(portal)
             await portal.sleep_until_stopped()
 
-    def stop(self) -> None:
-        """Accept no more calls and wait until the running ones have ended."""
-        self.portal.call(self.portal.stop)
+    def stop(self, *, cancel: bool = False) -> None:
+        """Accept no more calls and wait until the running ones have ended, or `cancel` them."""
+        self.portal.call(self.portal.stop, cancel)
         self._thread.join()

@@ -22,6 +22,7 @@ from broker_trio.client.consume.received import Received
 from broker_trio.client.options import OptionNames
 from broker_trio.model.access.account import Account
 from broker_trio.model.access.config import AuthSection
+from broker_trio.model.errors import BrokerTrioError
 from broker_trio.namesrv.app import NameserverApp
 from broker_trio.namesrv.config import NameserverConfig, NameserverHttp
 from broker_trio.remoting.client import ByteStream
@@ -52,7 +53,7 @@ def ignore(_name: str, _app: App) -> None:
     """The `Serving` callback of machines before the cluster sets its own."""
 
 
-class NotRunning(RuntimeError):
+class NotRunning(BrokerTrioError, RuntimeError):
     """A test asked a program for something while it was down."""
 
     def __init__(self, name: str) -> None:

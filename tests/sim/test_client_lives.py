@@ -201,3 +201,27 @@ async def test_batches_do_not_wait_for_more_than_a_queue_may_hold(cluster: SimCl
                 if count > 100:
                     break
             assert trio.current_time() - began < 5.0
+
+
+@pytest.mark.parametrize("after_s", [1.0, 42.5])
+@simulated(39)
+async def test_first_message_of_a_late_topic_arrives_within_two_seconds(
+    cluster: SimCluster, after_s: float
+) -> None:
+    member = await Member(cluster, "c1", topic="late").joined()
+    await trio.sleep(after_s)
+    await send(cluster, ["m0"], "late")
+    assert await until(lambda: member.bodies == ["m0"]) < 2.0
+    await member.stop()
+
+
+@simulated(40)
+async def test_filter_with_a_comma_logs_a_warning(
+    cluster: SimCluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    await send(cluster, ["m0"])
+    async with client(cluster, "c1") as mq:
+        async with mq.subscribe(TOPIC, group="g", filter="new || paid"):
+            assert "separate tags" not in caplog.text
+        async with mq.subscribe(TOPIC, group="g", filter="new,paid"):
+            assert "takes 'new,paid' as one literal tag: separate tags with ||" in caplog.text

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from broker_trio import InvalidArgument, NoReply, TopicConfig
+from broker_trio import InvalidArgument, Json, NoReply, TopicConfig
 from broker_trio.client.consume.received import Received
 from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import World
@@ -67,3 +67,20 @@ async def test_a_reply_finds_its_requester_again_and_at_any_broker(world: World)
         nursery.start_soon(heal)
         assert await mq.reply(request, "!", properties={"by": "b1"})
     assert cluster.parts("b1").replies.counts["no_requester"] > 0
+
+
+@simulated(20)
+async def test_request_and_reply_take_a_codec(cluster: SimCluster) -> None:
+    await send(cluster, ["creates the topic"])
+    numbers = Json(list[int])
+
+    async def add(request: Received) -> None:
+        await mq.reply(request, sum(request.decode(numbers)), codec=Json(int))
+
+    async with (
+        client(cluster, "server") as mq,
+        trio.open_nursery() as nursery,
+        mq.subscribe(TOPIC, group="g") as requests,
+    ):
+        nursery.start_soon(requests.each, add)
+        assert (await mq.request(TOPIC, [1, 2], codec=numbers)).decode(Json(int)) == 3

@@ -26,6 +26,7 @@ from broker_trio.wire.records.traces import TraceStep, decode_steps, in_order
 
 LATEST_MS: Final = (1 << 63) - 1
 TOOL_GROUP: Final = "TOOLS_CONSUMER"  # exists on every broker
+PORT_MAX: Final = 65_535
 PAGE: Final = 32
 TRACES_MAX: Final = 512  # trace messages that are read for one message
 
@@ -76,6 +77,8 @@ class Messages:
             address, offset = decode_message_id(message_id)
         except RemoteProtocolError as error:
             raise ForeignMessageId(message_id, str(error)) from error
+        if not 0 < int(address.rpartition(":")[2]) <= PORT_MAX:  # a unique key has no port there
+            raise ForeignMessageId(message_id, "it is a producer's message id, which needs a topic")
         replica = await self._brokers.replica_at(address)
         if replica is None:
             raise ForeignMessageId(message_id, f"no broker is registered at {address}")

@@ -8,15 +8,20 @@ order before the others, so that they calculate with the same list. While a topi
 no broker lists this member yet, its queues stay as they are, and the next look comes soon.
 """
 
-from typing import NamedTuple, final
+from contextlib import suppress
+from typing import Final, NamedTuple, final
+
+import anyio
 
 from broker_trio.client.consume.membership import Membership
 from broker_trio.client.consume.rebalance import share_of
 from broker_trio.client.consumer_events import SubscriptionsDiffer, TopicMissing
-from broker_trio.client.errors import ClientError, Unreachable
+from broker_trio.client.errors import ClientError, NoRoute, Unreachable
 from broker_trio.client.routes.nameservers import read_queues, readable_address
 from broker_trio.model.names import is_retry
 from broker_trio.model.route import MessageQueue, TopicRouteData
+
+MISSING_S: Final = 1.0  # between two requests for a topic that does not exist yet
 
 
 class OwnQueues(NamedTuple):
@@ -33,7 +38,7 @@ class Assignment:
     def __init__(self, member: Membership) -> None:
         self._member = member
         self._first: dict[str, frozenset[MessageQueue]] = {}
-        self._missing: set[str] = set()
+        self._missing: dict[str, bool] = {}  # whether the nameservers called it unknown
         self._silent = False  # whether no nameserver answered the last request
         self._disagreement: str | None = None  # as a broker reported it during this look
 
@@ -58,6 +63,14 @@ class Assignment:
             self._member.emit(SubscriptionsDiffer(self._member.group, self._disagreement))
         return OwnQueues(by_topic, complete)
 
+    async def find_missing(self) -> None:
+        """Ask for the routes of unknown topics, until cancelled. A new one causes a rebalance."""
+        while True:
+            await anyio.sleep(MISSING_S)
+            for topic in [topic for topic, is_unknown in self._missing.items() if is_unknown]:
+                with suppress(ClientError):  # `look` reports it
+                    await self._member.session.routes.get(topic)
+
     async def _look_at(self, topic: str) -> list[MessageQueue] | None:
         member = self._member
         self._silent = False
@@ -67,7 +80,7 @@ class Assignment:
             self._silent = isinstance(error, Unreachable)
             self._note_missing(topic, error)
             return None
-        self._missing.discard(topic)
+        self._missing.pop(topic, None)
         queues = read_queues(topic, route)
         self._first.setdefault(topic, frozenset(queues))
         if member.options.broadcast:
@@ -79,9 +92,11 @@ class Assignment:
 
     def _note_missing(self, topic: str, error: Exception) -> None:
         self._first.setdefault(topic, frozenset())
-        if topic not in self._missing and not is_retry(topic):
-            self._missing.add(topic)
+        if is_retry(topic):
+            return
+        if topic not in self._missing:
             self._member.emit(TopicMissing(self._member.group, topic, str(error)))
+        self._missing[topic] = isinstance(error, NoRoute)
 
     async def _members(self, route: TopicRouteData) -> list[str] | None:
         """The first broker's list that contains this member."""

@@ -78,7 +78,7 @@ class ConsumerLog:
         if more is not None:
             self._logger.warning("group %s: %s%s", self._group, one_line(text), more)
 
-    def handler_failed(self, what: str, error: Exception, now: float) -> None:
+    def handler_failed(self, what: str, error: BaseException, now: float) -> None:
         """Write the traceback. One type of error from one line of code counts as repeated."""
         trace, raised_at = error.__traceback__, None
         while trace is not None:

@@ -90,7 +90,8 @@ class ConsumerOptions:
     suspend_s: float = 1.0
     """How long an ordered queue waits before it retries a failed message."""
     handle_timeout_s: float = 900.0
-    """How long a handler may take. After that its message counts as failed."""
+    """How long a handler may take. After that its message counts as failed, and `each` cancels
+    the handler."""
     drain_s: float = 10.0
     """How long leaving the subscription waits for running handlers."""
     prefetch: Limits = field(default_factory=Limits)

@@ -11,7 +11,7 @@ subscription does not wait for handlers, and unregisters within the client's `le
 Unsettled messages then go to another member.
 """
 
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Self, final
@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, final
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
-from broker_trio.client.arguments import check_number, check_whole
+from broker_trio.client.arguments import check_number, check_whole, wrong
 from broker_trio.client.consume.assignment import Assignment
 from broker_trio.client.consume.batches import Batches
 from broker_trio.client.consume.errors import NotSubscribed
@@ -35,6 +35,7 @@ from broker_trio.client.consume.queues.queue_puller import QueuePuller
 from broker_trio.client.consume.rebalance import change
 from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.consume.tag_filter import TagFilter
+from broker_trio.client.consume.workers import HandlerWorkers
 from broker_trio.client.consumer_events import LockLost
 from broker_trio.client.errors import (
     AccessRefused,
@@ -59,7 +60,7 @@ if TYPE_CHECKING:
     from broker_trio.client.consume.consumers import Consumers
 
 LOOK_AGAIN_S: Final = 1.0  # pause after an incomplete rebalance; doubles
-LOOK_AGAIN_MAX_S: Final = 5.0  # so that a late broker or topic is found soon
+LOOK_AGAIN_MAX_S: Final = 5.0  # so that a late broker is found soon
 BEGIN_S: Final = 10.0  # how long joining waits for the offsets to begin at
 LOCK_S: Final = 2.0  # the same for ordered queues, whose locks another member may still hold
 FILTER_REFUSED: Final = (ResponseCode.SYSTEM_ERROR, ResponseCode.SUBSCRIPTION_PARSE_FAILED)
@@ -147,19 +148,16 @@ class Subscription:
         aiter(self)
         return Batches(partial(self._in_flight.next_batch, size, wait_s))
 
-    async def each(self, handler: Callable[[Delivered], Awaitable[object]]) -> None:
+    async def each(self, handler: Callable[[Delivered], object]) -> None:
         """Call `handler` for every message, in `concurrency` tasks at once.
 
-        A message is acknowledged when its handler returns, and comes again when it raises.
+        A message is acknowledged when its handler returns, and comes again when it raises or is
+        cancelled. A handler is cancelled after `handle_timeout_s`. A plain `def` runs in a thread,
+        which cannot be cancelled: another thread then takes its place.
         """
-        async with anyio.create_task_group() as tasks:
-            for _ in range(self.options.concurrency):
-                tasks.start_soon(self._each, handler)
-
-    async def _each(self, handler: Callable[[Delivered], Awaitable[object]]) -> None:
-        async for message in self:
-            async with message:
-                await handler(message)
+        if not callable(handler):
+            raise wrong("handler", handler, "a function that takes a message")
+        await HandlerWorkers(self._member, aiter(self), handler).run(self.ended)
 
     # ---- joining
 
@@ -211,8 +209,8 @@ class Subscription:
         for topic in self.options.topics:
             stop = self._session.routes.watch(topic, lambda _: self.nudge())
             self._stop_watching.append(stop)
-        await self._rebalance()
-        self._start_soon(self._keep_balanced)
+        self._start_soon(partial(self._keep_balanced, complete=await self._rebalance()))
+        self._start_soon(self._assignment.find_missing)
         self._start_soon(self._offsets.keep)
         self._start_soon(self._in_flight.keep)
         if self.options.ordered:
@@ -267,8 +265,8 @@ class Subscription:
         """Rebalance at once: members joined or left, or a route changed."""
         self._nudged.set()
 
-    async def _keep_balanced(self) -> None:
-        failures = 0
+    async def _keep_balanced(self, *, complete: bool) -> None:
+        failures = 0 if complete else 1
         while True:
             with anyio.move_on_after(self._pause_s(failures)):
                 await self._nudged.wait()

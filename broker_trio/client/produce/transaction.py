@@ -30,6 +30,7 @@ from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.hosts import decode_message_id
 from broker_trio.model.message import PROPERTY_PGROUP, SysFlag
 from broker_trio.model.names import check_group
+from broker_trio.runtime.root_task import is_failure
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.transaction import (
     CheckTransactionStateRequestHeader,
@@ -226,7 +227,9 @@ class ClientTransactions:
                         header.msg_id,
                         str(wrong("the check's result", verdict, "True, False or None")),
                     )
-        except Exception as error:  # noqa: BLE001 -- a program's check must not end its client
+        except BaseException as error:
+            if not is_failure(error):  # a program's check must not end its client
+                raise
             self._report(header.msg_id, f"its check failed: {error!r}")
         finally:
             del self._deciding[header.msg_id]

@@ -16,6 +16,7 @@ import msgspec
 from broker_trio.client.access.credentials import Credentials
 from broker_trio.client.access.refusals import is_sign_in_refused, refusal_of
 from broker_trio.client.errors import FORKED, ClientClosed, NoAnswer
+from broker_trio.model.addresses import NAMESERVER_PORT
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.remoting.client import RemotingClient, Unreachable
@@ -26,6 +27,13 @@ from broker_trio.wire.headers.base import Header, from_ext, to_ext
 
 TIMEOUT_S: Final = 5.0
 SUCCESS: Final = (ResponseCode.SUCCESS,)
+OF_NAMESERVERS: Final = (
+    RequestCode.GET_ROUTEINFO_BY_TOPIC,
+    RequestCode.GET_BROKER_CLUSTER_INFO,
+    RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER,
+)
+"""Requests that every nameserver serves, and no broker."""
+NO_NAMESERVER: Final = f"is a broker, not a nameserver, whose usual port is {NAMESERVER_PORT}"
 _CBOR: Final = Serialize.CBOR  # looking up a member of an enum is slow
 
 BodyOf = Callable[[Serialize], bytes]
@@ -107,6 +115,8 @@ class Calls:
             self._client.drop_silent(address, began)
             raise NoAnswer(address, f"no answer within {within_s + longer_s:.3g} s") from None
         if answer.code not in accept:
+            if answer.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED and code in OF_NAMESERVERS:
+                raise Unreachable(address, NO_NAMESERVER, sent=False)
             raise refusal_of(address, answer, str(self.credentials or ""))
         return answer
 

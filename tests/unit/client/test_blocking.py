@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from threading import Semaphore, Timer, get_ident
 from time import monotonic
 
+import anyio
 import pytest
 
 from broker_trio.client import blocking
@@ -153,6 +154,59 @@ def test_a_cell_that_was_interrupted_runs_again(rocketmq_threaded: ThreadedRocke
             late = pool.submit(next, messages).result(timeout=10)
             with messages.handling(late):
                 assert (late.body, late.attempt) == (b"late", 1)
+
+
+def interrupt_next_start(mq: blocking.BlockingClient, monkeypatch, *, started: bool) -> None:
+    """Ctrl-C comes while the next call is handed to the event loop, which has it or not."""
+    portal = mq.portal
+    start = portal.start_task_soon
+
+    def start_task_soon(*args):
+        monkeypatch.undo()
+        if started:
+            start(*args)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(portal, "start_task_soon", start_task_soon)
+
+
+@pytest.mark.parametrize("started", [False, True])
+def test_ctrl_c_while_a_call_starts_orphans_nothing(
+    rocketmq_threaded: ThreadedRocketMQ, monkeypatch, started: bool
+):
+    """The group is free, the next wait gets the message, and the message is settled."""
+    rocketmq_threaded.create_topic("orders")
+    with ThreadPoolExecutor(1) as pool, blocking.connect(rocketmq_threaded.nameservers) as mq:
+        joining = mq.subscribe("orders", group="shop", start="first")
+        interrupt_next_start(mq, monkeypatch, started=started)
+        with pytest.raises(KeyboardInterrupt), joining:
+            pytest.fail("it was interrupted")
+        with mq.subscribe("orders", group="shop", start="first") as messages:
+            interrupt_next_start(mq, monkeypatch, started=started)
+            with pytest.raises(KeyboardInterrupt):
+                next(messages)
+            mq.send("orders", "late")
+            late = pool.submit(next, messages).result(timeout=10)
+            with pytest.raises(KeyboardInterrupt), messages.handling(late):
+                interrupt_next_start(mq, monkeypatch, started=started)
+            mq.wait(anyio.sleep, 0.01)
+            assert messages.subscription.positions[late.queue] == 1
+
+
+def test_ctrl_c_while_a_call_starts_cancels_it(monkeypatch):
+    ended = Semaphore(0)
+
+    async def wait() -> None:
+        try:
+            await anyio.sleep(20)
+        finally:
+            ended.release()
+
+    with blocking.connect("127.0.0.1:1") as mq:
+        interrupt_next_start(mq, monkeypatch, started=True)
+        with pytest.raises(KeyboardInterrupt):
+            mq.wait(wait)
+        assert ended.acquire(timeout=5)
 
 
 def test_an_interrupted_send_holds_nobody_up():

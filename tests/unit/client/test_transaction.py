@@ -1,5 +1,7 @@
 """`mq.transaction` delivers its message if the block succeeds, and checks settle the rest."""
 
+import asyncio
+
 import anyio
 import pytest
 import trio
@@ -175,3 +177,28 @@ async def test_wrong_arguments_are_named(rocketmq):
         for topic, check, group in (("a b", print, "g"), ("t", None, "g"), ("t", print, "")):
             with pytest.raises(InvalidArgument):
                 mq.answer_checks(topic, check, group=group)
+
+
+def test_check_that_awaits_a_cancelled_task_leaves_the_client_running():
+    events = []
+
+    async def check(_message):
+        future = asyncio.get_running_loop().create_future()
+        future.cancel()
+        await future
+
+    async def main():
+        async with cluster.connect(on_event=events.append) as mq:
+            mq.answer_checks("orders", check, group="shop")
+            with anyio.CancelScope() as scope:
+                async with mq.transaction("orders", "x"):
+                    scope.cancel()
+                    await anyio.sleep_forever()
+            await anyio.to_thread.run_sync(cluster.jump, "1m")
+            with anyio.fail_after(20):
+                while not any(isinstance(one, TransactionUndecided) for one in events):  # noqa: ASYNC110
+                    await anyio.sleep(0.01)
+            assert (await mq.send("orders", "y")).complete
+
+    with open_threaded(Options()) as cluster:
+        anyio.run(main)

@@ -83,7 +83,10 @@ Span = Callable[["Delivered"], AbstractContextManager[None]]
 class Delivered(Received, HandledInBlock[Outcome]):
     """A message for a handler: enter it once by `async with`; read its fields at any time."""
 
-    __slots__ = ("_around", "_entered", "_left", "_outcome", "_settle", "_span", "held", "source")
+    __slots__ = (
+        "_around", "_entered", "_left", "_outcome", "_settle", "_span", "held", "on_overdue",
+        "source",
+    )  # fmt: skip
 
     def __init__(
         self, source: ProcessQueue, held: HeldMessage, settle: Settle, span: Span | None = None
@@ -91,6 +94,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
         super().__init__(held.message, source.queue.broker_name, failed=held.failed)
         self.source, self.held, self._settle = source, held, settle
         self._span = span
+        self.on_overdue: Callable[[], None] | None = None
         self._around: AbstractContextManager[None] | None = None
         self._entered = self._left = False
         self._outcome: Outcome | None = None
@@ -144,12 +148,21 @@ class Delivered(Received, HandledInBlock[Outcome]):
         if self._around is not None:
             trace = None if error is None else error.__traceback__
             self._around.__exit__(None if error is None else type(error), error, trace)
-        cause = "" if error is None else f"{type(error).__name__}: {error}"[:CAUSE_CHARS_MAX]
         chosen = self._outcome
         if chosen is None:
             chosen = Outcome(Verdict.ACKNOWLEDGED if error is None else Verdict.RETRY)
         self._left = True
-        return chosen._replace(error=error, cause=chosen.cause or cause)
+        return chosen._replace(error=error, cause=_cause_text(chosen.cause, error))
 
     def settle(self, outcome: Outcome) -> bool:
         return self._settle(self, outcome)
+
+
+def _cause_text(given: str, error: BaseException | None) -> str:
+    """A short text that can be sent as UTF-8, whatever the handler gave or raised."""
+    if error is not None and not given:
+        try:
+            given = f"{type(error).__name__}: {error}"
+        except Exception:  # noqa: BLE001 -- its `__str__` is broken, which the log shows
+            given = type(error).__name__
+    return given and given[:CAUSE_CHARS_MAX].encode(errors="replace").decode()

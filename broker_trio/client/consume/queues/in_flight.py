@@ -7,9 +7,11 @@
                                                  └─ else ───────────────▶ `Returns`: to the broker
 
 A message whose handler is cancelled counts as failed and is sent back. If the whole subscription is
-cancelled, it cannot be sent back: it stays unresolved, and another member gets it.
+cancelled, it cannot be sent back: it stays unresolved, and another member gets it. So a
+cancellation is logged a moment later, and only if the subscription has outlived it.
 """
 
+from collections import deque
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Final, final
@@ -27,6 +29,7 @@ from broker_trio.client.errors import ClientError
 from broker_trio.client.produce.tracing import tracing_of
 from broker_trio.model.message import DELAY_LEVELS_S
 from broker_trio.model.route import MessageQueue
+from broker_trio.runtime.root_task import is_failure
 
 if TYPE_CHECKING:
     from broker_trio.wire.records.traces import TraceStep
@@ -34,6 +37,11 @@ if TYPE_CHECKING:
 LOOK_S: Final = 1.0
 YIELD_EVERY: Final = 16  # messages that are handed out at once before other tasks get a turn
 UNENTERED_S: Final = 30.0
+CANCELLED_MAX: Final = 64  # cancellations that wait to be logged
+STILL_RUNS: Final = (
+    "an overdue handler still runs, and its loop takes no other message: put a timeout around it, "
+    "or use each(), which cancels it"
+)
 
 
 @final
@@ -49,6 +57,7 @@ class InFlightMessages:
         self._out: dict[int, Delivered] = {}
         self._traces = session.traces
         self._traced: dict[int, TraceStep] = {}  # for some of `_out`, under the same keys
+        self._cancelled: deque[tuple[str, BaseException]] = deque(maxlen=CANCELLED_MAX)
         self._full = False  # whether a task waits because of `concurrency`
         self._closed = False
         self._handed = 0
@@ -137,11 +146,14 @@ class InFlightMessages:
 
     def settle(self, message: Delivered, outcome: Outcome) -> bool:
         """Apply a handler's outcome; returns whether to drop its exception, which is logged."""
-        error = outcome.error
-        dropped = isinstance(error, Exception) and self._member.options.on_error == "retry"
-        if dropped and isinstance(error, Exception):
+        error, dropped = outcome.error, False
+        if error is not None:
             what = f"attempt {message.attempt} of message {message.message_id} of {message.topic}"
-            self._member.log.handler_failed(what, error, anyio.current_time())
+            dropped = is_failure(error) and self._member.options.on_error == "retry"
+            if dropped:
+                self._member.log.handler_failed(what, error, anyio.current_time())
+            elif isinstance(error, anyio.get_cancelled_exc_class()):
+                self._cancelled.append((f"cancelled in {what}", error))
         if self._out.pop(id(message), None) is not None:  # else it was overdue
             self._settled(message, outcome)
         return dropped
@@ -205,6 +217,10 @@ class InFlightMessages:
             tasks.start_soon(self._returns.keep)
             while True:
                 await anyio.sleep(LOOK_S)
+                while self._cancelled and not self._closed:
+                    self._member.log.handler_failed(
+                        *self._cancelled.popleft(), anyio.current_time()
+                    )
                 self._give_up_overdue(anyio.current_time())
 
     def _give_up_overdue(self, now: float) -> None:
@@ -215,6 +231,10 @@ class InFlightMessages:
             member.emit(event)
             cause = f"not handled within {limit_s:g} s"
             self.settle(message, Outcome(Verdict.RETRY, cause=cause))
+            if message.on_overdue is not None:
+                message.on_overdue()
+            elif message.entered:
+                member.log.advise(STILL_RUNS, now)
 
     # ---- leaving
 

@@ -1,0 +1,136 @@
+"""Runs the handler of `Subscription.each` in `concurrency` tasks, and replaces those that are lost.
+
+    the handler                       its message     its worker
+    raises, or is cancelled           comes again     goes on, or is replaced
+    exceeds `handle_timeout_s`        comes again     is cancelled, and replaced at once
+      … and ignores the cancellation,                 is *stuck* until the handler returns
+        or runs in a thread
+
+Stuck workers do not count against `concurrency`, up to `STUCK_MAX` of them.
+"""
+
+import inspect
+from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final, final
+
+import anyio
+import anyio.lowlevel
+import anyio.to_thread
+from anyio.abc import TaskGroup
+
+from broker_trio.client.consume.membership import Membership
+from broker_trio.client.consume.queues.delivered import Delivered
+
+MessageHandler = Callable[[Delivered], object]
+
+STUCK_MAX: Final = 128
+REPORT_S: Final = 1.0  # at that limit for so long: cancelled handlers have had time to end
+
+
+@dataclass(slots=True)
+class _Worker:
+    scope: anyio.CancelScope = field(default_factory=anyio.CancelScope)
+    in_thread: bool = False
+    overdue: bool = False
+
+
+@final
+class HandlerWorkers:
+    """The tasks of one call of `each`."""
+
+    def __init__(
+        self, member: Membership, messages: AsyncIterator[Delivered], handler: MessageHandler
+    ) -> None:
+        self._member, self._messages, self._handler = member, messages, handler
+        self._blocks = not _seems_async(handler)
+        self._tasks_max = member.options.concurrency + STUCK_MAX
+        self._threads = anyio.CapacityLimiter(self._tasks_max)
+        self._active = self._stuck = 0
+        self._exhausted = False  # whether the subscription hands out no more messages
+        self._changed = anyio.Event()
+
+    async def run(self, ended: anyio.Event) -> None:
+        """Handle messages until `ended`, and wait for the handlers that are not overdue."""
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(self._start_workers, tasks)
+            await ended.wait()
+            with anyio.move_on_after(self._member.options.handle_timeout_s):
+                while self._active:
+                    await self._changed.wait()
+            tasks.cancel_scope.cancel()
+
+    async def _start_workers(self, tasks: TaskGroup) -> None:
+        wanted = self._member.options.concurrency
+        while not self._exhausted:
+            while self._active < min(wanted, self._tasks_max - self._stuck):
+                self._active += 1
+                tasks.start_soon(self._work)
+            with anyio.move_on_after(REPORT_S if self._active < wanted else None) as waiting:
+                await self._changed.wait()
+            if waiting.cancelled_caught:
+                self._member.log.advise(
+                    f"{self._stuck} handlers still run after handle_timeout_s and cannot be "
+                    f"cancelled, so only {self._active} of {wanted} take messages: give their "
+                    "blocking calls a timeout",
+                    anyio.current_time(),
+                )
+
+    async def _work(self) -> None:
+        worker = _Worker()
+        give_up = partial(self._give_up, worker)
+        try:
+            with worker.scope:
+                async for message in self._messages:
+                    message.on_overdue = give_up
+                    async with message:
+                        await self._call(worker, message)
+                    if worker.overdue:
+                        return
+                self._exhausted = True
+        except anyio.get_cancelled_exc_class():
+            # On asyncio a handler can cancel this task alone, which would cancel the whole group.
+            await anyio.lowlevel.checkpoint_if_cancelled()
+        finally:
+            self._stuck -= worker.overdue
+            self._active -= not worker.overdue
+            self._notify()
+
+    async def _call(self, worker: _Worker, message: Delivered) -> None:
+        if self._blocks:
+            worker.in_thread = True
+            try:
+                result = await anyio.to_thread.run_sync(
+                    self._handler, message, abandon_on_cancel=True, limiter=self._threads
+                )
+            finally:
+                worker.in_thread = False
+        else:
+            result = self._handler(message)
+        self._blocks = not inspect.isawaitable(result)  # the result corrects the first guess
+        if inspect.isawaitable(result):
+            await result
+        elif inspect.isgenerator(result) or inspect.isasyncgen(result):
+            raise TypeError("the handler is a generator function, so its body has not run")
+
+    def _give_up(self, worker: _Worker) -> None:
+        """A thread cannot be cancelled: its worker waits for it, so that it stays counted."""
+        worker.overdue = True
+        self._active, self._stuck = self._active - 1, self._stuck + 1
+        if not worker.in_thread:
+            worker.scope.cancel()
+        self._notify()
+
+    def _notify(self) -> None:
+        self._changed.set()
+        self._changed = anyio.Event()
+
+
+def _seems_async(handler: MessageHandler) -> bool:
+    """Whether to begin on the event loop. A lambda may need it to make its awaitable."""
+    while isinstance(handler, partial):
+        handler = handler.func
+    candidates = (handler, inspect.unwrap(handler), type(handler).__call__)
+    is_lambda = getattr(handler, "__name__", "") == "<lambda>"
+    return is_lambda or any(map(inspect.iscoroutinefunction, candidates))
