@@ -175,7 +175,7 @@ class BrokerParts:
             interval_s=config.register_interval_s,
         )
         self.announcer = Announcer(self.topics, self.registrar)
-        tables = (self.topics, self.groups, self.offsets, self.schedule)
+        tables = (self.topics, self.groups, self.offsets, self.offsets.starts, self.schedule)
         self.persister = Persister([table.file for table in tables])
 
     def _for_clients(

@@ -286,6 +286,9 @@ WITHDRAWN: Final = frozenset({"recalled", "rolled back"})
 VERDICTS: Final = {
     "consumed": "ok",
     "waiting": "warn",
+    "retrying": "warn",
+    "dead letter": "fail",
+    "before the group's start": "dim",
     "not started": "warn",
     "other tags": "dim",
     "filtered out": "dim",
@@ -300,7 +303,8 @@ VERDICTS: Final = {
 def track(*, message_id: str, topic: str | None, target: ClusterTarget, as_json: bool) -> None:
     """Show a message's way from its producer to each group.
 
-    The steps are those that clients have traced. The verdicts come from the groups' offsets.
+    The steps are those that clients have traced. The verdicts come from the groups' offsets,
+    retries and dead letters.
     """
     way = run(target, lambda cluster: way_of(cluster, target, message_id, topic))
     answer(way, partial(print_way, way), as_json=as_json)
@@ -321,13 +325,16 @@ async def way_of(
             steps, problem = await steps_of(cluster, unique_key)
         if found[0].topic in WAITING_TOPICS:  # groups get a copy, which has another offset id
             topic, found = found[0].properties.get(PROPERTY_REAL_TOPIC), []
-    if not topic and (topic := next((step["topic"] for step in steps if step["topic"]), None)):
-        found = found or await in_any_namespace(cluster, topic, unique_key)
+    if not topic and (traced := next((step["topic"] for step in steps if step["topic"]), None)):
+        topic, found = traced, found or await in_any_namespace(cluster, traced, unique_key)
     if topic and not found:
         with suppress(NoRoute):  # the topic may have been deleted since
             found = await admin.messages.by_key(topic, unique_key, unique=True)
             if not found and not any(step["event"] in WITHDRAWN for step in steps):
                 advice = waiting_advice(target, topic, unique_key)
+    if found and found[0].topic != (origin := found[0].first_topic):  # a retry or a dead letter
+        with suppress(NoRoute):
+            found = await admin.messages.by_key(origin, unique_key, unique=True) or found
     for first in found[:1]:
         tracks = await admin.connections.tracks(first, await admin.topics.groups_of(first.topic))
         place = {"queue_id": first.queue_id, "queue_offset": first.queue_offset}
@@ -393,13 +400,14 @@ def print_way(way: dict[str, Any]) -> None:
             Styled(row["verdict"], VERDICTS[row["verdict"]]),
             row["place"] if row["place"] >= 0 else None,
             row["queue_offset"],
+            row["detail"],
         )
         for row in way["groups"]
     ]
     empty = "no group consumes its topic"
     if not way["stored"]:
         empty = "its topic does not have it now" if way["topic"] else "for verdicts add --topic"
-    columns = ("group", Column("verdict", "whole"), "group is at", "message is at")
+    columns = ("group", Column("verdict", "whole"), "group is at", "message is at", "detail")
     click.echo()
     print_table("", columns, groups, empty=empty)
     if way["advice"]:

@@ -210,7 +210,11 @@ class BlockingClient:
 
     def request(self, topic: str, body: Any, **named: Any) -> Reply:
         """Wait for a consumer's reply; the arguments and errors are those of `Client.request`."""
-        return self.wait(self._client.request, topic, body, **named)
+
+        async def main() -> Reply:
+            return await self._client.request(topic, body, **named)
+
+        return self.wait(main)
 
     def reply(
         self,

@@ -35,6 +35,7 @@ from broker_trio.wire.bodies.offsets import (
     encode_delay_offsets,
     encode_reset_offset,
 )
+from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.headers.admin import (
     GetConsumeStatsInBrokerRequestHeader,
     GetConsumeStatsRequestHeader,
@@ -106,12 +107,13 @@ class OffsetAdmin:
             topics = list(dict.fromkeys(filter(None, header.topic_list.split(";"))))
         else:
             topics = self._topics_of(group)
+        is_ours = serialize is Serialize.CBOR  # other tools get Apache's fields only
 
         async def later() -> Response:
             table: dict[MessageQueue, OffsetWrapper] = {}
             for topic in topics:
                 await trio.lowlevel.checkpoint()  # a topic may have a thousand queues
-                table.update(await self._progress(group, topic))
+                table.update(await self._progress(group, topic, with_starts=is_ours))
             return Response(
                 body=encode_body(ConsumeStats(table, self._tps(group, topics)), serialize)
             )
@@ -138,7 +140,9 @@ class OffsetAdmin:
         )
         return sum(span.rate for span in spans)
 
-    async def _progress(self, group: str, topic: str) -> dict[MessageQueue, OffsetWrapper]:
+    async def _progress(
+        self, group: str, topic: str, *, with_starts: bool = False
+    ) -> dict[MessageQueue, OffsetWrapper]:
         config = self._topics.get(topic)
         if config is None:
             return {}
@@ -154,6 +158,7 @@ class OffsetAdmin:
                 consumer_offset=consumed,
                 pull_offset=max(consumed, offsets.query_pulled(group, topic, queue_id)),
                 last_timestamp=max(at, 0),
+                start_offset=(with_starts and offsets.start(group, topic, queue_id)) or None,
             )
         return table
 

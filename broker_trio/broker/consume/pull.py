@@ -302,7 +302,9 @@ class PullRequests:
         """Count the messages as delivered, and return the fields of their answer."""
         group, topic = header.consumer_group, header.topic
         self._stats.got(topic, group, result.count, result.bytes)
-        self._offsets.pulled(group, topic, header.queue_id, result.next_begin_offset)
+        self._offsets.pulled(
+            group, topic, header.queue_id, result.next_begin_offset, header.queue_offset
+        )
         service = self._slave_service
         suggested = MASTER if service is None else self._suggest(service, header, result)
         return suggested, result.next_begin_offset, result.min_offset, result.max_offset

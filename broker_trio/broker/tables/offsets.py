@@ -21,6 +21,7 @@ from typing import Final, final
 import structlog
 
 from broker_trio.broker.tables.entry_texts import Printed
+from broker_trio.broker.tables.group_starts import GroupStarts
 from broker_trio.broker.tables.table_file import MetadataFile
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
@@ -52,6 +53,7 @@ class ConsumerOffsets:
         self, disk: Disk, clock: Clock, *, persist_interval_s: float = PERSIST_INTERVAL_S
     ) -> None:
         self.file = MetadataFile(disk, PATH, interval_s=persist_interval_s)
+        self.starts = GroupStarts(disk, persist_interval_s)
         self.table: dict[str, dict[int, int]] = {}
         self.data_version = DataVersion()
         self.entries_max = ENTRIES_MAX
@@ -85,6 +87,7 @@ class ConsumerOffsets:
             self.entries = sum(len(queues) for queues in self.table.values())
             self._printed.changed.update(self.table)
             self._printed_resets.changed.update(self.reset_counts)
+        self.starts.load(self.table)
 
     def _prepare(self) -> Slices[None]:
         yield from self._printed_resets.catch_up()
@@ -144,7 +147,15 @@ class ConsumerOffsets:
         assert queues is not None
         queues[queue_id] = offset
         self._touched(key)
+        if before == NONE:
+            self.starts.began(key, queue_id, offset)
+        elif offset < before:
+            self.starts.went_back(key, queue_id, offset)
         return before
+
+    def start(self, group: str, topic: str, queue_id: int) -> int:
+        """The offset at which the group began; 0 if that is not known."""
+        return self.starts.of(f"{topic}@{group}", queue_id)
 
     def _count_reset(self, key: str, count: int) -> None:
         self.reset_counts[key] = count
@@ -166,14 +177,18 @@ class ConsumerOffsets:
                 key=key, queue_id=queue_id, before=before, after=offset, total=self.backwards,
             )  # fmt: skip
 
-    def pulled(self, group: str, topic: str, queue_id: int, next_offset: int) -> None:
-        """Remember how far a group has pulled, in memory only, for tools and metrics."""
+    def pulled(
+        self, group: str, topic: str, queue_id: int, next_offset: int, begin: int = 0
+    ) -> None:
+        """Remember a pull from `begin` on, in memory only, for tools and metrics."""
         key = f"{topic}@{group}"
         queues = self._pulled.get(key)
         if queues is None:
             if len(self._pulled) >= self.entries_max:
                 return
             queues = self._pulled[key] = {}
+        if queue_id not in queues and queue_id not in self.table.get(key, ()):
+            self.starts.pulled_first(key, queue_id, begin)
         queues[queue_id] = next_offset
 
     def query_pulled(self, group: str, topic: str, queue_id: int) -> int:
@@ -248,6 +263,7 @@ class ConsumerOffsets:
                 self._count_reset(key, self.reset_counts.get(key, 0) + 1)
             self._resets.pop(key, None)
             self._pulled.pop(key, None)
+            self.starts.forget(key)
             self._touched(key)
 
     def clone(self, source: str, target: str, topic: str) -> int:
@@ -304,8 +320,11 @@ class ConsumerOffsets:
         self.entries += sum(map(len, told.values())) - replaced
         self.entries -= sum(len(table.pop(key)) for key in gone)
         table.update(told)
+        for key in gone:
+            self.starts.forget(key)
         for key, (_, resets) in places.items():
-            if resets:
+            if resets and resets != self.reset_counts.get(key):
+                self.starts.forget(key)  # the group may have gone back
                 self._count_reset(key, resets)
         for changed in self.watched:
             changed.update(places, gone)
@@ -329,6 +348,8 @@ class ConsumerOffsets:
             bounded = min(offset, end(topic, queue_id))
             if bounded > before:
                 self._store(key, queue_id, bounded)
+                if before == NONE:
+                    self.starts.forget(key)  # it began at the slave
                 mine, moved = self.table[key], moved + 1
         return moved
 

@@ -42,7 +42,6 @@ class Admin:
         self.offsets = Offsets(calls, nameservers, self.brokers)
         self.groups = Groups(calls, self.brokers, self.offsets)
         self.messages = Messages(calls, self.brokers, self.offsets)
-        self.connections = Connections(calls, self.brokers, self.offsets)
         self.statistics = Statistics(calls, nameservers, self.brokers)
         self.transactions = Transactions(calls, self.brokers)
         self.dead_letters = DeadLetters(
@@ -53,6 +52,9 @@ class Admin:
             self.groups,
             self.offsets,
             self.messages,
+        )
+        self.connections = Connections(
+            calls, self.brokers, self.offsets, self.messages, self.dead_letters
         )
         self.timers = Timers(calls, self.brokers)
         self.hosts = Hosts(calls, nameservers)

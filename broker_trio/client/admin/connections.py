@@ -1,18 +1,22 @@
 """Lists connected producers and consumers, and finds the groups that have consumed a message.
 
 A client is connected to several brokers, so that their answers are merged by client id. `tracks`
-judges by the committed offsets of the groups and by the subscriptions of their members.
+judges by the committed offsets of the groups, by the subscriptions of their members, and by the
+copies of a message that failed: in a delay level, in the retry topic, or among the dead letters.
 """
 
 from typing import Literal, NamedTuple, final
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
+from broker_trio.client.admin.dead_letters import DeadLetters, cause_of, origin_topic
+from broker_trio.client.admin.messages import Messages
 from broker_trio.client.admin.offsets import Lag, Offsets
-from broker_trio.client.errors import BrokerRefused
+from broker_trio.client.errors import BrokerRefused, ClientError
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.model.message import MessageExt
+from broker_trio.model.message import PROPERTY_REAL_TOPIC, MessageExt
+from broker_trio.model.names import SCHEDULE_TOPIC, dlq_topic, is_dlq, retry_topic
 from broker_trio.model.sql.compiler import compile_sql
 from broker_trio.model.subscription import SQL92, SubscriptionData
 from broker_trio.wire.bodies.coding.codec import decode_body
@@ -33,8 +37,9 @@ from broker_trio.wire.records.properties import format_properties
 
 RELAY_S = 10.0  # how long a broker waits for a client to which it forwards a request
 Verdict = Literal[
-    "consumed", "waiting", "not started", "other tags", "filtered out", "not subscribed"
-]
+    "consumed", "waiting", "not started", "other tags", "filtered out", "not subscribed",
+    "retrying", "dead letter", "before the group's start",
+]  # fmt: skip
 
 
 class Member(NamedTuple):
@@ -65,19 +70,31 @@ class ConsumerGroup(NamedTuple):
 
 
 class Track(NamedTuple):
-    """Whether one group has consumed a message. `place`: its committed offset, -1 without one."""
+    """Whether one group has consumed a message. `place`: its committed offset, -1 without one.
+
+    `detail`: the cause of a dead letter, the number of an attempt, or why the verdict is doubtful.
+    """
 
     group: str
     verdict: Verdict
     place: int
+    detail: str = ""
 
 
 @final
 class Connections:
     """The clients that are connected to the cluster's masters."""
 
-    def __init__(self, calls: Calls, brokers: Brokers, offsets: Offsets) -> None:
+    def __init__(
+        self,
+        calls: Calls,
+        brokers: Brokers,
+        offsets: Offsets,
+        messages: Messages,
+        dead_letters: DeadLetters,
+    ) -> None:
         self._calls, self._brokers, self._offsets = calls, brokers, offsets
+        self._messages, self._dead_letters = messages, dead_letters
 
     async def consumers(self, group: str) -> ConsumerGroup | None:
         """The group with its members on all masters; None if no member is online."""
@@ -186,18 +203,58 @@ class Connections:
         return decode_body(answer.body, written, RunningInfo)
 
     async def tracks(self, message: MessageExt, groups: list[str]) -> list[Track]:
-        """Whether each group has consumed the message, by its committed offset in the queue."""
+        """Whether each group has consumed the message, or has failed to."""
+        names, found = await self._broker_of(message), []
+        for group in groups:
+            online = await self.consumers(group)
+            track = judge(message, await self._offsets.lag(group, message.topic), online, names)
+            copies, problem = await self._copies(message, group)
+            if copies:
+                latest = max(copies, key=lambda one: (one.store_timestamp_ms, one.physical_offset))
+                track = await self._judge_copy(latest, track)
+            doubts = [track.detail, problem]
+            if online is not None and online.disagreement:
+                doubts.append(f"its members disagree: {online.disagreement}")
+            found.append(track._replace(detail="; ".join(filter(None, doubts))))
+        return found
+
+    async def _broker_of(self, message: MessageExt) -> set[str]:
         replica = await self._brokers.replica_at(message.store_host)
-        names = set() if replica is None else {replica.broker_name}
+        return set() if replica is None else {replica.broker_name}
+
+    async def _copies(self, message: MessageExt, group: str) -> tuple[list[MessageExt], str]:
+        """The copies that the group's failures have made, and why some may be missing."""
+        if not message.uniq_key:
+            return [], "retries unknown: the message has no unique key"
+        masters = await self._brokers.masters()  # a new topic may have no route yet
+        found: list[MessageExt] = []
+        problem = ""
+        for topic in (SCHEDULE_TOPIC, retry_topic(group), dlq_topic(group)):
+            try:
+                found += await self._messages.by_key(topic, message.uniq_key, brokers=masters)
+            except ClientError as error:
+                problem = f"retries unknown: {error}"
         return [
-            judge(
-                message,
-                await self._offsets.lag(group, message.topic),
-                await self.consumers(group),
-                names,
+            one
+            for one in found
+            if origin_topic(one) == message.topic
+            and (
+                one.topic != SCHEDULE_TOPIC
+                or one.properties.get(PROPERTY_REAL_TOPIC) == retry_topic(group)
             )
-            for group in groups
-        ]
+        ], problem
+
+    async def _judge_copy(self, copy: MessageExt, track: Track) -> Track:
+        group, attempt = track.group, f"attempt {copy.reconsume_times + 1}"
+        if is_dlq(copy.topic):
+            cause = cause_of(copy, await self._dead_letters.attempts_max(group))
+            return track._replace(verdict="dead letter", detail=cause)
+        if copy.topic == SCHEDULE_TOPIC:
+            return track._replace(verdict="retrying", detail=f"{attempt} is not due yet")
+        lag = await self._offsets.lag(group, copy.topic)
+        if judge(copy, lag, None, await self._broker_of(copy)).place > copy.queue_offset:
+            return track._replace(verdict="consumed", detail=f"at {attempt}")
+        return track._replace(verdict="retrying", detail=f"{attempt} is due")
 
 
 def judge(
@@ -208,12 +265,14 @@ def judge(
     The offset is that at the message's broker, or the highest of all if that one is not registered.
     """
     places = [
-        place.consumer_offset
+        (place.consumer_offset, place.start_offset or 0)
         for queue, place in lag.queues.items()
         if queue.queue_id == message.queue_id
         and (not broker_names or queue.broker_name in broker_names)
     ]
-    place = max(places, default=-1)
+    place, start = max(places, default=(-1, 0))
+    if message.queue_offset < start:
+        return Track(lag.group, "before the group's start", place)
     wanted = None if online is None else online.subscriptions.get(message.topic)
     if online is not None and wanted is None:
         return Track(lag.group, "not subscribed", place)

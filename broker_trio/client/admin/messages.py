@@ -4,6 +4,7 @@ No group's offsets change: messages are read as group TOOLS_CONSUMER, which ever
 nothing is committed.
 """
 
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple, Self, final
 
@@ -93,10 +94,12 @@ class Messages:
         begin_ms: int = 0,
         end_ms: int = LATEST_MS,
         count_max: int = 64,
+        brokers: Mapping[str, str] | None = None,
     ) -> list[MessageExt]:
         """The messages with this key, from every broker of the topic, oldest first.
 
-        `unique`: the key is a producer's message id. Raises `NoRoute`.
+        `unique`: the key is a producer's message id. `brokers`: the addresses to ask by name,
+        instead of the topic's. Raises `NoRoute`.
         """
         header = QueryMessageRequestHeader(
             topic=topic,
@@ -116,7 +119,7 @@ class Messages:
             )
             return decode_records(answer.body) if answer.code == ResponseCode.SUCCESS else []
 
-        asked = await ask_each(await self._brokers.readable_of_topic(topic), one)
+        asked = await ask_each(brokers or await self._brokers.readable_of_topic(topic), one)
         found = [each for messages in asked.some().values() for each in messages]
         return sorted(found, key=lambda each: each.store_timestamp_ms)[:count_max]
 

@@ -21,6 +21,7 @@ class OffsetWrapper(msgspec.Struct, frozen=True, rename="camel"):
     consumer_offset: int = 0
     pull_offset: int = 0
     last_timestamp: int = 0
+    start_offset: int | None = None  # ours: where the group began, if it is known and above 0
 
 
 class ConsumeStats(msgspec.Struct, frozen=True, rename="camel"):

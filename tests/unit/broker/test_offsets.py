@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from broker.fakes import running
+from broker_trio.broker.tables.group_starts import GroupStarts
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.model.errors import Refused
 from broker_trio.model.topic import TopicConfig
@@ -172,3 +173,35 @@ async def test_commits_are_checked(autojump_clock, broker):
     answer = broker.ask(15, commit(1))
     assert (answer.code, bool(answer.remark)) == (0, True)
     assert broker.parts.offsets.query("G", "T", 0) == 0
+
+
+def test_start_is_the_first_pull_if_it_precedes_the_first_commit(offsets):
+    """Java's client commits only after it has consumed."""
+    offsets.pulled("G", "T", 0, 7, 4)
+    offsets.pulled("G", "T", 0, 9, 7)
+    offsets.commit("G", "T", 0, 9)
+    assert offsets.start("G", "T", 0) == 4
+    offsets.forget("G", "T")
+    offsets.commit("G", "T", 0, 0)
+    assert offsets.start("G", "T", 0) == 0
+
+
+def test_start_is_unknown_after_a_reset_at_the_other_replica(offsets):
+    offsets.commit("G", "T", 0, 5)
+    offsets.adopt("T@G", {0: 8}, 0)
+    assert offsets.start("G", "T", 0) == 5
+    offsets.adopt("T@G", {0: 9}, 1)
+    assert offsets.start("G", "T", 0) == 0
+
+
+async def test_starts_that_do_not_fit_the_offsets_are_dropped_at_load():
+    """A version without starts has moved or deleted the group meanwhile."""
+    disk = SimDisk(random.Random(1))
+    before = GroupStarts(disk, 0.0)
+    before.load({})
+    for key in ("T@kept", "T@moved", "T@deleted"):
+        before.began(key, 0, 5)
+    await before.file.persist_if_dirty()
+    after = GroupStarts(disk, 0.0)
+    after.load({"T@kept": {0: 9}, "T@moved": {0: 2}})
+    assert [after.of(key, 0) for key in ("T@kept", "T@moved", "T@deleted")] == [5, 0, 0]

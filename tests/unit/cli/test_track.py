@@ -30,14 +30,14 @@ def test_track_shows_the_way_to_each_group(cluster: Live) -> None:
             one.reject()
     with (
         blocking.connect(cluster.nameservers) as mq,
-        mq.subscribe("orders", group="vip", filter=sql("price > 10")),
+        mq.subscribe("orders", group="vip", filter=sql("price > 10"), start="first"),
     ):
         for given in (receipt.message_id, receipt.offset_message_id):
             way = cluster.json("message", "track", given)
             steps = [(step["group"], step["event"], step["attempt"]) for step in way["steps"]]
             assert steps == [("shop", "sent", None), ("bill", "received", 1), ("bill", "failed", 1)]
             verdicts = {row["group"]: row["verdict"] for row in way["groups"]}
-            assert verdicts == {"bill": "consumed", "vip": "filtered out"}
+            assert verdicts == {"bill": "dead letter", "vip": "filtered out"}
         shown = cluster.run("message", "track", receipt.message_id).stdout
     assert shown.index("sent") < shown.index("failed") < shown.index("filtered out")
 
@@ -132,3 +132,17 @@ def test_consume_asks_or_warns_while_the_group_has_members(
 def test_consume_warns_of_a_comma_between_tags(cluster: Live) -> None:
     cluster.run("message", "send", "tagged", "x")
     assert "separate tags with ||" in cluster.run("consume", "tagged", "--tag", "new,paid").stderr
+
+
+def test_track_takes_the_offset_id_of_a_dead_letter(cluster: Live) -> None:
+    with blocking.connect(cluster.nameservers) as mq:
+        mq.send("dying", "pen")
+        with (
+            mq.subscribe("dying", group="strict", start="first") as got,
+            got.handling(next(got)) as one,
+        ):
+            one.reject("no price")
+        mq.wait(mq.client.session.routes.get_new, "%DLQ%strict")
+        (dead,) = mq.wait(mq.client.admin.dead_letters.peek, "strict", 1)
+    shown = cluster.run("message", "track", dead.offset_message_id).stdout
+    assert shown.index("strict") < shown.index("dead letter") < shown.index("no price")
