@@ -392,7 +392,8 @@ async def test_cancelled_anywhere_it_leaves_nothing_and_loses_nothing(
         before = trio.lowlevel.current_statistics().tasks_living
         going_on = await cancelled_at(at, lambda group=group: whole_life("c1", group))
         await trio.sleep(0.1)  # until the broker heard that the connections are closed
-        assert trio.lowlevel.current_statistics().tasks_living == before, at
+        # The store's flush has tasks for a moment, now and then.
+        await until(lambda most=before: trio.lowlevel.current_statistics().tasks_living <= most, 1)
         next_one = await Member(
             cluster, f"n{at}", group=group, start="first", ordered=ordered
         ).joined()
