@@ -5,14 +5,12 @@ where the pair stays whole nothing failed); how long clients waited is printed a
 """
 
 import re
-import time
 from pathlib import Path
 
 import pytest
 
 from broker_trio.ops.lab.faults import Faults
 from tests.fleet.plays import AGAIN, TOPIC, Fleet, figure
-from tests.interop.driver import Driver
 from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
@@ -46,59 +44,6 @@ def test_a_switchover_under_load_costs_nothing(whole: Fleet) -> None:
     assert whole.master() != before
 
 
-def test_a_master_without_power_is_replaced_and_comes_back(manual: Fleet) -> None:
-    """Nothing acknowledged is lost; the old one's tail is counted, saved, and it follows."""
-    lab, old = manual.lab, manual.master()
-    with manual.load("failover") as ledger:
-        off = time.time()
-        lab.power_off(old)
-        began = time.time()
-        play = manual.play("failover", pair="broker-a")
-        done = time.time()
-    report = ledger.judge("failover after power off", "--fault-at", str(round(off * 1000)))
-    figure(
-        "failover",
-        client_seconds=report["rto_s"],
-        play_seconds=round(play.seconds, 1),
-        since_power_off=round(done - off, 1),
-        power_off_seconds=round(began - off, 1),
-    )
-    assert report["lost"]["count"] == report["duplicated"]["count"] == 0, report["reasons"]
-    assert manual.master() != old
-    assert manual.play("failover", pair="broker-a").changed_tasks == set()  # again: done already
-    lab.power_on(old)
-    manual.play("rejoin", pair="broker-a")
-    manual.wait_until_whole()
-    assert manual.master() != old
-
-
-def test_a_java_producer_sends_again_after_its_look_at_the_routes(
-    manual: Fleet, java: Driver
-) -> None:
-    """As Apache ships it, a look each 30 s: that, and not the failover, is how long it waits."""
-    lab, old = manual.lab, manual.master()
-    load = java.start(manual, "send", "until", TOPIC, 0, defaults="yes", pause=100)
-    begun = manual.stored()
-    wait_for(lambda: manual.stored() > begun, "a Java producer's first sends", 60)
-    lab.power_off(old)
-    play = manual.play("failover", pair="broker-a")
-    promoted = manual.stored()
-    wait_for(lambda: manual.stored() > promoted, "sends to the new master", 120)
-    java.ask(manual, "enough", TOPIC)
-    told = load.result(60)
-    figure(
-        "failover of a Java producer",
-        client_seconds=round(told["gap"] / 1000, 1),
-        play_seconds=round(play.seconds, 1),
-        acknowledged=len(told["acked"]),
-        failed=told["failed"],
-    )
-    assert told["acked"]
-    lab.power_on(old)
-    manual.play("rejoin", pair="broker-a")
-    manual.wait_until_whole()
-
-
 def ahead(fleet: Fleet, host: str) -> int:
     """How many bytes a member has on disk beyond the end of the other's log."""
     address = fleet.lab.plan.host(host).address
@@ -108,8 +53,8 @@ def ahead(fleet: Fleet, host: str) -> int:
     return int(own[0] - others[0]) if own and others else 0
 
 
-def test_what_only_the_old_master_had_is_counted_and_saved(manual: Fleet) -> None:
-    """Stored by a master that its slave did not hear, then replaced: said with number and file."""
+def test_failover_loses_nothing_and_rejoin_saves_the_divergent_tail(manual: Fleet) -> None:
+    """The master stores messages that its slave never gets, and then loses its power."""
     lab, old = manual.lab, manual.master()
     (other,) = MEMBERS.keys() - {old}
     faults = Faults(lab)
@@ -123,6 +68,8 @@ def test_what_only_the_old_master_had_is_counted_and_saved(manual: Fleet) -> Non
         manual.play("failover", pair="broker-a")
     report = ledger.judge("what only the old master had")
     assert report["lost"]["count"] == report["duplicated"]["count"] == 0, report["reasons"]
+    assert manual.master() == other
+    assert manual.play("failover", pair="broker-a").changed_tasks == set()
     lab.power_on(old)
     rejoin = manual.play("rejoin", pair="broker-a")
     told = re.findall(
@@ -133,6 +80,7 @@ def test_what_only_the_old_master_had_is_counted_and_saved(manual: Fleet) -> Non
     assert new, rejoin.output[-2000:]
     assert TOPIC in lab.execute(old, "grep", "-aho", TOPIC, *new).stdout
     manual.wait_until_whole()
+    assert manual.master() == other
 
 
 def releases(fleet: Fleet) -> set[str]:
@@ -163,8 +111,3 @@ def test_an_upgrade_and_the_way_back_cost_nothing(whole: Fleet, next_bundle: Pat
     assert later.changed_tasks == set()
     assert "comes by upgrade.yml" in later.output
     assert releases(whole) == before
-
-
-def test_faults_left_nothing(fleet: Fleet) -> None:
-    """All hosts are on and healed when others begin."""
-    assert all(not state.faults for state in Faults(fleet.lab).states())

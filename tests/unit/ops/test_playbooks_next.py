@@ -8,7 +8,7 @@ from tests.unit.ops.playbooks import PLAYBOOKS, ROOT
 
 TRIED = {  # what is printed: the test that does it, and the words in which it does
     "next: rejoin.yml -e pair=": (
-        "fleet/test_change.py", "test_a_master_without_power_is_replaced_and_comes_back",
+        "fleet/test_change.py", "test_failover_loses_nothing_and_rejoin_saves_the_divergent_tail",
         'manual.play("rejoin", pair="broker-a")',
     ),
     "next: take its hosts out of the inventory, then site.yml": (
