@@ -1,16 +1,29 @@
 """A pair taken away: read-only, read to its end, then stopped; refused while anything is left."""
 
 import json
+from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
+from broker_trio.ops.lab.machines import Lab
+from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.plays import TOPIC, figure
-from tests.fleet.verbs import GROUP, Growth, Small
+from tests.fleet.verbs import GROUP, Small, deployed, workers_gone
 from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
+LAB = HostCounts(pairs=2, nameservers=1)
 NEW = frozenset({"broker-b0", "broker-b1"})
 MEMBERS = (("broker-b0", "broker-b-1"), ("broker-b1", "broker-b-2"))
+
+
+@pytest.fixture(scope="module")
+def small(lab: Lab, bundle: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Small]:
+    """With a second pair, which these tests take away."""
+    fleet = deployed(lab, bundle, tmp_path_factory.mktemp("decommission"))
+    yield fleet
+    workers_gone(fleet.folder)
 
 
 def fill(small: Small) -> int:
@@ -43,7 +56,7 @@ def writable(small: Small) -> set[bool]:
     return set(small.holdings("broker-b")["writable"].values())
 
 
-def test_it_is_refused_while_messages_are_unread(grown: Growth, small: Small) -> None:
+def test_it_is_refused_while_messages_are_unread(small: Small) -> None:
     """Said before anything is drained; a part of the pair, too; then drained, and not stopped."""
     assert fill(small) > 0
     look = small.look("decommission", pair="broker-b")
@@ -62,7 +75,7 @@ def test_it_is_refused_while_messages_are_unread(grown: Growth, small: Small) ->
         assert small.lab.execute(host, *active).stdout == "active\n"
 
 
-def test_one_run_at_a_time_and_a_killed_one_leaves_no_lock(grown: Growth, small: Small) -> None:
+def test_one_run_at_a_time_and_a_killed_one_leaves_no_lock(small: Small) -> None:
     """Whoever changes ends at once with 3 and the other's name; who reads, or looks, does not."""
     waits = {"pair": "broker-b", "decommission_timeout": 1800}
     with small.beside("decommission", "broker-b still has: ", **waits):
@@ -82,7 +95,7 @@ def test_one_run_at_a_time_and_a_killed_one_leaves_no_lock(grown: Growth, small:
     assert writable(small) == {True}
 
 
-def test_it_is_refused_while_a_delay_is_pending(grown: Growth, small: Small) -> None:
+def test_it_is_refused_while_a_delay_is_pending(small: Small) -> None:
     """Everything read, and messages that come due later: they would be lost."""
     read_unread(small)
     # On a busy machine the playbook takes over a minute until it looks.
@@ -110,7 +123,7 @@ def emptied(small: Small) -> dict[str, object]:
     return {"pair": "broker-b", "decommission_abandon": abandon}
 
 
-def test_an_empty_pair_is_stopped_and_its_files_stay(grown: Growth, small: Small) -> None:
+def test_an_empty_pair_is_stopped_and_its_files_stay(small: Small) -> None:
     """What a look said is done; a second run finds nothing to do."""
     wanted = emptied(small)
     small.play("decommission", pair="broker-b", decommission_give_back=True)
@@ -123,7 +136,7 @@ def test_an_empty_pair_is_stopped_and_its_files_stay(grown: Growth, small: Small
     assert small.play("decommission", **wanted).changed_tasks == set()
 
 
-def test_killed_while_it_stops_the_next_run_ends_it(grown: Growth, small: Small) -> None:
+def test_killed_while_it_stops_the_next_run_ends_it(small: Small) -> None:
     """`site.yml` brings the pair back with its stores; then taken away again, by two runs."""
     small.play("site")
     assert {row["role"] for row in brokers_b(small)} == {"master", "slave"}

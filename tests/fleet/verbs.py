@@ -226,7 +226,7 @@ class Growth:
     look: Play
     play: Play
     starts: tuple[str, str]
-    report: dict[str, Any]  # judged at once, because other tests take broker-b away
+    report: dict[str, Any]
 
 
 @dataclass
@@ -240,6 +240,14 @@ class Saved:
     places: dict[str, int]  # the group's place in each queue of the kept messages
 
 
+def deployed(lab: Lab, bundle: Path, folder: Path) -> Small:
+    """The cluster on these hosts, with both topics."""
+    fleet = Small(lab, bundle, folder)
+    fleet.variables = {"topics": [{"name": each, "queues": 4} for each in (TOPIC, KEPT)]}
+    fleet.play("site")
+    return fleet
+
+
 @pytest.fixture
 def small(
     lab_can_run: None, bundle: Path, tmp_path_factory: pytest.TempPathFactory
@@ -249,9 +257,7 @@ def small(
     def deploy() -> Small:
         lab = Lab(f"verbs-{os.getpid()}")
         lab.up(make_plan(lab.name, HostCounts(pairs=1, nameservers=1)), tied=True)
-        fleet = Small(lab, bundle, tmp_path_factory.mktemp("verbs"))
-        fleet.variables = {"topics": [{"name": each, "queues": 4} for each in (TOPIC, KEPT)]}
-        fleet.play("site")
+        fleet = deployed(lab, bundle, tmp_path_factory.mktemp("verbs"))
         fleet.program("produce", KEPT, text="".join(each + "\n" for each in SENT))
         return fleet
 
