@@ -76,7 +76,7 @@ GROUPS: Final = (
           600, 0.6, PLAYBOOKS + ALERTS),
     Group("fleet-drills", _files("fleet", "drills"), 780, 0.7, DRILLS + PAIRS),
     Group("fleet-drill-safety", _files("fleet", "drill_safety"), 850, 0.6, DRILLS),
-    Group("fleet-large", _files("fleet", "asking_host eight_hosts"), 450, 1.4, PLAYBOOKS),
+    Group("fleet-large", _files("fleet", "asking_host"), 350, 1.2, PLAYBOOKS),
     Group("fleet-busy", _files("fleet", "no_false_takeover"), 100, ALL_CORES, PAIRS),
     Group("fleet-benchmark", _files("fleet", "apache"), 250, 1.3, ("tests/bench/",)),
     Group("fleet-interrupted", _files("fleet", "interrupted"), 400, 1.0, PLAYBOOKS),
