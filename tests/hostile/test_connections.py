@@ -162,13 +162,14 @@ async def alive(peer, program):
 @pytest.mark.slow
 @simulated(1)
 async def test_five_thousand_connections(world):
-    """With the default limits: all of them are kept, although they have one address."""
+    """With the limits that the playbooks set: all are kept, although they have one address."""
 
     async def add(target, peers):
         peers.append(await target.peer())
 
     world.network.chunked = 0.0
-    async with attacked(world) as target:
+    limits = RemotingLimits(connections_max=16_384, connections_per_address_max=8_192)
+    async with attacked(world, remoting=limits) as target:
         peers = []
         for _ in range(50):
             async with trio.open_nursery() as nursery:
