@@ -10,7 +10,7 @@ from broker_trio.wire.frames.command import RESPONSE, Command, Ext, Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
 
-SECONDS: Final = 10.0
+SECONDS: Final = 45.0  # a JVM that has just started answers late on a busy machine
 JAVA_VERSION: Final = 501  # above every rule on old clients
 
 
@@ -24,7 +24,7 @@ class Connection:
         self, code: int, ext: Ext | None = None, body: bytes = b"", version: int = JAVA_VERSION,
         language: int = LanguageCode.PYTHON,
     ) -> Command:  # fmt: skip
-        """The answer. Raises `ConnectionError` where the peer closes, `TimeoutError` past 10 s."""
+        """The answer. Raises `ConnectionError` where the peer closes, `TimeoutError` past 45 s."""
         self._opaque += 1
         command = Command(
             code, self._opaque, 0, ext or {}, body,
