@@ -75,6 +75,6 @@ def pytest_runtest_makereport(
         report.outcome = "failed"
         report.longrepr = f"a group may skip nothing: {report.longrepr}"
     if item.config.option.group and report.failed:
-        item.config.get_terminal_writer().line(f"\n{FAILURE} {item.nodeid}")
+        item.config.get_terminal_writer().line(f"\n{FAILURE} {item.nodeid}\n{report.longreprtext}")
         item.config.get_terminal_writer().flush()
     return report
