@@ -4,6 +4,7 @@ import json
 import os
 import re
 import socket
+import struct
 import sys
 import time
 from contextlib import closing, contextmanager
@@ -29,11 +30,13 @@ def framed(command, **fields):
 
 
 class Client:
-    """One connection."""
+    """One connection; `tls` is an `ssl.SSLContext`."""
 
-    def __init__(self, port):
+    def __init__(self, port, tls=None):
         self._socket = socket.create_connection(("127.0.0.1", port), PATIENCE_S)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls is not None:
+            self._socket = tls.wrap_socket(self._socket, server_hostname="127.0.0.1")
         self._file = self._socket.makefile("rb")
         self.send = self._socket.sendall
 
@@ -57,6 +60,15 @@ class Client:
     def close(self):
         self._file.close()
         self._socket.close()
+
+    def reset(self):
+        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        self.close()
+
+
+def anonymous_mb(pid):
+    status = Path(f"/proc/{pid}/status").read_text()
+    return int(re.search(r"RssAnon:\s*(\d+)", status)[1]) * 1_024 / 1e6
 
 
 def ask_all(clients, frames, answers=1):
@@ -116,9 +128,8 @@ class Meter:
         self.figures["objects that it freed"] = collected["freed"]
 
     def memory(self):
-        status = (self._folder(self.broker) / "status").read_text()
-        kilobytes = int(re.search(r"RssAnon:\s*(\d+)", status)[1])
-        self.figures["memory of a broker, MB"] = kilobytes * 1_024 / 1e6
+        pid = self.cluster.processes[self.broker.instance].pid
+        self.figures["memory of a broker, MB"] = anonymous_mb(pid)
 
     def close(self, clients):
         """Close all connections at once, and wait until the servers have done so too."""

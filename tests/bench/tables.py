@@ -51,9 +51,10 @@ WHOLE_BROKER = (
 
 
 class Cluster:
-    """The processes, each counting its steps."""
+    """The processes, each counting its steps. `sections` are added to each one's settings."""
 
-    def __init__(self, folder, *, pair, brokers=1):
+    def __init__(self, folder, *, pair, brokers=1, sections="", counts_steps=True):
+        self._module = "tests.bench.steps" if counts_steps else "broker_trio"
         entropy = random.Random()
         self.plan = make_plan(
             folder, pairs=brokers, nameservers=1, nameserver_port=0, broker_port=0,
@@ -65,7 +66,8 @@ class Cluster:
             process.store.mkdir(parents=True)
             process.key_link.write_bytes(b"k" * 32)
             text = toml_of(process, self.plan.nameservers, new=True)
-            process.config.write_text(f"{text}\n[remoting]\nconnections_per_address_max = 8192\n")
+            limits = "[remoting]\nconnections_per_address_max = 8192\n"
+            process.config.write_text("\n".join((text, sections, limits)))
             self.start(process)
 
     @property
@@ -77,9 +79,7 @@ class Cluster:
         return self.plan.brokers[0].address
 
     def start(self, process):
-        command = [
-            sys.executable, "-m", "tests.bench.steps", process.kind, "--config", process.config,
-        ]  # fmt: skip
+        command = [sys.executable, "-m", self._module, process.kind, "--config", process.config]
         os.environ["BROKER_TRIO_STEPS"] = str(process.folder / "steps.json")
         running = self.processes[process.instance] = begin(command, process.folder)
         for port in (process.port, int(process.http.rpartition(":")[2])):

@@ -26,6 +26,7 @@ LOCKS_MAX: Final = 100_000  # of all groups together
 QUEUES_PER_REQUEST_MAX: Final = 10_000
 NAME_CHARS_MAX: Final = 255  # of a client id or a broker's name
 SWEEP_S: Final = 1.0  # least time between two scans of a full table for expired locks
+SWEEP_MIN: Final = 1_000  # locks; a larger table is also scanned whenever it has doubled
 
 
 class Lock(NamedTuple):
@@ -44,7 +45,7 @@ class Locks:
         self._groups: dict[str, dict[MessageQueue, Lock]] = {}
         self.locks_max = locks_max
         self.held = self.refused = 0
-        self._swept = float("-inf")
+        self._swept, self._sweep_at = float("-inf"), SWEEP_MIN
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
@@ -87,9 +88,9 @@ class Locks:
         if held is not None and held.client_id != client_id and now - held.renewed <= LOCK_S:
             return False
         if held is None:
-            if self.held >= self.locks_max and now - self._swept >= SWEEP_S:
-                self._swept = now
+            if self.held >= min(self._sweep_at, self.locks_max) and now - self._swept >= SWEEP_S:
                 self.forget_expired(now)
+                self._swept, self._sweep_at = now, max(2 * self.held, SWEEP_MIN)
             if self.held >= self.locks_max:
                 self.refused += 1
                 return False  # as if another held it: the client asks again in 20 s
@@ -114,7 +115,7 @@ class Locks:
         return any(now - lock.renewed <= LOCK_S for lock in self._groups.get(group, {}).values())
 
     def forget_expired(self, now: float) -> None:
-        """Drop the expired locks; this runs before a full table refuses a new lock."""
+        """Drop the expired locks, which clients that ended without unlocking leave behind."""
         for group, locks in list(self._groups.items()):
             for queue in [queue for queue, lock in locks.items() if now - lock.renewed > LOCK_S]:
                 del locks[queue]

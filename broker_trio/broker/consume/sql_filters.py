@@ -16,6 +16,7 @@ import trio
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.sql.compiler import Selector, compile_sql, length_problem
+from broker_trio.model.sql.matching import forget_verdicts
 from broker_trio.model.subscription import SQL92, TAG, SubscriptionData
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.store.log.reader import GetResult, StoreReader
@@ -24,6 +25,7 @@ from broker_trio.wire.bodies.client import decode_check_client_config
 
 KEPT_MAX: Final = 1_024  # compiled filters; a dropped one is compiled again when it is needed
 KEPT_CHARACTERS_MAX: Final = 256 << 10
+FORGET_EVERY: Final = 64  # compilations; only the filters that are still in use get new verdicts
 COMPILE_WORK: Final = 400  # for each character, and for 100 more
 WORK_PER_S: Final = 400_000_000
 RENEWED_PER_S: Final = 5 * WORK_PER_S
@@ -40,7 +42,7 @@ class SqlFilters:
         self.matched = self.skipped = 0
         self._reader = reader
         self._kept: dict[str, Selector] = {}
-        self._kept_characters = 0
+        self._kept_characters = self._compilations = 0
         self._allowance = WORK_MAX
         self._pulled_at = 0.0
         self._line, self._cold = trio.Lock(), trio.Semaphore(COLD_MAX)
@@ -118,6 +120,10 @@ class SqlFilters:
         except ValueError as error:
             raise Refused(ResponseCode.SUBSCRIPTION_PARSE_FAILED, str(error)) from error
         self._kept_characters += len(text)
+        self._compilations += 1
+        if self._compilations % FORGET_EVERY == 0:
+            for kept in self._kept.values():
+                forget_verdicts(kept.matches)
         while len(self._kept) > KEPT_MAX or self._kept_characters > KEPT_CHARACTERS_MAX:
             oldest = next(iter(self._kept))
             del self._kept[oldest]

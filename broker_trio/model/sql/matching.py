@@ -48,6 +48,11 @@ def matcher(evaluate: Evaluate, names: set[bytes]) -> partial[bool]:
     return partial(verdict_of, labels, find, Verdicts(evaluate))
 
 
+def forget_verdicts(matches: partial[bool]) -> None:
+    """Free what the result of `matcher` remembers: up to 20 kB, ten times its own size."""
+    matches.args[-1].clear()
+
+
 @compiled()
 def verdict_of(
     _labels: tuple[bytes, ...],

@@ -3,7 +3,7 @@
 import json
 
 from broker.fakes import ask
-from broker_trio.broker.consume.queue_locks import LOCK_S, Locks
+from broker_trio.broker.consume.queue_locks import LOCK_S, SWEEP_MIN, Locks
 from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.dispatch import Dispatcher
 from broker_trio.sim.clock import ManualClock
@@ -56,6 +56,15 @@ def test_expired_locks_make_room_at_the_limit():
     assert not locks.try_lock("H", Q, "b", 1)
     assert locks.try_lock("H", Q, "b", LOCK_S + 1)
     assert locks.held == 1
+
+
+def test_expired_locks_are_dropped_long_before_the_table_is_full():
+    """Each second another group locks a queue, and its client ends without unlocking."""
+    locks = Locks(ManualClock())
+    for second in range(3 * SWEEP_MIN):
+        assert locks.try_lock(f"job-{second}", Q, "a", second)
+    assert locks.held <= SWEEP_MIN
+    assert not locks.try_lock(f"job-{second - 59}", Q, "b", second)
 
 
 def test_the_requests_answer_with_what_was_locked():

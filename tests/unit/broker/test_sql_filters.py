@@ -99,6 +99,14 @@ async def test_a_held_pull_outlives_its_compiled_filter(autojump_clock, broker, 
     assert (broker.parts.held.count, broker.parts.sql.skipped) == (1, 1)
 
 
+async def test_filters_of_departed_clients_keep_no_verdicts(autojump_clock, broker):
+    fill(broker, 20)
+    for number in range(200):
+        assert (await pull(broker, f"n > {100 + number}"))[1:] == ([], 20)
+    remembering = [one for one in broker.parts.sql._kept.values() if one.matches.args[-1]]
+    assert 0 < len(remembering) <= 64
+
+
 async def test_records_of_every_shape_are_tested(autojump_clock, broker):
     """An IPv6 sender moves the properties, and a body may look like properties."""
     fill(broker, 0)
