@@ -1,6 +1,6 @@
 """Writes the tables of docs/operating/inventory.md from the roles' argument specs.
 
-Run as a program. What stands above the first table is written by hand.
+What stands above the first table is written by hand.
 """
 
 import json
@@ -27,7 +27,3 @@ def page() -> str:
             kind = f"{option['type']}: {choices}" if choices else option["type"]
             parts.append(f"| `{name}` | {kind} | {default} | {words} |\n")
     return "".join(parts)
-
-
-if __name__ == "__main__":
-    PAGE.write_text(page())

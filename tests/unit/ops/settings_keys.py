@@ -57,7 +57,3 @@ def text() -> str:
     known = {role: keys_of(config) for role, config in configs.items()}
     since = {role: dict(marks_of(config, role, old)) for role, config in configs.items()}
     return HEAD + yaml.safe_dump({"known_settings": known, "settings_since": since})
-
-
-if __name__ == "__main__":
-    FILE.write_text(text())

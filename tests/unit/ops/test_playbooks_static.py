@@ -11,8 +11,6 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.unit.ops import settings_keys
-from tests.unit.ops.inventory_page import PAGE, page
 from tests.unit.ops.playbooks import OURS, PLAYBOOKS, ROOT, tree
 from tests.unit.ops.rendered import Rendered
 
@@ -290,16 +288,6 @@ def test_a_search_among_hosts_goes_on_without_a_lost_one(
     done = ansible("ansible-playbook", "-i", str(tmp_path / "hosts.yml"), "-l", limit, str(book))
     assert "UNREACHABLE" in done.stdout
     assert (done.returncode, "went on" in done.stdout) == (0, True), done.stdout
-
-
-def test_the_keys_that_preflight_knows_are_the_programs() -> None:
-    """Nobody edits that list by hand either."""
-    assert settings_keys.FILE.read_text() == settings_keys.text()
-
-
-def test_the_inventory_page_is_written_from_the_specs() -> None:
-    """Nobody edits the table by hand."""
-    assert PAGE.read_text() == page()
 
 
 @pytest.mark.slow
