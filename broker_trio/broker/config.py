@@ -31,12 +31,12 @@ OTHERS_MAX: Final = 6  # learners of one pair
 class TopicsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The automatic creation of topics and groups, and the limits of their numbers."""
 
-    auto_create_topic_enable: bool = True
-    auto_create_subscription_group: bool = True
-    default_topic_queue_nums: int = 8
-    topics_max: int = 50_000
-    groups_max: int = 50_000
-    queues_per_topic_max: int = 4_096
+    auto_create_topic_enable: bool = True  # a first send creates its topic
+    auto_create_subscription_group: bool = True  # a first consumer creates its group
+    default_topic_queue_nums: int = 8  # the most queues of an auto-created topic
+    topics_max: int = 50_000  # topics on this broker
+    groups_max: int = 50_000  # consumer groups on this broker
+    queues_per_topic_max: int = 4_096  # queues of one topic on this broker
 
 
 class TransactionsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -58,11 +58,11 @@ class TimersSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 class PullSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Pulling and long polling."""
 
-    long_polling_enable: bool = True
+    long_polling_enable: bool = True  # false: an empty pull is held for at most 1 s
     hold_ms_max: int = 25_000  # clients give up at 30 s
-    held_pulls_max: int = 100_000
-    lite_pull_enable: bool = True
-    offsets_persist_interval_ms: int = 5_000
+    held_pulls_max: int = 100_000  # pulls that wait for a message, of all clients
+    lite_pull_enable: bool = True  # serve Java's lite pull consumers
+    offsets_persist_interval_ms: int = 5_000  # between two saves of the consumer offsets
     slave_read_enable: bool = True  # in a pair, send consumers that are far behind to the slave
     far_behind_bytes: int = 4 << 30  # a sixteenth of it counts while the master is loaded
     young_queue_bytes: int = 8 << 30  # new groups start at 0 if message 0 is so near the log's end
@@ -71,8 +71,8 @@ class PullSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 class HttpSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The HTTP listener: /metrics, /livez, /readyz. Empty address = none."""
 
-    address: ListenAddress = "127.0.0.1:10913"
-    series_max: int = 50_000
+    address: ListenAddress = "127.0.0.1:10913"  # host:port to bind
+    series_max: int = 50_000  # time series in one scrape
 
 
 class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -85,21 +85,21 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     least 16 bytes that only the replicas share.
     """
 
-    replica_id: int = 1
+    replica_id: int = 1  # differs between the replicas
     role: Literal["master", "slave"] = "slave"
     mode: Literal["async", "sync"] = "sync"
-    peer: PeerAddress = ""
-    others: BrokerAddresses = ()
-    key_file: str = ""
+    peer: PeerAddress = ""  # the other replica
+    others: BrokerAddresses = ()  # the learners
+    key_file: str = ""  # the pair's shared secret
     next_key_file: Since07[str] = ""  # a second key, accepted during a rotation; may be absent
     listen: ListenAddress = ""  # for replication; empty = port + 1 of the broker's `listen`
     in_sync_replicas_min: int = 2  # of mode sync
-    slave_timeout_ms: int = 3_000
-    lease_ms: int = 6_000
-    heartbeat_ms: int = 1_000
+    slave_timeout_ms: int = 3_000  # a slave that is silent for so long counts as lost
+    lease_ms: int = 6_000  # a master refuses sends so long after its last confirmation
+    heartbeat_ms: int = 1_000  # between two heartbeats of the pair
     restore_after_ms: int = 10_000  # a learner that has kept up for so long is a member again
-    chunk_bytes: int = 256 << 10
-    catch_up_bytes_per_s: int = 100 << 20
+    chunk_bytes: int = 256 << 10  # log bytes in one replication frame
+    catch_up_bytes_per_s: int = 100 << 20  # the rate limit for a slave that is far behind
     gap_bytes_max: int = 256 << 20  # a slave that lacks more is not in sync
     takeover: Since06[Literal["manual", "auto"]] = "manual"  # auto: failover without an operator
     alone: Since06[Literal["go_on", "refuse"]] = "go_on"  # under auto: a master without its slave
@@ -120,10 +120,10 @@ class ClassicSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     unpaired master on port + 1 of `listen`, without any authentication.
     """
 
-    follow: PeerAddress = ""
+    follow: PeerAddress = ""  # the Apache master
     door: PeerAddress = ""  # the master's host:port for replication; empty = ask the master
-    broker_id: int = 1
-    serve: bool = False
+    broker_id: int = 1  # as its slave
+    serve: bool = False  # accept Apache slaves
     user: Since07[str] = ""  # the account at an Apache master that asks for one
     secret_file: Since07[str] = ""  # holds the secret of that account
 
@@ -139,21 +139,21 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     it registers for clients, which is needed if it binds 0.0.0.0 or port 0.
     """
 
-    broker_name: str = "broker-a"
-    broker_id: int = 0
-    cluster_name: str = "DefaultCluster"
-    listen: ListenAddress = f"127.0.0.1:{BROKER_PORT}"
-    address: PeerAddress = ""
-    vip_channel: bool = True
-    nameservers: NameserverAddresses = ()
-    data: str = "/var/lib/broker-trio/broker-a-1"
-    region_id: str = "DefaultRegion"
-    trace_on: bool = True
-    allow_insecure_listen: bool = False
+    broker_name: str = "broker-a"  # the same on both replicas of a pair
+    broker_id: int = 0  # must be 0; the role decides the registered id
+    cluster_name: str = "DefaultCluster"  # the cluster that it registers in
+    listen: ListenAddress = f"127.0.0.1:{BROKER_PORT}"  # host:port for clients
+    address: PeerAddress = ""  # the advertised host:port; empty = `listen`
+    vip_channel: bool = True  # also serve the port two below `listen`
+    nameservers: NameserverAddresses = ()  # host:port of every nameserver
+    data: str = "/var/lib/broker-trio/broker-a-1"  # the directory of the store
+    region_id: str = "DefaultRegion"  # the property MSG_REGION of messages
+    trace_on: bool = True  # let clients trace this broker's messages
+    allow_insecure_listen: bool = False  # listen beyond loopback without accounts and TLS
     register_interval_s: int = 25  # a restarted nameserver then has this broker within 30 s
-    stop_grace_s: float = 10.0
-    accept_damage: bool = False
-    log_json: bool = False
+    stop_grace_s: float = 10.0  # the time for a clean shutdown
+    accept_damage: bool = False  # open a corrupt store, although flushed messages are lost
+    log_json: bool = False  # log JSON instead of key=value
     store: StoreConfig = StoreConfig()
     remoting: RemotingLimits = RemotingLimits()
     tls: Since07[TlsSection] = TlsSection()

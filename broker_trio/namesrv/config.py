@@ -24,32 +24,32 @@ from broker_trio.remoting.limits import RemotingLimits
 class NameserverHttp(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The HTTP listener: /metrics, /livez, /readyz. Empty address = none."""
 
-    address: ListenAddress = "127.0.0.1:9878"
-    series_max: int = 50_000
+    address: ListenAddress = "127.0.0.1:9878"  # host:port to bind
+    series_max: int = 50_000  # time series in one scrape
 
 
 class RoutesSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """When a silent broker is dropped, and how large the route table may grow."""
 
     heartbeat_timeout_s: float = 120.0  # a broker silent for longer is dropped
-    scan_interval_s: float = 5.0
+    scan_interval_s: float = 5.0  # between two checks for silent brokers
     not_ready_s: float = 45.0  # hot.need_wait_for_service: no routes for so long after a start
     brokers_max: int = 4_096  # broker addresses, all clusters together
-    topics_max: int = 200_000
+    topics_max: int = 200_000  # topics of all brokers together
     entries_max: int = 1_000_000  # (topic, broker name) pairs
-    topics_per_registration_max: int = 100_000
+    topics_per_registration_max: int = 100_000  # topics of one broker
 
 
 class HotSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Switches that may change at run time. Defaults are Apache's."""
 
-    order_message_enable: bool = False
-    return_order_topic_config_to_broker: bool = True
-    enable_all_topic_list: bool = True
-    enable_topic_list: bool = True
-    support_acting_master: bool = False
-    delete_topic_with_broker_registration: bool = False
-    need_wait_for_service: bool = False
+    order_message_enable: bool = False  # add a topic's order configuration to its route
+    return_order_topic_config_to_broker: bool = True  # also send it to registering brokers
+    enable_all_topic_list: bool = True  # serve the list of all topics
+    enable_topic_list: bool = True  # serve partial topic lists, such as a cluster's
+    support_acting_master: bool = False  # Apache's supportActingMaster
+    delete_topic_with_broker_registration: bool = False  # drop topics that a registration omits
+    need_wait_for_service: bool = False  # serve no routes for routes.not_ready_s after a start
 
 
 class WitnessSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -60,10 +60,10 @@ class WitnessSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     `lease_ms` and `heartbeat_ms` must be those of the brokers.
     """
 
-    others: NameserverAddresses = ()
-    new: bool = False
-    lease_ms: int = 6_000
-    heartbeat_ms: int = 1_000
+    others: NameserverAddresses = ()  # the other nameservers
+    new: bool = False  # only for a cluster's first start
+    lease_ms: int = 6_000  # the brokers' replication.lease_ms
+    heartbeat_ms: int = 1_000  # the brokers' replication.heartbeat_ms
 
 
 class NameserverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -72,12 +72,12 @@ class NameserverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     `name` and `cluster_name` are labels of its metrics; the default of `name` is its address.
     """
 
-    listen: ListenAddress = f"127.0.0.1:{NAMESERVER_PORT}"
-    name: str = ""
-    cluster_name: str = "DefaultCluster"
-    data: str = "/var/lib/broker-trio/nameserver"
-    allow_insecure_listen: bool = False
-    log_json: bool = False
+    listen: ListenAddress = f"127.0.0.1:{NAMESERVER_PORT}"  # host:port to bind
+    name: str = ""  # a label of its metrics
+    cluster_name: str = "DefaultCluster"  # a label of its metrics
+    data: str = "/var/lib/broker-trio/nameserver"  # the directory of its files
+    allow_insecure_listen: bool = False  # listen beyond loopback without accounts and TLS
+    log_json: bool = False  # log JSON instead of key=value
     http: NameserverHttp = NameserverHttp()
     routes: RoutesSection = RoutesSection()
     hot: HotSection = HotSection()

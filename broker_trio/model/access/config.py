@@ -14,7 +14,7 @@ class AuthSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """
 
     mode: Literal["disabled", "permissive", "enforcing"] = "disabled"
-    inner_file: str = ""
+    inner_file: str = ""  # the cluster secret
 
     @property
     def is_on(self) -> bool:
