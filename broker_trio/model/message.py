@@ -189,7 +189,7 @@ TRANSACTIONS_SINCE: Final = "0.7"
 PENDING_WORDS: Final = {
     "delay": ("delayed message or retry", "delayed messages or retries"),
     "timer": ("timer", "timers"),
-    "transaction": ("open transaction", "open transactions"),
+    "transaction": ("undecided transaction", "undecided transactions"),
 }
 
 
@@ -213,7 +213,7 @@ def by_kind(counts: Iterable[PendingCount]) -> dict[str, int]:
 
 
 def pending_text(counts: Mapping[str, int]) -> str:
-    """Describe counts by kind, as "1 timer, 2 open transactions"."""
+    """Describe counts by kind, as "1 timer, 2 undecided transactions"."""
     return ", ".join(
         f"{count} {PENDING_WORDS[kind][count != 1] if kind in PENDING_WORDS else kind}"
         for kind, count in counts.items()

@@ -71,6 +71,7 @@ groups:
         annotations:
           summary: "Broker {{ $labels.instance }} refuses messages because its disk is full"
           description: "It still serves reads, and accepts sends again as soon as there is free space."
+          next: "broker-trio cluster pending"
           dashboard: bt-broker
           runbook_url: https://runbooks.example/DiskRefusing
       - alert: DiskFullSoon

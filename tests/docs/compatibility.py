@@ -98,6 +98,16 @@ CHOICES: Final = (
         "they continue, so that an old offset never refers to a new message",
     ),
     (
+        "a topic is deleted while messages wait for it",
+        "they are not cancelled",
+        "its delayed messages, timers and transactions are cancelled",
+    ),
+    (
+        "the disk fills up while messages wait in a delay level",
+        "their segments are deleted",
+        "they are kept, and sends are refused if no space is left",
+    ),
+    (
         "a topic is created without a `message.type`",
         "it has none",
         "it has `NORMAL`, because Apache's dashboard hides topics without a type. Auto-created "

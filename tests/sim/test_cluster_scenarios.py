@@ -16,6 +16,8 @@ SEEDS = {
     "retries": 5,
     "transactions": 2,
     "timers": 2,
+    "pending_full": 3,
+    "pair_pending_full": 1,
     "sql_filters": 2,
     "replies": 2,
     "traces": 2,

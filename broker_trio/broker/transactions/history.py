@@ -14,7 +14,7 @@ import trio
 
 from broker_trio.broker.transactions import records
 from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS, OpenFrom
-from broker_trio.model.message import MessageExt, SysFlag
+from broker_trio.model.message import PROPERTY_REAL_QID, MessageExt, SysFlag
 from broker_trio.store.index.query import OFFSET_MAX
 from broker_trio.store.store import Store
 from broker_trio.wire.records.record import decode_record
@@ -164,6 +164,18 @@ class TransactionHistory:
         if is_cancelled and fate is TransactionFate.GIVEN_UP:
             return TransactionFate.ROLLED_BACK
         return fate
+
+    async def given_up(self, topic: str) -> list[int]:
+        """Return the queue id of each given-up transaction of a topic that may still commit."""
+        queues, found = self._store.queues, {}
+        for offset in range(queues.min_offset(GIVEN_UP, 0), queues.max_offset(GIVEN_UP, 0)):
+            await trio.lowlevel.checkpoint()
+            half = await self.queued(GIVEN_UP, offset)
+            if half is None or not records.is_half(half) or records.key_of(half).topic != topic:
+                continue
+            if await self.fate(half) is TransactionFate.GIVEN_UP:
+                found[records.key_of(half)] = int(half.properties[PROPERTY_REAL_QID])
+        return list(found.values())
 
     async def open_from(self, apache: OpenFrom) -> OpenFrom:
         """Return where reading begins; `apache` has the offsets of the group that checks there.

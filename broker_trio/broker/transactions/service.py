@@ -217,10 +217,11 @@ class BrokerTransactions:
         return [one for one in self.writer.table.by_key.values() if one.key.topic == topic]
 
     async def count_of(self, topic: str, queues: range | None) -> int:
-        found = self._open_for(topic)
+        """Those that were given up count too, because a late commit would deliver them."""
+        found, given_up = self._open_for(topic), await self._history.given_up(topic)
         if queues is None:
-            return len(found)
-        count = 0
+            return len(found) + len(given_up)
+        count = sum(queue_id in queues for queue_id in given_up)
         for one in found:
             half = await self._history.half_at(one.physical_offset)
             count += half is not None and int(half.properties[PROPERTY_REAL_QID]) in queues

@@ -17,7 +17,14 @@ from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios import crashes, network, plain, resources, retries
 from broker_trio.sim.scenarios.access import migration, partition, rotation
-from broker_trio.sim.scenarios.features import filters, replies, timers, traces, transactions
+from broker_trio.sim.scenarios.features import (
+    filters,
+    pending,
+    replies,
+    timers,
+    traces,
+    transactions,
+)
 from broker_trio.sim.scenarios.pair import crashes as pair_crashes
 from broker_trio.sim.scenarios.pair import disks, orders, promises, rules
 from broker_trio.sim.scenarios.pair import network as pair_network
@@ -40,6 +47,8 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "transactions": transactions.transactions,
     "timers": timers.timers,
     "pair_timers": timers.pair_timers,
+    "pending_full": pending.pending_full,
+    "pair_pending_full": pending.pair_pending_full,
     "sql_filters": filters.sql_filters,
     "replies": replies.replies,
     "traces": traces.traces,

@@ -170,6 +170,7 @@ BROKERS = (
         affected="Sends to this broker fail. Consumers are not affected.",
         steps=[
             "Run `df -h /var/lib/broker-trio` on the host, and check whether the commit log or other files use the space.",
+            "If the log shows `retention.held`, delayed messages, timers or transactions keep the oldest segment until they are delivered. `broker-trio cluster pending` counts them.",
             "Delete other files, enlarge the disk, or shorten the retention. `broker-trio cluster config broker-a` shows it as `fileReservedTime`.",
             "The broker accepts sends again within two seconds. It needs no restart.",
         ],

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.message import PendingCount
 from broker_trio.model.pair import Following, MemberStatus
 from broker_trio.model.route import BrokerData
 from broker_trio.remoting.client import ByteStream
@@ -46,6 +47,7 @@ class FakeFollower:
             self.orders.append(bodies.decode(command.body, bodies.Order))
             self.following = msgspec.structs.replace(self.following, promoted=True)
         status = MemberStatus(
+            pending=(PendingCount("delay", 2), PendingCount("delay", 1, "0.8")),
             broker_name=NAME,
             replica_id=1,
             address=SLAVE,
@@ -104,6 +106,12 @@ def test_promote_shows_its_plan_and_has_nothing_to_do_again(
     again = run("promote", SLAVE, "--name", NAME, "--yes", code=0)
     assert "already" in again.output
     assert len(follower.orders) == 1
+
+
+def test_the_plan_of_a_promotion_names_the_pending_work(run: Run, follower: FakeFollower) -> None:
+    follower.following = msgspec.structs.replace(LEVEL, answers=False)
+    done = run("promote", f"{NAME}/1", "--dry-run", code=0)
+    assert "pending work: up to 3 delayed messages or retries" in done.output
 
 
 def test_a_master_that_was_busy_to_the_end_leaves_a_doubt(run: Run, follower: FakeFollower) -> None:

@@ -28,7 +28,7 @@ def test_topic_delete_counts_pending_work_and_cancels_it_after_a_yes():
     with live() as cluster:
         cluster.do(leave_pending)
         assert cluster.json("topic", "delete", "t", code=3)["loss"]["pending"] == ALL_KINDS
-        said = "1 delayed message or retry, 8 timers, 1 open transaction"
+        said = "1 delayed message or retry, 8 timers, 1 undecided transaction"
         assert f"not delivered yet: {said}" in cluster.run("topic", "delete", "t", code=3).stderr
         assert f"cancelled: {said}" in cluster.run("topic", "delete", "t", "--yes").stdout
         assert cluster.run("timer", "status").stdout == "no timers\n"

@@ -88,7 +88,7 @@ class TimerBook:
     async def arrivals(self) -> dict[bytes, list[int]]:
         """Return when each timer was delivered, by the master's clock. Raises `Violation`."""
         found = defaultdict[bytes, list[int]](list)
-        for one in await _messages(await self._store(), TOPIC):
+        for one in await stored_messages(await self._store(), TOPIC):
             at_ms = int(one.properties.get(PROPERTY_TIMER_DEQUEUE_MS, one.store_timestamp_ms))
             if one.body in self.recalled:
                 raise Violation("I29", f"timer {one.body!r} came after its recall")
@@ -106,7 +106,7 @@ class TimerBook:
     async def check_kept(self) -> None:
         store = await self._store()
         begin = await store.retention.held_from()
-        waiting = await _messages(store, TIMER_TOPIC)
+        waiting = await stored_messages(store, TIMER_TOPIC)
         kept = {one.body for one in waiting if one.physical_offset >= begin}
         if lost := self.owed.keys() - kept - (await self.arrivals()).keys():
             raise Violation("I29", f"retention may delete the pending timers {sorted(lost)[:5]}")
@@ -125,7 +125,8 @@ class TimerBook:
             raise Violation("I29", f"{len(batches)} batches came twice after {faults} faults")
 
 
-async def _messages(store: Store, topic: str) -> list[MessageExt]:
+async def stored_messages(store: Store, topic: str) -> list[MessageExt]:
+    """Return the readable messages of all queues of a topic."""
     found: list[MessageExt] = []
     for queue in store.queues.queues_of(topic):
         offset = queue.min_offset

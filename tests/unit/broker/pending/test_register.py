@@ -192,12 +192,14 @@ async def test_cancelled_work_frees_the_log_and_does_not_bring_its_topic_back(au
         assert work.broker.parts.topics.get("T") is None
 
 
-async def test_a_given_up_transaction_of_a_deleted_topic_cannot_commit(autojump_clock):
+async def test_a_given_up_transaction_is_counted_and_cancelled_with_its_topic(autojump_clock):
     async with opened(transactions=TransactionsSection(checks_max=1)) as work:
         name = await work.add("transaction", b"old")
         await trio.sleep(70)
         assert work.samples()["brokertrio_transactions_given_up_total",] == 1
+        assert (await work.count(), await work.count("T", range(1, 4))) == ({"transaction": 1}, {})
         await work.delete()
+        assert await work.count() == {}
         assert await work.finish("transaction", name) == [604]
         assert work.broker.parts.topics.get("T") is None
 
