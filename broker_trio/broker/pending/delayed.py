@@ -8,10 +8,13 @@ log, because that would change its place in the queue: it keeps its segment unti
 from collections import Counter
 from typing import Final, final
 
+import trio
+
 from broker_trio.broker.produce.delays import Schedule, real_queue
 from broker_trio.model.errors import RemoteProtocolError
-from broker_trio.model.message import DELAY_LEVELS_S, PendingCount
+from broker_trio.model.message import DELAY_LEVELS_S, PROPERTY_REAL_TOPIC, PendingCount
 from broker_trio.model.names import SCHEDULE_TOPIC
+from broker_trio.store.log.reader import GetResult
 from broker_trio.store.queues.units import decode_unit
 from broker_trio.store.replica import NO_BOUND
 from broker_trio.store.store import Store
@@ -49,16 +52,23 @@ class DelayedWork:
         return [PendingCount(self.kind, count, since) for since, count in by_release.items()]
 
     async def count_of(self, topic: str, queues: range | None) -> int:
-        count, name = 0, topic.encode()
+        count, name = 0, f"{PROPERTY_REAL_TOPIC}\x01{topic}".encode()
         for queue_id, offsets in self._waiting().items():
             offset = offsets.start
             while offset < offsets.stop:
-                most = min(READ_AT_ONCE, offsets.stop - offset)
-                got = await self._store.reader.get(SCHEDULE_TOPIC, queue_id, offset, count_max=most)
+                got = await self._read(queue_id, offset, min(READ_AT_ONCE, offsets.stop - offset))
                 records = map(bytes, got.records)
                 count += sum(self._is_for(one, topic, queues) for one in records if name in one)
                 offset = max(offset + 1, got.next_begin_offset)
         return count
+
+    async def _read(self, queue_id: int, offset: int, count: int) -> GetResult:
+        await trio.lowlevel.checkpoint()
+        reader = self._store.reader
+        try:
+            return reader.get_nowait(SCHEDULE_TOPIC, queue_id, offset, count_max=count)
+        except trio.WouldBlock:
+            return await reader.get(SCHEDULE_TOPIC, queue_id, offset, count_max=count)
 
     def _is_for(self, data: bytes, topic: str, queues: range | None) -> bool:
         try:

@@ -18,6 +18,7 @@ from broker_trio.broker.produce.admission import Admission
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.message import PendingCount
+from broker_trio.model.names import check_topic
 from broker_trio.remoting.dispatch import Request, Response, Route
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.cancellations import cancellation_of
@@ -54,6 +55,15 @@ class PendingKind(Protocol):
         ...
 
 
+def _is_topic(name: str) -> bool:
+    """A request may name anything, but work waits only for topics with legal names."""
+    try:
+        check_topic(name)
+    except ValueError:
+        return False
+    return True
+
+
 @final
 class PendingWork:
     """The register of one broker. It handles COUNT_PENDING."""
@@ -72,6 +82,8 @@ class PendingWork:
 
     async def counts_of(self, topic: str, queues: range | None = None) -> tuple[PendingCount, ...]:
         """Count the work for these queues of a topic, or for all. Raises `Refused`, `OSError`."""
+        if not _is_topic(topic):
+            return ()
         await self._store.cancellations.catch_up()
         found = [PendingCount(kind.kind, await kind.count_of(topic, queues)) for kind in self.kinds]
         return tuple(one for one in found if one.messages)
@@ -81,6 +93,8 @@ class PendingWork:
 
         It lasts once the commit log is flushed. Raises `Refused` if the log takes no record now.
         """
+        if not _is_topic(topic):
+            return False
         store = self._store
         before = store.log.max_offset
         try:
@@ -93,7 +107,7 @@ class PendingWork:
         except Refused as refusal:
             raise Refused(
                 ResponseCode.SERVICE_NOT_AVAILABLE,
-                f"the pending work of topic {topic[:255]} cannot be cancelled now, so the topic "
+                f"the pending work of topic {topic} cannot be cancelled now, so the topic "
                 f"stays: {refusal.remark}",
             ) from refusal
         finally:

@@ -105,8 +105,10 @@ async def test_pending_work_outlives_the_deletion_for_space(autojump_clock, kind
     async with opened() as work:
         await work.fill(0.1)
         name = await work.add(kind, b"kept")
-        await work.fill(0.99)
-        await trio.sleep(10)
+        await work.fill(0.1)
+        for _ in range(8):  # each time, at least one segment has to go
+            work.use(0.89)
+            await trio.sleep(2)
         assert work.broker.store.log.min_offset > 0
         work.broker.disk.capacity_bytes *= 10
         assert set(await work.finish(kind, name)) <= {0}
@@ -254,3 +256,10 @@ async def test_a_topic_stays_if_its_work_cannot_be_cancelled(autojump_clock, kin
         assert re.search("cannot be cancelled now.*no slave", refused.remark)
         assert parts.topics.get("T") is not None
         assert await work.count() == {kind: 1}
+
+
+@pytest.mark.parametrize("name", ["", "(other)", "\ud800", "t" * 200_000], ids=len)
+async def test_an_illegal_name_has_no_work_and_appends_nothing(autojump_clock, name):
+    async with opened() as work:
+        await work.add("delay", b"kept")
+        assert (await work.count(name), work.broker.parts.pending.cancel(name)) == ({}, False)
