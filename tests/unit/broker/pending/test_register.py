@@ -263,3 +263,18 @@ async def test_an_illegal_name_has_no_work_and_appends_nothing(autojump_clock, n
     async with opened() as work:
         await work.add("delay", b"kept")
         assert (await work.count(name), work.broker.parts.pending.cancel(name)) == ({}, False)
+
+
+async def test_a_cut_rewinds_a_level_over_cancelled_messages_too(autojump_clock):
+    """Counted as the lost delivery, the cancelled message would hide the one before it."""
+    async with opened() as work:
+        store, schedule = work.broker.store, work.broker.parts.schedule
+        await work.add("delay", b"delivered", "U")
+        await work.add("delay", b"cancelled")
+        await work.delete()
+        end = store.log.max_offset
+        await work.finish("delay")
+        schedule.set_active(active=False)
+        assert schedule.offsets()[6] == 2
+        await schedule.rewind(store.replica(), end)
+        assert schedule.offsets()[6] == 0
