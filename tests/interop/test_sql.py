@@ -66,6 +66,28 @@ def test_consumers_get_the_few_messages_that_match(
     assert sorted(message["body"] for message in got) == ["1990", "1992"]
 
 
+def test_idle_java_consumer_loses_nothing_when_it_changes_its_filter(
+    ours: Cluster, driver: Driver, topic: str, group: str
+) -> None:
+    """Its pull is held with the old filter at that time."""
+
+    async def send(*bodies: str) -> None:
+        async with connect(ours.nameserver) as mq:
+            for body in bodies:
+                await mq.send(topic, body, properties={"region": body[:2]}, ordering_key="k")
+            await mq.session.routes.get_new(topic)
+
+    trio.run(send, "eu-0")
+    driver.ask(ours, "subscribe", group, topic, group=group, sql=b"region = 'eu'".hex())
+    assert len(driver.ask(ours, "got", group, count=2, ms=3_000)) <= 1  # until it is idle
+    assert len(driver.ask(ours, "got", group, count=1)) == 1
+    driver.ask(ours, "refilter", group, topic, sql=b"region = 'us'".hex())
+    trio.run(send, "us-1", "eu-late", "us-2")
+    got = driver.ask(ours, "got", group, count=3)
+    driver.ask(ours, "stop", group)
+    assert sorted(message["body"] for message in got) == ["eu-0", "us-1", "us-2"]
+
+
 def test_a_compile_error_reaches_a_java_consumer_at_its_start(
     cluster: Cluster, driver: Driver, topic: str, group: str
 ) -> None:

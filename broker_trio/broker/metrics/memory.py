@@ -13,7 +13,7 @@ def needed_blocks(parts: BrokerParts, server: RemotingServer) -> int:
         + 10 * len(parts.topics.table)
         + 13 * parts.store.queues.queue_count
         + 10 * len(parts.groups.table)
-        + 25 * len(parts.sessions.consumers)
-        + 5 * parts.offsets.entries
+        + 40 * len(parts.sessions.consumers)
+        + 7 * parts.offsets.entries
         + 20 * parts.held.count
     )

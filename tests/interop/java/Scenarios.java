@@ -115,6 +115,10 @@ public class Scenarios {
         switch (w[0]) {
             case "send": return send(w[1], w[2], Integer.parseInt(w[3]), opt);
             case "subscribe": return subscribe(w[1], w[2], opt);
+            case "refilter": {
+                CONSUMERS.get(w[1]).subscribe(w[2], MessageSelector.bySql(Filters.decoded(opt.get("sql"))));
+                return true;
+            }
             case "recall": return producer(opt).recallMessage(w[1], opt.get("handle"));
             case "got": return got(w[1], opt);
             case "queues": return queues(w[1], opt);
