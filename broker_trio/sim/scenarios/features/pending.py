@@ -140,7 +140,10 @@ class PendingBook:
     async def commit(self) -> None:
         """Commit each transaction by its original offset. `missing` shows a wrong refusal."""
         for half in self.halves:
-            decision = {"producerGroup": GROUP, "commitOrRollback": int(SysFlag.TRANSACTION_COMMIT)}
+            decision: Ext = {
+                "producerGroup": GROUP,
+                "commitOrRollback": int(SysFlag.TRANSACTION_COMMIT),
+            }
             try:
                 await self.ask(RequestCode.END_TRANSACTION, {**half, **decision})
             except ClientError:
