@@ -103,6 +103,11 @@ CHOICES: Final = (
         "its delayed messages, timers and transactions are cancelled",
     ),
     (
+        "a commit names a half message that retention has deleted after a check",
+        "code 1",
+        "it counts: each copy has its original's offset as `preparedTransactionOffset`",
+    ),
+    (
         "the disk fills up while messages wait in a delay level",
         "their segments are deleted",
         "they are kept, and sends are refused if no space is left",

@@ -105,7 +105,7 @@ def test_answers_and_records_are_equal(sides, topic):
         return [
             (
                 one.sys_flag,
-                one.prepared_transaction_offset > 0,
+                name == topic and one.prepared_transaction_offset > 0,  # our copies have one too
                 one.body,
                 one.properties | {"WAIT": ""},
             )
