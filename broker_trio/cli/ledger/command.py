@@ -148,7 +148,8 @@ def read(
 ) -> None:
     """Read every queue of TOPIC and record what is there.
 
-    Each from its first message to its end.
+    Each from its first message to its end. The account needs Sub on TOPIC and on the group
+    broker-trio-ledger.
     """
     from broker_trio.ops.ledger.through_client import GROUP, open_reader  # noqa: PLC0415
 
@@ -166,6 +167,8 @@ def read(
             nursery.start_soon(watch_reader, reader.progress)
             await reader.run()
             nursery.cancel_scope.cancel()
+        if reader.progress.refusal is not None:
+            raise reader.progress.refusal
         return reader
 
     reader = run_connected(target, work, {"group": GROUP, "call_timeout_s": target.timeout_s})

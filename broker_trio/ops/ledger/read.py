@@ -2,7 +2,7 @@
 
     queue ─ bounds ─▶ pull, pull, … ─▶ FoundMessage │ Damaged │ foreign │ hole ─▶ QueueRead
 
-No consumer group is involved: the result depends on the store alone, and reading twice does no
+No offset is committed: the result depends on the store alone, and reading twice does no
 harm. A queue's end is taken when its reading begins. A broker that does not answer is asked again
 until it was silent for `patience_s`; then the queue is recorded as incomplete, which the judge
 respects. A broker that *answers* and has no message at an offset that it counts has a hole there:
@@ -15,6 +15,7 @@ from typing import Final, NamedTuple, Protocol, final
 
 import trio
 
+from broker_trio.client.errors import AccessRefused
 from broker_trio.model.errors import BrokerTrioError, RemoteProtocolError
 from broker_trio.ops.ledger.file import LedgerFile
 from broker_trio.ops.ledger.payload import Numbered, parse_body
@@ -77,6 +78,7 @@ class ReadingProgress:
     found: int = 0
     damaged: int = 0
     incomplete: int = 0
+    refusal: AccessRefused | None = None  # it ended a queue's reading
 
 
 @final
@@ -120,9 +122,9 @@ class LedgerReader:
             one = _Queue(self._file, self._source, self.progress, broker, queue)
             with trio.CancelScope() as patience:
                 await one.read(patience, self._patience_s)
-            self._file.add(one.ended(in_time=not patience.cancelled_caught))
+            self._file.add(one.ended())
             self.progress.queues_done += 1
-            self.progress.incomplete += patience.cancelled_caught
+            self.progress.incomplete += not one.is_complete
 
 
 @final
@@ -142,6 +144,7 @@ class _Queue:
         self._low = self._high = self._at = 0
         self._found = self._foreign = self._damaged = self._seen = self._idle = 0
         self._problem = "its broker does not answer"
+        self.is_complete = False
 
     async def read(self, patience: trio.CancelScope, patience_s: float) -> None:
         """Read to the present end. Every successful answer extends the deadline."""
@@ -156,12 +159,16 @@ class _Queue:
                     self._at = self._low
                     self._progress.expected += self._high - self._low
                     begun = helped = True
+            except AccessRefused as error:  # waiting grants no right
+                self._problem, self._progress.refusal = str(error), error
+                return
             except BrokerTrioError as error:
                 self._problem = str(error)
                 await trio.sleep(PAUSE_S)
                 continue
             if helped:
                 patience.deadline = trio.current_time() + patience_s
+        self.is_complete = True
 
     async def _pull(self) -> bool:
         """Pull once; returns whether that was a success."""
@@ -224,7 +231,7 @@ class _Queue:
             Damaged(broker=self._broker, queue=self._queue, offset=offset, why=why[:TEXT_MAX])
         )
 
-    def ended(self, *, in_time: bool) -> QueueRead:
+    def ended(self) -> QueueRead:
         """The record of this queue's reading."""
         read = self._at - self._low
         return QueueRead(
@@ -235,6 +242,6 @@ class _Queue:
             found=self._found,
             foreign=self._foreign,
             holes=max(0, read - self._seen),
-            complete=in_time,
-            why="" if in_time else self._problem[:TEXT_MAX],
+            complete=self.is_complete,
+            why="" if self.is_complete else self._problem[:TEXT_MAX],
         )

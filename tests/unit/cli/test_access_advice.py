@@ -62,3 +62,13 @@ def test_files_may_be_none_below_the_home_folder_or_in_utf_16(site, monkeypatch)
             site.nameserver, user="admin", secret=text, secret_file=file, ca_file="~/ca.pem"
         ) as mq:
             mq.send("orders", "x")
+
+
+def test_ledger_read_names_the_missing_right_on_its_group(site, tmp_path):
+    site.run("message", "send", "orders", "x")
+    auditor = account(site, "auditor", "Topic:orders", "Sub")
+    read = ("ledger", "read", "orders", "-o", tmp_path / "read.cbor", *auditor)
+    told = site.run(*read, "--patience", 1, code=1).output
+    assert "account allow auditor Group:broker-trio-ledger Sub" in told
+    site.run("account", "allow", "auditor", "Group:broker-trio-ledger", "Sub")
+    site.run(*read)
