@@ -25,7 +25,7 @@ def secure(inventory: Path, *, next_ca: bool, as_json: bool) -> None:
     lines = [f"made {path}" for path in made] or ["nothing is missing"]
     if private:
         lines += [
-            "secrets are not encrypted yet",
+            "secrets are not encrypted yet; the inventory's .gitignore keeps them out of Git",
             f" next: ansible-vault encrypt {shlex.join(private)}",
         ]
     data = {"made": list(map(str, made)), "encrypt": private}

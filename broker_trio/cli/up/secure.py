@@ -13,6 +13,7 @@ from typing import Final
 
 from broker_trio.ops.access.identity import CommandIdentity, as_program
 from broker_trio.ops.errors import INSTALL_CRYPTOGRAPHY, Failure
+from broker_trio.ops.security.gitignore import ignore
 
 ADMIN: Final = "admin"
 NAMES: Final = ("127.0.0.1", "localhost")
@@ -32,6 +33,7 @@ class SecureFiles:
             text = "--secure needs the package cryptography to make certificates"
             raise Failure(text, INSTALL_CRYPTOGRAPHY) from error
         self.folder.mkdir(mode=0o700, exist_ok=True)
+        ignore(self.folder, ["*"])
         certificate, key = self.folder / "ca.pem", self.folder / "ca.key"
         if not certificate.exists():
             made = Authority.make("broker-trio up CA")

@@ -8,6 +8,7 @@ from typing import Final
 
 from broker_trio.ops.errors import GuardRefused
 from broker_trio.ops.security.certificates import Authority
+from broker_trio.ops.security.gitignore import ignore
 
 VARIABLES: Final = "group_vars/all"
 VAULTS: Final = {
@@ -16,6 +17,10 @@ VAULTS: Final = {
 }
 SECRET_BYTES: Final = 24
 PUBLIC: Final = "ca.pem"
+IGNORED: Final = (
+    "# Secrets. Once ansible-vault has encrypted a file, commit it with git add --force.",
+    "*.key", "*.secret", ".*.part", "vault*.yml",
+)  # fmt: skip
 
 
 def secure_inventory(folder: Path, *, next_ca: bool = False) -> list[Path]:
@@ -23,6 +28,8 @@ def secure_inventory(folder: Path, *, next_ca: bool = False) -> list[Path]:
     _refuse_to_hide_variables(folder)
     name = f"{folder.resolve().name} CA {datetime.now(UTC):%Y-%m-%d}"
     files = _authority(folder / "tls/next" if next_ca else folder / "tls", name) | _vaults(folder)
+    if files or unencrypted(folder):
+        ignore(folder, IGNORED)
     for path, text in files.items():
         path.parent.mkdir(parents=True, exist_ok=True)
         unfinished = path.with_name(f".{path.name}.part")

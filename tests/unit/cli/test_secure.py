@@ -1,6 +1,7 @@
 """`broker-trio secure` makes what an inventory lacks, and replaces or hides nothing."""
 
 import shlex
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -8,6 +9,7 @@ import yaml
 from click.testing import CliRunner, Result
 
 from broker_trio.cli.main import cli
+from broker_trio.cli.up.secure import SecureFiles
 
 
 def secure(folder: Path, *words: str) -> Result:
@@ -42,6 +44,20 @@ def test_it_makes_private_files_once_and_says_how_to_encrypt_them(tmp_path: Path
         assert str(path) in secure(folder).output
         Path(path).write_text("$ANSIBLE_VAULT;1.1")
     assert secure(folder).output == "nothing is missing\n"
+
+
+def test_git_add_takes_no_secret_wherever_the_inventory_is(tmp_path: Path) -> None:
+    def git(*words: str) -> str:
+        return subprocess.check_output(["git", "-C", str(tmp_path), *words], text=True)
+
+    git("init", "--quiet")
+    write(tmp_path / "prod/.gitignore", "*.retry")
+    (tmp_path / "prod/site.retry").touch()
+    secure(tmp_path / "prod")
+    secure(tmp_path / "prod", "--next-ca")
+    SecureFiles(tmp_path / "of-up").make()
+    git("add", "--all")
+    assert git("ls-files").split() == ["prod/.gitignore", "prod/tls/ca.pem", "prod/tls/next/ca.pem"]
 
 
 @pytest.mark.parametrize(
