@@ -1,8 +1,18 @@
 ---
-# Carries a drill out; the playbooks beside this one name the drill. The first nameserver's host keeps the ledger, and
+# Carries a drill out; the playbooks beside this one name the drill. A host that the fault spares keeps the ledger, and
 # the report is fetched into the folder drill_keep of the controller.
-- name: Drill
+- name: Choose the ledger's host
   hosts: nameservers[0]
+  gather_facts: false
+  tasks:
+    - name: Choose a host that the fault spares
+      ansible.builtin.add_host:
+        name: "{{ drill | bt_drill_ledger_host(pair | default(''), hostvars, groups) }}"
+        groups: drill_ledger
+      changed_when: false
+
+- name: Drill
+  hosts: drill_ledger
   gather_facts: false
   any_errors_fatal: true
   become: true

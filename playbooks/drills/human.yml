@@ -12,4 +12,4 @@
 
 - name: Carry out the drawn drill
   ansible.builtin.import_playbook: drill.yml
-  vars: {drill: "{{ drill_drawn }}", human: true}
+  vars: {drill: "{{ hostvars[groups['nameservers'][0]].drill_drawn }}", human: true}

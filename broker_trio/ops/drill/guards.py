@@ -16,6 +16,7 @@ from broker_trio.ops.drill.records import DrillGuard
 
 NAMED: Final = "the cluster is named"
 CALM: Final = "no alert fires"
+LEDGER: Final = "the ledger outlives the fault"
 UNPAUSED: Final = "the pair is not paused"
 UNASKED: Final = "not asked: no Prometheus was named"
 
@@ -31,6 +32,7 @@ class StateBefore(NamedTuple):
     running: str = ""  # another drill
     freeze: Sequence[str] = ()  # windows without drills
     now_ms: int = 0
+    ledger_host: str = ""  # empty: that of the first nameserver
 
 
 def guards_of(drill: Drill, seen: StateBefore, confirm: str) -> list[DrillGuard]:
@@ -102,12 +104,20 @@ def _nameservers(drill: Drill, seen: StateBefore) -> DrillGuard:
 
 
 def _ledger(drill: Drill, seen: StateBefore) -> DrillGuard:
-    """On a fleet the ledger is on the first nameserver's host, which also sends the orders."""
-    own = host_of(next(iter(seen.nameservers), ""))
-    there = [who for who, one in sorted(seen.replicas.items()) if host_of(one.address) == own]
-    hit = bool(there) and any(step.do in CUT_OFF for step in drill.steps)
-    fact = f"it is kept on {own}, beside {there[0]}" if hit else "it is kept elsewhere"
-    return DrillGuard("the ledger outlives the fault", not hit, fact)
+    """The ledger's host also sends the commands, so it must keep its way to the other replica."""
+    own = seen.ledger_host or host_of(next(iter(seen.nameservers), ""))
+    master, slave = roles(seen.replicas)
+    hit = set[str]()
+    for step in drill.steps:
+        if step.do == "cut":
+            hit |= {master, slave}
+        elif step.do in CUT_OFF:
+            hit.add(master if step.whom == "master" else slave)
+    there = [who for who in sorted(hit - {""}) if host_of(seen.replicas[who].address) == own]
+    if not there:
+        return DrillGuard(LEDGER, ok=True, fact=f"it is kept on {own}, which the fault spares")
+    fact = f"it would be kept on {own} beside {there[0]}, whose host the drill cuts off"
+    return DrillGuard(LEDGER, ok=False, fact=fact)
 
 
 def _alerts(seen: StateBefore) -> DrillGuard:

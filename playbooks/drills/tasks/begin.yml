@@ -11,7 +11,7 @@
   ansible.builtin.set_fact:
     drill_row: "{{ drill_known.stdout | from_json | selectattr('name', 'eq', drill) | first }}"
     drill_folder: "{{ drill_root }}/{{ now(utc=true, fmt='%Y%m%dT%H%M%S') }}-{{ drill_person | bool | ternary('human', drill) }}"
-    drill_options: "{{ options + asked_alerts + freeze + revert }}"
+    drill_options: "{{ options + asked_alerts + freeze + revert + ledger }}"
   vars:
     options:
       - --confirm={{ confirm | default('') }}
@@ -25,6 +25,7 @@
     own: "{{ 'http://' ~ monitors[0] | bt_join_address(hostvars[groups['monitors'][0]].prometheus_port | default(9090)) if monitors else '' }}"
     asked_alerts: ["--prometheus={{ drill_prometheus | default(own) }}"]
     revert: "{{ ['--revert=' ~ drill_revert] if drill_revert is defined else [] }}"
+    ledger: "{{ [] if inventory_hostname == groups['nameservers'][0] else ['--ledger-host=' ~ hostvars[inventory_hostname] | bt_address_of] }}"
     freeze: "{{ drill_freeze | default([]) | map('regex_replace', '^', '--freeze=') | list }}"
 
 - name: Refuse a drill that leaves a person nothing to do

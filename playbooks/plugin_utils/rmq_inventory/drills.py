@@ -6,10 +6,12 @@ drill's steps + master and slave of the pair + inventory ──▶ steps with ho
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from broker_trio.ops.drill.catalogue import CUT_OFF, find
 from rmq_inventory.instances import (
     NAMESERVER_UNIT,
     Groups,
     HostVars,
+    address_of,
     all_instances,
     nameserver_of,
 )
@@ -108,6 +110,22 @@ def drill_steps(
             targets = hidden(targets, groups)
         found.append({**step, "kind": kind, "targets": targets, "command": command_of(step, run)})
     return found
+
+
+def drill_ledger_host(drill: str, pair: str, hostvars: HostVars, groups: Groups) -> str:
+    """The host that keeps the ledger: the first nameserver's, unless the drill may cut that off.
+
+    It stays the same for a drill and a pair, so that their results are one series of metrics.
+    """
+    first, found = groups["nameservers"][0], find(drill)
+    if found is None or not any(step.do in CUT_OFF for step in found.steps):
+        return first
+    instances = all_instances(hostvars, groups["brokers"])
+    names = [each["name"] for each in instances]
+    pairs = {pair} if pair else {name for name in names if names.count(name) > 1}
+    hit = {address_of(hostvars[each["host"]]) for each in instances if each["name"] in pairs}
+    hosts = (*groups["nameservers"], *groups["brokers"])
+    return next((host for host in hosts if address_of(hostvars[host]) not in hit), first)
 
 
 def drill_hosts(steps: Sequence[Step]) -> list[str]:

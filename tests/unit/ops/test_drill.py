@@ -360,6 +360,14 @@ def test_the_ledgers_own_host_is_not_cut_off() -> None:
     assert refusals("power_off", **beside) == ["the ledger outlives the fault"]
     assert refusals("kill_master", **beside) == []
     assert refusals("power_off", nameservers={"10.0.0.1:9876": ADDRESSES[ONE]}) == []
+    assert refusals("power_off", **beside, ledger_host="10.0.0.3") == []
+
+
+def test_ledger_may_be_on_the_slaves_host_unless_the_pair_is_cut() -> None:
+    slave = msgspec.structs.replace(status_of(2, "slave"), address="10.0.0.2:10911")
+    beside = {"replicas": {ONE: status_of(1, "owner"), TWO: slave}, "ledger_host": "10.0.0.2"}
+    assert refusals("power_off", **beside) == []
+    assert refusals("cut_pair", **beside) == ["the ledger outlives the fault"]
 
 
 def test_a_guard_that_could_not_be_asked_says_so() -> None:

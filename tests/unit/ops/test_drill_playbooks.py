@@ -110,6 +110,24 @@ def test_nameservers_are_lost_from_the_last_on() -> None:
     assert f.drill_ends(steps_of("power_off"), "poweroff") == ["a1"]
 
 
+@pytest.mark.parametrize(
+    ("drill", "pair", "shared", "expected"),
+    [
+        ("power_off", "broker-a", {}, "ns1"),
+        ("kill_master", "broker-a", {"ns1": "a0"}, "ns1"),
+        ("power_off", "broker-a", {"ns1": "a0"}, "ns2"),
+        ("power_off", "broker-a", {"ns1": "b0"}, "ns1"),
+        ("cut_pair", "", {"ns1": "a0", "ns2": "a1"}, "ns3"),
+        ("disk_hangs", "broker-a", {"ns1": "a0", "ns2": "a1", "ns3": "a1"}, "b0"),
+    ],
+)
+def test_ledger_is_kept_on_a_host_that_the_fault_spares(
+    drill: str, pair: str, shared: dict[str, str], expected: str
+) -> None:
+    moved = {ns: {"ansible_host": HOSTVARS[host]["ansible_host"]} for ns, host in shared.items()}
+    assert f.drill_ledger_host(drill, pair, HOSTVARS | moved, GROUPS) == expected
+
+
 def test_a_person_cannot_tell_from_the_output_who_is_hit() -> None:
     """Every host is visited, in the order of their names; one of them is hit, really."""
     targets = steps_of("kill_master", human=True)[0]["targets"]

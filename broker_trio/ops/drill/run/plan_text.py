@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from broker_trio.ops.drill.catalogue import Drill, Step, seconds_of
-from broker_trio.ops.drill.guards import NAMED, refused_by
+from broker_trio.ops.drill.guards import LEDGER, NAMED, refused_by
 from broker_trio.ops.drill.modes import IN_WORDS
 from broker_trio.ops.drill.records import DrillGuard, DrillRun
 from broker_trio.ops.drill.state import whom
@@ -57,6 +57,9 @@ def refuse(run: DrillRun, guards: list[DrillGuard]) -> None:
     refused = refused_by(guards)
     if refused:
         text = "; ".join(f"{guard.name}: {guard.fact}" for guard in refused)
-        named = any(guard.name == NAMED for guard in refused)
-        what = f"--confirm {run.cluster}" if named else f"broker-trio pair status {run.pair}"
-        raise GuardRefused(text, what)
+        hints = {
+            NAMED: f"--confirm {run.cluster}",
+            LEDGER: f"add a nameserver on a host without a replica of {run.pair}: scale_out.yml",
+        }
+        hint = hints.get(refused[0].name, f"broker-trio pair status {run.pair}")
+        raise GuardRefused(text, hint)

@@ -55,6 +55,7 @@ class DrillOptions:
     human: bool = False
     running: str = ""
     nameservers: tuple[str, ...] = ()
+    ledger_host: str = ""
 
 
 async def before(
@@ -72,6 +73,7 @@ async def before(
         cluster=name, replicas=replicas, nameservers=shown,
         forgot=[address for address, status in view.witnesses.items() if status.forgot],
         alerts=alerts, running=asked.running, freeze=asked.freeze, now_ms=RealClock().wall_ms(),
+        ledger_host=asked.ledger_host,
     )  # fmt: skip
     try:
         guards = guards_of(drill, seen, asked.confirm)
