@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: BrokerMasterDown
-        expr: "count by (cluster, node_id) (max_over_time(brokertrio_broker_info[1h])) unless on (cluster, node_id) (brokertrio_ready == 1 and on (cluster, instance) brokertrio_broker_info{role=\"master\"})"
+        expr: "count by (cluster, node_id) (up{node_type=\"broker\"}) unless on (cluster, node_id) (brokertrio_ready == 1 and on (cluster, instance) brokertrio_broker_info{role=\"master\"}) unless on (cluster, node_id) (brokertrio_replication_source_connected == 1) unless on (cluster, node_id) (label_replace(timestamp(brokertrio_ns_broker_last_heartbeat_timestamp_seconds{broker_id=\"0\"}) - brokertrio_ns_broker_last_heartbeat_timestamp_seconds{broker_id=\"0\"} < 65, \"node_id\", \"$1\", \"broker_name\", \"(.+)\") unless on (cluster, node_id) brokertrio_replication_source_connected == 0) unless on (cluster, node_id) (label_replace(max_over_time(brokertrio_ns_write_wiped[135s]), \"node_id\", \"$1\", \"broker_name\", \"(.+)\"))"
         for: 15s
         labels: {severity: page}
         annotations:
@@ -16,7 +16,7 @@ groups:
           runbook_url: https://runbooks.example/BrokerMasterDown
       - alert: BrokerTwoMasters
         expr: "sum by (cluster, node_id) (brokertrio_may_write) > 1"
-        for: 30s
+        for: 75s
         labels: {severity: page}
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} has {{ $value }} replicas that accept writes"
@@ -25,7 +25,7 @@ groups:
           dashboard: bt-ha
           runbook_url: https://runbooks.example/BrokerTwoMasters
       - alert: BrokerCannotWrite
-        expr: "max by (cluster, node_id) (brokertrio_may_write) == 0"
+        expr: "max by (cluster, node_id) (brokertrio_may_write) == 0 and on (cluster, node_id) brokertrio_broker_info{role=\"master\"}"
         for: 30s
         labels: {severity: page}
         annotations:
@@ -37,7 +37,7 @@ groups:
       - alert: BrokerNotReady
         expr: "brokertrio_ready{node_type=\"broker\"} == 0"
         for: 2m
-        labels: {severity: page}
+        labels: {severity: ticket}
         annotations:
           summary: "Broker {{ $labels.instance }} ({{ $labels.node_id }}) is running but not ready"
           description: "It is recovering its store, joining its pair, or stopping."
@@ -47,7 +47,7 @@ groups:
       - alert: BrokerFlapping
         expr: "changes(process_start_time_seconds{node_type=\"broker\"}[15m]) > 3"
         for: 0s
-        labels: {severity: page}
+        labels: {severity: ticket}
         annotations:
           summary: "Broker {{ $labels.instance }} restarted {{ $value }} times in 15 minutes"
           description: "Common causes are lack of memory, a failing disk and a wrong configuration."
@@ -93,8 +93,8 @@ groups:
           dashboard: bt-broker
           runbook_url: https://runbooks.example/PutLatencyHigh
       - alert: SendErrorRatio
-        expr: "sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}[135s])) / sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}[135s])) > 0.01"
-        for: 2m15s
+        expr: "sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}[1m]) or irate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}[135s]) and rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}) / sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}[1m]) or irate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}[135s]) and rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}) > 0.01"
+        for: 3m
         labels: {severity: page}
         annotations:
           summary: "Sends to {{ $labels.node_id }} in {{ $labels.cluster }} are failing"

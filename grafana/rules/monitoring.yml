@@ -24,7 +24,7 @@ groups:
           runbook_url: https://runbooks.example/MemoryNearLimit
       - alert: TargetMissing
         expr: "up == 0"
-        for: 1m
+        for: 3m
         labels: {severity: ticket}
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }} (job {{ $labels.job }})"

@@ -15,7 +15,7 @@ groups:
           dashboard: bt-ns
           runbook_url: https://runbooks.example/NameserverDown
       - alert: NameserversAlmostGone
-        expr: "sum by (cluster) (up{node_type=\"nameserver\"}) < 2 and count by (cluster) (up{node_type=\"nameserver\"}) >= 2"
+        expr: "sum by (cluster) (up{node_type=\"nameserver\"}) < 2 and count by (cluster) (up{node_type=\"nameserver\"} == 0) >= 2"
         for: 15s
         labels: {severity: page}
         annotations:
@@ -27,7 +27,7 @@ groups:
           runbook_url: https://runbooks.example/NameserversAlmostGone
       - alert: NameserversDisagree
         expr: "cluster:brokertrio_ns_route_tables:count > 1"
-        for: 45s
+        for: 90s
         labels: {severity: page}
         annotations:
           summary: "The nameservers in {{ $labels.cluster }} have {{ $value }} different route tables"
@@ -47,7 +47,7 @@ groups:
           runbook_url: https://runbooks.example/WitnessForgot
       - alert: BrokerUnregistered
         expr: "brokertrio_nameserver_registered == 0"
-        for: 1m
+        for: 2m
         labels: {severity: ticket}
         annotations:
           summary: "Broker {{ $labels.instance }} is not registered with nameserver {{ $labels.nameserver }}"

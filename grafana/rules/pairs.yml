@@ -15,7 +15,7 @@ groups:
           dashboard: bt-ha
           runbook_url: https://runbooks.example/BrokerSlaveDown
       - alert: SendsRefusedNoSlave
-        expr: "sum by (cluster, node_id) (rate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[1m]) or irate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[135s]) and brokertrio_replication_sends_refused_total{reason=\"no_slave\"}) > 0"
+        expr: "sum by (cluster, node_id) (rate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[1m]) or irate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[135s]) and brokertrio_replication_sends_refused_total{reason=\"no_slave\"}) > 0 unless on (cluster, node_id) brokertrio_replication_replicas{state=\"in_sync\"} > 0"
         for: 1m
         labels: {severity: page}
         annotations:
@@ -26,12 +26,12 @@ groups:
           dashboard: bt-ha
           runbook_url: https://runbooks.example/SendsRefusedNoSlave
       - alert: SyncReplicationTimeouts
-        expr: "sum by (cluster, node_id) (rate(brokertrio_receipts_total{durability=~\"slave_timeout|slave_not_available\"}[1m]) or irate(brokertrio_receipts_total{durability=~\"slave_timeout|slave_not_available\"}[135s]) and brokertrio_receipts_total{durability=~\"slave_timeout|slave_not_available\"}) > 0"
+        expr: "sum by (cluster, node_id) (rate(brokertrio_receipts_total{durability=\"slave_timeout\"}[1m]) or irate(brokertrio_receipts_total{durability=\"slave_timeout\"}[135s]) and brokertrio_receipts_total{durability=\"slave_timeout\"}) > 0"
         for: 1m
         labels: {severity: page}
         annotations:
           summary: "Sends to {{ $labels.node_id }} in {{ $labels.cluster }} time out waiting for the slave"
-          description: "{{ $value | humanize }} sends per second get FLUSH_SLAVE_TIMEOUT or SLAVE_NOT_AVAILABLE."
+          description: "{{ $value | humanize }} sends per second get FLUSH_SLAVE_TIMEOUT."
           next: "broker-trio pair status {{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/SyncReplicationTimeouts
@@ -48,7 +48,7 @@ groups:
       - alert: ReplicationStalled
         expr: "brokertrio_replication_lag_bytes > 0 and on (cluster, instance, replica) timestamp(brokertrio_replication_last_ack_timestamp_seconds) - brokertrio_replication_last_ack_timestamp_seconds > 30.0"
         for: 30s
-        labels: {severity: page}
+        labels: {severity: ticket}
         annotations:
           summary: "Replica {{ $labels.replica }} of {{ $labels.node_id }} is connected but makes no progress"
           description: "It is {{ $value | humanize1024 }}B behind the master and has acknowledged nothing new for 30 s."
@@ -77,7 +77,7 @@ groups:
           dashboard: bt-ha
           runbook_url: https://runbooks.example/PairDegraded
       - alert: DivergentTailCut
-        expr: "increase(brokertrio_replication_cut_bytes_total[10m]) > 0 or (brokertrio_replication_cut_bytes_total > 0 unless brokertrio_replication_cut_bytes_total offset 10m)"
+        expr: "(increase(brokertrio_replication_cut_bytes_total[10m]) > 0 or (brokertrio_replication_cut_bytes_total > 0 unless brokertrio_replication_cut_bytes_total offset 10m)) unless on (cluster, node_id) (brokertrio_copies_wanted > 1 and on (cluster, node_id) (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[20m]) > 0 or (brokertrio_automatic_orders_total{order=\"takeover\"} > 0 unless brokertrio_automatic_orders_total{order=\"takeover\"} offset 20m)))"
         for: 0s
         labels: {severity: ticket}
         annotations:
@@ -87,7 +87,7 @@ groups:
           dashboard: bt-ha
           runbook_url: https://runbooks.example/DivergentTailCut
       - alert: PairTookOver
-        expr: "increase(brokertrio_automatic_orders_total{order=~\"takeover|handover|renew\"}[10m]) > 0 or (brokertrio_automatic_orders_total{order=~\"takeover|handover|renew\"} > 0 unless brokertrio_automatic_orders_total{order=~\"takeover|handover|renew\"} offset 10m)"
+        expr: "increase(brokertrio_automatic_orders_total{order=~\"takeover|renew\"}[10m]) > 0 or (brokertrio_automatic_orders_total{order=~\"takeover|renew\"} > 0 unless brokertrio_automatic_orders_total{order=~\"takeover|renew\"} offset 10m)"
         for: 0s
         labels: {severity: ticket}
         annotations:
@@ -98,7 +98,7 @@ groups:
           dashboard: bt-ha
           runbook_url: https://runbooks.example/PairTookOver
       - alert: PairWentOnAlone
-        expr: "increase(brokertrio_automatic_orders_total{order=~\"degrade|restore\"}[10m]) > 0 or (brokertrio_automatic_orders_total{order=~\"degrade|restore\"} > 0 unless brokertrio_automatic_orders_total{order=~\"degrade|restore\"} offset 10m)"
+        expr: "(increase(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[10m]) > 0 or (brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} > 0 unless brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} offset 10m)) unless on (cluster, node_id) (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[20m]) > 0 or (brokertrio_automatic_orders_total{order=\"takeover\"} > 0 unless brokertrio_automatic_orders_total{order=\"takeover\"} offset 20m))"
         for: 0s
         labels: {severity: ticket}
         annotations:

@@ -5,6 +5,7 @@ tests:
   - name: "BrokerMasterDown fires"
     interval: 15s
     input_series:
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x4 0x8"}
       - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x4 stale"}
       - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x4 stale"}
     promql_expr_test:
@@ -14,6 +15,8 @@ tests:
   - name: "BrokerMasterDown is silent"
     interval: 15s
     input_series:
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x4 0x8"}
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x12"}
       - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x4 stale"}
       - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x4 stale"}
       - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x12"}
@@ -26,11 +29,11 @@ tests:
   - name: "BrokerTwoMasters fires"
     interval: 15s
     input_series:
-      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x8"}
-      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x8"}
+      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x20"}
+      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x20"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"BrokerTwoMasters\",alertstate=\"firing\"})"
-        eval_time: 30s
+        eval_time: 90s
         exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
   - name: "BrokerTwoMasters is silent"
     interval: 15s
@@ -39,13 +42,14 @@ tests:
       - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "0x1 1x8"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"BrokerTwoMasters\",alertstate=\"firing\"})"
-        eval_time: 45s
+        eval_time: 90s
         exp_samples: []
   - name: "BrokerCannotWrite fires"
     interval: 15s
     input_series:
       - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x2 0x8"}
       - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "0x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x12"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"BrokerCannotWrite\",alertstate=\"firing\"})"
         eval_time: 2m
@@ -55,6 +59,7 @@ tests:
     input_series:
       - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x2 0x8"}
       - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "0x2 1x10"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",role=\"master\"}", values: "_x2 1x10"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"BrokerCannotWrite\",alertstate=\"firing\"})"
         eval_time: 2m
@@ -66,7 +71,7 @@ tests:
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"BrokerNotReady\",alertstate=\"firing\"})"
         eval_time: 4m
-        exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
   - name: "BrokerNotReady is silent"
     interval: 15s
     input_series:
@@ -82,7 +87,7 @@ tests:
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"BrokerFlapping\",alertstate=\"firing\"})"
         eval_time: 5m
-        exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
   - name: "BrokerFlapping is silent"
     interval: 15s
     input_series:

@@ -42,7 +42,7 @@ tests:
       - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",job=\"broker-trio\"}", values: "0x20"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"TargetMissing\",alertstate=\"firing\"})"
-        eval_time: 3m
+        eval_time: 4m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
   - name: "TargetMissing is silent"
     interval: 15s
@@ -50,7 +50,7 @@ tests:
       - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",job=\"broker-trio\"}", values: "1x20"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"TargetMissing\",alertstate=\"firing\"})"
-        eval_time: 3m
+        eval_time: 4m
         exp_samples: []
   - name: "ScrapeIntervalTooLong fires"
     interval: 15s

@@ -38,7 +38,7 @@ tests:
     interval: 15s
     input_series:
       - {series: "up{cluster=\"c\",node_type=\"nameserver\",node_id=\"n1\",instance=\"n1\",job=\"broker-trio\"}", values: "1x2 0x20"}
-      - {series: "up{cluster=\"c\",node_type=\"nameserver\",node_id=\"n2\",instance=\"n2\",job=\"broker-trio\"}", values: "1x40"}
+      - {series: "up{cluster=\"c\",node_type=\"nameserver\",node_id=\"n2\",instance=\"n2\",job=\"broker-trio\"}", values: "1x2 0x20"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"NameserversAlmostGone\",alertstate=\"firing\"})"
         eval_time: 2m
@@ -46,7 +46,7 @@ tests:
   - name: "NameserversAlmostGone is silent"
     interval: 15s
     input_series:
-      - {series: "up{cluster=\"c\",node_type=\"nameserver\",node_id=\"n1\",instance=\"n1\",job=\"broker-trio\"}", values: "1x40"}
+      - {series: "up{cluster=\"c\",node_type=\"nameserver\",node_id=\"n1\",instance=\"n1\",job=\"broker-trio\"}", values: "1x2 0x20"}
       - {series: "up{cluster=\"c\",node_type=\"nameserver\",node_id=\"n2\",instance=\"n2\",job=\"broker-trio\"}", values: "1x40"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"NameserversAlmostGone\",alertstate=\"firing\"})"
@@ -59,7 +59,7 @@ tests:
       - {series: "brokertrio_ns_route_fingerprint{cluster=\"c\",node_type=\"nameserver\",node_id=\"n2\",instance=\"n2\"}", values: "5x2 6x20"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"NameserversDisagree\",alertstate=\"firing\"})"
-        eval_time: 3m
+        eval_time: 4m
         exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
   - name: "NameserversDisagree is silent"
     interval: 15s
@@ -68,7 +68,7 @@ tests:
       - {series: "brokertrio_ns_route_fingerprint{cluster=\"c\",node_type=\"nameserver\",node_id=\"n2\",instance=\"n2\"}", values: "5x2 6x2 5x20"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"NameserversDisagree\",alertstate=\"firing\"})"
-        eval_time: 3m
+        eval_time: 4m
         exp_samples: []
   - name: "WitnessForgot fires"
     interval: 15s

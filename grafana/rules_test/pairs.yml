@@ -74,7 +74,7 @@ tests:
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"ReplicationStalled\",alertstate=\"firing\"})"
         eval_time: 3m
-        exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
   - name: "ReplicationStalled is silent"
     interval: 15s
     input_series:
@@ -156,7 +156,7 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"PairTookOver\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(increase(brokertrio_automatic_orders_total{order=~\"takeover|handover|renew\"}[10m]) > 0) > bool 0"
+      - expr: "count(increase(brokertrio_automatic_orders_total{order=~\"takeover|renew\"}[10m]) > 0) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "PairTookOver fires"
@@ -167,7 +167,7 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"PairTookOver\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(brokertrio_automatic_orders_total{order=~\"takeover|handover|renew\"} > 0 unless  brokertrio_automatic_orders_total{order=~\"takeover|handover|renew\"} offset 10m) > bool 0"
+      - expr: "count(brokertrio_automatic_orders_total{order=~\"takeover|renew\"} > 0 unless  brokertrio_automatic_orders_total{order=~\"takeover|renew\"} offset 10m) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "PairTookOver is silent"
@@ -186,7 +186,7 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"PairWentOnAlone\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(increase(brokertrio_automatic_orders_total{order=~\"degrade|restore\"}[10m]) > 0) > bool 0"
+      - expr: "count(increase(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[10m]) > 0) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "PairWentOnAlone fires"
@@ -197,7 +197,7 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"PairWentOnAlone\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(brokertrio_automatic_orders_total{order=~\"degrade|restore\"} > 0 unless  brokertrio_automatic_orders_total{order=~\"degrade|restore\"} offset 10m) > bool 0"
+      - expr: "count(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} > 0 unless  brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} offset 10m) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "PairWentOnAlone is silent"

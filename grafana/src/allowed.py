@@ -19,6 +19,7 @@ ALLOWED: Final = {
     ),
     f"StoreCorruption: brokertrio_store_corrupt_records_total {RAW}": SINCE_START,
     f"DivergentTailCut: brokertrio_replication_cut_bytes_total {RAW}": BORN_LATE,
+    f"DivergentTailCut: brokertrio_automatic_orders_total {RAW}": BORN_LATE,
     f"PairTookOver: brokertrio_automatic_orders_total {RAW}": BORN_LATE,
     f"PairWentOnAlone: brokertrio_automatic_orders_total {RAW}": BORN_LATE,
     f"DeadLetters: rocketmq_send_to_dlq_messages_total {RAW}": BORN_LATE,

@@ -17,9 +17,9 @@ from tests.interop.monitored import Monitored
 
 RUNBOOKS: Final[list[Path]] = sorted((ROOT / "docs/operating/runbooks").glob("*.md"))
 DONE, FAILED, SHOWN_ONLY = 0, 1, 3
-FINDS_FAULTS: Final = (["doctor"], ["client", "consumers"])
-"""`doctor` exits with 1 when it found something wrong, `client consumers` when nobody is online:
-that is their answer."""
+FINDS_FAULTS: Final = (["doctor"], ["client", "consumers"], ["cluster", "nameservers"])
+"""`doctor` exits with 1 when it found something wrong, the others when nobody is online: that is
+their answer."""
 PLACES: Final = {
     ":10911": "a broker's port",
     ":9876": "a nameserver's port",

@@ -23,6 +23,7 @@ from tests.interop.seen_firing import record, report
 
 pytestmark = pytest.mark.slow
 CALM_S, FIRES_S, RESOLVES_S = 240.0, 240.0, 300.0
+NEVER_S = 6.0  # a scrape, and twice the wait of an alert
 
 
 @pytest.fixture(scope="module")
@@ -84,7 +85,7 @@ def fires_and_is_resolved(running: Site, name: str, capsys: pytest.CaptureFixtur
     expected = fault.raises
     running.pair.mend()
     fault.calm(running)
-    wait_until(running, lambda: not expected & watch.firing().keys(), CALM_S)
+    wait_until(running, lambda: not (expected | fault.never) & watch.firing().keys(), CALM_S)
     seen = dict[str, float]()
     with running.load(*fault.load) if fault.load else nullcontext():
         began = time.monotonic()
@@ -99,6 +100,9 @@ def fires_and_is_resolved(running: Site, name: str, capsys: pytest.CaptureFixtur
             wait_until(running, all_seen, FIRES_S)
             for panel in ERRORS.get(name, ()):
                 wait_shown(watch, panel, fault.cluster)
+            if fault.never:
+                time.sleep(NEVER_S)
+                assert not fault.never & watch.firing().keys()
             done = carry_out(running, fault)
         finally:
             said = ", ".join(f"{one} {after} s" for one, after in seen.items())

@@ -8,16 +8,41 @@ SEND = 'rocketmq_rpc_latency_milliseconds_count{request_code=~"send_message|send
 DOCTOR = "`broker-trio doctor` shows what does not respond, and the next step."
 PUTS_REFUSED = last_minute('brokertrio_store_refused_total{reason=~"busy|disk_full"}')
 DISK_REFUSED = last_minute('brokertrio_store_refused_total{reason="disk_full"}')
+SENDS, FAILED_SENDS = last_minute(f"{SEND}}}"), last_minute(f'{SEND},response_code!="success"}}')
+MASTER = 'brokertrio_broker_info{role="master"}'
+FOLLOWS = "brokertrio_replication_source_connected"
+HEARTBEAT = 'brokertrio_ns_broker_last_heartbeat_timestamp_seconds{broker_id="0"}'
+UP, UP_2 = f"up{{{BROKER}}}", f"up{{{BROKER_2}}}"
+
+
+def by_node(expr: str) -> str:
+    """Gives a nameserver's series about a broker the `node_id` of that broker."""
+    return f'label_replace({expr}, "node_id", "$1", "broker_name", "(.+)")'
+
+
+MASTER_IS_FINE = (
+    f"brokertrio_ready == 1 and on (cluster, instance) {MASTER}",
+    # A busy master may miss its scrapes, so its slave and the nameservers are asked too.
+    f"{FOLLOWS} == 1",
+    # Nameservers keep a silent master for minutes; a slave that lost it knows sooner.
+    by_node(f"timestamp({HEARTBEAT}) - {HEARTBEAT} < {limits.REGISTERED_AGE_S}")
+    + f" unless on (cluster, node_id) {FOLLOWS} == 0",
+    # Producers have left a drained broker. The range covers the time from the stop by
+    # decommission.yml, at which nameservers forget the drain, until it removes the targets.
+    by_node(f"max_over_time(brokertrio_ns_write_wiped[{TWO_SCRAPES}])"),
+)
+"""Each of these rules BrokerMasterDown out."""
 BROKERS = (
     AlertRule(
         name="BrokerMasterDown",
         severity="page",
-        expr='count by (cluster, node_id) (max_over_time(brokertrio_broker_info[1h])) unless on (cluster, node_id) (brokertrio_ready == 1 and on (cluster, instance) brokertrio_broker_info{role="master"})',
+        expr='count by (cluster, node_id) (up{node_type="broker"})'
+        + "".join(f" unless on (cluster, node_id) ({one})" for one in MASTER_IS_FINE),
         wait="15s",
         summary="Broker {{ $labels.node_id }} in {{ $labels.cluster }} has no ready master",
         description="Sends to its topics fail or go to other brokers.",
         dashboard="bt-ha",
-        meaning="No replica of this broker is a ready master. A pair with automatic failover replaces its master within seconds, so there the alert means that something prevents the failover. A pair with manual failover waits for you.",
+        meaning="Prometheus sees no ready master of this broker, and neither its slave nor a nameserver is in contact with one. A pair with automatic failover replaces its master within seconds, so there the alert means that something prevents the failover. A pair with manual failover waits for you. The alert does not fire for a drained broker.",
         affected="Every send fails to topics that exist only on this broker; other topics have less capacity. Consumers can still read from the slave.",
         steps=[
             "`broker-trio pair status broker-a` shows which replicas respond and which command to run. Outside the cluster, add `-n HOST:PORT` of a nameserver to each command.",
@@ -26,15 +51,18 @@ BROKERS = (
             f"To fail over manually, run `broker-trio promote broker-a/2 --one-copy --dry-run` with the replica that `pair status` named. It shows what could be lost; run it again without `--dry-run`. `{PLAY}failover.yml -e pair=broker-a` does the same, and refuses if acknowledged messages may be missing.",
             f"The pair now runs degraded, with one copy. Start the old master: it becomes the slave and is in sync about ten seconds after it has caught up. `{PLAY}rejoin.yml -e pair=broker-a` starts it and waits for that.",
         ],
-        if_that_fails=f"Do not start a second master. {FIRST_ERROR}",
+        if_that_fails=f"Do not start a second master. If the broker was removed on purpose, remove it from Prometheus' targets, as `decommission.yml` does. {FIRST_ERROR}",
         checked_at="2m",
         fires=[
             {
+                UP: "1x4 0x8",
                 f"brokertrio_ready{{{BROKER}}}": "1x4 stale",
                 f'brokertrio_broker_info{{{BROKER},role="master"}}': "1x4 stale",
             }
         ],
         silent={
+            UP: "1x4 0x8",
+            UP_2: "1x12",
             f"brokertrio_ready{{{BROKER}}}": "1x4 stale",
             f'brokertrio_broker_info{{{BROKER},role="master"}}': "1x4 stale",
             f"brokertrio_ready{{{BROKER_2}}}": "1x12",
@@ -46,7 +74,7 @@ BROKERS = (
         name="BrokerTwoMasters",
         severity="page",
         expr="sum by (cluster, node_id) (brokertrio_may_write) > 1",
-        wait="30s",  # Prometheus keeps the last figures of a silent host for two scrapes.
+        wait="75s",  # After a switchover, the old master's last sample stands until its next scrape.
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} has {{ $value }} replicas that accept writes",
         description="Epochs and leases should make this impossible, so suspect a bug or a broken clock.",
         examples={"value": "2"},
@@ -59,11 +87,11 @@ BROKERS = (
             "Keep its store. When it rejoins as the slave, it saves the truncated messages under `divergent/`.",
         ],
         if_that_fails="Stop both replicas. Refused sends are easier to repair than two diverging logs.",
-        checked_at=["30s", "45s"],
+        checked_at="90s",
         fires=[
             {
-                f"brokertrio_may_write{{{BROKER}}}": "1x8",
-                f"brokertrio_may_write{{{BROKER_2}}}": "1x8",
+                f"brokertrio_may_write{{{BROKER}}}": "1x20",
+                f"brokertrio_may_write{{{BROKER_2}}}": "1x20",
             }
         ],
         silent={
@@ -74,7 +102,7 @@ BROKERS = (
     AlertRule(
         name="BrokerCannotWrite",
         severity="page",
-        expr="max by (cluster, node_id) (brokertrio_may_write) == 0",
+        expr=f"max by (cluster, node_id) (brokertrio_may_write) == 0 and on (cluster, node_id) {MASTER}",
         wait="30s",
         summary="The master of {{ $labels.node_id }} in {{ $labels.cluster }} cannot write",
         description="It has no lease or is fenced, and refuses every send with a retriable code.",
@@ -92,16 +120,18 @@ BROKERS = (
             {
                 f"brokertrio_may_write{{{BROKER}}}": "1x2 0x8",
                 f"brokertrio_may_write{{{BROKER_2}}}": "0x12",
+                f'brokertrio_broker_info{{{BROKER},role="master"}}': "1x12",
             }
         ],
         silent={
             f"brokertrio_may_write{{{BROKER}}}": "1x2 0x8",
             f"brokertrio_may_write{{{BROKER_2}}}": "0x2 1x10",
+            f'brokertrio_broker_info{{{BROKER_2},role="master"}}': "_x2 1x10",
         },
     ),
     AlertRule(
         name="BrokerNotReady",
-        severity="page",
+        severity="ticket",
         expr='brokertrio_ready{node_type="broker"} == 0',
         wait="2m",
         summary="Broker {{ $labels.instance }} ({{ $labels.node_id }}) is running but not ready",
@@ -121,14 +151,14 @@ BROKERS = (
     ),
     AlertRule(
         name="BrokerFlapping",
-        severity="page",
+        severity="ticket",
         expr='changes(process_start_time_seconds{node_type="broker"}[15m]) > 3',
         summary="Broker {{ $labels.instance }} restarted {{ $value }} times in 15 minutes",
         description="Common causes are lack of memory, a failing disk and a wrong configuration.",
         examples={"value": "4"},
         dashboard="bt-broker",
         meaning="The process keeps exiting and being restarted.",
-        affected="Clients see short interruptions. A synchronous pair with manual failover refuses sends while its slave is down.",
+        affected="Clients see short interruptions. If sends fail for longer, another alert pages.",
         steps=[
             "Run `journalctl -u broker-trio-broker@INSTANCE -n 200` on its host, and read the last lines before each exit.",
             "Exit code 74 means that the disk failed. Replace the disk before you start the broker again.",
@@ -243,8 +273,8 @@ BROKERS = (
     AlertRule(
         name="SendErrorRatio",
         severity="page",
-        expr=f'sum by (cluster, node_id) (rate({SEND},response_code!="success"}}[{TWO_SCRAPES}])) / sum by (cluster, node_id) (rate({SEND}}}[{TWO_SCRAPES}])) > {limits.SEND_ERROR_RATIO}',
-        wait="2m15s",
+        expr=f"sum by (cluster, node_id) {FAILED_SENDS} / sum by (cluster, node_id) {SENDS} > {limits.SEND_ERROR_RATIO}",
+        wait="3m",  # Longer than the refusals of a rolling restart, and the minute after them.
         summary="Sends to {{ $labels.node_id }} in {{ $labels.cluster }} are failing",
         description="{{ $value | humanizePercentage }} of sends get an error response.",
         examples={"value": "12%"},

@@ -59,7 +59,7 @@ MONITORING = (
         name="TargetMissing",
         severity="ticket",
         expr="up == 0",
-        wait="1m",
+        wait="3m",  # After the alerts that name the cause, which inhibit this one.
         summary="Prometheus cannot scrape {{ $labels.instance }} (job {{ $labels.job }})",
         description="Its metrics are missing.",
         meaning="The process is down, unreachable from the monitor, or too busy to respond within the scrape timeout.",
@@ -68,7 +68,7 @@ MONITORING = (
             "`broker-trio doctor` shows whether the process responds to clients.",
             "Run `broker-trio doctor --host` on its host. If the process responds there, check the network, the firewall and the scrape timeout.",
         ],
-        checked_at="3m",
+        checked_at="4m",
         fires=[{f'up{{{BROKER_2},job="broker-trio"}}': "0x20"}],
         silent={f'up{{{BROKER_2},job="broker-trio"}}': "1x20"},
     ),

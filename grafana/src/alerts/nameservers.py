@@ -40,35 +40,27 @@ NAMESERVERS = (
     AlertRule(
         name="NameserversAlmostGone",
         severity="page",
-        expr='sum by (cluster) (up{node_type="nameserver"}) < 2 and count by (cluster) (up{node_type="nameserver"}) >= 2',
+        expr='sum by (cluster) (up{node_type="nameserver"}) < 2 and count by (cluster) (up{node_type="nameserver"} == 0) >= 2',
         wait="15s",
         summary="The number of running nameservers in {{ $labels.cluster }} is down to {{ $value }}",
         description="Automatic failover is not possible. With no nameserver, new clients cannot start.",
-        examples={"value": "1"},
+        examples={"value": "0"},
         dashboard="bt-ns",
-        meaning="Fewer than two nameservers respond.",
+        meaning="At least two nameservers are down, and at most one is left. A rolling restart never stops more than one.",
         affected="A master without its slave loses its lease and refuses sends. With no nameserver left, running clients keep their last routes and new clients cannot start.",
         steps=[
             COMPARE,
             f"Start a nameserver on any reachable host first. `{PLAY}nameservers.yml` starts all of them.",
         ],
         checked_at="2m",
-        fires=[
-            {
-                UP_N: "1x2 0x20",
-                UP_N2: "1x40",
-            }
-        ],
-        silent={
-            UP_N: "1x40",
-            UP_N2: "1x40",
-        },
+        fires=[{UP_N: "1x2 0x20", UP_N2: "1x2 0x20"}],
+        silent={UP_N: "1x2 0x20", UP_N2: "1x40"},
     ),
     AlertRule(
         name="NameserversDisagree",
         severity="page",
         expr="cluster:brokertrio_ns_route_tables:count > 1",
-        wait="45s",
+        wait="90s",  # One scrape interval, and the time that a restarted nameserver needs.
         summary="The nameservers in {{ $labels.cluster }} have {{ $value }} different route tables",
         description="Clients get different routes, depending on the nameserver that they ask.",
         examples={"value": "2"},
@@ -81,7 +73,7 @@ NAMESERVERS = (
             "The panel *Time since last heartbeat* shows which broker is missing on which nameserver.",
         ],
         if_that_fails="Restart the nameserver with the wrong table. It rebuilds the table within 30 seconds.",
-        checked_at="3m",
+        checked_at="4m",
         fires=[
             {
                 f"brokertrio_ns_route_fingerprint{{{NAMESERVER}}}": "5x20",
@@ -116,7 +108,7 @@ NAMESERVERS = (
         name="BrokerUnregistered",
         severity="ticket",
         expr="brokertrio_nameserver_registered == 0",
-        wait="1m",
+        wait="2m",
         summary="Broker {{ $labels.instance }} is not registered with nameserver {{ $labels.nameserver }}",
         description="Its last registration there failed.",
         dashboard="bt-ns",

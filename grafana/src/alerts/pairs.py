@@ -10,21 +10,29 @@ REPLICA = f'{BROKER},replica="2"'
 ORDERS = "brokertrio_automatic_orders_total"
 
 
-def ordered(orders: str, cause: str) -> dict[str, Any]:
-    """The rule and its cases for automatic orders, also those given before the first scrape."""
-    series = f'{ORDERS}{{order=~"{orders}"}}'
-    case = f'{ORDERS}{{{BROKER_2},order="{orders.partition("|")[0]}",cause="{cause}"}}'
+def counted(counter: str, window: str = "10m") -> str:
+    """The counter rose within the window, or was above 0 at its first scrape."""
+    return f"increase({counter}[{window}]) > 0 or ({counter} > 0 unless {counter} offset {window})"
+
+
+def order_cases(order: str, cause: str) -> dict[str, Any]:
+    """The cases of an alert on an action of automatic failover."""
+    case = f'{ORDERS}{{{BROKER_2},order="{order}",cause="{cause}"}}'
     return {
-        "expr": f"increase({series}[10m]) > 0 or ({series} > 0 unless {series} offset 10m)",
         "checked_at": "12m",
         "fires": [{case: "0x40 1x20"}, {case: "stale _x40 1x20"}],
         "silent": {case: "1x60"},
     }
 
 
+# A handover and a degrade for a stopped slave are planned work, and a restore is good news.
+TAKEOVERS = f'{ORDERS}{{order=~"takeover|renew"}}'
+DEGRADES = f'{ORDERS}{{order="degrade",cause!="slave_stopped"}}'
+FAILED_OVER = counted(f'{ORDERS}{{order="takeover"}}', "20m")
+"""PairTookOver reports what follows from a failover. That comes later, hence the longer range."""
 LAST_ACK = "brokertrio_replication_last_ack_timestamp_seconds"
 NO_SLAVE = last_minute('brokertrio_replication_sends_refused_total{reason="no_slave"}')
-TIMEOUTS = last_minute('brokertrio_receipts_total{durability=~"slave_timeout|slave_not_available"}')
+TIMEOUTS = last_minute('brokertrio_receipts_total{durability="slave_timeout"}')
 PEERS_REFUSED = last_minute("brokertrio_replication_refused_total")
 PAIRS = (
     AlertRule(
@@ -49,7 +57,8 @@ PAIRS = (
     AlertRule(
         name="SendsRefusedNoSlave",
         severity="page",
-        expr=f"sum by (cluster, node_id) {NO_SLAVE} > 0",
+        # Without the second part, the two short gaps of a rolling restart would add up to a minute.
+        expr=f'sum by (cluster, node_id) {NO_SLAVE} > 0 unless on (cluster, node_id) brokertrio_replication_replicas{{state="in_sync"}} > 0',
         wait="1m",
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} refuses sends because no slave is in sync",
         description="It refuses {{ $value | humanize }} sends per second without storing them.",
@@ -75,10 +84,10 @@ PAIRS = (
         expr=f"sum by (cluster, node_id) {TIMEOUTS} > 0",
         wait="1m",
         summary="Sends to {{ $labels.node_id }} in {{ $labels.cluster }} time out waiting for the slave",
-        description="{{ $value | humanize }} sends per second get FLUSH_SLAVE_TIMEOUT or SLAVE_NOT_AVAILABLE.",
+        description="{{ $value | humanize }} sends per second get FLUSH_SLAVE_TIMEOUT.",
         examples={"value": "20"},
         dashboard="bt-ha",
-        meaning="The slave does not acknowledge messages in time.",
+        meaning="The slave is connected, but does not acknowledge messages in time.",
         affected="Producers wait for the full timeout, and their retries create duplicates.",
         steps=[
             PAIR,
@@ -111,7 +120,7 @@ PAIRS = (
     ),
     AlertRule(
         name="ReplicationStalled",
-        severity="page",
+        severity="ticket",
         # The age at the scrape: by `time()` a healthy slave's would grow until the next one.
         expr=f"brokertrio_replication_lag_bytes > 0 and on (cluster, instance, replica) timestamp({LAST_ACK}) - {LAST_ACK} > {limits.ACK_AGE_S}",
         wait="30s",
@@ -189,12 +198,12 @@ PAIRS = (
     AlertRule(
         name="DivergentTailCut",
         severity="ticket",
-        expr="increase(brokertrio_replication_cut_bytes_total[10m]) > 0 or (brokertrio_replication_cut_bytes_total > 0 unless brokertrio_replication_cut_bytes_total offset 10m)",
+        expr=f"({counted('brokertrio_replication_cut_bytes_total')}) unless on (cluster, node_id) (brokertrio_copies_wanted > 1 and on (cluster, node_id) ({FAILED_OVER}))",
         summary="Replica {{ $labels.instance }} of {{ $labels.node_id }} truncated messages that the master does not have",
         description="It saved {{ $value | humanize1024 }}B to a file before it truncated its commit log.",
         examples={"value": "12ki"},
         dashboard="bt-ha",
-        meaning="A replica rejoined with messages that the new master never received.",
+        meaning="A replica rejoined with messages that the new master never received. The alert does not fire after an automatic failover of a synchronous pair, which truncates only unacknowledged messages.",
         affected="In an asynchronous or degraded pair, these messages may have been acknowledged. Otherwise no producer received SEND_OK for them.",
         steps=[
             PAIR,
@@ -210,6 +219,7 @@ PAIRS = (
     AlertRule(
         name="PairTookOver",
         severity="ticket",
+        expr=counted(TAKEOVERS),
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} failed over automatically ({{ $labels.cause }})",
         description="{{ $labels.instance }} is now the master.",
         examples={"cause": "master_dead"},
@@ -221,11 +231,12 @@ PAIRS = (
             f"If the old master is still down, repair its host and run `{PLAY}rejoin.yml -e pair=broker-a`.",
             "Find out why it failed with `broker-trio doctor --host` on its host.",
         ],
-        **ordered("takeover|handover|renew", "master_dead"),
+        **order_cases("takeover", "master_dead"),
     ),
     AlertRule(
         name="PairWentOnAlone",
         severity="ticket",
+        expr=f"({counted(DEGRADES)}) unless on (cluster, node_id) ({FAILED_OVER})",
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} degraded to one copy automatically ({{ $labels.cause }})",
         description="{{ $labels.instance }} acknowledges sends alone until its slave is in sync again.",
         examples={"cause": "slave_gone"},
@@ -237,7 +248,7 @@ PAIRS = (
             f"If the slave is still down, start it with `{PLAY}rejoin.yml -e pair=broker-a`. The pair returns to two copies automatically.",
             "For `slave_stalled`, check the slave's disk with `broker-trio doctor --host` on its host.",
         ],
-        **ordered("degrade|restore", "slave_gone"),
+        **order_cases("degrade", "slave_gone"),
     ),
     AlertRule(
         name="TakeoverOff",

@@ -59,7 +59,8 @@ class AlertFault:
 
     `load`: words of `bench produce`; without them nobody sends. `calm`: what is done before the
     fault and after its load, so that none of its alerts fires for another reason. `finds`: by
-    alert, what a command of its runbook prints while the fault is there.
+    alert, what a command of its runbook prints while the fault is there. `never`: alerts that
+    must not fire, although they would have had the time.
     """
 
     says: str
@@ -70,3 +71,4 @@ class AlertFault:
     calm: Callable[[Site], object] = lambda _: None
     cluster: str = "DefaultCluster"
     finds: Mapping[str, str] = field(default_factory=dict)
+    never: frozenset[str] = frozenset()

@@ -25,6 +25,11 @@ def cut_nameservers(site: Site) -> None:
         relay.cut()
 
 
+def stop_nameservers(site: Site) -> None:
+    for nameserver in site.pair.nameservers:
+        nameserver.stop()
+
+
 def forget(site: Site) -> None:
     """Starts one without its files while the other, from which it would learn them, is away."""
     one, other = site.pair.nameservers
@@ -55,6 +60,11 @@ def undrain(site: Site) -> None:
 
 
 NAMESERVERS: Final = {
+    "nameservers_stopped": AlertFault(
+        "both nameservers are stopped",
+        raises={"NameserversAlmostGone", "NameserverDown"},
+        do=stop_nameservers,
+    ),
     "nameservers_cut_off": AlertFault(
         "both nameservers are cut off from both brokers",
         raises={"BrokerUnregisteredEverywhere", "BrokerUnregistered"},

@@ -2,12 +2,14 @@
 
 import os
 import signal
+import socket
 import time
 from typing import Final
 
+from grafana.src.alerts.pairs import FAILED_OVER
 from tests.interop.breakable import PATIENT_S, SHORTER, Site
 from tests.interop.clusters import Program
-from tests.interop.faults.fault import MANY_LARGE, SENDS, AlertFault, plant
+from tests.interop.faults.fault import MANY_LARGE, SENDS, AlertFault, let_go, plant
 from tests.interop.pairs import KEY, NAME
 from tests.interop.waiting import wait_for
 
@@ -15,6 +17,7 @@ FEW: Final = ("bills", "--rate", "20", "--tasks", "4", "--size", "4096")
 TAIL_S: Final = 2.0  # less than the master waits for a slave that says nothing
 STORED_S: Final = 120.0
 ABSENT_S: Final = 120.0
+NO_MASTER: Final = frozenset({"BrokerMasterDown", "BrokerCannotWrite"})
 TWO_MASTERS: Final = (
     'brokertrio_may_write{cluster="planted",node_type="broker",node_id="p",instance="p1"} 1\n'
     'brokertrio_may_write{cluster="planted",node_type="broker",node_id="p",instance="p2"} 1\n'
@@ -51,11 +54,29 @@ def make_automatic(site: Site, *replicas: Program) -> None:
         site.pair.wait_whole()
 
 
-def kill_automatic_master(site: Site) -> None:
+def make_both_automatic(site: Site) -> None:
     make_automatic(site, site.pair.slave, site.pair.master)
     slave = site.pair.slave
     wait_for(lambda: site.pair.status(slave).takeover.peer_is_auto, "an automatic pair")
+
+
+def kill_automatic_master(site: Site) -> None:
+    make_both_automatic(site)
     kill_master(site)
+
+
+def kill_automatic_slave(site: Site) -> None:
+    make_both_automatic(site)
+    site.pair.slave.stop(kill=True)
+
+
+def stall_scrapes(site: Site) -> None:
+    """Points the master's target at a port that accepts connections and never responds."""
+    silent = site.held.enter_context(socket.create_server(("127.0.0.1", 0)))
+    file = site.prometheus.folder / "broker-trio.json"
+    targets, http = file.read_text(), site.pair.http_of(site.pair.master.address)
+    site.held.callback(file.write_text, targets)
+    file.write_text(targets.replace(f'"{http}"', f'"127.0.0.1:{silent.getsockname()[1]}"'))
 
 
 def change_key(site: Site) -> None:
@@ -100,6 +121,12 @@ def long_gone(site: Site, program: Program) -> bool:
     return not site.watch.samples(expr, instant=True)
 
 
+def wait_out_failover(site: Site) -> None:
+    """The failover of an earlier test suppresses the alerts that follow from one."""
+    expr = FAILED_OVER.replace("20m", SHORTER["20m"])
+    wait_for(lambda: not site.watch.samples(expr, instant=True), "no recent failover", ABSENT_S)
+
+
 def hand_back(site: Site) -> None:
     """Runbooks name replica 1 as the master."""
     pair = site.pair
@@ -115,6 +142,13 @@ PAIRS: Final = {
         raises={"BrokerMasterDown", "TargetMissing"},
         do=kill_master,
     ),
+    "scrapes_time_out": AlertFault(
+        "the master serves clients, but its scrapes time out",
+        raises={"TargetMissing"},
+        never=NO_MASTER,
+        do=stall_scrapes,
+        undo=let_go,
+    ),
     "slave_stopped": AlertFault(
         "the slave is stopped under load",
         raises={"SendErrorRatio", "SendsRefusedNoSlave", "BrokerSlaveDown", "TargetMissing"},
@@ -123,12 +157,8 @@ PAIRS: Final = {
     ),
     "no_lease": AlertFault(
         "the slave and one nameserver of two are stopped: the master's lease ends",
-        raises={
-            "BrokerCannotWrite",
-            "NameserversAlmostGone",
-            "BrokerUnregistered",
-            "NameserverDown",
-        },
+        raises={"BrokerCannotWrite", "BrokerUnregistered", "NameserverDown"},
+        never=frozenset({"NameserversAlmostGone", "BrokerMasterDown"}),
         do=take_lease,
     ),
     "slave_disk_hangs": AlertFault(
@@ -160,13 +190,6 @@ PAIRS: Final = {
         raises={"PairDegraded"},
         do=degrade,
     ),
-    "took_over": AlertFault(
-        "the master of a pair with automatic takeover is killed under load",
-        raises={"PairTookOver", "PairWentOnAlone"},
-        do=kill_automatic_master,
-        undo=hand_back,
-        load=FEW,
-    ),
     "half_automatic": AlertFault(
         "only the slave runs with automatic takeover",
         raises={"TakeoverOff"},
@@ -179,6 +202,23 @@ PAIRS: Final = {
         ),
         raises={"DivergentTailCut"},
         do=leave_a_tail,
+        calm=wait_out_failover,
+        undo=hand_back,
+        load=FEW,
+    ),
+    "went_on_alone": AlertFault(
+        "the slave of a pair with automatic failover is killed under load",
+        raises={"PairWentOnAlone"},
+        do=kill_automatic_slave,
+        calm=wait_out_failover,
+        undo=hand_back,
+        load=FEW,
+    ),
+    "took_over": AlertFault(
+        "the master of a pair with automatic takeover is killed under load",
+        raises={"PairTookOver"},
+        never=NO_MASTER | {"PairWentOnAlone"},
+        do=kill_automatic_master,
         undo=hand_back,
         load=FEW,
     ),

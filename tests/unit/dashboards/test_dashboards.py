@@ -11,6 +11,7 @@ import pytest
 
 from grafana.src.__main__ import ROOT
 from grafana.src.alerts import ALERTS
+from grafana.src.alerts.security import SECURITY
 from grafana.src.allowed import ALLOWED
 from grafana.src.dashboards.overview import WHERE
 from grafana.src.exporter import EXPORTED
@@ -27,6 +28,7 @@ from tests.interop.error_panels import ERRORS
 from tests.interop.faults import FAULTS
 from tests.interop.monitored import binary
 from tests.interop.runbooks import ON_HOSTS, RUN_HERE
+from tests.interop.seen_firing import missing, seen
 from tests.unit.ops.playbooks import page_of
 
 BOARDS = sorted((ROOT / "grafana/dashboards").glob("*.json"))
@@ -135,6 +137,14 @@ def test_a_fault_raises_alerts_that_there_are_and_shows_in_panels_that_there_are
             one["title"] for one in board(ROOT / f"grafana/dashboards/{panel.board}.json")["panels"]
         ]
         assert panel.title in titles
+
+
+def test_every_page_was_seen_firing_with_its_current_expression() -> None:
+    """A test on a real Prometheus raises it, and has done so since the rule last changed."""
+    pages = {alert.name for alert in ALERTS if alert.severity == "page"}
+    raised = {name for fault in FAULTS.values() for name in fault.raises}
+    assert pages <= raised | {alert.name for alert in SECURITY}  # see secured/test_monitoring.py
+    assert {name: why for name, why in missing(seen()).items() if name in pages} == {}
 
 
 @pytest.mark.parametrize("rule", [*RECORDING, *EXPORTED], ids=lambda r: r.name)

@@ -5,7 +5,8 @@ import re
 import subprocess
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ import yaml
 
 from grafana.src.__main__ import ROOT
 from grafana.src.alerts import ALERTS
+from tests.interop.faults import FAULTS
 from tests.interop.monitored import alertmanager_command, binary, child, wait_until_ready
 from tests.unit.ops.playbooks import plugin
 
@@ -81,13 +83,15 @@ def test_the_watchdog_has_a_receiver_of_its_own(config: Path) -> None:
 
 
 def test_inhibitions_name_alerts_that_there_are() -> None:
-    """A renamed alert takes its inhibitions along, and no rule mutes its own cause."""
-    names = {alert.name for alert in ALERTS}
+    """No alert inhibits itself, and no ticket inhibits a page."""
+    severity = {alert.name: alert.severity for alert in ALERTS}
     for rule in yaml.safe_load(rendered())["inhibit_rules"]:
-        (source,) = (re.findall(r'"(.*)"', one)[0] for one in rule["source_matchers"])
+        (sources,) = (re.findall(r'"(.*)"', one)[0].split("|") for one in rule["source_matchers"])
         (muted,) = (re.findall(r'"(.*)"', one)[0].split("|") for one in rule["target_matchers"])
-        assert {source, *muted} <= names
-        assert source not in muted
+        assert {*sources, *muted} <= severity.keys()
+        assert not {*sources} & {*muted}
+        if "page" in {severity[name] for name in muted}:
+            assert {severity[name] for name in sources} == {"page"}
         assert "cluster" in rule["equal"]
 
 
@@ -111,6 +115,14 @@ class Alive:
         }
 
 
+def settled(read: Callable[[], object], expected: object) -> object:
+    """An alert is `unprocessed` until the dispatcher has seen it."""
+    deadline = time.monotonic() + STARTS_S
+    while read() != expected and time.monotonic() < deadline:
+        time.sleep(0.1)
+    return read()
+
+
 @pytest.fixture
 def alive(config: Path, tmp_path: Path) -> Iterator[Alive]:
     command, address = alertmanager_command(tmp_path / "alertmanager", config.read_text())
@@ -123,7 +135,7 @@ def test_a_dead_host_mutes_its_symptoms_and_no_page(alive: Alive) -> None:
     """Of that host only; the page about its pair still wakes somebody."""
     alive.add("TargetMissing", severity="ticket")
     alive.add("NameserverDown", severity="ticket")
-    alive.add("TargetMissing", severity="ticket", host="other")
+    alive.add("TargetMissing", severity="ticket", node_id="c", host="other", instance="other")
     alive.add("BrokerMasterDown", severity="page")
     alive.add("BrokerSlaveDown", severity="ticket")
     alive.add("BrokerSlaveDown", severity="ticket", node_id="b", host="other")
@@ -137,7 +149,22 @@ def test_a_dead_host_mutes_its_symptoms_and_no_page(alive: Alive) -> None:
         "TargetMissing@other": "active",
         "BrokerSlaveDown@other": "active",
     }
-    deadline = time.monotonic() + STARTS_S
-    while alive.states() != expected and time.monotonic() < deadline:
-        time.sleep(0.1)  # `unprocessed` until the dispatcher has seen it
-    assert alive.states() == expected
+    assert settled(alive.states, expected) == expected
+
+
+TWO_EVENTS = {"no_lease", "undecided"}
+"""A slave and a nameserver stop; transactions stay undecided and are given up minutes later."""
+
+
+def test_each_fault_notifies_once(alive: Alive) -> None:
+    faults = {name: one.raises for name, one in FAULTS.items() if len(one.raises) > 1}
+    for fault, names in faults.items():
+        for name in names:
+            alive.add(name, cluster=fault, host=fault)
+
+    def notified() -> Counter[str]:
+        states = alive.states().items()
+        return Counter(key.partition("@")[2] for key, state in states if state != "suppressed")
+
+    expected = {fault: 1 + (fault in TWO_EVENTS) for fault in faults}
+    assert settled(notified, expected) == expected

@@ -1,0 +1,136 @@
+"""Checks which alerts a whole event raises, with all rules loaded and their real waits.
+
+Series have a value every 15 s, for 25 minutes. Each event begins at its fifth value.
+"""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from grafana.src.__main__ import ROOT
+from grafana.src.alerts import BY_GROUP
+from grafana.src.alerts.alert import BROKER, BROKER_2, NAMESERVER, NAMESERVER_2, RuleCase
+from grafana.src.promtool import ExpectedSamples, case, cases_file
+from tests.interop.monitored import binary
+
+pytestmark = pytest.mark.slow
+ALWAYS, ENDS, FALLS, RISES = "1x100", "1x3 stale", "1x3 0x96", "0x3 1x96"
+HEARTBEAT = (
+    "brokertrio_ns_broker_last_heartbeat_timestamp_seconds"
+    f'{{{NAMESERVER},broker_name="a",broker_id="0"}}'
+)
+DRAINED = f'brokertrio_ns_write_wiped{{{NAMESERVER},broker_name="a"}}'
+FIRED = 'last_over_time(ALERTS{alertstate="firing",alertname!="Watchdog"}[1h])'
+
+
+def master(labels: str, values: str, up: str = ALWAYS) -> RuleCase:
+    return {
+        f"up{{{labels}}}": up,
+        f"brokertrio_ready{{{labels}}}": values,
+        f'brokertrio_broker_info{{{labels},role="master"}}': values,
+        f"brokertrio_may_write{{{labels}}}": values,
+    }
+
+
+def slave(connected: str) -> RuleCase:
+    return {
+        f"up{{{BROKER_2}}}": ALWAYS,
+        f"brokertrio_ready{{{BROKER_2}}}": ALWAYS,
+        f'brokertrio_broker_info{{{BROKER_2},role="slave"}}': ALWAYS,
+        f"brokertrio_may_write{{{BROKER_2}}}": "0x100",
+        f"brokertrio_replication_source_connected{{{BROKER_2}}}": connected,
+    }
+
+
+def order(name: str, cause: str, values: str = RISES) -> RuleCase:
+    return {
+        f'brokertrio_automatic_orders_total{{{BROKER_2},order="{name}",cause="{cause}"}}': values
+    }
+
+
+def sends(code: str, values: str) -> RuleCase:
+    labels = f'{BROKER},request_code="send_message_v2",response_code="{code}"'
+    return {f"rocketmq_rpc_latency_milliseconds_count{{{labels}}}": values}
+
+
+def failover(copies: int) -> RuleCase:
+    """The master is killed. The slave takes over, and the old master returns with a tail."""
+    return {
+        **order("takeover", "master_dead"),
+        **order("degrade", "slave_gone", "0x4 1x95"),
+        **order("restore", "slave_in_sync", "0x7 1x92"),
+        f"brokertrio_replication_cut_bytes_total{{{BROKER}}}": "0x5 900x94",
+        f"brokertrio_copies_wanted{{{BROKER_2}}}": f"{copies}x100",
+    }
+
+
+TWO_GAPS = "0x3 300x2 600x94"
+"""The replicas restart 45 s apart, and each time a synchronous manual pair refuses sends."""
+LOST = master(BROKER, ENDS, up=FALLS)
+EVENTS: dict[str, tuple[RuleCase, set[str]]] = {
+    "decommission": ({**master(BROKER, ENDS, up="1x3 0x2 stale"), DRAINED: "_x2 1x1 stale"}, set()),
+    "switchover between two scrapes a minute apart": (
+        {
+            **master(BROKER, "1x7 stale"),
+            **master(BROKER_2, "_x4 1x96"),
+            f"brokertrio_ns_route_fingerprint{{{NAMESERVER}}}": "5x3 6x96",
+            f"brokertrio_ns_route_fingerprint{{{NAMESERVER_2}}}": "5x7 6x92",
+        },
+        set(),
+    ),
+    "rolling restart of a manual pair": (
+        {
+            **master(BROKER, ALWAYS),
+            **sends("success", "0+1500x100"),
+            **sends("service_not_available", TWO_GAPS),
+            f'brokertrio_replication_sends_refused_total{{{BROKER},reason="no_slave"}}': TWO_GAPS,
+            f'brokertrio_receipts_total{{{BROKER},durability="slave_not_available"}}': TWO_GAPS,
+            f'brokertrio_replication_replicas{{{BROKER},state="in_sync"}}': "1x3 0 1x1 0 1x92",
+        },
+        set(),
+    ),
+    "rolling restart of an automatic pair": (
+        order("handover", "master_stops")
+        | order("degrade", "slave_stopped")
+        | order("restore", "slave_in_sync"),
+        set(),
+    ),
+    "restart of one of two nameservers": (
+        {f"up{{{NAMESERVER}}}": "1x3 0x2 1x93", f"up{{{NAMESERVER_2}}}": ALWAYS},
+        set(),
+    ),
+    "slave of an Apache master": (slave(ALWAYS), set()),
+    "busy master with a slave": (LOST | slave(ALWAYS), {"TargetMissing"}),
+    "busy master without a slave": ({**LOST, HEARTBEAT: "0+15x100"}, {"TargetMissing"}),
+    "dead master with a slave": (
+        {**LOST, **slave(FALLS), HEARTBEAT: "0+15x100"},
+        {"BrokerMasterDown", "TargetMissing"},
+    ),
+    "dead master without a slave": (
+        {**LOST, HEARTBEAT: "0+15x3 45x96"},
+        {"BrokerMasterDown", "TargetMissing"},
+    ),
+    "dead master that was drained earlier": (
+        {**master(BROKER, "1x20 stale", up="1x20 0x79"), DRAINED: ENDS},
+        {"BrokerMasterDown", "TargetMissing"},
+    ),
+    "failover of a synchronous pair": (failover(copies=2), {"PairTookOver"}),
+    "failover of an asynchronous pair": (failover(copies=1), {"PairTookOver", "DivergentTailCut"}),
+    "dead slave of an automatic pair": (
+        order("degrade", "slave_gone") | order("restore", "slave_in_sync", "0x7 1x92"),
+        {"PairWentOnAlone"},
+    ),
+}
+
+
+@pytest.mark.parametrize("event", EVENTS)
+def test_event_raises_exactly_its_alerts(event: str, tmp_path: Path) -> None:
+    series, names = EVENTS[event]
+    expected = {f'{{alertname="{name}"}}': 1.0 for name in names}
+    fired = ExpectedSamples(f"count by (alertname) ({FIRED})", "25m", expected)
+    text = cases_file(["recording", *BY_GROUP], [case(event, series.items(), [fired])])
+    (tmp_path / "cases.yml").write_text(text.replace("../rules", f"{ROOT}/grafana/rules"))
+    command = [binary("promtool"), "test", "rules", str(tmp_path / "cases.yml")]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
