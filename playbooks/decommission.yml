@@ -174,6 +174,12 @@
       loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
       when: not decommission_give_back | bool and broker_each.instance in host_now.facts.told
 
+    - name: Stop monitoring it
+      ansible.builtin.import_tasks: tasks/remove_targets.yml
+      vars:
+        target_labels: {node_type: [broker], node_id: ["{{ pair }}"]}
+      when: not decommission_give_back | bool
+
     - name: Remove its floating address
       ansible.builtin.import_tasks: tasks/remove_floating.yml
       vars:

@@ -60,6 +60,18 @@
   vars: *destroy
   tags: [destroy]
   tasks:
+    - name: Stop monitoring these hosts
+      ansible.builtin.import_tasks: tasks/remove_targets.yml
+      vars:
+        target_labels: {host: "{{ ansible_play_hosts_all }}"}
+
+    - name: Wait until Prometheus has dropped the targets
+      ansible.builtin.wait_for:
+        timeout: 12 # it applies changes in two steps of up to 5 s each
+      delegate_to: localhost
+      become: false
+      when: targets_removed is changed and not ansible_check_mode
+
     - name: Hand nothing over while both replicas stop
       ansible.builtin.import_tasks: tasks/pause_pairs.yml
       vars: {pause_seconds: 120}
@@ -76,6 +88,25 @@
       ansible.builtin.import_tasks: tasks/remove_floating.yml
       vars:
         floating_gone: "{{ host_read.facts.floating | default([]) }}"
+
+    # They have no authentication, and the firewall is about to go.
+    - name: Find the monitoring services that the playbooks configured
+      ansible.builtin.find:
+        paths: /etc/default
+        patterns: [prometheus, prometheus-alertmanager, prometheus-node-exporter]
+        contains: "# Written by broker-trio's playbooks"
+      register: destroy_monitoring
+
+    - name: Stop the monitoring services
+      ansible.builtin.systemd_service:
+        name: "{{ each_unit }}.service"
+        state: stopped
+        enabled: false
+      loop: "{{ destroy_monitoring.files | map(attribute='path') | map('basename') | sort }}"
+      loop_control: {loop_var: each_unit}
+      register: destroy_stopped
+      # A removed package leaves its file in /etc/default.
+      failed_when: destroy_stopped is failed and 'Could not find the requested service' not in destroy_stopped.msg
 
     - name: Look for the firewall's unit
       ansible.builtin.stat:

@@ -40,6 +40,29 @@
   become: true
   vars_files: [vars/cluster.yml]
   vars: *monitoring
+  pre_tasks: # before the roles change anything
+    - name: Protect an existing configuration of Prometheus
+      rmq_foreign:
+        package: prometheus
+        paths: [/etc/prometheus/prometheus.yml, /etc/default/prometheus]
+        replace: "{{ monitoring_replace_files | default(false) | bool }}"
+      when: "'monitors' in group_names"
+      tags: [prometheus_configure]
+
+    - name: Protect an existing configuration of Alertmanager
+      rmq_foreign:
+        package: prometheus-alertmanager
+        paths: [/etc/prometheus/alertmanager.yml, /etc/default/prometheus-alertmanager]
+        replace: "{{ monitoring_replace_files | default(false) | bool }}"
+      when: "'monitors' in group_names"
+      tags: [alertmanager_configure]
+
+    - name: Protect an existing configuration of the node exporter
+      rmq_foreign:
+        package: prometheus-node-exporter
+        paths: [/etc/default/prometheus-node-exporter]
+        replace: "{{ monitoring_replace_files | default(false) | bool }}"
+      tags: [node_exporter_configure]
   roles:
     - role: base
     - role: node_exporter

@@ -31,7 +31,7 @@ from broker_trio.model.parse.addresses import join_address
 FILTERS = (
     cluster.blocking_problems, cluster.cluster_problems,
     drills.drill_ends, drills.drill_hosts, drills.drill_ledger_host, drills.drill_steps,
-    firewall.allowed, firewall.names_to_ask,
+    firewall.allowed, firewall.ip_of, firewall.names_to_ask,
     hosts.problems_of,
     instances.address_of, instances.all_instances, instances.instances_of, instances.members_of,
     instances.nameserver_of, instances.nameservers_of, instances.paths_of, instances.peer_of,

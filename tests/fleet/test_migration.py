@@ -1,4 +1,4 @@
-"""An open cluster becomes a secured one and an open one again, while a producer sends."""
+"""An open cluster becomes a secured one and an open one again, under load, and is removed."""
 
 from pathlib import Path
 
@@ -8,6 +8,7 @@ from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.plays import AGAIN, TOPIC
 from tests.fleet.watched import Watched
+from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
 LAB = HostCounts(pairs=1, nameservers=2, monitors=1)
@@ -66,6 +67,20 @@ def reopen(fleet: Watched) -> None:
     fleet.wait_for_scrapes("http")
 
 
+def remove(fleet: Watched) -> None:
+    """Decommission and destroy page nobody, and leave no exporter open."""
+    fleet.forget()
+    fleet.play("decommission", pair="broker-a", decommission_abandon=[TOPIC])
+    wait_for(lambda: not fleet.query('up{node_type="broker"}'), "the end of its targets", 60)
+    assert len(fleet.query('up{node_type="nameserver"} == 1')) == LAB.nameservers
+    fleet.play("destroy", cluster="lab")
+    wait_for(lambda: not fleet.query('up{host!="monitor1"}'), "the end of all targets", 60)
+    assert fleet.query('max_over_time(ALERTS{alertstate="firing",severity="page"}[1h])') == []
+    for host in fleet.lab.plan.hosts:
+        listening = fleet.lab.execute(host.name, "ss", "-Hltn").stdout
+        assert (":9100 " in listening) is (host.group == "monitors"), listening
+
+
 def test_a_cluster_is_secured_and_opened_under_load(lab: Lab, bundle: Path, tmp_path: Path) -> None:
     """No send fails, and preflight says who would be locked out before anybody is."""
     fleet = Watched(lab, bundle, tmp_path, secured=False)
@@ -74,3 +89,4 @@ def test_a_cluster_is_secured_and_opened_under_load(lab: Lab, bundle: Path, tmp_
     permit(fleet)
     enforce_and_return(fleet)
     reopen(fleet)
+    remove(fleet)

@@ -27,7 +27,8 @@ from tests.fleet.watched import NAMESERVER, NAMESERVERS, UNITS, VOLUME, Watched,
 from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
-FIRES_S: Final = 420.0  # of a machine three times slower; waits of pages are at most two minutes
+FIRES_S: Final = 480.0  # of a machine three times slower; these alerts wait at most three minutes
+RECEIVER: Final = {alert.name: alert.severity for alert in ALERTS}
 
 
 def test_every_target_is_up_and_every_rule_is_loaded(watched: Watched) -> None:
@@ -67,6 +68,19 @@ def test_a_look_names_the_rule_file_that_somebody_edited(watched: Watched) -> No
     watched.play("monitoring")
     assert "for: 15d" not in watched.lab.execute("monitor1", "cat", rules).stdout
     assert watched.check().changed_tasks == set()
+
+
+def test_foreign_prometheus_yml_is_replaced_only_with_consent_and_backup(watched: Watched) -> None:
+    path, own = "/etc/prometheus/prometheus.yml", "scrape_configs: []\n"
+    watched.lab.execute("monitor1", "tee", path, text=own)
+    try:
+        refused = watched.play("monitoring", good=False)
+        assert "-e monitoring_replace_files=true" in refused.said
+        assert watched.lab.execute("monitor1", "cat", path).stdout == own
+    finally:
+        watched.play("monitoring", monitoring_replace_files=True)
+    assert watched.lab.execute("monitor1", "sh", "-c", f"cat {path}.before-*").stdout == own
+    assert "job_name: broker-trio" in watched.lab.execute("monitor1", "cat", path).stdout
 
 
 LATE = """
@@ -188,13 +202,13 @@ FAULTS: Final = {
 
 @pytest.mark.parametrize("name", FAULTS)
 def test_a_fault_on_hosts_reaches_the_pager(calm: Watched, name: str) -> None:
-    """Each of the fault's pages fires, and Alertmanager routes it to the receiver of pages."""
+    """Each of the fault's alerts fires, and Alertmanager routes it by its severity."""
     fault, faults, seen = FAULTS[name], Faults(calm.lab), dict[str, float]()
 
     def all_paged() -> bool:
         told = calm.told()
         for alert in calm.firing() & fault.alerts & told.keys():
-            assert told[alert] == {"page"}
+            assert told[alert] == {RECEIVER[alert]}
             seen.setdefault(alert, round(time.monotonic() - began, 1))
         return seen.keys() == fault.alerts
 
@@ -209,7 +223,7 @@ def test_a_fault_on_hosts_reaches_the_pager(calm: Watched, name: str) -> None:
 
 
 @pytest.mark.usefixtures("calm")
-def test_a_broker_that_flaps_pages(watched: Watched) -> None:
+def test_flapping_broker_raises_ticket(watched: Watched) -> None:
     """Five starts, each seen by a scrape; the alert ends a quarter of an hour later."""
     host = slave_of(watched)
     starts = f'process_start_time_seconds{{node_type="broker",host="{host}"}}'
@@ -224,6 +238,6 @@ def test_a_broker_that_flaps_pages(watched: Watched) -> None:
         wait_for(lambda before=before: started() not in {"", before}, "a scrape", 120)  # type: ignore[misc]
     wait_for(lambda: "BrokerFlapping" in watched.firing(), "BrokerFlapping", FIRES_S)
     wait_for(lambda: "BrokerFlapping" in watched.told(), "it at Alertmanager", 60)
-    assert watched.told()["BrokerFlapping"] == {"page"}
+    assert watched.told()["BrokerFlapping"] == {"ticket"}
     assert "Stopped " in type_all(watched, "BrokerFlapping", host)
     watched.wait_until_whole()

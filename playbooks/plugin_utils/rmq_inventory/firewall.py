@@ -41,6 +41,15 @@ def peers_of(hostvars: HostVars, groups: Groups, host: str) -> Peers:
     return found
 
 
+def ip_of(hostvars: HostVars, groups: Groups, host: str) -> str:
+    """A host's cluster address as an IP address: one that others can reach, IPv4 if possible."""
+    name = address_of(hostvars[host])
+    if network_of(name) is not None:
+        return name
+    found = peers_of(hostvars, groups, host).get(name, {}).get("addresses", [])
+    return min(found, key=lambda each: (not is_outside(each), ":" in each), default=name)
+
+
 @functools.cache
 def looked_up(name: str) -> list[str]:
     """The addresses of a name on the controller; none for an unknown name."""

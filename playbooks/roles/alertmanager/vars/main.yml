@@ -4,7 +4,9 @@ alertmanager_taken: "{{ host_now.facts.taken[alertmanager_port | string] | defau
 alertmanager_peers: >-
   {{ monitor_addresses | reject('eq', my_address) | map('bt_join_address', 9094)
      | map('regex_replace', '^', '--cluster.peer=') | list }}
+# Given a name, Alertmanager would advertise [::] to its peers.
+alertmanager_ip: "{{ hostvars | bt_ip_of(groups, inventory_hostname) }}"
 alertmanager_words: >-
   {{ ['--web.listen-address=' ~ my_address | bt_join_address(alertmanager_port),
-      '--cluster.listen-address=' ~ (my_address | bt_join_address(9094) if alertmanager_peers else '')]
+      '--cluster.listen-address=' ~ (alertmanager_ip | bt_join_address(9094) if alertmanager_peers else '')]
      + alertmanager_peers + alertmanager_arguments | bt_read_option('alertmanager_arguments') }}

@@ -1,0 +1,86 @@
+#!/usr/bin/python
+"""Protects configuration files that someone else wrote, before a role replaces them."""
+
+DOCUMENTATION = r"""
+module: rmq_foreign
+short_description: Refuse to replace an operator's files, or back them up first
+description:
+  - A file is foreign unless the playbooks wrote it or it is the unchanged default of its Debian package.
+  - A backup lies beside its file, with the same owner and mode. Its name contains a hash of the content.
+author: [broker_trio]
+attributes:
+  check_mode: {support: full, description: Refuses in the same way, and names the backups that it would make.}
+  diff_mode: {support: none, description: The files may contain secrets.}
+options:
+  package: {description: The Debian package that the files belong to., type: str, required: true}
+  paths: {description: Files that a role is about to write., type: list, elements: path, required: true}
+  replace: {description: Back up foreign files instead of failing., type: bool, default: false}
+"""
+
+EXAMPLES = r"""
+- name: Protect an existing configuration of Prometheus
+  rmq_foreign:
+    package: prometheus
+    paths: [/etc/prometheus/prometheus.yml]
+"""
+
+RETURN = r"""
+backups:
+  description: Backups that were made, or would be.
+  returned: success
+  type: list
+"""
+
+import hashlib
+import os
+
+from ansible.module_utils.basic import AnsibleModule
+
+MARK = b"# Written by broker-trio's playbooks"
+REFUSAL = (
+    "%s: not written by these playbooks, and would be replaced. Move your settings into the "
+    "inventory (prometheus_scrape_configs, alertmanager_page, *_arguments) and run again with "
+    "-e monitoring_replace_files=true, which keeps backups; or use another host as the monitor"
+)
+
+
+def defaults(module, package):
+    """The MD5 of each configuration file as the package ships it; none if it is not installed."""
+    listed = module.run_command(["dpkg-query", "-W", "-f=${Conffiles}\\n", package])[1]
+    return {row[0]: row[1] for row in map(str.split, listed.splitlines()) if len(row) > 1}
+
+
+def foreign(paths, shipped):
+    """The path of the backup of each foreign file."""
+    found = {}
+    for path in filter(os.path.exists, paths):
+        with open(path, "rb") as file:
+            content = file.read()
+        md5 = hashlib.md5(content, usedforsecurity=False).hexdigest()
+        if not content.startswith(MARK) and md5 != shipped.get(path):
+            found[path] = "%s.before-broker-trio.%s" % (path, md5[:8])
+    return found
+
+
+def main():
+    module = AnsibleModule(
+        argument_spec={
+            "package": {"type": "str", "required": True},
+            "paths": {"type": "list", "elements": "path", "required": True},
+            "replace": {"type": "bool", "default": False},
+        },
+        supports_check_mode=True,
+    )
+    found = foreign(module.params["paths"], defaults(module, module.params["package"]))
+    if found and not module.params["replace"]:
+        module.fail_json(msg=REFUSAL % ", ".join(found))
+    for path, backup in found.items():
+        if not module.check_mode:
+            os.close(os.open(backup, os.O_CREAT, 0o600))  # private until it has the file's mode
+            module.preserved_copy(path, backup)
+        module.warn("%s is replaced; its backup is %s" % (path, backup))
+    module.exit_json(changed=bool(found), backups=list(found.values()))
+
+
+if __name__ == "__main__":
+    main()
