@@ -25,7 +25,7 @@ def secure(inventory: Path, *, next_ca: bool, as_json: bool) -> None:
     lines = [f"made {path}" for path in made] or ["nothing is missing"]
     if private:
         lines += [
-            "secrets are not encrypted yet; the inventory's .gitignore keeps them out of Git",
+            "secrets are not encrypted yet; once they are, commit them with git add --force",
             f" next: ansible-vault encrypt {shlex.join(private)}",
         ]
     data = {"made": list(map(str, made)), "encrypt": private}
