@@ -69,7 +69,7 @@ GROUPS: Final = (
     Group("fleet-restart", _files("fleet", "restart support_bundle"), 400, 1.0, PLAYBOOKS),
     Group("fleet-takeover", _files("fleet", "takeover"), 520, 1.0, PLAYBOOKS + PAIRS),
     Group("fleet-secured", _files("fleet", "secured"), 510, 1.0, PLAYBOOKS + SECURITY),
-    Group("fleet-securing", _files("fleet", "migration"), 680, 1.2, PLAYBOOKS + SECURITY),
+    Group("fleet-securing", _files("fleet", "migration"), 600, 1.2, PLAYBOOKS + SECURITY),
     Group("fleet-alerts", _files("fleet", "monitoring"), 900, 0.4, PLAYBOOKS + ALERTS),
     Group("fleet-runbooks",
           (*_files("fleet", "host_runbooks"), "tests/fleet/test_drills.py::test_normal_load"),
