@@ -60,7 +60,7 @@ class Spreading:
         self._order = deque(range(BUCKETS))
 
     def routes(self) -> tuple[Route[Any], ...]:
-        note = "ours: programs merge their tables of accounts"
+        note = "ours: servers merge their tables of accounts"
         route: Route[None] = Route(RequestCode.ACCOUNTS, None, self._asked, note=note)
         return (route,) if self._is_nameserver else ()
 
@@ -160,4 +160,4 @@ async def _ask(
             raise RemoteProtocolError(f"code {answer.code}: {answer.remark}")
         return decode_exchange(answer.body)
     await client.drop(address)
-    raise Unreachable(address, f"no answer within {CALL_S:g} s", sent=True)
+    raise Unreachable(address, f"no response within {CALL_S:g} s", sent=True)

@@ -53,7 +53,9 @@ class AccountFile:
     def load(self) -> None:
         if self._disk.exists(PATH) and (problem := self._read()):
             self._disk.rename(PATH, REFUSED_PATH)
-            advice = "the other programs send theirs; site.yml makes those of the inventory again"
+            advice = (
+                "the other servers send their copies; site.yml recreates the inventory's accounts"
+            )
             log.error("accounts.file_refused", problem=problem, kept=REFUSED_PATH, advice=advice)
 
     def _read(self) -> str:
@@ -63,7 +65,7 @@ class AccountFile:
         if saved.met_day is not None:
             alone_ms = self._clock.wall_ms() - saved.met_day * DAY_MS
             if alone_ms >= DELETIONS_KEPT_MS:
-                return f"it has met no other table for {alone_ms // DAY_MS} days"
+                return f"it has not synchronised with another server for {alone_ms // DAY_MS} days"
         try:
             self.table.merge([decode_row(row) for row in saved.rows])
         except RemoteProtocolError as error:

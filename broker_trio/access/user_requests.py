@@ -63,7 +63,7 @@ class UserRequests:
 
     def routes(self) -> tuple[Route[Any], ...]:
         code, change = RequestCode, self._change
-        writing = partial(Route, note="for administrators; counts in the whole cluster")
+        writing = partial(Route, note="for administrators; applies to the whole cluster")
         reading = partial(Route, note="without `password`, unless the reader has `sees_secrets`")
         return (
             writing(code.AUTH_CREATE_USER, UserHeader, partial(change, _created)),
@@ -94,7 +94,7 @@ class UserRequests:
                 await self._spreading.exchange_now()
             await self._file.save()
             if self._file.problem:
-                text = f"the change counts, but is not on this disk yet: {self._file.problem}"
+                text = f"the change is in effect, but is not on this disk yet: {self._file.problem}"
                 raise Refused(ResponseCode.SYSTEM_ERROR, text)
             return Response(ext={CHANGED: "true" if changed else "false"})
 
@@ -135,14 +135,14 @@ def _name_in(header: UserHeader | SubjectHeader) -> str:
     if isinstance(header, UserHeader):
         return header.username
     if not header.subject.lower().startswith(SUBJECT_PREFIX.lower()):
-        text = f"{header.subject[:NAME_CHARS_MAX]!r} is no subject; write {SUBJECT_PREFIX}NAME"
+        text = f"{header.subject[:NAME_CHARS_MAX]!r} is not a subject; write {SUBJECT_PREFIX}NAME"
         raise Refused(ResponseCode.INVALID_PARAMETER, text)
     return header.subject[len(SUBJECT_PREFIX) :]
 
 
 def _existing(account: Account | None, header: UserHeader | SubjectHeader) -> Account:
     if account is None:
-        text = f"there is no account {_name_in(header)}: broker-trio account create makes one"
+        text = f"there is no account {_name_in(header)}: broker-trio account create creates one"
         raise Refused(ResponseCode.USER_NOT_EXIST, text)
     return account
 

@@ -210,7 +210,7 @@ class BrokerApp:
         if self._config.classic.serve:
             parts.ha.serving = serving(store, self._network, self._config)
             await nursery.start(parts.ha.serving.run)
-        self._not_ready = "opening the doors"
+        self._not_ready = "opening the listeners"
         return parts
 
     async def _apache_client(self, *, task_status: trio.TaskStatus[RemotingClient]) -> None:

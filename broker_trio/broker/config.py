@@ -40,7 +40,7 @@ class TopicsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class TransactionsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """When producers are asked about their undecided transactions. The times are Apache's."""
+    """When producers are asked about their undecided transactions. The defaults are Apache's."""
 
     timeout_ms: int = 6_000  # a younger transaction is not checked
     check_interval_ms: int = 30_000  # between two rounds of checks
@@ -64,8 +64,8 @@ class PullSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     lite_pull_enable: bool = True  # serve Java's lite pull consumers
     offsets_persist_interval_ms: int = 5_000  # between two saves of the consumer offsets
     slave_read_enable: bool = True  # in a pair, send consumers that are far behind to the slave
-    far_behind_bytes: int = 4 << 30  # a sixteenth of it counts while the master is loaded
-    young_queue_bytes: int = 8 << 30  # new groups start at 0 if message 0 is so near the log's end
+    far_behind_bytes: int = 4 << 30  # a sixteenth of it applies while the master is under load
+    young_queue_bytes: int = 8 << 30  # new groups start at 0 if message 0 is this near the log end
 
 
 class HttpSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -81,8 +81,8 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     `replica_id`: its number in the inventory, 1, 2, …, and its broker id as a slave. `role` applies
     only to the very first start of the broker name. `peer`: host:port at which the other replica
     serves clients; it replicates on the next port. `others`: the same for replicas 3, 4, …,
-    learners whose copies never count; every replica names all the rest. `key_file`: a secret of at
-    least 16 bytes that only the replicas share.
+    learners that never count as in sync; every replica lists all the others. `key_file`: a secret
+    of at least 16 bytes that only the replicas share.
     """
 
     replica_id: int = 1  # differs between the replicas
@@ -93,17 +93,17 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     key_file: str = ""  # the pair's shared secret
     next_key_file: Since07[str] = ""  # a second key, accepted during a rotation; may be absent
     listen: ListenAddress = ""  # for replication; empty = port + 1 of the broker's `listen`
-    in_sync_replicas_min: int = 2  # of mode sync
+    in_sync_replicas_min: int = 2  # applies to mode sync
     slave_timeout_ms: int = 3_000  # a slave that is silent for so long counts as lost
     lease_ms: int = 6_000  # a master refuses sends so long after its last confirmation
     heartbeat_ms: int = 1_000  # between two heartbeats of the pair
-    restore_after_ms: int = 10_000  # a learner that has kept up for so long is a member again
+    restore_after_ms: int = 10_000  # a learner that keeps up this long is in sync again
     chunk_bytes: int = 256 << 10  # log bytes in one replication frame
     catch_up_bytes_per_s: int = 100 << 20  # the rate limit for a slave that is far behind
-    gap_bytes_max: int = 256 << 20  # a slave that lacks more is not in sync
+    gap_bytes_max: int = 256 << 20  # a slave that lags by more is not in sync
     takeover: Since06[Literal["manual", "auto"]] = "manual"  # auto: failover without an operator
-    alone: Since06[Literal["go_on", "refuse"]] = "go_on"  # under auto: a master without its slave
-    takeover_after_ms: Since06[int] = 3_000  # under auto: a master silent for so long is replaced
+    alone: Since06[Literal["go_on", "refuse"]] = "go_on"  # with auto: a master without its slave
+    takeover_after_ms: Since06[int] = 3_000  # with auto: a master silent this long is replaced
     takeover_lag_max_messages: Since06[int] = -1  # of an async slave that takes over; -1 = never
     floating_address: Since06[str] = ""  # IPv4; `broker-trio address` keeps it on the master's host
 
@@ -124,7 +124,7 @@ class ClassicSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     door: PeerAddress = ""  # the master's host:port for replication; empty = ask the master
     broker_id: int = 1  # as its slave
     serve: bool = False  # accept Apache slaves
-    user: Since07[str] = ""  # the account at an Apache master that asks for one
+    user: Since07[str] = ""  # the account at an Apache master that requires one
     secret_file: Since07[str] = ""  # holds the secret of that account
 
     @property
@@ -253,7 +253,7 @@ def _pair_problems(config: BrokerConfig) -> list[str]:
         unused = [name for name in names if getattr(pair, name)]
         return [f"replication.{name} without replication.peer" for name in unused]
     problems += [
-        f"replication: {address} has no port above it, where a pair's other door is"
+        f"replication: {address} has no port above it, which a pair needs for replication"
         for address in (pair.peer, *pair.others)
         if address.endswith(f":{PORT_MAX}")
     ]
@@ -277,7 +277,7 @@ def _pair_problems(config: BrokerConfig) -> list[str]:
     if problem:
         problems.append(problem)
     if not config.nameservers:
-        problems.append("a pair needs nameservers: they are its witnesses")
+        problems.append("a pair needs nameservers: they keep its epoch records")
     return problems + _pair_number_problems(pair) + _floating_problems(config)
 
 
@@ -327,7 +327,7 @@ def _pair_number_problems(pair: ReplicationSection) -> list[str]:
     if pair.takeover_after_ms < TAKEOVER_AFTER_MS_MIN:
         problems.append(
             f"replication.takeover_after_ms = {pair.takeover_after_ms} would replace a master for "
-            f"one late answer: at least {TAKEOVER_AFTER_MS_MIN}"
+            f"one late response: at least {TAKEOVER_AFTER_MS_MIN}"
         )
     if pair.in_sync_replicas_min != 2:
         problems.append(

@@ -42,17 +42,22 @@ GLIBC_2014: Final = 17
 @click.option(
     "--project",
     type=click.Path(exists=True, file_okay=False, path_type=Path),
-    help="The checkout to build from; this one where it is left out.",
+    help="The checkout to build from. Default: this one.",
 )
-@click.option("--python", default="3.11", show_default=True, help="The hosts' python3, as 3.11.")
 @click.option(
-    "--platform", "platforms", multiple=True, help="A wheel tag of the hosts, if not like here."
+    "--python", default="3.11", show_default=True, help="The hosts' Python version, such as 3.11."
+)
+@click.option(
+    "--platform",
+    "platforms",
+    multiple=True,
+    help="The hosts' wheel platform tag, if it differs from this machine's.",
 )
 @json_option
 def bundle(
     out: Path, *, project: Path | None, python: str, platforms: tuple[str, ...], as_json: bool
 ) -> None:
-    """Build the wheelhouse for hosts without a way out, as one file in OUT."""
+    """Build the wheelhouse for hosts without internet access, as one file in OUT."""
     from broker_trio.model.errors import ConfigError  # noqa: PLC0415
     from broker_trio.ops.bundle import manifest_of, tar_of  # noqa: PLC0415
 
@@ -158,7 +163,7 @@ def minor_of(python: str) -> int:
     """11 for "3.11", "311" and "3.11.2". Raises `Failure`."""
     found = re.match(r"3\.?(\d+)", python)
     if found is None:
-        raise Failure(f"--python {python} is no version", "broker-trio bundle OUT --python 3.11")
+        raise Failure(f"--python {python} is not a version", "broker-trio bundle OUT --python 3.11")
     return int(found[1])
 
 
@@ -204,7 +209,7 @@ def call(command: list[str], variables: dict[str, str]) -> str:
             check=False,
         )
     except subprocess.TimeoutExpired as error:
-        raise Failure(f"{' '.join(command)}: not done after {TOOL_TIMEOUT_S} s") from error
+        raise Failure(f"{' '.join(command)}: timed out after {TOOL_TIMEOUT_S} s") from error
     if done.returncode:
         last = "\n".join((done.stdout + done.stderr).splitlines()[-SHOWN_LINES:])
         raise Failure(f"{' '.join(command)}: exit code {done.returncode}\n{last}")

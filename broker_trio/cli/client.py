@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 @click.group()
 def client() -> None:
-    """List producers and consumers; ask a consumer how it is."""
+    """List producers and consumers, and show a consumer's status."""
 
 
 def member_tree(member: "Member") -> dict[str, Any]:
@@ -49,7 +49,7 @@ def member_tree(member: "Member") -> dict[str, Any]:
 
 
 def members_table(
-    members: "list[Member]", _moved: Moved | None = None, empty: str = "nobody is online"
+    members: "list[Member]", _moved: Moved | None = None, empty: str = "no client is online"
 ) -> "RenderableType":
     """Clients for people."""
     rows = [
@@ -71,11 +71,11 @@ def members_table(
 @click.option(
     "--encrypted/--plaintext",
     default=None,
-    help="The connections with TLS, or without it, at all brokers and nameservers.",
+    help="List the connections with or without TLS at all brokers and nameservers.",
 )
 @watch_command
 def list_clients(*, encrypted: bool | None, options: WatchOptions) -> None:
-    """List who is online, and where."""
+    """List the connected clients and their brokers."""
     if encrypted is not None:
         from broker_trio.cli.account.reports import connections_watch  # noqa: PLC0415
 
@@ -148,7 +148,7 @@ async def online_of(cluster: Cluster, group: str, target: ClusterTarget) -> "Con
     if found is None:
         await cluster.admin.groups.configs(group)
         raise Failure(
-            f"nobody of consumer group {group} is online",
+            f"no member of consumer group {group} is online",
             next_command(f"broker-trio group lag {group}", target),
         )
     return found
@@ -173,16 +173,16 @@ def group_tree(found: "ConsumerGroup") -> dict[str, Any]:
 @client.command()
 @click.argument("group", type=GroupName())
 @click.argument("client_id", required=False)
-@click.option("--stacks", is_flag=True, help="The client's threads or tasks, too.")
+@click.option("--stacks", is_flag=True, help="Also show the client's threads or tasks.")
 @cluster_command
 def info(
     *, group: str, client_id: str | None, stacks: bool, target: ClusterTarget, as_json: bool
 ) -> None:
-    """Ask a consumer of GROUP how it is.
+    """Show the status of a consumer of GROUP.
 
-    Its queues, what it has fetched and not acknowledged, its rates.
+    Shows its queues, its fetched but unacknowledged messages, and its rates.
 
-    Without CLIENT_ID the group's only member.
+    CLIENT_ID may be omitted if the group has only one member.
     """
 
     async def work(cluster: Cluster) -> "tuple[str, RunningInfo | None]":
@@ -201,7 +201,7 @@ def info(
 
     wanted, found = run(target, work)
     if found is None:
-        raise Failure(f"{wanted} has just gone")
+        raise Failure(f"{wanted} has just disconnected")
     answer(info_tree(wanted, found), lambda: print_info(wanted, found), as_json=as_json)
 
 
@@ -256,7 +256,7 @@ def print_info(client_id: str, found: "RunningInfo") -> None:
         for queue, each in sorted(found.mq_table.items())
     ]
     columns = ("topic", "broker", "queue", "committed", "fetched", "lock", "pulled", "consumed")
-    print_table("", columns, rows, empty="works on no queue")
+    print_table("", columns, rows, empty="no queue is assigned")
     print_rates(found.status_table)
     if found.jstack:
         click.echo(found.jstack)

@@ -21,7 +21,7 @@ SHELLS = ("bash", "zsh", "fish")
 @click.command()
 @click.argument("shell", type=click.Choice(SHELLS), required=False)
 def completion(*, shell: str | None) -> None:
-    """Print the completion script of SHELL, the one in use without it.
+    """Print the completion script for SHELL, by default the current shell.
 
     \b
     bash, in ~/.bashrc:    eval "$(broker-trio completion bash)"

@@ -67,14 +67,16 @@ class Printing:
 @click.argument("topic", type=TopicName())
 @click.option("--group", type=GroupName(), default=DEFAULT_GROUP, show_default=True)
 @click.option(
-    "--tag", "--tags", "tags", default="*", show_default=True, help="One, or TagA || TagB."
+    "--tag", "--tags", "tags", default="*", show_default=True, help="One tag, or TagA || TagB."
 )
 @click.option("--sql", "expression", help="Select by properties, as in 'price > 10'.")
 @click.option("--from-first", is_flag=True, help="A new group starts at the oldest message.")
-@click.option("--follow", is_flag=True, help="Go on waiting for messages at the end.")
-@click.option("--count", type=click.IntRange(1), help="Stop after so many messages.")
-@click.option("--no-commit", is_flag=True, help="Leave the group where it stands.")
-@click.option("--yes", is_flag=True, help="Do not ask if the group has members online.")
+@click.option("--follow", is_flag=True, help="Keep waiting for new messages at the end.")
+@click.option("--count", type=click.IntRange(1), help="Stop after this many messages.")
+@click.option("--no-commit", is_flag=True, help="Do not commit the group's offsets.")
+@click.option(
+    "--yes", is_flag=True, help="Do not ask for confirmation if the group has members online."
+)
 @cluster_command
 def consume(
     *,
@@ -90,11 +92,11 @@ def consume(
     as_json: bool,
     target: ClusterTarget,
 ) -> None:
-    """Print the messages of TOPIC that GROUP has not consumed yet, one body a line.
+    """Print the messages of TOPIC that GROUP has not consumed yet, one body per line.
 
-    A new group starts at the end unless --from-first. It is no member of the
-    group: two of these both get all, and order is that of each queue. If the
-    group has members online, it asks first on a terminal and warns elsewhere.
+    A new group starts at the end unless --from-first is given. The command does not join the group:
+    two of them both get all messages, in order within each queue. If the group has members online,
+    it asks for confirmation on a terminal and warns otherwise.
     """
     if expression is not None and tags != "*":
         raise click.UsageError("give --tag or --sql; in SQL the tag is the property TAGS")

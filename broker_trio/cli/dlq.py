@@ -47,7 +47,7 @@ BY: Final = ("cause", "topic", "tag", "attempts")
 
 @click.group()
 def dlq() -> None:
-    """List, peek at and count dead letters, and send them back into consumption."""
+    """List, show and count dead letters, and send them back to be consumed again."""
 
 
 # -- looking -------------------------------------------------------------------------------------
@@ -58,7 +58,7 @@ def dlq() -> None:
 def list_groups(*, options: WatchOptions) -> None:
     """List the groups that have dead letters.
 
-    Those first of which the most wait.
+    The groups with the most waiting messages come first.
     """
     watch = Watch(
         lambda cluster: cluster.admin.dead_letters.groups(),
@@ -123,15 +123,17 @@ def groups_table(groups: "list[DeadGroup]", moved: Moved) -> "RenderableType":
 @dlq.command()
 @click.argument("group", type=GroupName())
 @click.option("--count", type=click.IntRange(1, 32), default=10, show_default=True)
-@click.option("--first", is_flag=True, help="The oldest that wait instead of the newest.")
-@click.option("--all", "everything", is_flag=True, help="Those that were sent back, too.")
+@click.option("--first", is_flag=True, help="Show the oldest waiting ones instead of the newest.")
+@click.option(
+    "--all", "everything", is_flag=True, help="Include those that were already sent back."
+)
 @cluster_command
 def peek(
     *, group: str, count: int, first: bool, everything: bool, target: ClusterTarget, as_json: bool
 ) -> None:
     """Print dead letters, with the cause of each.
 
-    The newest that wait; nothing moves.
+    Shows the newest waiting ones, and changes nothing.
     """
     from broker_trio.client.admin.dead_letters import cause_of, origin_topic  # noqa: PLC0415
 
@@ -171,12 +173,14 @@ def peek(
 @dlq.command()
 @click.argument("group", type=GroupName())
 @click.option("--by", type=click.Choice(BY), default="cause", show_default=True)
-@click.option("--all", "everything", is_flag=True, help="Those that were sent back, too.")
+@click.option(
+    "--all", "everything", is_flag=True, help="Include those that were already sent back."
+)
 @cluster_command
 def count(*, group: str, by: str, everything: bool, target: ClusterTarget, as_json: bool) -> None:
     """Count dead letters by cause.
 
-    Or by the topic they came from, their tag, or the attempts made.
+    Or by their original topic, their tag, or the number of attempts.
     """
     from broker_trio.client.admin.dead_letters import By  # noqa: PLC0415
 
@@ -206,19 +210,28 @@ def count(*, group: str, by: str, everything: bool, target: ClusterTarget, as_js
 
 @dlq.command("send-back")
 @click.argument("group", type=GroupName())
-@click.option("--rate", "per_s", type=Rate(), default="50/s", show_default=True, help="At most.")
-@click.option("--limit", type=click.IntRange(1), help="Stop after so many.")
+@click.option(
+    "--rate",
+    "per_s",
+    type=Rate(),
+    default="50/s",
+    show_default=True,
+    help="Maximum number to show.",
+)
+@click.option("--limit", type=click.IntRange(1), help="Stop after this many.")
 @click.option("--cause", default="", help="Only those whose cause contains this text.")
-@click.option("--topic", type=TopicName(), default="", help="Only those that came from here.")
+@click.option("--topic", type=TopicName(), default="", help="Only those from this original topic.")
 @click.option("--tag", default="", help="Only those with this tag.")
 @click.option(
     "--to",
     type=click.Choice(["retry", "origin"]),
     default="retry",
     show_default=True,
-    help="retry: this group alone tries again. origin: a new message for all groups of its topic.",
+    help="retry: only this group retries it. origin: a new message for all groups of its topic.",
 )
-@click.option("--all", "everything", is_flag=True, help="Those that were sent back, too.")
+@click.option(
+    "--all", "everything", is_flag=True, help="Include those that were already sent back."
+)
 @guarded_command
 def send_back(
     *,
@@ -232,12 +245,12 @@ def send_back(
     everything: bool,
     guard: OrderGuard,
 ) -> None:
-    """Send dead letters back, at a rate.
+    """Send dead letters back, at a limited rate.
 
-    Oldest first, at most RATE a second; GROUP tries them again.
+    Oldest first, at most RATE per second; GROUP retries them.
 
-    What a filter passes over counts as handled; --all sees it again. Interrupted, it goes on where
-    it was; one message may then be sent twice.
+    Messages that a filter skips count as handled; --all shows them again. An interrupted run
+    resumes where it stopped, and may then send one message twice.
     """
     target, as_json = guard.target, guard.as_json
     dead = run(target, lambda cluster: cluster.admin.dead_letters.of(group))
@@ -250,7 +263,7 @@ def send_back(
     )
     text += "".join(f"; not counted: {name} ({why})" for name, why in dead.problems.items())
     if cause or topic or tag:
-        text += "; those that do not fit are passed over, and only --all sees them again"
+        text += "; those that do not match are skipped, and only --all shows them again"
     tree = {"group": group, "waiting": waiting}
     if wanted:
         guard.ask(f"nothing done yet: {text}", tree)
@@ -309,7 +322,7 @@ def report(group: str, sent: Counter[str], passed: int, *, as_json: bool) -> Non
     """Print how many were sent back, and to which topics."""
     where = ", ".join(f"{messages} to {topic}" for topic, messages in sent.most_common())
     text = f"{sent.total()} dead letters of {group} sent back" + (f": {where}" if where else "")
-    more = [f"{passed} passed over; --all sees them again"] if passed else []
+    more = [f"{passed} skipped; --all shows them again"] if passed else []
     tree = {"group": group, "sent": sent.total(), "passed_over": passed, "topics": dict(sent)}
     answer(tree, text, *more, as_json=as_json)
 

@@ -65,21 +65,22 @@ def drill_options(command: F) -> F:
         return command(*args, asked=asked, **values)
 
     options = [
-        click.option("--confirm", default="", metavar="CLUSTER", help="Its name: you mean it."),
+        click.option("--confirm", default="", metavar="CLUSTER", help="The cluster's name."),
         click.option("--pair", default="", help="The broker name; needed where there are several."),
         click.option("--rate", type=click.FloatRange(1, 10_000), default=100.0, show_default=True,
-                     help="Sends a second throughout."),
+                     help="Sends per second during the drill."),
         click.option("--steady", "steady_s", type=click.FloatRange(1, 600), default=10.0,
                      show_default=True, help="Seconds without any failure before the fault."),
         click.option("--lost-max", type=click.IntRange(0), default=0, show_default=True,
-                     help="So many may be lost, where the mode promises no more."),
+                     help="Number of messages that may be lost, where the mode allows loss."),
         click.option("--send-timeout", "send_timeout_s", type=click.FloatRange(0.1, 60),
-                     default=2.0, show_default=True, help="Seconds that a send may take."),
+                     default=2.0, show_default=True, help="Timeout of a send, in seconds."),
         click.option("--revert", "revert_s", type=click.FloatRange(0), default=0.0, metavar="S",
-                     help="Undone by itself after so many seconds; 0: as the drill has it."),
-        click.option("--prometheus", default="", metavar="URL", help="No alert of it may fire."),
+                     help="Revert the fault after this many seconds; 0: the drill's default."),
+        click.option("--prometheus", default="", metavar="URL",
+                     help="Refuse to start while this Prometheus has a firing alert."),
         click.option("--freeze", multiple=True, metavar="START/END",
-                     help="Refuse inside this window (ISO 8601); may be given again."),
+                     help="Refuse inside this window (ISO 8601); may be repeated."),
         click.option("--ledger-host", default="", metavar="HOST",
                      help="Address of the host with the ledger; default: the first nameserver's."),
     ]  # fmt: skip
@@ -90,14 +91,19 @@ def drill_options(command: F) -> F:
 
 
 keep_option = click.option(
-    "--keep", type=click.Path(file_okay=False, path_type=Path), help="Where drills are kept."
+    "--keep",
+    type=click.Path(file_okay=False, path_type=Path),
+    help="The directory for drill results.",
 )
 textfile_option = click.option(
     "--textfile", type=click.Path(file_okay=False, path_type=Path),
-    help="A node exporter's folder: the metrics go there, too.",
+    help="Also write the metrics to this node exporter textfile directory.",
 )  # fmt: skip
 dir_option = click.option(
-    "--dir", "folder", type=click.Path(path_type=Path), help="The folder of the `up`."
+    "--dir",
+    "folder",
+    type=click.Path(path_type=Path),
+    help="The directory of the local cluster (`up`).",
 )
 
 
@@ -108,7 +114,7 @@ def say(text: str) -> None:
 
 @click.group()
 def drill() -> None:
-    """Break a cluster on purpose, and prove recovery time and zero loss."""
+    """Inject a fault into a cluster, and verify its recovery time and that nothing is lost."""
 
 
 @drill.command("list")
@@ -116,7 +122,7 @@ def drill() -> None:
 def list_(*, as_json: bool) -> None:
     """List the drills.
 
-    What each proves, how long it takes, where it can be done.
+    Shows what each one proves, how long it takes, and where it can run.
     """
     rows = [
         (one.name.replace("_", "-"), one.proves, f"{seconds_of(one, 10):.0f} s",
@@ -150,7 +156,11 @@ def told_of(one: Drill) -> dict[str, Any]:
 @drill.command()
 @click.argument("what", metavar="DRILL", type=DrillName())
 @dir_option
-@click.option("--fleet", is_flag=True, help="By a playbook; --dir is where drills are kept.")
+@click.option(
+    "--fleet",
+    is_flag=True,
+    help="The drill is run by a playbook; --dir is the directory for drill results.",
+)
 @json_option
 @drill_options
 def plan(
@@ -159,7 +169,7 @@ def plan(
 ) -> None:  # fmt: skip
     """Print what a drill would do here.
 
-    And its guards; nothing is touched.
+    Also runs its safety checks. Changes nothing.
     """
     from broker_trio.ops.drill.modes import drill_of  # noqa: PLC0415
     from broker_trio.ops.drill.run.plan_text import refuse, show_plan  # noqa: PLC0415
@@ -180,9 +190,18 @@ def plan(
 @dir_option
 @keep_option
 @textfile_option
-@click.option("--human", is_flag=True, help="You are drilled: the cause is hidden, time is taken.")
-@click.option("--grafana", default="", metavar="URL", help="Where an annotation goes.")
-@click.option("--grafana-token", "token", type=click.Path(path_type=Path), help="A file.")
+@click.option(
+    "--human",
+    is_flag=True,
+    help="Train an operator: the cause is hidden and your recovery is timed.",
+)
+@click.option("--grafana", default="", metavar="URL", help="The Grafana URL for an annotation.")
+@click.option(
+    "--grafana-token",
+    "token",
+    type=click.Path(path_type=Path),
+    help="The file with the Grafana token.",
+)
 @json_option
 @drill_options
 def run(
@@ -190,21 +209,21 @@ def run(
     human: bool, grafana: str, token: Path | None, as_json: bool, asked: "DrillOptions",
     target: ClusterTarget,
 ) -> None:  # fmt: skip
-    """Carry a drill out on a cluster of `broker-trio up`.
+    """Run a drill on a local cluster of `broker-trio up`.
 
     \b
-    Exit codes: 0 pass, 1 fail, 3 refused by a guard, 5 inconclusive.
+    Exit codes: 0 pass, 1 fail, 3 refused by a safety check, 5 inconclusive.
     """
     from broker_trio.ops.drill.run.session import DrillSession  # noqa: PLC0415
 
     if what is None:
         if not human:
-            raise click.UsageError("which drill? broker-trio drill list")
+            raise click.UsageError("name a drill; see broker-trio drill list")
         what = random.SystemRandom().choice(playable())
     if bool(grafana) != (token is not None):
-        raise click.UsageError("--grafana and --grafana-token go together")
+        raise click.UsageError("--grafana and --grafana-token must be given together")
     if human and what not in playable():
-        raise click.UsageError(f"{what.name} leaves a person nothing to do")
+        raise click.UsageError(f"{what.name} needs no operator action")
     session = DrillSession(what, target, asked, say, human=human)
     made = session.run(folder, keep, textfile, (grafana, token) if token else None)
     answer(made, lambda: show_result(made), as_json=as_json)
@@ -231,7 +250,7 @@ def show_result(made: dict[str, Any]) -> None:
 @textfile_option
 @json_option
 def report(*, folder: Path, textfile: Path | None, as_json: bool) -> None:
-    """Judge a kept folder again, and write its report anew.
+    """Evaluate a saved drill directory again, and rewrite its report.
 
     \b
     Exit codes: 0 pass, 1 fail, 5 inconclusive.
@@ -254,27 +273,28 @@ def report(*, folder: Path, textfile: Path | None, as_json: bool) -> None:
     required=True,
     envvar="BROKER_TRIO_DRILL",
     metavar="NAME",
-    help="Which; from the environment, where a person may look at `ps`.",
+    help="The drill; from the environment, so that `ps` does not reveal it.",
 )
 @textfile_option
-@click.option("--human", is_flag=True, help="A person recovers it.")
+@click.option("--human", is_flag=True, help="An operator does the recovery.")
 @click.option(
     "--most",
     "most_s",
     type=click.FloatRange(1, 86_400),
     default=3_600.0,
     show_default=True,
-    help="Seconds; then it ends by itself, inconclusive.",
+    help="Stop after this many seconds, as inconclusive.",
 )
 @drill_options
 def observe(
     *, what: Drill, folder: Path, textfile: Path | None, human: bool, most_s: float,
     asked: "DrillOptions", target: ClusterTarget,
 ) -> None:  # fmt: skip
-    """Watch somebody else's drill, then judge it.
+    """Observe a drill that another process runs, then evaluate it.
 
-    Until SIGTERM. It checks the guards, writes and samples, and notes when the pair is whole
-    after a mark `healed`. Others append their marks to FOLDER/marks.jsonl.
+    Runs until SIGTERM. It runs the safety checks, sends messages, takes samples, and records when
+    the pair is healthy after a mark `healed`. Other processes append their marks to
+    FOLDER/marks.jsonl.
     """
     from broker_trio.ops.drill.run.session import DrillSession  # noqa: PLC0415
 

@@ -22,14 +22,14 @@ from broker_trio.model.errors import ConfigError
 from broker_trio.ops.errors import Failure, sole_error
 
 COMMANDS: Final[dict[str, tuple[str, str]]] = {
-    "up": ("broker_trio.cli.up.command:up", "Start nameservers and brokers here, in one terminal."),
+    "up": ("broker_trio.cli.up.command:up", "Start a local cluster in one terminal."),
     "nameserver": (
         "broker_trio.cli.programs.command:nameserver",
         "Run a nameserver in the foreground.",
     ),
     "broker": ("broker_trio.cli.programs.command:broker", "Run a broker in the foreground."),
     "address": ("broker_trio.cli.programs.address:address", "Hold a pair's floating address."),
-    "doctor": ("broker_trio.cli.doctor.command:doctor", "Find what is wrong, and what next."),
+    "doctor": ("broker_trio.cli.doctor.command:doctor", "Diagnose problems and suggest fixes."),
     "produce": ("broker_trio.cli.produce.command:produce", "Send each line of stdin as a message."),
     "consume": ("broker_trio.cli.consume:consume", "Print the messages of a topic."),
     "message": ("broker_trio.cli.message:message", "Get, find, send and follow messages."),
@@ -40,31 +40,46 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
     ),
     "group": (
         "broker_trio.cli.group.command:group",
-        "Consumer groups, and how far behind they are.",
+        "Manage consumer groups and show their lag.",
     ),
-    "offset": ("broker_trio.cli.offset:offset", "Show and reset where groups stand."),
-    "transaction": ("broker_trio.cli.transaction:transaction", "List and resume undecided ones."),
+    "offset": ("broker_trio.cli.offset:offset", "Show and reset consumer offsets."),
+    "transaction": (
+        "broker_trio.cli.transaction:transaction",
+        "List and resume open transactions.",
+    ),
     "dlq": ("broker_trio.cli.dlq:dlq", "Count dead letters by cause, and send them back."),
     "cluster": (
         "broker_trio.cli.cluster.command:cluster",
-        "List brokers, look at one, set it, drain it.",
+        "List, inspect, configure and drain brokers.",
     ),
-    "client": ("broker_trio.cli.client:client", "Who is online, and how a consumer is."),
-    "account": ("broker_trio.cli.account.command:account", "Accounts, rights, and who is refused."),
-    "whoami": ("broker_trio.cli.account.command:whoami", "Show as whom the cluster knows you."),
-    "pair": ("broker_trio.cli.pair.command:pair", "Look at a master/slave pair, and what to do."),
-    "promote": ("broker_trio.cli.pair.command:promote", "Make a replica master: the old is gone."),
-    "switchover": ("broker_trio.cli.pair.command:switchover", "Hand ownership over without loss."),
-    "degrade": ("broker_trio.cli.pair.command:degrade", "Go on with one copy: the slave is gone."),
-    "restore": ("broker_trio.cli.pair.command:restore", "Count the slave's copy again."),
-    "fence": ("broker_trio.cli.pair.command:fence", "Let a replica own nothing until it rejoins."),
+    "client": ("broker_trio.cli.client:client", "Show connected clients and consumer status."),
+    "account": (
+        "broker_trio.cli.account.command:account",
+        "Manage accounts and rights; show denials.",
+    ),
+    "whoami": ("broker_trio.cli.account.command:whoami", "Show your account and its rights."),
+    "pair": ("broker_trio.cli.pair.command:pair", "Show and manage master/slave pairs."),
+    "promote": (
+        "broker_trio.cli.pair.command:promote",
+        "Promote a replica when the master is down.",
+    ),
+    "switchover": (
+        "broker_trio.cli.pair.command:switchover",
+        "Swap master and slave without loss.",
+    ),
+    "degrade": (
+        "broker_trio.cli.pair.command:degrade",
+        "Run with one copy when the slave is down.",
+    ),
+    "restore": ("broker_trio.cli.pair.command:restore", "Require the slave's copy again."),
+    "fence": ("broker_trio.cli.pair.command:fence", "Bar a replica from becoming master."),
     "bench": ("broker_trio.cli.bench.command:bench", "Measure sends, consumption and both."),
     "ledger": ("broker_trio.cli.ledger.command:ledger", "Prove that nothing acknowledged is lost."),
-    "drill": ("broker_trio.cli.drill:drill", "Break it on purpose; prove it recovers."),
+    "drill": ("broker_trio.cli.drill:drill", "Inject a fault and measure the recovery."),
     "sim": ("broker_trio.cli.sim.command:sim", "Replay a simulated cluster run from its seed."),
-    "lab": ("broker_trio.cli.lab.command:lab", "Boot a fleet of real hosts here, and break it."),
+    "lab": ("broker_trio.cli.lab.command:lab", "Boot local test hosts and inject faults."),
     "bundle": ("broker_trio.cli.bundle:bundle", "Build the wheelhouse that hosts install from."),
-    "secure": ("broker_trio.cli.secure:secure", "Make the CA and the secrets of an inventory."),
+    "secure": ("broker_trio.cli.secure:secure", "Create an inventory's CA and secrets."),
     "completion": ("broker_trio.cli.completion:completion", "Print a shell's completion script."),
 }
 """Module and help text of each command: `--help` imports none of them."""
@@ -135,14 +150,14 @@ def load(where: str) -> click.Command:
 @click.command(
     cls=LazyGroup,
     context_settings={"help_option_names": ["-h", "--help"]},
-    epilog="New here? `broker-trio up` starts a cluster on this machine, and says what to try.",
+    epilog="New here? `broker-trio up` starts a cluster on this machine, and suggests what to try.",
 )
 @click.version_option(__version__, prog_name="broker-trio")
 def cli() -> None:
     """A message broker and nameserver that RocketMQ clients use unmodified.
 
     \b
-    Exit codes: 0 ok, 1 failed, 2 usage, 3 refused by a guard,
+    Exit codes: 0 ok, 1 failed, 2 usage, 3 refused by a safety check,
                 4 unreachable, 5 outcome unknown.
     Completion: eval "$(broker-trio completion bash)", or zsh, or fish.
     """

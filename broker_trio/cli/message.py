@@ -140,7 +140,7 @@ def print_message(found: "MessageExt") -> None:
 
 @message.command()
 @click.argument("message_id")
-@click.option("--topic", type=TopicName(), help="MESSAGE_ID is a unique key of it.")
+@click.option("--topic", type=TopicName(), help="MESSAGE_ID is a unique key in this topic.")
 @cluster_command
 def get(*, message_id: str, topic: str | None, target: ClusterTarget, as_json: bool) -> None:
     """Print one message, by its id.
@@ -225,7 +225,7 @@ def query(
     broker-trio message query orders --since 10m --max 20
     """
     if key is None and begin_ms is None:
-        raise click.UsageError("what to look for: a KEY, or --since TIME")
+        raise click.UsageError("give a KEY, or --since TIME")
     begin, end = begin_ms or 0, LATEST_MS if end_ms is None else end_ms
 
     async def work(cluster: Cluster) -> "list[MessageExt]":
@@ -249,7 +249,7 @@ async def hint_at_offset_id(cluster: Cluster, key: str, target: ClusterTarget) -
     except ForeignMessageId:
         return
     advice = next_command(f"broker-trio message get {key}", target)
-    click.echo(f"{key} is an offset id, no key\n next: {advice}", err=True)
+    click.echo(f"{key} is an offset id, not a key\n next: {advice}", err=True)
 
 
 @message.command()
@@ -271,7 +271,7 @@ def peek(
 ) -> None:
     """Print the newest messages of each queue.
 
-    No consumer's place changes.
+    No consumer offset changes.
     """
 
     async def work(cluster: Cluster) -> "list[MessageExt]":
@@ -298,10 +298,10 @@ VERDICTS: Final = {
 
 @message.command()
 @click.argument("message_id")
-@click.option("--topic", type=TopicName(), help="MESSAGE_ID is a unique key of it.")
+@click.option("--topic", type=TopicName(), help="MESSAGE_ID is a unique key in this topic.")
 @cluster_command
 def track(*, message_id: str, topic: str | None, target: ClusterTarget, as_json: bool) -> None:
-    """Show a message's way from its producer to each group.
+    """Show a message's path from its producer to each group.
 
     The steps are those that clients have traced. The verdicts come from the groups' offsets,
     retries and dead letters.
@@ -406,8 +406,8 @@ def print_way(way: dict[str, Any]) -> None:
     ]
     empty = "no group consumes its topic"
     if not way["stored"]:
-        empty = "its topic does not have it now" if way["topic"] else "for verdicts add --topic"
-    columns = ("group", Column("verdict", "whole"), "group is at", "message is at", "detail")
+        empty = "it is no longer in its topic" if way["topic"] else "for verdicts add --topic"
+    columns = ("group", Column("verdict", "whole"), "group offset", "message offset", "detail")
     click.echo()
     print_table("", columns, groups, empty=empty)
     if way["advice"]:

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 @click.group()
 def offset() -> None:
-    """Show, reset, copy and forget the places of groups; find the offset of a time."""
+    """Show, reset, copy and delete consumer offsets; find the offset for a time."""
 
 
 @offset.command("show")
@@ -43,13 +43,13 @@ def offset() -> None:
 @click.option("--topic", type=TopicName(), default="", help="Only this topic.")
 @watch_command
 def show_offsets(*, group: str, topic: str, options: WatchOptions) -> None:
-    """Show the group's place in each queue."""
+    """Show the group's offset in each queue."""
     from broker_trio.cli.group.command import lag_numbers, lag_tree, queues_table  # noqa: PLC0415
 
     def table(found: "Lag", moved: Moved) -> "RenderableType":
         if found.queues or found.problems:
             return queues_table({group: found}, moved)
-        return make_table("", (), (), empty=f"{group} has no place anywhere")
+        return make_table("", (), (), empty=f"{group} has no offsets")
 
     watch = Watch(
         lambda cluster: cluster.admin.offsets.lag(group, topic),
@@ -63,9 +63,16 @@ def show_offsets(*, group: str, topic: str, options: WatchOptions) -> None:
 @offset.command()
 @click.argument("group", type=GroupName())
 @click.argument("topic", type=TopicName())
-@click.option("--to", "end", type=click.Choice(["first", "last"]), help="Beginning or end.")
+@click.option(
+    "--to",
+    "end",
+    type=click.Choice(["first", "last"]),
+    help="Reset to the first or the last offset.",
+)
 @click.option("--to-time", "time_ms", type=When(), help="10m (ago), 2026-11-23T09:00, ms.")
-@click.option("--to-offset", "number", type=click.IntRange(0), help="Of one queue: --queue.")
+@click.option(
+    "--to-offset", "number", type=click.IntRange(0), help="Reset to this offset; needs --queue."
+)
 @click.option("--queue", "queue_id", type=click.IntRange(0), help="Only this queue id.")
 @guarded_command
 def reset(
@@ -78,9 +85,9 @@ def reset(
     queue_id: int | None,
     guard: OrderGuard,
 ) -> None:
-    """Put the group elsewhere in TOPIC. Members that are online follow with their next pull.
+    """Reset the group's offsets in TOPIC. Online members follow with their next pull.
 
-    It shows what would be done, and does it with --yes, or when you say so at a terminal; else it
+    It shows the plan, and applies it with --yes or after confirmation on a terminal; otherwise it
     exits with 3.
     """
     to = place_of(end, time_ms, number, queue_id)
@@ -97,8 +104,8 @@ def reset(
     if time_ms is not None:
         text = f"{when_text(time_ms)}: {text}"
     if moves and all(move.before < 0 for move in moves):
-        text += f"; group {group} had no place in {topic} before"
-    text = "; ".join([text, *(f"{why}, so that its queues stay" for why in left.values())])
+        text += f"; group {group} had no offset in {topic} before"
+    text = "; ".join([text, *(f"{why}, so its queues are not reset" for why in left.values())])
     tree = {
         "group": group,
         "topic": topic,
@@ -128,10 +135,10 @@ def place_of(
     from broker_trio.client.admin.offsets import AtTime  # noqa: PLC0415
 
     if sum(each is not None for each in (end, time_ms, number)) != 1:
-        raise click.UsageError("where to: one of --to first|last, --to-time TIME, --to-offset N")
+        raise click.UsageError("give one of --to first|last, --to-time TIME, --to-offset N")
     if number is not None:
         if queue_id is None:
-            raise click.UsageError("--to-offset is of one queue: name it with --queue")
+            raise click.UsageError("--to-offset applies to one queue: name it with --queue")
         return number
     if time_ms is not None:
         return AtTime(time_ms)
@@ -177,14 +184,14 @@ def print_moves(moves: "list[Move]") -> None:
 @click.option("--topic", type=TopicName(), default="", help="Only this topic.")
 @guarded_command
 def clone(*, source: str, group: str, topic: str, guard: OrderGuard) -> None:
-    """Give GROUP the places of SOURCE.
+    """Copy the offsets of SOURCE to GROUP.
 
     In one topic, or in all that SOURCE consumes.
     """
     topics = run(guard.target, lambda cluster: cluster.admin.groups.topics_of(source))
     if not topics or topic not in {"", *topics}:
         raise Failure(
-            f"group {source} has no place in {f'topic {topic}' if topic else 'any topic'}",
+            f"group {source} has no offset in {f'topic {topic}' if topic else 'any topic'}",
             next_command("broker-trio group lag", guard.target),
         )
     brokers, loss = guard.carry_out(
@@ -192,7 +199,7 @@ def clone(*, source: str, group: str, topic: str, guard: OrderGuard) -> None:
         {"source": source, "group": group},
     )
     tree = {"source": source, "group": group, "topic": topic or None, "brokers": brokers}
-    guard.answer(tree, loss, f"{group} stands where {source} stands, on {', '.join(brokers)}")
+    guard.answer(tree, loss, f"{group} now has the offsets of {source}, on {', '.join(brokers)}")
 
 
 @offset.command()
@@ -200,15 +207,15 @@ def clone(*, source: str, group: str, topic: str, guard: OrderGuard) -> None:
 @click.argument("topic", type=TopicName())
 @guarded_command
 def forget(*, group: str, topic: str, guard: OrderGuard) -> None:
-    """Delete the group's places in TOPIC, which it has left.
+    """Delete the group's offsets in TOPIC, which it no longer consumes.
 
-    It has no lag there any more. If it comes back it begins as a new group does.
+    It then has no lag there. If it subscribes again, it starts like a new group.
     """
     brokers, loss = guard.carry_out(
         lambda admin, consent: admin.offsets.forget(group, topic, **consent),
         {"group": group, "topic": topic},
     )
-    text = f"{group} has no place in {topic} any more, on {', '.join(brokers)}"
+    text = f"{group} has no offset in {topic} any more, on {', '.join(brokers)}"
     guard.answer({"group": group, "topic": topic, "brokers": brokers}, loss, text)
 
 
@@ -217,9 +224,9 @@ def forget(*, group: str, topic: str, guard: OrderGuard) -> None:
 @click.argument("when", type=When())
 @cluster_command
 def find(*, topic: str, when: int, target: ClusterTarget, as_json: bool) -> None:
-    """Show the offsets of a time.
+    """Find the offsets for a time.
 
-    In each queue that of the first message stored at or after WHEN.
+    For each queue, shows the offset of the first message stored at or after WHEN.
     """
 
     async def work(cluster: Cluster) -> list[dict[str, Any]]:

@@ -12,10 +12,12 @@ from broker_trio.ops.errors import INSTALL_CRYPTOGRAPHY, Failure
 
 @click.command()
 @click.argument("inventory", type=click.Path(exists=True, file_okay=False, path_type=Path))
-@click.option("--next-ca", is_flag=True, help="Make the CA that rotate.yml -e what=ca changes to.")
+@click.option(
+    "--next-ca", is_flag=True, help="Create the CA that rotate.yml -e what=ca switches to."
+)
 @json_option
 def secure(inventory: Path, *, next_ca: bool, as_json: bool) -> None:
-    """Make the CA and the secrets that the folder INVENTORY lacks. Replaces nothing."""
+    """Create the CA and the secrets that the directory INVENTORY lacks. Replaces nothing."""
     if importlib.util.find_spec("cryptography") is None:
         raise Failure("a CA needs the package cryptography", INSTALL_CRYPTOGRAPHY)
     from broker_trio.ops.security.inventory import secure_inventory, unencrypted  # noqa: PLC0415

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @click.group()
 def timer() -> None:
-    """Count, list and cancel messages that wait for their time."""
+    """Count, list and cancel timer messages."""
 
 
 def _ask(
@@ -44,7 +44,7 @@ def _problem_lines(problems: dict[str, str]) -> list[str]:
 def status(*, target: ClusterTarget, as_json: bool) -> None:
     """Count the pending timers by topic and broker.
 
-    Also says where delivery is late.
+    Also shows where delivery is late.
     """
     lists, problems = _ask(target, None, None, 0)
     rows = sorted((t, name, n) for name, one in lists.items() for t, n in one.pending.items())
@@ -109,7 +109,7 @@ def cancel(
 ) -> None:
     """Recall pending timers, so that they are never delivered.
 
-    Prints a line for each. Fails if an id is not pending or a broker does not answer.
+    Prints a line for each. Fails if an id is not pending or a broker does not respond.
     """
 
     async def work(cluster: Cluster) -> list[str]:

@@ -35,12 +35,12 @@ def check_text(name: str, value: object) -> None:
 def check_number(name: str, value: object) -> None:
     """Accepts int and float, but neither bool nor NaN."""
     if not isinstance(value, int | float) or isinstance(value, bool) or value != value:  # noqa: PLR0124 -- NaN alone differs from itself
-        raise wrong(name, value, "a number, as 2.5")
+        raise wrong(name, value, "a number, such as 2.5")
 
 
 def check_whole(name: str, value: object) -> None:
     if not isinstance(value, int) or isinstance(value, bool):
-        raise wrong(name, value, "a whole number")
+        raise wrong(name, value, "an integer")
 
 
 def whole(value: Any) -> Any:
@@ -66,7 +66,7 @@ def check_target(topic: object, queue: MessageQueue | None) -> None:
         return
     check_queue(queue)
     if queue.topic != topic:
-        raise InvalidArgument(f"queue = {queue} is no queue of topic {topic}")
+        raise InvalidArgument(f"queue = {queue} is not a queue of topic {topic}")
 
 
 def check_properties(properties: object) -> None:
@@ -78,7 +78,9 @@ def check_properties(properties: object) -> None:
         if not isinstance(value, str):
             raise wrong(f"property {name}", value, "text")
         if not name or not value:
-            raise MessageIllegal(f"property {name!r} = {value!r}: names and values are not empty")
+            raise MessageIllegal(
+                f"property {name!r} = {value!r}: names and values must not be empty"
+            )
 
 
 def texts_of(name: str, value: object) -> list[str]:

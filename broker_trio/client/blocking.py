@@ -143,7 +143,7 @@ class BlockingClient:
         Raises `ClientClosed` outside of `with`, and in a forked process.
         """
         if self._loop is None:
-            raise ClientClosed("the client is not entered: with blocking.connect(…) as mq")
+            raise ClientClosed("the client is not open: use with blocking.connect(…) as mq")
         if self._process != process_id():
             raise ClientClosed(FORKED)
         return self._loop.portal
@@ -239,7 +239,7 @@ class BlockingClient:
         return self.wait(self._client.send_batch, topic, messages, **named)
 
     def send_oneway(self, topic: str, body: bytes | str, **named: Unpack[OnewayNames]) -> str:
-        """Send without an answer; the arguments and errors are those of `Client.send_oneway`."""
+        """Send without a response; the arguments and errors are those of `Client.send_oneway`."""
         return self.wait(self._client.send_oneway, topic, body, **named)
 
 
@@ -306,7 +306,7 @@ class _Loop:
         try:
             return self.portal.start_task_soon(function, *args)
         except RuntimeError as error:
-            raise ClientClosed(f"the client takes no call: {error}") from error
+            raise ClientClosed(f"the client accepts no calls: {error}") from error
 
 
 @final
@@ -392,7 +392,7 @@ class BlockingSubscription:
 
     @contextmanager
     def handling(self, message: Handled) -> Iterator[Handled]:
-        """Acknowledge a message or batch at the block's end; after an exception it comes again."""
+        """Acknowledge a message or batch at the block's end; an exception redelivers it."""
         message.enter()
         try:
             yield message

@@ -96,8 +96,8 @@ class Client:
 
     Each method returns or raises a `ClientError` within its deadline, whatever the cluster does.
     The error's `retriable` says whether to try again, its `unknown` whether the call may have been
-    carried out. Leaving `async with` unregisters from the brokers, ends the client's tasks and
-    closes its connections.
+    executed. Leaving `async with` unregisters from the brokers, ends the client's tasks and closes
+    its connections.
     """
 
     def __init__(self, nameservers: Sequence[str], options: Options) -> None:
@@ -116,13 +116,13 @@ class Client:
         Raises `ClientClosed` outside of `async with`.
         """
         if self._session is None:
-            raise ClientClosed("the client is not entered: async with connect(…) as mq")
+            raise ClientClosed("the client is not open: use async with connect(…) as mq")
         self._session.calls.check_process()
         return self._session
 
     async def __aenter__(self) -> Self:
         if self._session is not None:
-            raise ClientClosed("this client is entered already; connect once more for another one")
+            raise ClientClosed("this client is already open; call connect again for another one")
         session = ClientSession(self.nameservers, self.options)
         await session.__aenter__()
         self._session, self._requester = session, None
@@ -142,7 +142,7 @@ class Client:
         """Subscriptions end first: handlers of their messages may still use the client."""
         session, consumers = self._session, self._consumers
         if session is None:
-            raise ClientClosed("the client is not entered: async with connect(…) as mq")
+            raise ClientClosed("the client is not open: use async with connect(…) as mq")
         try:
             if consumers is not None:
                 await consumers.end_all(calm=error is None or isinstance(error, Exception))
@@ -230,7 +230,7 @@ class Client:
         - `properties`: text by name, for consumers.
         - `ordering_key`: messages with the same key go to the same queue. They keep their order if
           each send is awaited before the next one begins.
-        - `delay`: deliver so much later: a `timedelta`, seconds, text such as "90m", or a
+        - `delay`: deliver after this time: a `timedelta`, seconds, text such as "90m", or a
           `DelayLevel`. Except with a level, `receipt.recall()` cancels the message until then.
           With an `ordering_key`, a delay that equals a level is that level.
         - `at`: the same for a `datetime` with a time zone, by the broker's clock.
@@ -239,7 +239,7 @@ class Client:
           `send_timeout_s`.
 
         After a failure the client sends again, to another broker where there is one, with the same
-        message id. A message whose answer was lost may therefore be stored twice; the option
+        message id. A message whose response was lost may therefore be stored twice; the option
         `resend_unknown=False` prevents that.
 
         Raises `InvalidArgument` before anything is sent. Raises `NoRoute`, `Unreachable` or
@@ -269,7 +269,7 @@ class Client:
         queue: "MessageQueue | None" = None,
         timeout_s: float | None = None,
     ) -> "list[Receipt]":
-        """Store many messages in few requests; returns one receipt a message, in order.
+        """Store many messages in few requests; returns one receipt per message, in order.
 
         The messages are sent in pieces within the options `batch_bytes_max` and
         `batch_messages_max`. A piece goes to one queue and is stored as a whole or not at all.
@@ -294,7 +294,7 @@ class Client:
         queue: "MessageQueue | None" = None,
         timeout_s: float | None = None,
     ) -> str:
-        """Send one message without waiting for an answer; returns the message id.
+        """Send one message without waiting for a response; returns the message id.
 
         Nothing tells whether the message was stored. The arguments are those of `send`. Apache's
         brokers handle such messages in any order, also those with an `ordering_key`.
@@ -322,7 +322,7 @@ class Client:
         return self._transactions
 
     def answer_checks(self, topic: str, check: "Check", *, group: str) -> None:
-        """Answer the brokers' questions about the undecided transactions of a topic from now on.
+        """Answer the brokers' checks of a topic's undecided transactions from now on.
 
         `await check(message)` returns True to commit, False to roll back, and None to be asked
         again. A broker asks any client of the producer group `group`, also about the transactions
@@ -377,7 +377,7 @@ class Client:
         `ConsumerOptions`: `ordered`, `mode`, `start`, `concurrency`, `retries_max`, `prefetch` …
 
         Raises `InvalidArgument` at once. Entering waits for a topic that does not exist yet and for
-        a cluster that does not answer yet, and raises `GroupTaken` if this client is already a
+        a cluster that does not respond yet, and raises `GroupTaken` if this client is already a
         member of the group.
         """
         from broker_trio.client.consume.options import (  # noqa: PLC0415

@@ -20,7 +20,7 @@ class MessageFailed(Event):
 
 @dataclass(frozen=True, slots=True)
 class MessageOverdue(Event):
-    """A handler took longer than `after_s`: the message comes again, a late result is ignored."""
+    """A handler took longer than `after_s`: the message is redelivered, a late result ignored."""
 
     group: str
     topic: str
@@ -56,7 +56,7 @@ class PullRecovered(Event):
 
 @dataclass(frozen=True, slots=True)
 class OffsetMoved(Event):
-    """Reading goes on at another offset: messages were deleted, or an operator moved the group."""
+    """Reading continues at another offset: messages were deleted, or the offset was reset."""
 
     group: str
     queue: MessageQueue

@@ -118,7 +118,7 @@ class NotAllowed(AccessRefused):
 
 
 class NoAnswer(ClientError):
-    """No answer came in time. The request was sent, so it may have been carried out."""
+    """No response came in time. The request was sent, so it may have been executed."""
 
     unknown = True
 
@@ -143,7 +143,7 @@ class NoReply(ClientError):
 class NoRoute(ClientError):
     """No broker can be asked: the topic is unknown, or its broker has no master.
 
-    `certain` is False if some nameservers did not answer: one of them may know the topic. `topic`
+    `certain` is False if some nameservers did not respond: one of them may know the topic. `topic`
     is empty if a broker was looked for by its name.
     """
 
@@ -183,13 +183,13 @@ class MessageIllegal(InvalidArgument):
 
 
 class UnsupportedDelay(InvalidArgument):
-    """The delay is no duration, is negative, or for a retry is not one of the 18 levels."""
+    """The delay is not a duration, is negative, or for a retry is not one of the 18 levels."""
 
 
 class BatchFailed(ClientError):
     """Some messages of a batch were not stored, or may not have been; `cause` is the first error.
 
-    `receipts` has one entry a message, in order, and None for each message without a receipt.
+    `receipts` has one entry per message, in order, and None for each message without a receipt.
     `retriable` and `unknown` are those of `cause`.
     """
 

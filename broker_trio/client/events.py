@@ -70,14 +70,14 @@ class RouteLost(Event):
 
 @dataclass(frozen=True, slots=True)
 class NameserversLost(Event):
-    """No nameserver answers. The client goes on with the routes that it knows."""
+    """No nameserver responds. The client continues with its cached routes."""
 
     cause: str
 
 
 @dataclass(frozen=True, slots=True)
 class NameserversBack(Event):
-    """A nameserver answers again."""
+    """A nameserver responds again."""
 
     address: str
 
@@ -100,7 +100,7 @@ class TransactionUndecided(Event):
 
 @dataclass(frozen=True, slots=True)
 class TracesDropped(Event):
-    """So many steps of messages may be missing in the trace topic. The messages are unharmed."""
+    """This many trace records may be missing from the trace topic. No message is affected."""
 
     count: int
     cause: str
@@ -108,7 +108,7 @@ class TracesDropped(Event):
 
 @dataclass(frozen=True, slots=True)
 class Rebalanced(Event):
-    """The group's queues were shared anew: this client now consumes these `queues` of the topic."""
+    """The group's queues were rebalanced: this client now consumes these `queues` of the topic."""
 
     group: str
     topic: str

@@ -42,8 +42,9 @@ class Options:
     secret_file: "str | Path | None" = ""
     """A file whose first line is the secret. It is read again every 5 s and after a refusal."""
     tls: "bool | SSLContext | None" = None
-    """Whether to speak TLS, or the context for it. None: if the URL begins with `rocketmqs://`, or
-    one of the next three options is given."""
+    """Whether to use TLS, or the context for it. None: if the URL begins with `rocketmqs://`, or
+    one of the next three options is given.
+    """
     ca_file: "str | Path | None" = ""
     """The CAs to trust, as PEM. By default those of the system."""
     certificate_file: "str | Path | None" = ""
@@ -53,14 +54,15 @@ class Options:
     call_timeout_s: float = 5.0
     """The deadline of one request to a broker, unless a call has its own."""
     nameserver_timeout_s: float = 2.0
-    """How long one nameserver has to answer before the client asks the next one."""
+    """How long one nameserver has to respond before the client asks the next one."""
     send_timeout_s: float = 10.0
     """The deadline of a send with all its attempts, unless the call gives `timeout_s`."""
     send_attempts_max: int | None = None
     """How many attempts a send has. None: as many as fit into its deadline."""
     resend_unknown: bool = True
-    """Whether a message is sent again, with the same message id, when no answer came: it may then
-    be stored twice. False: such a send raises `NoAnswer`."""
+    """Whether a message is sent again, with the same message id, when no response came: it may then
+    be stored twice. False: such a send raises `NoAnswer`.
+    """
     fault_window_s: float = 1.0
     """How long sends avoid a broker after its first failure. Doubles with each further failure."""
     fault_window_max_s: float = 60.0
@@ -133,7 +135,7 @@ class Options:
         if self.tls is None and (has_files or names):
             object.__setattr__(self, "tls", True)
         if has_files and self.tls is not True:
-            raise InvalidArgument("ca_file and certificate_file go only with tls=True")
+            raise InvalidArgument("ca_file and certificate_file need tls=True")
 
     @classmethod
     def from_profile(cls, name: str = "default", **named: Unpack["OptionNames"]) -> Self:
@@ -159,7 +161,7 @@ def _path_of(name: str, value: object) -> str | Path:
     try:
         return Path(value).expanduser() if str(value).startswith("~") else value
     except RuntimeError as error:
-        raise InvalidArgument(f"{name} = {value}: that home folder is not known") from error
+        raise InvalidArgument(f"{name} = {value}: that home directory is not known") from error
 
 
 class OptionNames(TypedDict, total=False):

@@ -190,7 +190,7 @@ class TraceWriter:
         try:
             receipt = await self._producer.send(TRACE_TOPIC, bytes(body), keys=sorted(keys))
             if not receipt.complete:
-                self._report(count, f"the broker answered {receipt.status}")
+                self._report(count, f"the broker responded with {receipt.status}")
         except ClientError as error:
             self._report(count, str(error))
         for _ in range(count):

@@ -107,7 +107,7 @@ class HttpLine:
         log.warning("http.answer_not_taken", peer=self.peer_address, seconds=self._limits.request_s)
         self.scope.cancel()
         await self.aclose()
-        raise trio.BrokenResourceError("the client does not take its answer")
+        raise trio.BrokenResourceError("the client does not read its response")
 
     async def aclose(self) -> None:
         """Close at once, also during a `send_all`."""

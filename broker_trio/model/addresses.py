@@ -60,8 +60,8 @@ def listen_problem(name: str, address: str, *, may_be_reached: bool) -> str | No
     if is_loopback(address) or may_be_reached:
         return None
     return (
-        f"{name} = {address!r} can be reached from other machines: set auth.mode and tls.mode "
-        'to "enforcing", or allow_insecure_listen = true to serve it without, or use 127.0.0.1'
+        f"{name} = {address!r} can be reached from other machines: set auth.mode and tls.mode to "
+        '"enforcing", or allow_insecure_listen = true to serve without them, or use 127.0.0.1'
     )
 
 
@@ -70,7 +70,7 @@ def floating_problem(wanted: str, first: str, second: str) -> str | None:
     try:
         ip = IPv4Address(wanted)
     except ValueError:
-        return f"{wanted!r} is no IPv4 address; write one without port or prefix, as 10.0.0.100"
+        return f"{wanted!r} is not an IPv4 address; write one without port or prefix, as 10.0.0.100"
     if ip.is_loopback or ip.is_multicast or ip.is_unspecified or ip.is_reserved:
         return f"{wanted} cannot be a host's address; choose a free one in the replicas' network"
     (host, _, port), (other_host, _, other_port) = first.rpartition(":"), second.rpartition(":")

@@ -24,8 +24,8 @@ def guards(status: MemberStatus, following: Following) -> list[PairGuard]:
         PairGuard(
             "the old master is gone",
             not following.answers,
-            f"{following.master} {'answers' if following.answers else 'is silent'}, "
-            f"its last answer came {when}",
+            f"{following.master} {'answers' if following.answers else 'is silent'}, its last "
+            f"response came {when}",
         ),
         PairGuard(
             "all that it told of its log is here",
@@ -39,12 +39,12 @@ def guards(status: MemberStatus, following: Following) -> list[PairGuard]:
 def _tables_guard(following: Following) -> PairGuard:
     name = "its topics, groups and offsets are here"
     if following.tables_ms < 0:
-        return PairGuard(name, False, "they never were taken")
-    fact = f"taken {following.tables_ms / 1_000:.1f} s ago"
+        return PairGuard(name, False, "they were never copied")
+    fact = f"copied {following.tables_ms / 1000:.1f} s ago"
     ages = (following.tables_ms, following.answered_ms, following.heard_ms)
     stale_ms = following.tables_ms - min(age for age in ages if age >= 0)
     if stale_ms > STALE_MS:
-        fact += f", and the master went on for {stale_ms / 1_000:.1f} s after that"
+        fact += f", and the master kept running for {stale_ms / 1000:.1f} s after that"
     return PairGuard(name, stale_ms <= STALE_MS, fact)
 
 
@@ -59,9 +59,10 @@ def loss(status: MemberStatus, following: Following) -> str:
     """What a promotion may lose, in the words that are printed before it asks."""
     lacks = following.master_end - status.log_end
     if lacks > 0:
-        return f"{size_text(lacks)} that the master is known to have had"
+        return f"{size_text(lacks)} that the master is known to have stored"
     if following.answered_ms >= 0 and following.still_ms >= STILL_MS:
-        return "nothing: the master's log had stood still when it answered last"
+        return "nothing: the master's log had stopped growing before its last response"
     return (
-        f"what the master wrote behind {status.log_end} in its last moment; nobody knows how much"
+        f"what the master wrote after offset {status.log_end} just before it stopped; the amount "
+        "is unknown"
     )

@@ -19,7 +19,7 @@ def unpacked(data: bytes, kind: int, name: str, limit: int = UNPACKED_MAX) -> by
     """The unpacked body of the message `name`. Raises `BodyUnreadable`."""
     unpack = KINDS.get(kind)
     if unpack is None:
-        raise _unreadable(name, f"it is compressed in a way that is not known here, number {kind}")
+        raise _unreadable(name, f"it uses an unknown compression type, number {kind}")
     body, whole = unpack(data, name, limit)
     if len(body) > limit:
         raise _unreadable(name, f"more than {limit} bytes unpacked")

@@ -19,7 +19,7 @@ class ClientError(BrokerTrioError):
     """Base class of the exceptions that a client raises.
 
     `retriable`: the same call may be made again, on another broker or later, without harm.
-    `unknown`: the request may have been carried out although no answer came.
+    `unknown`: the request may have been executed although no response came.
     """
 
     retriable: bool = False
@@ -29,7 +29,7 @@ class ClientError(BrokerTrioError):
 class RemoteProtocolError(ClientError):
     """The peer sent bytes that break the format; its connection must be closed.
 
-    If they were an answer, the request may have been carried out.
+    If they were a response, the request may have been executed.
     """
 
     unknown = True

@@ -203,16 +203,16 @@ Cause = Literal[
     "slave_stalled", "slave_stopped", "slave_in_sync", "unfinished_order",
 ]  # fmt: skip
 CAUSES: Final[dict[Cause, tuple[AutomaticVerb, str]]] = {
-    "master_dead": ("takeover", "the master's process was gone"),
-    "master_silent": ("takeover", "the master did not answer"),
+    "master_dead": ("takeover", "the master's process had died"),
+    "master_silent": ("takeover", "the master did not respond"),
     "master_disk": ("takeover", "the master's disk hung"),
-    "master_idle": ("takeover", "the other replica answered, but had no lease"),
+    "master_idle": ("takeover", "the other replica responded, but had no lease"),
     "master_stops": ("handover", "the master was asked to stop"),
-    "slave_gone": ("degrade", "a send waited for a replica that was gone"),
-    "slave_stalled": ("degrade", "a send waited for a slave that answered and copied nothing"),
+    "slave_gone": ("degrade", "a send waited for a replica that was down"),
+    "slave_stalled": ("degrade", "a send waited for a slave that responded but replicated nothing"),
     "slave_stopped": ("degrade", "a send waited for a slave that had been stopped"),
     "slave_in_sync": ("restore", "the slave had caught up"),
-    "unfinished_order": ("renew", "an interrupted order kept a peer from following"),
+    "unfinished_order": ("renew", "an interrupted failover command kept the peer from replicating"),
 }
 """For each cause, the order that a replica gives itself, and the reason in words."""
 SUSPEND_S_MAX: Final = 86_400  # the longest pause of automatic orders
@@ -337,8 +337,8 @@ def why_not(record: Record, held: Record, highest: Epoch) -> str:
         return f"epoch {record.epoch} is not above {highest}, which is known here"
     if not meets_floor(record, held):
         return (
-            f"epoch {record.epoch} goes back to {record.prev}, below the floor {held.floor}: "
-            "its owner may lack acknowledged messages"
+            f"epoch {record.epoch} goes back to {record.prev}, below the floor {held.floor}: its "
+            "master may lack acknowledged messages"
         )
     return ""
 
@@ -349,7 +349,7 @@ def malformed(record: Record) -> str:
     problems = {
         "counter out of range": not 1 <= record.epoch.counter <= COUNTER_MAX,
         "not one or two members": not 1 <= len(set(record.members)) == len(record.members) <= 2,
-        "its owner is no member": record.owner not in record.members,
+        "its master is not a member": record.owner not in record.members,
         "min is not 1 or 2": record.min not in {1, 2},
         "min 1 without its own floor": record.min == 1 and record.floor != record.epoch,
         "floor above its epoch": record.floor > record.epoch,

@@ -33,7 +33,7 @@ class RoutesSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
     heartbeat_timeout_s: float = 120.0  # a broker silent for longer is dropped
     scan_interval_s: float = 5.0  # between two checks for silent brokers
-    not_ready_s: float = 45.0  # hot.need_wait_for_service: no routes for so long after a start
+    not_ready_s: float = 45.0  # hot.need_wait_for_service: no routes this long after a start
     brokers_max: int = 4_096  # broker addresses, all clusters together
     topics_max: int = 200_000  # topics of all brokers together
     entries_max: int = 1_000_000  # (topic, broker name) pairs
@@ -53,11 +53,11 @@ class HotSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class WitnessSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """This nameserver as a witness of pairs: it keeps one record for each broker name.
+    """The epoch records of pairs: this nameserver keeps one for each broker name.
 
     `others`: host:port of the other nameservers; without them only an operator can replace a lost
-    file. `new`: set it for the very first start of a cluster, in an empty folder, and never again.
-    `lease_ms` and `heartbeat_ms` must be those of the brokers.
+    file. `new`: set it for the very first start of a cluster, in an empty directory, and never
+    again. `lease_ms` and `heartbeat_ms` must be those of the brokers.
     """
 
     others: NameserverAddresses = ()  # the other nameservers
@@ -67,7 +67,7 @@ class WitnessSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
 
 
 class NameserverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """All settings of one nameserver. The folder `data` holds `kvConfig.json` and `witness.cbor`.
+    """All settings of one nameserver. Directory `data` holds `kvConfig.json` and `witness.cbor`.
 
     `name` and `cluster_name` are labels of its metrics; the default of `name` is its address.
     """
@@ -116,6 +116,7 @@ def check(config: NameserverConfig) -> list[str]:
     if routes.scan_interval_s > routes.heartbeat_timeout_s:
         problems.append(
             f"routes.scan_interval_s = {routes.scan_interval_s} is longer than "
-            f"routes.heartbeat_timeout_s = {routes.heartbeat_timeout_s}: silence would go unseen"
+            f"routes.heartbeat_timeout_s = {routes.heartbeat_timeout_s}: timeouts would be "
+            "detected late"
         )
     return problems

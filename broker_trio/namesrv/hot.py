@@ -38,11 +38,13 @@ class HotSwitches:
         for name, text in texts.items():
             if name not in NAMES:
                 known = ", ".join(sorted(NAMES))
-                problem = f"{name} cannot change at run time; what can: {known}"
+                problem = f"{name} cannot change at run time; these can: {known}"
                 raise Refused(ResponseCode.NO_PERMISSION, problem)
             value = BOOLEANS.get(text.strip().lower())
             if value is None:
-                raise Refused(ResponseCode.SYSTEM_ERROR, f"{name} is true or false, not {text!r}")
+                raise Refused(
+                    ResponseCode.SYSTEM_ERROR, f"{name} must be true or false, not {text!r}"
+                )
             values[NAMES[name]] = value
         before = self.texts()
         self.now = msgspec.structs.replace(self.now, **values)

@@ -60,7 +60,7 @@ def wheel_of(file: str, content: bytes) -> Wheel:
     """The entry of one file. Raises `ConfigError` where its name is not that of a wheel."""
     found = WHEEL.fullmatch(file)
     if found is None:
-        raise ConfigError(f"{file} is no wheel: a bundle holds nothing that must be built")
+        raise ConfigError(f"{file} is not a wheel: a bundle cannot contain source distributions")
     name = re.sub(r"[-_.]+", "-", found["name"]).lower()
     digest = hashlib.sha256(content).hexdigest()
     return Wheel(file=file, name=name, version=found["version"], sha256=digest, size=len(content))

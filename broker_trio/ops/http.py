@@ -35,7 +35,7 @@ def exchange(request: urllib.request.Request, timeout_s: float) -> Answer:
         with error:
             return Answer(error.code, error.read(ANSWER_BYTES_MAX))
     except http.client.HTTPException as error:
-        raise OSError(f"no HTTP answer: {error!r}") from error
+        raise OSError(f"no HTTP response: {error!r}") from error
 
 
 async def http_get(

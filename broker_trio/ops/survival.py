@@ -19,8 +19,12 @@ class Survival(NamedTuple):
     @property
     def text(self) -> str:
         """Return both lists as one sentence."""
-        survives = f"by itself it survives {'; '.join(self.survives)}"
-        return f"{survives}. Not: {'; '.join(self.does_not)}" if self.does_not else survives
+        survives = f"it survives automatically: {'; '.join(self.survives)}"
+        return (
+            (f"{survives}. It does not survive: {'; '.join(self.does_not)}")
+            if self.does_not
+            else survives
+        )
 
 
 def survival(replica_hosts: Sequence[str], nameserver_hosts: Sequence[str]) -> Survival:

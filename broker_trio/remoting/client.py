@@ -46,7 +46,7 @@ TLS_ONLY: Final = "this port speaks TLS only: useTLS=true, or rocketmqs:// in br
 
 
 class Unreachable(ClientError):
-    """The address cannot be reached, or its connection broke before the answer came.
+    """The address cannot be reached, or its connection broke before the response came.
 
     `sent`: the request may have reached the peer, so that its outcome is unknown.
     """
@@ -60,7 +60,7 @@ class Unreachable(ClientError):
 
 
 class TlsRefused(Unreachable):
-    """A certificate was refused, or only one end speaks TLS. The request was not carried out."""
+    """A certificate was refused, or only one end speaks TLS. The request was not executed."""
 
     retriable = False
 

@@ -323,7 +323,7 @@ class Connection:
         if self.unsent <= self._limits.outbound_bytes_max:
             return response
         remark = (
-            f"[OVERLOAD]{self.unsent} bytes of answers wait for this peer, limit "
+            f"[OVERLOAD]{self.unsent} bytes of responses wait for this peer, limit "
             f"{self._limits.outbound_bytes_max} (remoting.outbound_bytes_max)"
         )
         return Response(ResponseCode.SYSTEM_BUSY, remark)
@@ -426,7 +426,7 @@ class Connection:
         finally:
             self._calls.pop(opaque, None)
         if not box:
-            raise trio.ClosedResourceError("the peer left before it answered")
+            raise trio.ClosedResourceError("the peer disconnected before it responded")
         return box[0]
 
     def _close(self) -> None:

@@ -185,7 +185,7 @@ class RealDisk:
     def stat(self, path: str) -> Stat:
         full = self._full(path)
         if os.path.isdir(full):
-            raise IsADirectoryError(errno.EISDIR, "a folder has no size", full)
+            raise IsADirectoryError(errno.EISDIR, "a directory has no size", full)
         found = os.stat(full)
         return Stat(found.st_size, found.st_mtime_ns // 1_000_000)
 
@@ -323,7 +323,7 @@ class RealDisk:
             os.close(descriptor)
             if error.errno in {errno.EAGAIN, errno.EACCES}:
                 raise BlockingIOError(
-                    errno.EAGAIN, "another process has this store", full
+                    errno.EAGAIN, "another process has locked this store", full
                 ) from error
             raise
         self._lock_descriptor = descriptor

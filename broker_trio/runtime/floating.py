@@ -60,7 +60,7 @@ class FloatingAddress:
         around = [one for one in networks if one.network_address < self._ip < one.broadcast_address]
         if not around:
             known = ", ".join(map(str, networks)) or "none with ARP"
-            return f"{self._ip} lies in no network of this host ({known}): choose one that does"
+            return f"{self._ip} is in no network of this host ({known}): choose one that is"
         self._device = networks[max(around, key=lambda one: one.prefixlen)]
         if strangers := ", ".join(sorted(self._strangers())):
             where = f"{strangers} on {self._device}"
@@ -143,7 +143,7 @@ def _run(*words: str) -> str:
             words, capture_output=True, text=True, timeout=COMMAND_S, check=False
         )
     except subprocess.TimeoutExpired as error:
-        raise TimeoutError(f"{' '.join(words)}: not done within {COMMAND_S:g} s") from error
+        raise TimeoutError(f"{' '.join(words)}: timed out after {COMMAND_S:g} s") from error
     if done.returncode:
         raise OSError(f"{' '.join(words)}: {done.stderr.strip()}")
     return done.stdout

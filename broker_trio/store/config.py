@@ -24,7 +24,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     index_items: int = 20_000_000  # keys in a key index file
     message_size_max: int = 4 * MIB  # the largest message, in bytes
     flush_interval_ms: int = 500  # ASYNC_FLUSH: between two fsyncs of the commit log
-    flush_timeout_ms: int = 5_000  # SYNC_FLUSH: after it the answer is FLUSH_DISK_TIMEOUT
+    flush_timeout_ms: int = 5_000  # SYNC_FLUSH: after it the response is FLUSH_DISK_TIMEOUT
     queue_flush_interval_ms: int = 1_000  # between two flushes of the consume queues
     index_flush_rounds: int = 5  # flushes of the queues for each flush of the index
     checkpoint_interval_ms: int = 1_000  # between two checkpoints, where recovery starts
@@ -36,7 +36,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     disk_used_ratio_force: float = 0.85  # delete the oldest whatever their age
     disk_used_ratio_refuse: float = 0.90  # refuse sends
     retention_interval_ms: int = 10_000  # between two checks for expired segments
-    pull_bytes_hot_max: int = 256 * KIB  # bytes of an answer, in memory or not
+    pull_bytes_hot_max: int = 256 * KIB  # bytes of a response, in memory or not
     pull_count_hot_max: int = 32  # messages in a pull response
     pull_bytes_cold_max: int = 64 * KIB  # bytes read from the device at a time
     pull_count_cold_max: int = 8  # messages read from the device at a time

@@ -359,7 +359,7 @@ class ReplicaLog:
             raise Refused(
                 ResponseCode.SERVICE_NOT_AVAILABLE,
                 f"{self._disk.root}/{DIVERGENT_FOLDER} holds {len(names)} saved tails, limit "
-                f"{DIVERGENT_FILES_MAX}: look at them and move them away",
+                f"{DIVERGENT_FILES_MAX}: inspect them and move them away",
             )
         path = f"{DIVERGENT_FOLDER}/{begin:020d}-{end:020d}.log"
         file = self._disk.open(path, create=True)

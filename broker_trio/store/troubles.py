@@ -14,7 +14,7 @@ from broker_trio.store.stats import StoreStats
 LOOK_S: Final = 1.0
 QUIET_S: Final = 60.0  # a trouble is over so long after its last message
 WHY: Final = {
-    "busy": "the disk does not keep up: too much is not on it yet (store.unflushed_bytes_max)",
+    "busy": "the disk does not keep up: too much unflushed data (store.unflushed_bytes_max)",
     "disk_full": "no space is left for messages",
     "flush_timeout": "the disk took longer than store.flush_timeout_ms for a flush",
 }

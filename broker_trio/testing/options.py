@@ -54,10 +54,10 @@ def ignore(_name: str, _app: App) -> None:
 
 
 class NotRunning(BrokerTrioError, RuntimeError):
-    """A test asked a program for something while it was down."""
+    """A test used a server while it was down."""
 
     def __init__(self, name: str) -> None:
-        super().__init__(f"{name} is down: restart it before you ask it for anything")
+        super().__init__(f"{name} is down: restart it before you use it")
 
 
 @contextmanager
@@ -82,7 +82,7 @@ class Options:
     nameservers   number of nameservers: `nameserver-1`, …; every broker registers with all of them
     queues        queues of a topic that its first message creates (clients ask for 4 at most)
     sync_flush    acknowledge after the fsync, so that messages survive `kill_broker(power=True)`
-    folder        folder of the stores; None keeps them in memory
+    folder        directory of the stores; None keeps them in memory
     auto_create   whether a first message creates its topic
     accounts      accounts as an inventory lists them, which are then enforced; None: no accounts
     """
@@ -238,7 +238,7 @@ class Machines(Protocol):
 
 @final
 class Fault:
-    """A fault that is on until `end()`, or until the end of its `with` block."""
+    """A fault that lasts until `end()`, or until the end of its `with` block."""
 
     def __init__(self, end: Callable[[], None]) -> None:
         self._end: Callable[[], None] | None = end

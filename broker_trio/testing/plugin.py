@@ -34,7 +34,7 @@ TWICE = (
 )
 BOTH = {
     "pytest-asyncio": "set asyncio_mode = strict, so that each takes the tests marked for it",
-    "anyio's plugin": "take trio_mode = true or @pytest.mark.trio away, or anyio_mode = auto",
+    "anyio's plugin": "remove trio_mode = true or @pytest.mark.trio, or anyio_mode = auto",
 }
 NOT_RUN = "nothing runs this test on Trio, as the fixture {name} needs it: {advice}"
 INSTALL = "pip install pytest-trio, and set trio_mode = true in [tool.pytest.ini_options]"
@@ -47,7 +47,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--rocketmq-seed",
         type=int,
         default=None,
-        help="Seed of every rocketmq_simulated run, instead of one made of the test's name.",
+        help="Seed of every rocketmq_simulated run, instead of one derived from the test's name.",
     )
 
 

@@ -58,7 +58,7 @@ class Program:
     async def start(self, nursery: trio.Nursery) -> None:
         """Start the program and wait until it serves. Raises `RuntimeError` if it runs already."""
         if not self._stopped.is_set():
-            raise RuntimeError(f"{self.name} runs already")
+            raise RuntimeError(f"{self.name} is already running")
         self._stopping, self._stopped, self._ready = trio.Event(), trio.Event(), trio.Event()
         self._scope, self._killed = trio.CancelScope(), False
         self.disk.restart()

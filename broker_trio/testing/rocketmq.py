@@ -150,7 +150,7 @@ class RocketMQ:
         return datetime.fromtimestamp(self.machines.wall_ms() / 1_000, UTC)
 
     async def jump(self, by: timedelta | float | str | None = None) -> None:
-        """Set the cluster's clocks forward: `by` so much, or to the time of the next timer.
+        """Set the cluster's clocks forward: `by` a duration, or to the time of the next timer.
 
         The jump ends at a full second, as timers do. Returns when the running brokers have
         delivered the timers that are due. Raises `ValueError` if there is nothing to jump to.
@@ -240,7 +240,7 @@ class RocketMQ:
         return Fault(lambda: self.machines.slow(name, 0.0))
 
     def disk_full(self, broker: str | None = None) -> Fault:
-        """Fill the broker's disk: sends are refused and reads go on until the fault ends."""
+        """Fill the broker's disk: sends are refused and reads continue until the fault ends."""
         name = self._broker(broker)
         self._fill(name, full=True)
         return Fault(lambda: self._fill(name, full=False))
@@ -255,7 +255,7 @@ class RocketMQ:
     def duplicate(self, times: int = 1, broker: str | None = None) -> None:
         """Store each of the broker's next `times` sends twice.
 
-        A producer does the same when an answer is lost and it sends again. Retries, and delayed
+        A producer does the same when a response is lost and it sends again. Retries, and delayed
         messages that come due, count as sends.
         """
         self._duplicates[self._broker(broker)].left += times

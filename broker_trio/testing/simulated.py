@@ -173,7 +173,7 @@ class SimulatedMachines:
     async def start(self, name: str) -> None:
         node = self.world.nodes[name]
         if node.running:
-            raise RuntimeError(f"{name} runs already")
+            raise RuntimeError(f"{name} is already running")
         self._ready[name] = trio.Event()
         node.start()
         with trio.fail_after(READY_S):

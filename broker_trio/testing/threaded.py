@@ -38,7 +38,7 @@ def open_threaded(options: Options | None = None) -> "Iterator[ThreadedRocketMQ]
     """Start a cluster; at the end of the block it is killed.
 
     Raises the exception of a cluster that crashed by itself. The caller's own event loop, if any,
-    stands still for some milliseconds while the cluster starts.
+    is blocked for some milliseconds while the cluster starts.
     """
     loop = _ClusterLoop(options or Options())
     loop.start()
@@ -126,7 +126,7 @@ class _ClusterLoop:
         except (trio.RunFinishedError, CancelledError):
             self._thread.join(STOPPED_S)
             self._raise_error()
-            raise RuntimeError("the embedded cluster has ended") from None
+            raise RuntimeError("the embedded cluster has stopped") from None
         finally:
             self._calls.discard(call)
 

@@ -32,7 +32,7 @@ def encode_handles(topic: str, broker_name: str, second: int, keys: Sequence[byt
 
 def decode_handle(text: str) -> RecallHandle:
     """Read a handle, with or without its padding. Raises `ValueError`."""
-    problem = f"{text[:60]!r} is no recall handle"
+    problem = f"{text[:60]!r} is not a recall handle"
     bare = text[:HANDLE_CHARS_MAX].rstrip("=")
     try:
         found = _HANDLE.fullmatch(b64decode(bare + "=" * (-len(bare) % 4), b"-_", validate=True))

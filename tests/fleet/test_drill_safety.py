@@ -149,7 +149,7 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
     wait_for(lambda: not left(watched), "the ledger's own end", 420)
     told = json.loads(watched.lab.ssh("ns1", f"cat {KEPT}/{folder}/report.json").stdout)
     assert told["verdict"] == "inconclusive"
-    assert "nobody ended it" in " ".join(told["reasons"])
+    assert "was not finished within" in " ".join(told["reasons"])
     assert (told["lost"], found_in(told)["whole again"]) == (0, True)
 
 
@@ -166,7 +166,7 @@ def test_more_harm_than_planned_ends_a_drill(watched: Watched) -> None:
     assert run.wait(600) != 0
     made = write_report(watched.folder / "drills" / folder)
     assert made["verdict"] == "inconclusive", out.read_text()[-3000:]
-    assert "is silent for" in " ".join(made["reasons"])
+    assert "has not responded for" in " ".join(made["reasons"])
     assert (made["lost"], found_in(made)["whole again"]) == (0, True)
     assert left(watched) == []
 
@@ -203,7 +203,7 @@ def test_a_person_is_drilled(watched: Watched) -> None:
         wait_for(noted(watched, folder, "game"), out.read_text()[-2000:], 300)
         hints = f"cat {KEPT}/{folder}/hints.txt 2>/dev/null; true"
         wait_for(lambda: watched.lab.ssh("ns1", hints).stdout != "", "a hint", 120)
-        assert watched.lab.ssh("ns1", hints).stdout == "A process is gone.\n"
+        assert watched.lab.ssh("ns1", hints).stdout == "A process has died.\n"
         said = out.read_text()
         wait_for(lambda: promoted(watched, slave), "the person's act", 60)
         assert run.wait(600) == 0, out.read_text()[-3000:]

@@ -204,13 +204,13 @@ CASES: Final = {
     "BrokerSlaveDown": Case(
         slave_of,
         stop_slave,
-        ("has no level slave: sends are refused", "silent: "),
+        ("has no slave in sync: sends are refused", "silent: "),
         ours=PAIR_STATUS,
     ),
     "BrokerTwoMasters": Case(
         slave_of,
         plant("BrokerTwoMasters"),
-        ("the master, both copies are there",),
+        ("the master, and its slave is in sync",),
         ours=PAIR_STATUS,
     ),
     "ReplicationStalled": Case(slave_of, plant("ReplicationStalled"), (" wa ",)),

@@ -210,7 +210,7 @@ def test_a_host_cut_from_all_keeps_its_ssh_unless_asked(lab: Lab, faults: Faults
     assert not pings(lab, "broker-a1", "ns1")
     assert lab.ssh("ns1", "true").returncode == 0
     faults.cut("ns1", controller=True)
-    with pytest.raises(LabError, match="no end"):
+    with pytest.raises(LabError, match="timed out after"):
         lab.ssh("ns1", "true", timeout=2)
 
 

@@ -139,7 +139,9 @@ def test_a_killed_rotation_of_the_inner_secret_is_finished_by_the_next(loud: Lou
         assert "rotate.yml -e what=inner" in loud.play("site", good=False).said
         loud.play("rotate", what="inner")
     assert {loud.read(host, file) for host in PROGRAMS} == {new + "\n"}
-    assert "no such account" in loud.refusal("topic", "list", *loud.signed_in("broker-trio", old))
+    assert "does not know this account" in loud.refusal(
+        "topic", "list", *loud.signed_in("broker-trio", old)
+    )
 
 
 def test_the_key_of_a_pair_is_rotated(loud: Loud) -> None:

@@ -127,7 +127,7 @@ def test_preflight_and_the_program_refuse_an_address_with_the_reason(pair: Fleet
     taken = pair.lab.plan.host("ns1").address
     for wanted, reason in (
         (taken, "is held by another machine"),
-        ("10.86.1.9", "lies in no network"),
+        ("10.86.1.9", "is in no network"),
     ):
         refused = pair.play("preflight", good=False, broker_address=wanted)
         assert f"broker-a0: broker_address: {wanted} {reason}" in refused.said

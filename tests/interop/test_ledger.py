@@ -111,7 +111,7 @@ def test_a_killed_writer_leaves_a_ledger_to_judge(drill: Drill) -> None:
     assert drill.running[1].wait(30) == 0
     code, report = drill.judged()
     assert (code, report["verdict"], report["writers"]) == (0, "pass", 2)
-    assert any("has not ended by itself" in note for note in report["notes"])
+    assert any("did not finish" in note for note in report["notes"])
 
 
 def log_of(broker: Program) -> Path:

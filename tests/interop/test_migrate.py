@@ -214,7 +214,7 @@ def test_a_killed_apache_master_is_replaced_by_what_its_slave_has(
     code, told = migration.command("promote", "broker-a/1", "--yes", *words)
     took = time.monotonic() - begun
     assert code == 0, told
-    assert "last moment" in told["plan"]["loss"] or "known to have had" in told["plan"]["loss"]
+    assert "is unknown" in told["plan"]["loss"] or "known to have stored" in told["plan"]["loss"]
     end = told["status"]["log_end"]
     time.sleep(3)
     driver.ask(cluster, "enough", topic)

@@ -244,7 +244,7 @@ async def test_a_log_that_was_not_made_by_following_is_never_cut(world: World) -
     await programs.up("b")
     await trio.sleep(10)
     assert programs.parts("b").store.log.max_offset == own
-    assert "right data folder" in programs.follower.status().classic.problem
+    assert "right data directory" in programs.follower.status().classic.problem
     assert not world.nodes["b"].disk.exists(STATE_PATH)
     with pytest.raises(Refused):
         await programs.follower.promote(accept_loss=False)

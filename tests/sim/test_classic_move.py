@@ -213,5 +213,5 @@ async def test_stale_tables_refuse_the_promotion(world: World, monkeypatch) -> N
 
     monkeypatch.setattr(MasterTables, "_maybe", refusing)
     await trio.sleep(20)
-    with pytest.raises(Refused, match="the master went on for"):
+    with pytest.raises(Refused, match="the master kept running for"):
         await move.promote()

@@ -32,7 +32,7 @@ async def test_a_worker_may_start_before_its_cluster(
     assert await until(lambda: member.bodies == ["m0"]) < 10.0
     await member.stop()
     (record,) = (each for each in caplog.records if each.levelno == logging.WARNING)
-    assert "group g waits for topic t: no nameserver answers" in record.getMessage()
+    assert "group g waits for topic t: no nameserver responds" in record.getMessage()
 
 
 @simulated(31)

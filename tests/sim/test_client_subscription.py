@@ -105,7 +105,7 @@ async def test_one_client_is_one_member(cluster: SimCluster) -> None:
             aiter(mq.subscribe(TOPIC, group="g3"))
         with pytest.raises(StopAsyncIteration):
             await anext(sub)
-        with pytest.raises(ClientClosed, match="subscribe once more"):
+        with pytest.raises(ClientClosed, match="subscribe again"):
             await sub.__aenter__()
 
 
@@ -117,7 +117,7 @@ async def test_messages_that_are_never_entered_are_a_mistake_that_is_told(
     await send(cluster, numbered(4))
     async with client(cluster, "c1") as mq:
         async with mq.subscribe(TOPIC, group="g", start="first", concurrency=3) as sub:
-            with pytest.raises(ClientError, match=r"3 messages are out .* none of them was"):
+            with pytest.raises(ClientError, match=r"3 messages are in flight .* none of them was"):
                 async for _message in sub:
                     pass
             began = trio.current_time()

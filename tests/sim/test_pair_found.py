@@ -185,7 +185,7 @@ def test_a_slave_that_does_not_count_is_told() -> None:
     """The same: a follower that is level says nothing of whether its acks count."""
     master = status(1, A, BOTH, state="owner", follower=B, slaves=IN_SYNC)
     told = verdict(seen(master, status(2, B, BOTH, state="detached"))).instruction
-    assert (told.verb, told.text) == ("wait", "pair/2 follows and does not count yet: detached")
+    assert (told.verb, told.text) == ("wait", "pair/2 is replicating but not yet in sync: detached")
     assert verdict(seen(master, status(2, B, BOTH, state="slave"))).instruction.verb == "ok"
 
 

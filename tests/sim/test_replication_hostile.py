@@ -148,7 +148,7 @@ def test_silence():
     async def attack(line: ReplicationConnection, _: Program) -> None:
         await trio.sleep(lines.HANDSHAKE_S + 1)
 
-    refused("timeout", attack, saying="who it is")
+    refused("timeout", attack, saying="identify itself")
 
 
 def test_the_wrong_key():

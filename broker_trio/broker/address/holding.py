@@ -31,7 +31,7 @@ class AddressGrant:
         self._leads = False
         self.until = self._led_at = float("-inf")
         self.yields = False  # the other replica's host may keep the address if it has it
-        self.reason = "the broker has not answered yet"
+        self.reason = "the broker has not responded yet"
 
     def answered(self, asked_at: float, status: MemberStatus) -> None:
         """Take the broker's status. Times count from the question, since answers may be late."""
@@ -49,7 +49,7 @@ class AddressGrant:
             return
         self._led_at = asked_at
         limits = [
-            (GRANT_S, f"the broker has not answered for {GRANT_S:g} s"),
+            (GRANT_S, f"the broker has not responded for {GRANT_S:g} s"),
             (status.lease_ms / 1_000, "the broker's lease has ended"),
         ]
         if takeover is not None and (vitals := takeover.vitals) is not None:
@@ -64,7 +64,7 @@ class AddressGrant:
 
     def refused(self, now: float) -> None:
         """Note that nothing listens on the broker's port."""
-        self.until, self.reason = min(self.until, now), "the broker does not run"
+        self.until, self.reason = min(self.until, now), "the broker is not running"
 
     def may_keep(self, now: float) -> bool:
         """Return whether a host that has the address may keep it."""

@@ -78,7 +78,7 @@ class AddressKeeper:
                 self._follow_grant()
                 await trio.sleep(ASK_EVERY_S)
         finally:
-            self._drop("this program ends")
+            self._drop("this process is exiting")
 
     async def _ask_broker(self) -> None:
         grant, now = self._grant, self._clock.monotonic()
@@ -89,7 +89,7 @@ class AddressKeeper:
         except (Unreachable, Refused, RemoteProtocolError, trio.TooSlowError) as error:
             if isinstance(error.__cause__, ConnectionRefusedError):
                 grant.refused(now)
-            problem = str(error) or "no answer in time"
+            problem = str(error) or "no response in time"
             if problem != self._problem:
                 log.warning("address.unanswered", problem=problem)
             self._problem = problem

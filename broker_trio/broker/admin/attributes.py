@@ -57,7 +57,7 @@ def _check(name: str, value: str, allowed: Values) -> None:
     digits = value.removeprefix("-")
     is_number = digits.isascii() and digits.isdecimal() and len(digits) <= DIGITS_MAX
     if not is_number or int(value) not in allowed:
-        raise _refused(name, f"{value!r} is no number from {allowed[0]} to {allowed[-1]}")
+        raise _refused(name, f"{value!r} is not a number from {allowed[0]} to {allowed[-1]}")
 
 
 def parse_attributes(text: str) -> dict[str, str]:

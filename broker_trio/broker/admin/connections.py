@@ -270,11 +270,11 @@ async def relay(channel: Channel, code: int, fields: Ext, body: bytes) -> Respon
     except trio.TooSlowError:
         raise Refused(
             ResponseCode.CONSUME_MSG_TIMEOUT,
-            f"consumer <{channel.client_id}> did not answer within {RELAY_S:g} s",
+            f"consumer <{channel.client_id}> did not respond within {RELAY_S:g} s",
         ) from None
     except trio.ClosedResourceError as error:
         raise Refused(
-            ResponseCode.SYSTEM_ERROR, f"consumer <{channel.client_id}> has gone: {error}"
+            ResponseCode.SYSTEM_ERROR, f"consumer <{channel.client_id}> has disconnected: {error}"
         ) from error
     except LocalProtocolError as error:  # the request became too large when encoded again
         raise Refused(

@@ -76,7 +76,7 @@ class RuntimeAdmin:
 
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
-        nothing = "answered 0; retention does it by itself"
+        nothing = "responds with 0; retention does this automatically"
         return (
             Route(code.UPDATE_BROKER_CONFIG, None, self.update_config, note="the hot settings"),
             Route(code.GET_BROKER_CONFIG, None, self.get_config),

@@ -60,7 +60,10 @@ def load_state(disk: Disk) -> FollowerState:
         return FollowerState()
     kept = snapshot.decode(disk.read(STATE_PATH), FollowerState)
     if kept is None:
-        text = "checksum or content is wrong; moved away, this broker follows classic.follow again"
+        text = (
+            "checksum or content is wrong; if you move it away, this broker follows "
+            "classic.follow again"
+        )
         raise StoreCorrupt(f"{disk.root}/{STATE_PATH}", 0, text)
     return kept
 
@@ -104,7 +107,9 @@ class Classic:
         )  # fmt: skip
         self.service = SlaveService(self, self.slave, section.broker_id, "async", self._refusal)
         if self.owns:
-            log.warning("classic.promoted_before", hint="remove classic.follow: it counts no more")
+            log.warning(
+                "classic.promoted_before", hint="remove classic.follow: it no longer applies"
+            )
             return
         schedule.set_active(active=False)
         registrar.become(section.broker_id, "")
@@ -181,7 +186,9 @@ class Classic:
         order = bodies.decode(request.command.body, bodies.Order)
         self._check_name(order.broker_name)
         if order.verb != "promote":
-            text = f"it follows an Apache master, without records: {order.verb} means nothing here"
+            text = (
+                f"it follows an Apache master, without epoch records: {order.verb} does not apply"
+            )
             raise Refused(ResponseCode.ILLEGAL_OPERATION, text)
         risk = "" if order.risk is None else f"{order.risk.operator}: {order.risk.reason}"
         log.warning("classic.order", verb=order.verb, peer=request.session.peer_address, risk=risk)

@@ -211,7 +211,7 @@ class ClassicSlave:
                 with trio.fail_after(wire.SILENCE_S):
                     data = await stream.receive_some(READ_BYTES)
             except trio.TooSlowError:
-                text = f"nothing was heard of it for {wire.SILENCE_S:g} s"
+                text = f"nothing was received from it for {wire.SILENCE_S:g} s"
                 raise RemoteProtocolError(text) from None
             if not data:
                 return
@@ -267,12 +267,12 @@ class ClassicSlave:
         common = await self._replica_log.boundary_before(differs)
         text = f"the master's log differs at {differs}"
         if not self._may_cut():
-            text += ", and this log was not made by following: is it the right data folder?"
+            text += ", and this log was not replicated from it: is it the right data directory?"
         elif common < self._began:
             self._overlap *= WIDER
             text += "; more is compared"
         elif common <= low:
-            text += ", from this log's first record on: follow with an empty data folder"
+            text += ", from this log's first record on: follow with an empty data directory"
         else:
             log.warning("classic.diverged", common=common, end=end, bytes=end - common)
             await self._all.rewind(self._replica_log, common)

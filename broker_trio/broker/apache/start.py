@@ -100,7 +100,7 @@ def why_not(facts: MasterFacts, *, broker_name: str, cluster: str, segment_bytes
             f"cluster_name = {cluster!r}: a slave has its master's"
         )
     if facts.odd:
-        return f"it has {facts.odd}=true and speaks another framing; classic replication is needed"
+        return f"it has {facts.odd}=true and uses another framing; classic replication is needed"
     if facts.broker_id != 0:
         return f"it is itself a slave (brokerId={facts.broker_id}): follow its master"
     if facts.segment_bytes != segment_bytes:
@@ -120,6 +120,6 @@ def beginning(
     if end < facts.begin:
         return (
             f"this log ends at {end}, and the oldest byte that the master still has is "
-            f"{facts.begin}: follow with an empty data folder"
+            f"{facts.begin}: follow with an empty data directory"
         )
     return Beginning(max(low, facts.begin, min(end, facts.end) - overlap))

@@ -55,7 +55,7 @@ REMARKS: Final = {
     AckOutcome.NO_SLAVE: "stored here, but no slave is in sync to hold it too",
     AckOutcome.SLAVE_LATE: (
         "stored here, but no second copy was confirmed within replication.slave_timeout_ms, or "
-        "this broker lost the right to confirm alone"
+        "this broker lost the right to acknowledge with one copy"
     ),
 }
 
@@ -154,9 +154,9 @@ class Acks:
         attached = len(self._followers)
         what = f"{attached} attached, none in sync" if attached else "none is attached"
         return (
-            f"SLAVE_NOT_AVAILABLE: two copies are needed and no slave has been in sync for "
-            f"{missing:.1f} s ({what}); start it, or let this master go on alone: "
-            "broker-trio degrade NAME/ID"
+            "SLAVE_NOT_AVAILABLE: two copies are needed and no slave has been in sync for "
+            f"{missing:.1f} s ({what}); start it, or let this master run degraded: broker-trio "
+            "degrade NAME/ID"
         )
 
     # -- waiting ----------------------------------------------------------------------------------

@@ -155,11 +155,11 @@ class Lease:
         blank = sum(status.witness and not status.forgot for status in statuses)
         needed = pair.majority(len(replica.settings.witnesses))
         if blank < needed:
-            text = f"{blank} of {needed} nameservers answered that they know no such pair"
+            text = f"{blank} of {needed} nameservers reported that they do not know this pair"
             if any(status.forgot for status in statuses):
                 text += (
-                    "; a nameserver without records counts only with [witness] new = true (the "
-                    "first start of a cluster), or after broker-trio pair adopt"
+                    "; a nameserver without epoch records counts only with [witness] new = true "
+                    "(the first start of a cluster), or after broker-trio pair adopt"
                 )
             raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, text)
         await replica.propose(Wish("first", min=replica.settings.copies))

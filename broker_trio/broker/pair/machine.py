@@ -132,13 +132,16 @@ class Machine:
         if record.epoch == state.promised:
             return ""
         if record.owner == state.store_id:
-            return f"epoch {record.epoch} is said to be of this very store, which never made it"
+            return (
+                f"epoch {record.epoch} names this store as its master, but this store never "
+                "created it"
+            )
         why = pair.why_not(record, state.settled, state.promised)
         if why:
             return why
         member = pair.is_member(state.store_id, record)
         if record.handover and member and record.start != log_end:
-            return f"the handover begins at {record.start}, but this log ends at {log_end}"
+            return f"the switchover begins at {record.start}, but this log ends at {log_end}"
         self._change(promised=record.epoch, proposed=None)
         self.has_handed_over = record.handover
         self._forget()
@@ -287,9 +290,9 @@ class Machine:
             text = f"this broker is {self.state_now(now)}, not the master (epoch {state.promised})"
             return Refused(ResponseCode.NO_PERMISSION, text)
         if state.proposed is not None or self.unsaved is not None:
-            return Refused(code, f"epoch {self.current.epoch} is proposed and not yet in force")
+            return Refused(code, f"epoch {self.current.epoch} is proposed but not yet in effect")
         if self.held:
-            return Refused(code, "a record of the pair is being made")
+            return Refused(code, "an epoch record of the pair is being created")
         if now < self.paused_until:
             return Refused(code, f"paused for a switchover, {self.paused_until - now:.1f} s left")
         return Refused(code, self._no_lease())
@@ -329,11 +332,11 @@ class Machine:
             case "first" if settled.epoch != NO_EPOCH:
                 raise refuse(f"it is in a pair already, epoch {settled.epoch}")
             case "promote" | "restart" | "handover" if not self.is_member:
-                raise refuse(f"it is no member of epoch {settled.epoch}, which it settled last")
+                raise refuse(f"it is not a member of epoch {settled.epoch}, which it settled last")
             case "degrade" | "restore":
                 self._check_owner(wish)
             case "force" if wish.risk is None:
-                raise refuse("a forced record names who accepts the loss, and why")
+                raise refuse("a forced epoch record must name who accepts the loss, and why")
 
     def _check_owner(self, wish: Wish) -> None:
         proposed = self.state.proposed
@@ -343,12 +346,12 @@ class Machine:
             raise refuse("it is not the master")
         if unfinished:
             assert proposed is not None
-            raise refuse(f"epoch {proposed.epoch} is proposed and not in force: finish it first")
+            raise refuse(f"epoch {proposed.epoch} is proposed but not in effect: finish it first")
         settled = self.state.settled
         if wish.want == "restore" and proposed is None and len(settled.members) != 1:
             raise refuse(f"epoch {settled.epoch} has two members already: degrade first")
         if wish.want == "restore" and wish.follower in {"", self.store_id}:
-            raise refuse("nobody follows whose copy could count")
+            raise refuse("no slave is attached that could be counted as in sync")
 
     def _shape(self, wish: Wish) -> tuple[tuple[StoreId, ...], int]:
         """Return the members and the `min` of the wanted record."""

@@ -200,7 +200,7 @@ class PairReplica:
         if not self.leads:
             return f"this replica is {self.machine.state_now(self._clock.monotonic())}"
         if claim.store_id == self.store_id:
-            return "it has this store's own id: a copied data folder? move its pair.cbor away"
+            return "it has this store's own id: a copied data directory? move its pair.cbor away"
         if claim.promised > self.epoch:
             self.warning = f"store {claim.store_id} promised epoch {claim.promised}"
             return f"it promised epoch {claim.promised}, this replica only {self.epoch}"

@@ -41,7 +41,7 @@ class PairRequests:
 
     def routes(self) -> tuple[Route[Any], ...]:
         """Return the routes. Apache's broker has none of them."""
-        note = "ours: who owns a pair"
+        note = "ours: the master of a pair"
         return (
             Route(RequestCode.PAIR_CONFIRM, None, self.confirm, note=note, processor="pair"),
             Route(RequestCode.PAIR_RECORD, None, self.record, note=note, processor="pair"),
@@ -113,7 +113,7 @@ class PairRequests:
                 await replica.save()
             case "suspend":
                 if replica.automation is None:
-                    raise refuse('it gives no orders by itself (replication.takeover = "manual")')
+                    raise refuse('it has no automatic failover (replication.takeover = "manual")')
                 await replica.automation.suspend(order.for_ms)
             case verb:
                 await self._propose(verb, order)

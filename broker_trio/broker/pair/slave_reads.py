@@ -126,7 +126,9 @@ class SlaveService:
                 why = self._refuse()
                 text = why.remark if why is not None else "this broker is not the master"
                 name = RequestCode(route.code).name
-                raise Refused(ResponseCode.NO_PERMISSION, f"{name} is for the master alone: {text}")
+                raise Refused(
+                    ResponseCode.NO_PERMISSION, f"{name} is only served by the master: {text}"
+                )
             return route.handle(request, header)
 
         return replace(route, handle=handle)

@@ -38,7 +38,7 @@ def load_state(disk: Disk) -> DurableState | None:
         raise StoreCorrupt(
             f"{disk.root}/{STATE_PATH}",
             0,
-            "checksum or content is wrong; moved away, this store comes back as a new one",
+            "checksum or content is wrong; if you move it away, this store comes back as a new one",
         )
     return kept
 

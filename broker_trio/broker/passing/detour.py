@@ -134,14 +134,15 @@ class Detour:
 
     def _refusal(self) -> Refused:
         return self._replica.may_write(self._clock.monotonic()) or Refused(
-            ResponseCode.SERVICE_NOT_AVAILABLE, "earlier sends wait for the former master's answer"
+            ResponseCode.SERVICE_NOT_AVAILABLE,
+            "earlier sends wait for the former master's response",
         )
 
     def _refuse(self) -> Response:
         self._acks.refused_role += 1
         response = answer_to(self._refusal())
         if self._link.problem and not self._replica.machine.leads:
-            response.remark = f"{response.remark}, and cannot pass on: {self._link.problem}"
+            response.remark = f"{response.remark}, and cannot forward: {self._link.problem}"
         return response
 
     def guarded(self, route: Route[Any]) -> Route[Any]:

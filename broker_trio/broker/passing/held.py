@@ -44,9 +44,9 @@ class HeldSends:
         try:
             frame = encode_send(request.command, request.session.peer_address)
         except LocalProtocolError as error:
-            raise Refused(ResponseCode.MESSAGE_ILLEGAL, f"cannot be passed on: {error}") from error
+            raise Refused(ResponseCode.MESSAGE_ILLEGAL, f"cannot be forwarded: {error}") from error
         if len(frame) > SEND_BYTES_MAX:
-            text = f"cannot be passed on: it has {len(frame)} bytes, limit {SEND_BYTES_MAX}"
+            text = f"cannot be forwarded: it has {len(frame)} bytes, limit {SEND_BYTES_MAX}"
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, text)
         if len(self) >= HELD_SENDS_MAX or self._bytes + len(frame) > HELD_BYTES_MAX:
             raise Refused(

@@ -73,7 +73,7 @@ class PassLink:
         except RemoteProtocolError as error:
             self.problem = f"{self._peer}: {error}"
         else:
-            self.problem = f"{self._peer} did not answer in time"
+            self.problem = f"{self._peer} did not respond in time"
         await self.client.drop(self._peer)
         return RoundFailure.UNKNOWN
 
@@ -86,6 +86,6 @@ class PassLink:
             return RoundFailure.NOT_STORED if is_known else RoundFailure.UNKNOWN
         answers = decode_round(answer.body)
         if len(answers) != count:
-            raise RemoteProtocolError(f"{len(answers)} answers to {count} sends")
+            raise RemoteProtocolError(f"{len(answers)} responses to {count} sends")
         self.problem, self._trusted_until = "", trio.current_time() + TRUST_S
         return answers

@@ -68,7 +68,7 @@ class PassReceiver:
         self._nonce = f"{entropy.getrandbits(128):032x}"
 
     def routes(self) -> tuple[Route[Any], ...]:
-        note = "ours: sends that a replica passes on to its master"
+        note = "ours: sends that a replica forwards to its master"
         return (Route(RequestCode.PAIR_PASS, None, self._handle, note=note, processor="pair"),)
 
     def _handle(self, request: Request, _header: object) -> Response | Parked:
@@ -99,5 +99,8 @@ class PassReceiver:
         given = str(request.command.ext.get(PROOF, "")).encode(errors="replace")
         proofs = (proof_of(key, self._name, challenge).encode() for key in self._keys.all)
         if not any(is_equal(given, proof) for proof in proofs):
-            text = f"only a replica with the key of {self._name} passes on (replication.key_file)"
+            text = (
+                f"only a replica with the key of {self._name} may forward sends "
+                "(replication.key_file)"
+            )
             raise Refused(ResponseCode.NO_PERMISSION, text, {CHALLENGE: challenge})

@@ -77,7 +77,7 @@ class ReplyRelay:
             RequestCode.SEND_REPLY_MESSAGE: SendMessageRequestHeader,
             RequestCode.SEND_REPLY_MESSAGE_V2: SendMessageV2RequestHeader,
         }
-        note = "passed on to the requester as 326; stored only in the cluster's reply topic"
+        note = "forwarded to the requester as 326; stored only in the cluster's reply topic"
         return tuple(
             Route(code, kind, self._handle, note=note, processor="reply")
             for code, kind in kinds.items()
@@ -140,12 +140,12 @@ class ReplyRelay:
             with trio.fail_after(PUSH_S):
                 confirmed = await requester.call(command)
         except (trio.TooSlowError, trio.ClosedResourceError) as error:
-            why = f"left, or did not answer within {PUSH_S:g} s"
+            why = f"disconnected, or did not respond within {PUSH_S:g} s"
             raise self._failure("unconfirmed", client_id, why) from error
         finally:
             self._note_pushing(requester, -size)
         if confirmed.code != ResponseCode.SUCCESS:
-            raise self._failure("unconfirmed", client_id, f"answered with code {confirmed.code}")
+            raise self._failure("unconfirmed", client_id, f"responded with code {confirmed.code}")
         self.counts["delivered"] += 1
         return answer
 

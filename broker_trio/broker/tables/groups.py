@@ -115,7 +115,7 @@ class BrokerGroups:
             if not -(2**31) <= getattr(config, name) < 2**31:
                 raise Refused(
                     ResponseCode.INVALID_PARAMETER,
-                    f"group[{group}]: {name} = {getattr(config, name)} is no 32-bit integer",
+                    f"group[{group}]: {name} = {getattr(config, name)} is not a 32-bit integer",
                 )
         if (size := len(msgspec.json.encode(config))) > CONFIG_BYTES_MAX:
             raise Refused(

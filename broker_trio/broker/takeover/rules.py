@@ -99,7 +99,7 @@ def against_any_order(now: Situation) -> str:
     obstacles = {
         "the other replica is not known to run with takeover = auto": not now.peer_is_auto,
         "it is fenced": now.state.fenced,
-        f"automatic orders are paused for {now.paused_s:.0f} s more": now.paused_s > 0,
+        f"automatic failover is paused for another {now.paused_s:.0f} s": now.paused_s > 0,
         "its own disk hangs": now.disk_silent_s >= now.settings.after_s,
         "a change of the pair is under way": now.is_changing,
     }
@@ -116,13 +116,13 @@ def against_takeover(now: Situation) -> str:
     if now.is_stopping:
         return "it is stopping"
     if not is_member(state.store_id, settled):
-        return "its copy does not count"
+        return "it is not an in-sync member"
     if is_async and now.settings.lag_max_messages < 0:
         return "the pair is asynchronous, and replication.takeover_lag_max_messages is not set"
     if obstacle := _left_behind(now):
         return obstacle
     if works(now.peer, now.settings) or (now.owner_lost_s < LOST_S and not now.peer_refuses):
-        return "the master works"
+        return "the master is healthy"
     return against_records(now) or against_hearing(now) or (against_lag(now) if is_async else "")
 
 
@@ -152,7 +152,7 @@ def against_records(now: Situation) -> str:
     needed = majority(now.witness_count)
     records = [one.record or NO_RECORD for one in now.witnesses if not one.forgot]
     if len(records) < needed:
-        return f"{len(records)} of {now.witness_count} nameservers answer, {needed} are needed"
+        return f"{len(records)} of {now.witness_count} nameservers respond, {needed} are needed"
     if sum(not _bars(record, now.state) for record in records) < needed:
         return "it may lack acknowledged messages"
     return ""
@@ -163,7 +163,10 @@ def against_hearing(now: Situation) -> str:
     needed = majority(now.witness_count)
     count = sum(hears(one, now) is False for one in now.witnesses)
     if count < needed:
-        return f"{count} of {now.witness_count} nameservers miss the master, {needed} are needed"
+        return (
+            f"{count} of {now.witness_count} nameservers have lost contact with the master, "
+            f"{needed} are needed"
+        )
     return ""
 
 
@@ -188,7 +191,7 @@ def against_lag(now: Situation) -> str:
     reports = [heard for one in now.witnesses for heard in _others(one, now)]
     last = min(reports, key=lambda heard: heard.asked_ms, default=None)
     if last is None or not 0 <= last.vitals.slave_end <= now.log_end:
-        return "nobody knows how many messages it lacks"
+        return "it is unknown how many messages it lacks"
     lacks, limit = last.vitals.slave_lacks, now.settings.lag_max_messages
     if lacks > limit:
         return f"it lacks {lacks} messages, limit {limit} (replication.takeover_lag_max_messages)"
@@ -199,7 +202,7 @@ def _barred(now: Situation) -> str:
     """T7: a message that crashes each master must not make the two take turns at full speed."""
     if now.barred_s <= 0:
         return ""
-    return f"the last takeover bars another for {now.barred_s:.0f} s, or until both are in sync"
+    return f"the last failover blocks another for {now.barred_s:.0f} s, or until both are in sync"
 
 
 def _owner_fault(now: Situation) -> Cause:
@@ -223,7 +226,7 @@ def against_going_alone(now: Situation) -> str:
     if not now.settings.goes_on_alone:
         return 'replication.alone is "refuse"'
     if not now.is_confirmed:
-        return "no majority of the nameservers hears it"
+        return "no majority of the nameservers is in contact with it"
     return against_any_order(now)
 
 
@@ -249,6 +252,6 @@ def against_announcing(now: Situation) -> str:
         owns = works(peer, now.settings) and (theirs.proposed is None or is_newer)
         return "the other replica is the master" if owns else ""
     if len(now.witnesses) < majority(now.witness_count):
-        return "neither the other replica nor a majority of the nameservers answers"
+        return "neither the other replica nor a majority of the nameservers responds"
     heard = any(hears(one, now) for one in now.witnesses)
-    return "a nameserver hears the other replica as the master" if heard else ""
+    return "a nameserver sees the other replica as the master" if heard else ""

@@ -38,7 +38,7 @@ def due_ms_of(properties: bytes, now_ms: int) -> int:
             continue
         if not _NUMBER.fullmatch(text):
             shown = text[:40].decode("utf-8", "replace")
-            raise _illegal(f"{name.decode()} = {shown!r} is no whole number of up to 19 digits")
+            raise _illegal(f"{name.decode()} = {shown!r} is not an integer of up to 19 digits")
         return since_ms + int(text) * unit_ms
     return now_ms
 

@@ -42,7 +42,7 @@ class TransactionList:
 
     def _list(self, request: Request, header: ListTransactionsRequestHeader) -> Later:
         if not self._writer.is_loaded:
-            text = "this broker is no master, or is still reading its transactions"
+            text = "this broker is not the master, or is still reading its transactions"
             raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, text)
         return partial(self._page, request, header)
 

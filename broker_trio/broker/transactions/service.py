@@ -212,7 +212,7 @@ class BrokerTransactions:
 
     def _open_for(self, topic: str) -> list[OpenTransaction]:
         if not self.writer.is_loaded and self._store.queues.next_offset(HALVES, 0):
-            text = "this broker is no master, or is still reading its transactions: try again"
+            text = "this broker is not the master, or is still reading its transactions: try again"
             raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, text)
         return [one for one in self.writer.table.by_key.values() if one.key.topic == topic]
 

@@ -19,7 +19,7 @@ from broker_trio.wire.access.reports import AccessAnswer
 
 @click.group(commands=[*orders.COMMANDS, reports.gaps])
 def account() -> None:
-    """Accounts and their rights, and who is refused."""
+    """Manage accounts and their rights, and show denied requests."""
 
 
 @account.command("list")
@@ -62,14 +62,16 @@ def show(*, name: str, target: ClusterTarget, as_json: bool) -> None:
 @click.argument("name")
 @click.argument("action")
 @click.argument("resource")
-@click.option("--from", "address", default="", metavar="IP", help="By default this machine's.")
+@click.option(
+    "--from", "address", default="", metavar="IP", help="Default: this machine's address."
+)
 @cluster_command
 def try_right(
     *, name: str, action: str, resource: str, address: str, target: ClusterTarget, as_json: bool
 ) -> None:
-    """Tell whether NAME may do ACTION on RESOURCE, and why.
+    """Check whether NAME may do ACTION on RESOURCE, and show why.
 
-    As in: account test shop Pub Topic:orders. The exit code is 1 if it may not.
+    Example: account test shop Pub Topic:orders. The exit code is 1 if it may not.
     """
     found = run(target, lambda one: one.admin.accounts.test(name, action, resource, address))
     may = "may" if found.allowed else "may not"
@@ -97,7 +99,7 @@ def whoami(*, target: ClusterTarget, as_json: bool) -> None:
     tree = {name: getattr(me, name) for name in ("user", "type", "tls", "old_secret", "address")}
     facts = [
         ("account", f"{me.user} ({me.type})" if me.user else "none: not signed in"),
-        *([("secret", "the old one: change to the new one")] if me.old_secret else []),
+        *([("secret", "the old one: switch to the new one")] if me.old_secret else []),
         ("address", me.address),
         ("TLS", "yes" if me.tls else "no"),
         ("auth mode", me.mode),

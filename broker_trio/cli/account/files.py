@@ -52,7 +52,7 @@ def private_file(path: Path, text: str) -> Iterator[None]:
     So no secret is put in force that cannot be saved, and a refusal leaves the old file as it is.
     """
     if path.exists() and not path.is_file():
-        raise Failure(f"{path} is no regular file")
+        raise Failure(f"{path} is not a regular file")
     path = path.resolve()
     try:
         descriptor, draft = tempfile.mkstemp(prefix=f"{path.name}.", dir=path.parent)

@@ -32,7 +32,7 @@ from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 
 SECRET_BYTES: Final = 20
-AS_ROOT: Final = "the same command as root on a host of the cluster"
+AS_ROOT: Final = "run the same command as root on a host of the cluster"
 FILE: Final = click.Path(path_type=Path, dir_okay=False)
 
 to_option = click.option("--to", type=FILE, help="Write the secret to this file; do not print it.")
@@ -42,7 +42,7 @@ wait_option = click.option(
     type=click.FloatRange(0, 600),
     default=SPREAD_S,
     show_default=True,
-    help="Seconds to wait until every program has the change.",
+    help="Seconds to wait until every server has the change.",
 )
 
 
@@ -74,7 +74,7 @@ def outcome(
     # After a change of its own account the command may no longer be allowed to ask.
     if changes and wait_s and all(one.account != target.identity.user for one in changes):
         behind = run(target, lambda cluster: cluster.admin.accounts.wait_until_spread(wait_s))
-        lines += [f"not yet in force at {', '.join(behind)}"] if behind else []
+        lines += [f"not yet in effect at {', '.join(behind)}"] if behind else []
     tree = {"changed": bool(changes), "changes": changes, "behind": behind}
     return tree, lines or ["nothing to change"]
 
@@ -142,8 +142,10 @@ def create(
 
 @click.command()
 @click.argument("name")
-@click.option("--keep-old", is_flag=True, help="The present secret stays valid beside the new one.")
-@click.option("--drop-old", is_flag=True, help="Make no new secret; end the one that was kept.")
+@click.option("--keep-old", is_flag=True, help="Keep the current secret valid beside the new one.")
+@click.option(
+    "--drop-old", is_flag=True, help="Revoke the old secret that was kept; create no new one."
+)
 @to_option
 @wait_option
 @cluster_command
@@ -159,10 +161,10 @@ def secret(
 ) -> None:
     """Give the account NAME a new secret, and print it once."""
     if drop_old and (keep_old or to):
-        raise click.UsageError("--drop-old goes with neither --keep-old nor --to")
+        raise click.UsageError("--drop-old cannot be combined with --keep-old or --to")
     account = existing(target, name)
     if (keep_old or drop_old) and account.secret is None:
-        raise Failure(f"this account may not see the present secret of {name}", AS_ROOT)
+        raise Failure(f"this account may not see the current secret of {name}", AS_ROOT)
     wanted = replace(account, old_secret=account.secret if keep_old else None)
     if drop_old:
         tree, lines = outcome(target, updated(target, account, wanted), wait_s)
@@ -298,7 +300,7 @@ def apply(
     target: ClusterTarget,
     as_json: bool,
 ) -> None:
-    """Make the accounts as FILE lists them; - is standard input.
+    """Create and update the accounts that FILE lists; - is standard input.
 
     FILE is JSON or YAML, and lists accounts as `accounts` in an inventory does.
     """
@@ -319,7 +321,7 @@ def apply(
 def import_accounts(*, file: Path, wait_s: float, guard: OrderGuard) -> None:
     """Create the accounts of a plain_acl.yml of RocketMQ 4.
 
-    It shows them first, and asks.
+    It shows them first, and asks for confirmation.
     """
     try:
         with file.open("rb") as opened:

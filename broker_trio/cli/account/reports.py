@@ -36,7 +36,8 @@ async def reports_of(cluster: Cluster, also: tuple[str, ...] = ()) -> Reports:
 def gaps(*, also: tuple[tuple[str, ...], ...], target: ClusterTarget, as_json: bool) -> None:
     """List the requests that `enforcing` refuses, or would refuse.
 
-    A program keeps a gap in memory for a day after its last request, with that one's address.
+    A server keeps each entry in memory for a day after its last request, with that request's
+    address.
     """
     asked = run(target, lambda cluster: reports_of(cluster, sum(also, ())))
     found, now = merged_gaps(asked.answers), now_ms()
@@ -60,9 +61,9 @@ def gaps(*, also: tuple[tuple[str, ...], ...], target: ClusterTarget, as_json: b
     off = [one.address for one, report in asked.answers.items() if report.mode == "disabled"]
     answer(
         {"gaps": found, "programs": programs, "problems": problems_of(asked)},
-        lambda: print_table("", ("account", *keys, "last"), rows, empty="no gaps"),
-        *([f"the last program began to note them {age_text(max(noting), now)}"] if noting else []),
-        *([f'auth.mode is "disabled", so nothing is noted, at {", ".join(off)}'] if off else []),
+        lambda: print_table("", ("account", *keys, "last"), rows, empty="no would-be denials"),
+        *([f"the last server began to record them {age_text(max(noting), now)}"] if noting else []),
+        *([f'auth.mode is "disabled", so nothing is recorded, at {", ".join(off)}'] if off else []),
         *problem_lines(problems_of(asked)),
         as_json=as_json,
     )

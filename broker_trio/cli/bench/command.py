@@ -40,7 +40,7 @@ SIZE_MAX: Final = 4 << 20
 
 @click.group()
 def bench() -> None:
-    """Measure sends, consumption, and the way from one to the other."""
+    """Measure sends, consumption, and end-to-end latency."""
 
 
 def load_options(command: F) -> F:
@@ -60,15 +60,15 @@ def load_options(command: F) -> F:
         click.option("--tasks", type=click.IntRange(1, 4096), default=64, show_default=True),
         click.option(
             "--rate", type=click.FloatRange(0), default=0.0,
-            help="Messages a second; latencies count from when each was due. 0: as answered.",
+            help="Messages per second; latency counts from each scheduled send time. 0: unlimited.",
         ),
         click.option("--size", type=click.IntRange(1, SIZE_MAX), default=128, show_default=True),
         click.option("--seconds", type=click.FloatRange(0.1, 86_400), default=None,
                      help="How long to measure; 10 without --count."),
         click.option("--count", type=click.IntRange(1), default=None,
-                     help="Measure so many messages."),
+                     help="Number of messages to measure."),
         click.option("--warm-up", "warm_up_s", type=click.FloatRange(0, 3_600), default=2.0,
-                     show_default=True, help="Seconds before it that are not measured."),
+                     show_default=True, help="Warm-up seconds, which are not measured."),
     ]  # fmt: skip
     for option in reversed(options):
         call = option(call)
@@ -79,7 +79,7 @@ hdr_option = click.option(
     "--hdr",
     "hdr_path",
     type=click.Path(dir_okay=False, writable=True, path_type=Path),
-    help="Write the histogram there too, as a log that HDR tools plot.",
+    help="Also write the histogram to this file, as an HDR histogram log.",
 )
 
 
@@ -91,7 +91,10 @@ hdr_option = click.option(
     "--expected-interval",
     "expected_ms",
     type=click.FloatRange(0.001),
-    help="Without --rate: correct for coordinated omission as if each task sent so often, in ms.",
+    help=(
+        "Without --rate: correct for coordinated omission with this expected interval per task, "
+        "in ms."
+    ),
 )
 @hdr_option
 @cluster_command
@@ -112,7 +115,9 @@ def produce(
     from broker_trio.cli.bench.show import Part  # noqa: PLC0415
 
     if plan.rate and expected_ms:
-        raise click.UsageError("--rate measures from when a message is due: nothing to correct")
+        raise click.UsageError(
+            "--rate already measures from the scheduled send time, so there is nothing to correct"
+        )
     plan = replace(plan, batch=batch, expected_s=(expected_ms or 0.0) / 1_000)
 
     async def work(mq: "Client") -> "Part":
@@ -134,12 +139,12 @@ def produce(
     "--group",
     type=GroupName(),
     default="",
-    help="Else a new one, which begins at the first message.",
+    help="Default: a new group, which starts at the first message.",
 )
 @click.option("--tasks", type=click.IntRange(1, 1024), default=32, show_default=True)
-@click.option("--count", type=click.IntRange(1), help="Stop after so many messages.")
-@click.option("--seconds", type=click.FloatRange(0.1, 86_400), help="Stop after so long.")
-@click.option("--follow", is_flag=True, help="Go on at the end instead of stopping there.")
+@click.option("--count", type=click.IntRange(1), help="Stop after this many messages.")
+@click.option("--seconds", type=click.FloatRange(0.1, 86_400), help="Stop after this time.")
+@click.option("--follow", is_flag=True, help="Keep waiting for new messages at the end.")
 @hdr_option
 @cluster_command
 def consume(
@@ -156,7 +161,7 @@ def consume(
 ) -> None:
     """Consume TOPIC from its first message to its end.
 
-    As a group of its own, which is deleted at the end, unless --group names one.
+    It uses a temporary group, which is deleted at the end, unless --group names one.
     """
     from broker_trio.cli.bench.show import Part  # noqa: PLC0415
 
@@ -203,11 +208,11 @@ def consume(
 def e2e(
     *, topic: str, plan: "LoadPlan", hdr_path: Path | None, as_json: bool, target: ClusterTarget
 ) -> None:
-    """Measure how long a message takes to its consumer.
+    """Measure the latency from producer to consumer.
 
     Sends to TOPIC and consumes it in one process.
 
-    Without --rate it measures a system at its limit: give a rate below that.
+    Without --rate it measures a saturated system: give a rate below the maximum.
     """
     from broker_trio.cli.bench.load import STAMP_BYTES  # noqa: PLC0415
     from broker_trio.cli.bench.show import Part  # noqa: PLC0415
@@ -383,5 +388,5 @@ def options_text(options: dict[str, Any]) -> str:
     rate = options.get("rate_asked")
     words = [f"{name} {value}" for name, value in options.items() if name != "rate_asked"]
     if rate is not None:
-        words.append(f"{rate:g} a second" if rate else "as fast as answered")
+        words.append(f"{rate:g} per second" if rate else "unlimited rate")
     return ", ".join(words)

@@ -37,7 +37,7 @@ DISK_WARN, DISK_FAIL = 0.75, 0.9
 
 @click.group()
 def cluster() -> None:
-    """List brokers and nameservers, look at one, set it, drain it."""
+    """List brokers and nameservers; inspect, configure and drain a broker."""
 
 
 cluster.add_command(holdings)
@@ -49,7 +49,7 @@ cluster.add_command(pending)
 def list_brokers(*, options: WatchOptions) -> None:
     """List the brokers and their rates.
 
-    Rates are of the last ten seconds, and with --watch from look to look.
+    Rates cover the last ten seconds, or with --watch the time between refreshes.
     """
     watch = Watch(brokers_of, lambda rows: {"brokers": rows}, brokers_table, put_numbers)
     show(options, watch)
@@ -150,7 +150,7 @@ def remark_of(row: dict[str, Any]) -> Styled:
     """Why producers cannot write to a replica; empty where they can."""
     if row.get("refuses"):
         return Styled(f"refuses sends: {row['refuses']}", "fail")
-    return Styled("drained: takes no new messages" if row.get("drained") else "", "warn")
+    return Styled("drained: accepts no new messages" if row.get("drained") else "", "warn")
 
 
 def disk_cell(ratio: float | None) -> Styled:
@@ -166,7 +166,7 @@ def disk_cell(ratio: float | None) -> Styled:
 def nameservers(*, target: ClusterTarget, as_json: bool) -> None:
     """Compare the nameservers.
 
-    How many brokers and topics each shows, and what it lacks.
+    Shows how many brokers and topics each one has, and what it lacks.
     """
     rows = run(target, nameservers_of)
     shown = [
@@ -183,7 +183,7 @@ def nameservers(*, target: ClusterTarget, as_json: bool) -> None:
     columns = (Column("nameserver", "whole"), "brokers", "topics", "compared")
     answer({"nameservers": rows}, lambda: print_table("", columns, shown), as_json=as_json)
     if not as_json and all("error" in row for row in rows):
-        raise Failure("no nameserver answered", "broker-trio doctor")
+        raise Failure("no nameserver responded", "broker-trio doctor")
 
 
 def topics_text(topics: int, system: int) -> str:
@@ -236,12 +236,12 @@ async def nameservers_of(cluster: Cluster) -> list[dict[str, Any]]:
 
 @cluster.command()
 @click.argument("broker", type=BrokerName())
-@click.option("--all", "show_all", is_flag=True, help="All that it tells, as it tells it.")
+@click.option("--all", "show_all", is_flag=True, help="Show all fields as the broker reports them.")
 @watch_command
 def info(*, broker: str, show_all: bool, options: WatchOptions) -> None:
     """Print the runtime information of BROKER.
 
-    BROKER is a name, or host:port. In short; all of it with --all or --json.
+    BROKER is a name, or host:port. Prints a summary, or everything with --all or --json.
     """
 
     def text(found: dict[str, str], _moved: Moved) -> "RenderableType":
@@ -311,9 +311,9 @@ def config(*, broker: str, changes: tuple[str, ...], target: ClusterTarget, as_j
 @click.argument("broker", type=BrokerName())
 @cluster_command
 def drain(*, broker: str, target: ClusterTarget, as_json: bool) -> None:
-    """Let no producer write to BROKER any more.
+    """Stop producers from writing to BROKER.
 
-    At every nameserver; consumers read on.
+    Removes its write permission at every nameserver; consumers keep reading.
 
     It lasts until `undrain`, or until the broker registers a change of its own.
     """
@@ -336,7 +336,7 @@ def let_write(target: ClusterTarget, broker: str, *, writable: bool, as_json: bo
         return await cluster.admin.statistics.let_write(broker, writable=writable)
 
     found = run(target, work, changes=True)
-    what = "takes messages again" if writable else "takes no new messages"
+    what = "accepts messages again" if writable else "accepts no new messages"
     rows = [(f"{address}:", f"{count} topics changed") for address, count in found.items()]
     tree = {"broker": broker, "writable": writable, "topics": found}
     answer(tree, f"{broker} {what}", *fact_lines(rows), as_json=as_json)

@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 @click.argument("broker", type=BrokerName())
 @cluster_command
 def holdings(*, broker: str, target: ClusterTarget, as_json: bool) -> None:
-    """Print what only BROKER still has.
+    """Show what would be lost with BROKER.
 
     Unread messages by group, messages that no group reads, dead letters, delayed messages,
-    undecided transactions; and whether each nameserver lets producers write there. All empty: the
-    pair can be taken away.
+    undecided transactions; and whether each nameserver lets producers write there. If all are
+    empty, the pair can be removed.
     """
 
     async def work(cluster: Cluster) -> "Holdings":

@@ -34,10 +34,10 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 TLS_URL: Final = "broker_trio.tls_url"
 IDENTITY_OPTIONS: Final = {
-    "profile": ("--profile", str, "A section of ~/.config/broker-trio/profiles.toml."),
+    "profile": ("--profile", str, "A profile in ~/.config/broker-trio/profiles.toml."),
     "user": ("--user", str, "The account to sign in with."),
-    "secret_file": ("--secret-file", click.Path(), "The file with its secret."),
-    "tls": ("--tls/--no-tls", bool, "Speak TLS; rocketmqs:// and --ca-file imply it."),
+    "secret_file": ("--secret-file", click.Path(), "The file with the account's secret."),
+    "tls": ("--tls/--no-tls", bool, "Use TLS; rocketmqs:// and --ca-file imply it."),
     "ca_file": ("--ca-file", click.Path(), "The CAs to trust, instead of the system's."),
 }
 
@@ -132,9 +132,9 @@ def cluster_options(command: F) -> F:
         "nameservers",
         type=ClusterUrl(),
         envvar=ENVIRONMENT,
-        show_default=f"those of this host's programs, else {DEFAULT_NAMESERVER}",
+        show_default=f"those of this host's servers, else {DEFAULT_NAMESERVER}",
         show_envvar=True,
-        help="host:port, several with ;",
+        help="host:port; separate several with ;",
     )
     timeout = click.option(
         "--timeout",
@@ -142,7 +142,7 @@ def cluster_options(command: F) -> F:
         type=click.FloatRange(0.01, 600),
         default=5.0,
         show_default=True,
-        help="Seconds that one question may take.",
+        help="Timeout of each request, in seconds.",
     )
     return cast("F", nameserver(timeout(call)))
 

@@ -138,8 +138,8 @@ def guarded_command(command: F) -> F:
     ) -> object:
         return command(*args, guard=OrderGuard(target, as_json, yes, dry_run), **values)
 
-    yes = click.option("--yes", is_flag=True, help="Do it without a question.")
-    dry_run = click.option("--dry-run", is_flag=True, help="Only show what it would do and lose.")
+    yes = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+    dry_run = click.option("--dry-run", is_flag=True, help="Only show what would be done and lost.")
     return cast("F", yes(dry_run(cluster_command(call))))
 
 

@@ -36,7 +36,7 @@ def check_text(
         text.encode()
     except UnicodeEncodeError as error:
         shown = repr(text.encode(errors="surrogateescape")).removeprefix("b")
-        raise click.BadParameter(f"{shown} is no UTF-8 text", ctx, param) from error
+        raise click.BadParameter(f"{shown} is not valid UTF-8", ctx, param) from error
 
 
 def named_values(texts: Iterable[str], option: str) -> dict[str, str]:

@@ -25,7 +25,7 @@ def parse_rate(text: str) -> float:
     found = RATE.match(text.strip())
     rate = float(found[1]) / UNITS[(found[2] or "s")[0]] if found else 0.0
     if rate <= 0:
-        raise ValueError(f"{text!r} is no rate above 0: 10, 10/s, 600/min")
+        raise ValueError(f"{text!r} is not a rate above 0: 10, 10/s, 600/min")
     return rate
 
 

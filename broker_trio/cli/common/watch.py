@@ -109,10 +109,10 @@ def watch_command(command: F) -> F:
         flag_value=EVERY_S,
         default=None,
         metavar="[SECONDS]",
-        help=f"Look again every {EVERY_S:g} s, or as often as you say; Ctrl-C ends it.",
+        help=f"Refresh every {EVERY_S:g} s, or at the given interval; Ctrl-C stops.",
     )
     times = click.option(
-        "--times", type=click.IntRange(1), default=None, help="With --watch: look so often."
+        "--times", type=click.IntRange(1), default=None, help="With --watch: the refresh interval."
     )
     return cast("F", watch(times(cluster_command(call))))
 

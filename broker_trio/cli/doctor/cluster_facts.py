@@ -236,7 +236,7 @@ async def within(timeout_s: float, attempt: Callable[[], Awaitable[None]]) -> st
         with anyio.fail_after(timeout_s):
             await attempt()
     except TimeoutError:
-        return f"no answer within {timeout_s:g} s (a firewall drops it?)"
+        return f"no response within {timeout_s:g} s (a firewall drops it?)"
     except OSError as error:
         return reason(error)
     return ""

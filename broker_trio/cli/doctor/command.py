@@ -27,10 +27,16 @@ config_path = click.Path(path_type=Path, dir_okay=False)
 
 
 @click.command()
-@click.option("--broker-config", type=config_path, help="Check this host for this broker.")
-@click.option("--nameserver-config", type=config_path, help="Check this host for it.")
-@click.option("--host", "host_only", is_flag=True, help="This host only, no cluster.")
-@click.option("--all", "show_all", is_flag=True, help="A line for each check and subject.")
+@click.option(
+    "--broker-config", type=config_path, help="Check this host against this broker configuration."
+)
+@click.option(
+    "--nameserver-config",
+    type=config_path,
+    help="Check this host against this nameserver configuration.",
+)
+@click.option("--host", "host_only", is_flag=True, help="Check only this host, not the cluster.")
+@click.option("--all", "show_all", is_flag=True, help="Print a line for each check and subject.")
 @cluster_command
 def doctor(
     *,
@@ -41,12 +47,12 @@ def doctor(
     target: ClusterTarget,
     as_json: bool,
 ) -> None:
-    """Look for what is wrong with the cluster and this host.
+    """Diagnose problems of the cluster and this host.
 
-    Each with its cause and the next command.
+    Each finding has its cause and the command to run next.
 
-    Ports are tried from here, and each broker tells how it reaches its nameservers. On a host with
-    programs of ours, whether they serve, and if not, why.
+    Ports are tested from here, and each broker reports whether it reaches its nameservers. On a
+    host that runs brokers or nameservers, it also checks that they are ready, and if not, why.
     """
     from broker_trio.cli.doctor.findings import FindingCounts, lines_of, report  # noqa: PLC0415
 
@@ -67,7 +73,7 @@ def doctor(
         verdict = FindingCounts.of(lines)  # count the lines that are printed
     if not reached:
         asked = ", ".join(target.nameservers)
-        raise no_nameserver(target, f"no nameserver answered: {asked}")
+        raise no_nameserver(target, f"no nameserver responded: {asked}")
     if verdict.fail:
         raise Failure(verdict.text, next_command("broker-trio doctor --all", target))
     if not as_json:

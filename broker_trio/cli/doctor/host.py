@@ -47,11 +47,13 @@ def clock_is_kept() -> Finding:
     """Whether the kernel reports a synchronised clock."""
     status = ntp_status()
     if status is None:
-        return Finding("info", "clock", HERE, "the kernel does not tell whether it is kept right")
+        return Finding(
+            "info", "clock", HERE, "the kernel does not report whether it is synchronised"
+        )
     if status & UNSYNCHRONISED:
-        text = "nobody keeps it right (the kernel says: unsynchronised)"
+        text = "not synchronised, according to the kernel"
         return Finding("warn", "clock", HERE, text, "timedatectl set-ntp true, or start chrony")
-    return Finding("ok", "clock", HERE, "kept by NTP")
+    return Finding("ok", "clock", HERE, "synchronised by NTP")
 
 
 def ntp_status() -> int | None:
@@ -96,14 +98,16 @@ def data_folder(label: str, folder: str) -> list[Finding]:
     while not there.exists():
         there = there.parent
     if not there.is_dir():
-        return [Finding("fail", "data folder", label, f"{there} is no folder", f"ls -ld {there}")]
+        return [
+            Finding("fail", "data folder", label, f"{there} is not a directory", f"ls -ld {there}")
+        ]
     if not os.access(there, os.W_OK | os.X_OK):
         user = os.environ.get("USER") or str(os.getuid())
-        text = f"{there} may not be written by {user}"
+        text = f"{there} is not writable by {user}"
         return [
             Finding("fail", "data folder", label, text, f"ls -ld {there}; sudo -u broker-trio …")
         ]
-    made = "" if there == path else f" (will be made in {there})"
+    made = "" if there == path else f" (will be created in {there})"
     return [
         Finding("ok", "data folder", label, f"{path}{made}"),
         space(label, there),
@@ -119,7 +123,7 @@ def space(label: str, folder: Path) -> Finding:
     advice = f"df -h {folder}; du -xh {folder} | sort -h | tail"
     level = "fail" if ratio >= DISK_FAIL else "warn" if ratio >= DISK_WARN else "ok"
     if level == "fail":
-        text += f": at {percent(DISK_FAIL)} a broker takes no messages"
+        text += f": at {percent(DISK_FAIL)} a broker accepts no messages"
     return Finding(level, "disk", label, text, "" if level == "ok" else advice)  # type: ignore[arg-type]
 
 
@@ -145,7 +149,7 @@ def listening(label: str, address: str) -> list[Finding]:
             host, int(port), type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )[0]
     except OSError as error:
-        text = f"{address}: {host} is no host: {error.strerror}"
+        text = f"{address}: {host} cannot be resolved: {error.strerror}"
         return [Finding("fail", "port", label, text, f"getent hosts {host}")]
     with socket.socket(family, kind, protocol) as attempt:
         attempt.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -160,7 +164,7 @@ def port_problem(label: str, address: str, error: OSError) -> Finding:
     """The port is taken (perhaps by the program itself), or the address is none of this host."""
     port = port_of(address)
     if error.errno == errno.EADDRINUSE:
-        text = f"{address} is served already: by this program, or by another one"
+        text = f"{address} is already in use, by this server or another process"
         return Finding("info", "port", label, text, f"ss -ltnp | grep {port}")
     if error.errno == errno.EADDRNOTAVAIL:
         text = f"{address}: no network interface of this host has this address"
@@ -173,7 +177,7 @@ def advertised(label: str, address: str) -> Finding:
     check, (host, _, port) = "advertised address", address.rpartition(":")
     host = host.strip("[]")
     if is_unspecified(host):
-        text = f"clients would be told {address}, which is no address of any host"
+        text = f"clients would be given {address}, which is not a host's address"
         return Finding("fail", check, label, text, f'set address = "HOST:{port}"')
     try:
         found = {each[4][0] for each in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)}
@@ -182,7 +186,7 @@ def advertised(label: str, address: str) -> Finding:
         return Finding("fail", check, label, text, f"getent hosts {host}")
     if any(is_mine(str(each)) for each in found):
         return Finding("ok", check, label, address)
-    text = f"{address} is no address of this host: right only behind a translation of addresses"
+    text = f"{address} is not an address of this host: correct only behind NAT"
     return Finding("warn", check, label, text, "ip -brief address")
 
 

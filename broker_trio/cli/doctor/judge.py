@@ -50,7 +50,7 @@ def nameservers(seen: ClusterSeen) -> Iterator[Finding]:
         if each.error:
             port = port_of(each.address)
             advice = f"on its host: systemctl status broker-trio-nameserver; ss -ltn | grep {port}"
-            yield Finding("fail", "nameserver", each.address, f"no answer: {each.error}", advice)
+            yield Finding("fail", "nameserver", each.address, f"no response: {each.error}", advice)
             continue
         assert each.table is not None, "a nameserver that answered has a table"
         topics = topics_text(len(each.table.topics), len(system_of(each.table)))
@@ -66,7 +66,7 @@ def brokers(seen: ClusterSeen) -> Iterator[Finding]:
             "fail",
             "broker",
             "none",
-            "no broker is registered at any nameserver that answered",
+            "no broker is registered at any nameserver that responded",
             "on a broker's host: journalctl -u 'broker-trio-broker@*' | grep registrar",
         )
     for each in seen.brokers:
@@ -79,7 +79,7 @@ def brokers(seen: ClusterSeen) -> Iterator[Finding]:
                 "fail",
                 "broker",
                 each.label,
-                f"registered at {each.address}, and no answer from here: {each.error}",
+                f"registered at {each.address}, but does not respond from here: {each.error}",
                 advice,
             )
         else:
@@ -90,7 +90,7 @@ def brokers(seen: ClusterSeen) -> Iterator[Finding]:
 def doors_of(label: str, each: NameserverSeen | BrokerSeen) -> Iterator[Finding]:
     """The further ports of a program, each with the clients that need it."""
     losses = {
-        "VIP channel": "clients with the VIP channel switched on cannot connect",
+        "VIP channel": "clients with the VIP channel enabled cannot connect",
         "HTTP": "metrics and health cannot be read from here",
         "replication": "its slaves may not reach it either",
     }
@@ -127,7 +127,7 @@ def drained(seen: ClusterSeen) -> Iterator[Finding]:
     """Is a broker drained? By an order, or by a decommission that was interrupted."""
     for name, addresses in sorted(seen.drained.items()):
         text = f"drained at {', '.join(addresses)}: producers are sent elsewhere"
-        advice = f"broker-trio cluster undrain {name}, or go on with decommission.yml"
+        advice = f"broker-trio cluster undrain {name}, or continue with decommission.yml"
         yield Finding("warn", "drained", name, text, advice)
 
 
@@ -171,7 +171,7 @@ def agreement(seen: list[NameserverSeen]) -> Iterator[Finding]:
             advice = "broker-trio topic route NAME -n …, once for each nameserver"
             yield Finding("warn", "agreement", address, text, advice)
         else:
-            yield Finding("ok", "agreement", address, "shows what the others show")
+            yield Finding("ok", "agreement", address, "agrees with the other nameservers")
 
 
 def ways_back(brokers: list[BrokerSeen]) -> Iterator[Finding]:
@@ -193,13 +193,13 @@ def addresses(seen: ClusterSeen) -> Iterator[Finding]:
     for each in seen.brokers:
         host = host_of(each.address).strip("[]")
         if is_unspecified(host):
-            text = f"it tells clients {each.address}, which is no address of any host"
+            text = f"it advertises {each.address}, which is not a host's address"
             advice = f'set address = "HOST:{port_of(each.address)}" in its configuration'
             yield Finding("fail", "advertised address", each.label, text, advice)
         elif is_loopback(each.address) and remote:
             text = (
-                f"it tells clients {each.address}: those on other hosts connect to themselves, "
-                f"and the nameserver {remote[0]} is not on a loopback"
+                f"it advertises {each.address}: clients on other hosts connect to themselves, and "
+                f"the nameserver {remote[0]} is not on a loopback address"
             )
             advice = f'set address = "HOST:{port_of(each.address)}" in its configuration'
             yield Finding("fail", "advertised address", each.label, text, advice)
@@ -245,16 +245,16 @@ def disks(brokers: list[BrokerSeen]) -> Iterator[Finding]:
             continue
         free = "" if each.facts is None else f", {bytes_text(each.facts.disk_free)} free"
         text = f"{percent(ratio)} used{free}"
-        advice = "make space, or lower store.retention_hours; broker-trio topic list --long"
+        advice = "free disk space, or lower store.retention_hours; broker-trio topic list --long"
         if summary.refusal:
             yield Finding(
                 "fail", "disk", each.label, f"it refuses sends: {summary.refusal}", advice
             )
         elif ratio >= DISK_FAIL:
-            text += f": at {percent(DISK_FAIL)} a broker takes no more messages"
+            text += f": at {percent(DISK_FAIL)} a broker accepts no more messages"
             yield Finding("fail", "disk", each.label, text, advice)
         elif ratio >= DISK_WARN:
-            text += f": from {percent(DISK_WARN)} on old segments go before their time"
+            text += f": from {percent(DISK_WARN)} on, old segments are deleted early"
             yield Finding("warn", "disk", each.label, text, advice)
         else:
             yield Finding("ok", "disk", each.label, text)
@@ -297,9 +297,9 @@ def nowait_of(label: str, *, supported: bool) -> Finding:
         "warn",
         "page cache",
         label,
-        "its file system has no RWF_NOWAIT (tmpfs, overlayfs): reads behind the tail cost a thread "
-        "switch each",
-        "put its data folder on ext4 or XFS of its own",
+        "its file system has no RWF_NOWAIT (tmpfs, overlayfs): reads of older messages cost a "
+        "thread switch each",
+        "put its data directory on its own ext4 or XFS file system",
     )
 
 
@@ -343,7 +343,7 @@ def insecure(seen: ClusterSeen) -> Iterator[Finding]:
     named += [(each.label, each.facts) for each in seen.brokers]
     for label, facts in named:
         if facts is not None and facts.insecure:
-            text = "allow_insecure_listen = true: whoever reaches its port may do everything"
+            text = "allow_insecure_listen = true: anyone who can reach its port has full access"
             yield Finding("warn", "security", label, text, "keep its ports inside your network")
 
 

@@ -43,7 +43,7 @@ def of_this_host() -> list[Finding]:
     try:
         endpoints = [(path, endpoint_of(path)) for path in here.program_files(here.FOLDER)]
     except OSError as error:
-        text = f"not asked: {here.FOLDER}: {error.strerror}"
+        text = f"not checked: {here.FOLDER}: {error.strerror}"
         return [Finding("info", CHECK, "this host", text, "sudo broker-trio doctor --host")]
 
     async def ask_all() -> list[Answer | None]:
@@ -65,7 +65,7 @@ def endpoint_of(path: Path) -> HttpEndpoint:
         return HttpEndpoint("", tree)
     http = tree.get("http", {})
     if not isinstance(http, dict):
-        return HttpEndpoint("", f"{path}: http is no section")
+        return HttpEndpoint("", f"{path}: http is not a section")
     address = str(http.get("address", default_door(path)))
     try:
         address = here.reachable(read_address(address)) if address.strip() else ""
@@ -114,17 +114,17 @@ def judge(path: Path, endpoint: HttpEndpoint, answer: Answer | None) -> Finding:
     if endpoint.unreadable:
         kind = "nameserver" if path.name == here.NAMESERVER_FILE else "broker"
         advice = f"broker-trio {kind} --config {path} --check"
-        return Finding("warn", CHECK, path.stem, f"not asked: {endpoint.unreadable}", advice)
+        return Finding("warn", CHECK, path.stem, f"not checked: {endpoint.unreadable}", advice)
     if not endpoint.address:
-        text = f"has no HTTP door to be asked at ({path}: http.address is empty)"
+        text = f"has no HTTP listener to check ({path}: http.address is empty)"
         return Finding("info", CHECK, path.stem, text, f"systemctl status {unit}")
     url = f"http://{endpoint.address}/readyz"
     if answer is None:
-        text = f"nobody answers at {url} within {TIMEOUT_S:g} s"
+        text = f"no response at {url} within {TIMEOUT_S:g} s"
         return Finding("fail", CHECK, path.stem, text, f"systemctl status {unit}")
     if answer.status == 200:
         return Finding("ok", CHECK, path.stem, f"ready at {url}")
-    text = f"runs, and is not ready: {reasons_in(answer.body)}"
+    text = f"running, but not ready: {reasons_in(answer.body)}"
     return Finding("fail", CHECK, path.stem, text, f"journalctl -u {unit} -n 50")
 
 

@@ -27,7 +27,10 @@ def pairs(seen: ClusterSeen) -> Iterator[Finding]:
             yield from takeover_of(view)
     names = {view.broker_name for view in seen.pairs}
     for name in sorted(seen.recorded - names):
-        text = "nameservers keep its record and show no broker of it: taken away for good, or down"
+        text = (
+            "the nameservers keep its epoch record but show none of its brokers: it was removed "
+            "or is down"
+        )
         yield Finding("info", CHECK, name, text, advice_of(name))
 
 
@@ -46,7 +49,7 @@ def state_of(view: PairView) -> Finding:
     name, found = view.broker_name, verdict(view)
     todo = found.instruction
     if found.whole:
-        text = f"{found.owner} is the master, two copies count, its slave is in sync"
+        text = f"{found.owner} is the master, two copies are required, its slave is in sync"
         return Finding("ok", CHECK, name, text)
     if todo.verb == "ok":
         return Finding("warn", CHECK, name, todo.text, advice_of(name))
@@ -65,7 +68,7 @@ def takeover_of(view: PairView) -> Iterator[Finding]:
         yield Finding("warn", "takeover", name, text, advice_of(name))
         return
     if paused_ms := max(one.paused_ms for one in told):
-        text = f"automatic orders are paused for {span_text(paused_ms / 1_000)} more"
+        text = f"automatic failover is paused for another {span_text(paused_ms / 1000)}"
         yield Finding("warn", "takeover", name, text, f"broker-trio pair resume {name}")
     if paused_ms or not verdict(view).whole:
         return
@@ -74,7 +77,7 @@ def takeover_of(view: PairView) -> Iterator[Finding]:
         text = "asynchronous: its slave takes over only within takeover_lag_max_messages"
         yield Finding("info", "takeover", name, text, advice_of(name))
     elif not all(one.goes_on_alone for one in told):
-        text = 'alone = "refuse": sends need both replicas, or a person who degrades the pair'
+        text = 'alone = "refuse": sends need both replicas, or a manual `degrade`'
         yield Finding("info", "takeover", name, text)
         return
     hosts = [split_address(one)[0] for one in (first.address, first.peer, *first.witnesses)]

@@ -26,7 +26,7 @@ async def security_findings(cluster: Cluster) -> list[Finding]:
         return [*findings, Finding("info", "secrets", "cluster", f"not checked: {error}")]
     if short:
         text = f"a secret of fewer than {SECRET_CHARS_ADVISED} characters can be guessed"
-        advice = "a longer one in the inventory, or broker-trio account secret NAME"
+        advice = "set a longer one in the inventory, or run broker-trio account secret NAME"
         findings.append(Finding("warn", "secrets", listed(short), text, advice))
     return findings
 
@@ -36,10 +36,10 @@ def judge_reports(reports: Mapping[str, AccessReport]) -> Iterator[Finding]:
     for address, report in reports.items():
         refused = sum(gap.count for gap in report.gaps)
         if report.mode == "permissive":
-            text = f"permissive: everybody is served; enforcing would have refused {refused}"
+            text = f"permissive: all requests are allowed; enforcing would have refused {refused}"
             yield Finding("warn", "accounts", address, text, "broker-trio account gaps")
         elif refused:
-            text = f"requests refused lately: {refused}"
+            text = f"requests refused recently: {refused}"
             yield Finding("info", "accounts", address, text, "broker-trio account gaps")
         elif report.mode == "enforcing":
             yield Finding("ok", "accounts", address, "enforcing")

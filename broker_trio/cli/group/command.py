@@ -37,7 +37,7 @@ DONE: Final = "done "
 def group() -> None:
     """Create, list, describe, change and delete consumer groups.
 
-    And see how far behind they are.
+    Also shows their lag.
     """
 
 
@@ -48,19 +48,19 @@ for order in (create, change, delete, bar, allow):
 def say_problems(problems: Mapping[str, str]) -> None:
     """Name on stderr the brokers without an answer: the list on stdout lacks their groups."""
     for broker, problem in problems.items():
-        click.echo(f"no answer of {broker}: {problem}", err=True)
+        click.echo(f"no response from {broker}: {problem}", err=True)
 
 
 # -- looking -------------------------------------------------------------------------------------
 
 
 @group.command("list")
-@click.option("--system", is_flag=True, help="Groups that every broker has, too.")
+@click.option("--system", is_flag=True, help="Include the system groups of every broker.")
 @cluster_command
 def list_groups(*, system: bool, target: ClusterTarget, as_json: bool) -> None:
     """List the consumer groups.
 
-    For how far behind they are see `group lag`.
+    For their lag, see `group lag`.
     """
 
     async def look(cluster: Cluster) -> tuple[list[str], dict[str, str]]:
@@ -85,7 +85,7 @@ def list_groups(*, system: bool, target: ClusterTarget, as_json: bool) -> None:
 def describe(*, name: str, target: ClusterTarget, as_json: bool) -> None:
     """Show the group's settings on each broker.
 
-    Nobody keeps them alike, so that a difference is worth a look.
+    Brokers do not synchronise these settings, so check any difference.
     """
     from broker_trio.client.admin.problems import reasons  # noqa: PLC0415
 
@@ -100,17 +100,17 @@ def describe(*, name: str, target: ClusterTarget, as_json: bool) -> None:
 @group.command()
 @click.argument("name", type=GroupName(), required=False)
 @click.option("--topic", type=TopicName(), default="", help="Only this topic.")
-@click.option("--queues", is_flag=True, help="Each queue of the group.")
-@click.option("--all", "show_all", is_flag=True, help="Empty retry topics, too.")
+@click.option("--queues", is_flag=True, help="Show each queue of the group.")
+@click.option("--all", "show_all", is_flag=True, help="Include empty retry topics.")
 @watch_command
 def lag(
     *, name: str | None, topic: str, queues: bool, show_all: bool, options: WatchOptions
 ) -> None:
-    """Show how many messages wait.
+    """Show the consumer lag.
 
-    Of one group by topic, or of all groups.
+    For one group by topic, or for all groups.
 
-    With --watch: how fast it is consumed, and when it will be done at that speed.
+    With --watch: also the consume rate, and the time to catch up at that rate.
     """
 
     async def look(cluster: Cluster) -> "dict[str, Lag]":
@@ -258,7 +258,7 @@ def queues_table(
         "broker",
         "queue",
         "end",
-        "group is at",
+        "group offset",
         "lag",
         "done/s",
         "at messages of",

@@ -38,7 +38,7 @@ def create(
 ) -> None:
     """Create a consumer group on every master.
 
-    Where it exists, what you do not name stays as it is.
+    Where it already exists, settings that you do not give stay unchanged.
     """
     changes: dict[str, int | bool] = {
         **({"retry_max_times": retries} if was_typed("retries") else {}),
@@ -58,9 +58,9 @@ def create(
 @click.command()
 @click.argument("name", type=GroupName())
 @click.option("--retries", type=retries_type, help="Attempts before a message is a dead letter.")
-@click.option("--enable/--disable", "enabled", default=None, help="May it consume at all?")
-@click.option("--ordered/--unordered", default=None, help="Do its members consume in order?")
-@click.option("--broadcast/--no-broadcast", default=None, help="May it broadcast?")
+@click.option("--enable/--disable", "enabled", default=None, help="Allow the group to consume.")
+@click.option("--ordered/--unordered", default=None, help="Its members consume in order.")
+@click.option("--broadcast/--no-broadcast", default=None, help="Allow broadcast consumption.")
 @guarded_command
 def change(
     *,
@@ -71,9 +71,9 @@ def change(
     broadcast: bool | None,
     guard: OrderGuard,
 ) -> None:
-    """Change what you name, and leave the rest.
+    """Change the given settings of a group.
 
-    It is done on every broker that has the group.
+    Applies to every broker that has the group.
     """
     wanted = {
         "retry_max_times": retries,
@@ -121,12 +121,16 @@ def print_configs(title: str, found: "Mapping[str, SubscriptionGroupConfig]") ->
 
 @click.command()
 @click.argument("name", type=GroupName())
-@click.option("--keep-offsets", is_flag=True, help="A new group of this name goes on from there.")
+@click.option(
+    "--keep-offsets",
+    is_flag=True,
+    help="Keep the offsets; a new group of this name resumes from them.",
+)
 @guarded_command
 def delete(*, name: str, keep_offsets: bool, guard: OrderGuard) -> None:
     """Delete a group and its offsets on every broker.
 
-    Its dead letters stay. Offsets that a deleted group left behind go as well.
+    Its dead letters stay. Offsets that a deleted group left behind are deleted too.
     """
     brokers, loss = guard.carry_out(
         lambda admin, consent: delete_unused(admin, name, consent, keep_offsets=keep_offsets),
@@ -153,7 +157,7 @@ async def delete_unused(
     loss = msgspec.structs.replace(loss, members=len(online.members) if online else 0)
     refuse(
         loss,
-        f"group {name} has {loss.members} members online and {loss.messages} messages that wait",
+        f"group {name} has {loss.members} members online and {loss.messages} unconsumed messages",
     )
     return await admin.groups.delete(name, offsets=not keep_offsets, **consent)
 
@@ -163,9 +167,9 @@ async def delete_unused(
 @click.argument("topic", type=TopicName())
 @guarded_command
 def bar(*, name: str, topic: str, guard: OrderGuard) -> None:
-    """Let the group read TOPIC no more.
+    """Forbid the group to read TOPIC.
 
-    Until `allow`; its pulls are refused with 16, no permission.
+    Until `allow`, its pulls are refused with code 16 (no permission).
     """
     found, loss = guard.carry_out(
         lambda admin, consent: admin.groups.allow(name, topic, readable=False, **consent),
@@ -180,7 +184,7 @@ def bar(*, name: str, topic: str, guard: OrderGuard) -> None:
 @click.argument("topic", type=TopicName())
 @cluster_command
 def allow(*, name: str, topic: str, target: ClusterTarget, as_json: bool) -> None:
-    """Let the group read TOPIC again."""
+    """Allow the group to read TOPIC again."""
     found = run(
         target,
         lambda cluster: cluster.admin.groups.allow(name, topic, readable=True),

@@ -37,7 +37,7 @@ DEFAULT_VOLUME: Final = Volume(DATA_PATH, DATA_BYTES)
 
 @click.group()
 def lab() -> None:
-    """A fleet of real Debian hosts on this machine: boot it, break it, throw it away.
+    """Boot Debian test hosts on this machine, inject faults, and remove them.
 
     Each host has its own systemd, sshd, address and disks. They reach each other and this machine,
     and nothing else. Needs root.
@@ -45,28 +45,37 @@ def lab() -> None:
 
 
 @lab.command()
-@click.option("-n", "hosts", type=click.IntRange(1), help="So many hosts, shared out: 8 if nothing is said.")  # fmt: skip  # noqa: E501
+@click.option("-n", "hosts", type=click.IntRange(1), help="Total number of hosts, divided among the roles. Default: 8.")  # fmt: skip  # noqa: E501
 @click.option("--pairs", type=click.IntRange(0), help="Pairs of broker hosts.")
 @click.option("--nameservers", type=click.IntRange(0), help="Nameserver hosts.")
-@click.option("--monitors", type=click.IntRange(0), help="Hosts for Prometheus and its like.")
-@click.option("--spares", type=click.IntRange(0), help="Hosts with nothing to do yet.")
-@click.option("--disk", default=size_text(DISK_BYTES), show_default=True, help="Room a host has.")
+@click.option(
+    "--monitors", type=click.IntRange(0), help="Hosts for Prometheus and other monitoring."
+)
+@click.option("--spares", type=click.IntRange(0), help="Hosts without a role yet.")
+@click.option(
+    "--disk", default=size_text(DISK_BYTES), show_default=True, help="Disk size of each host."
+)
 @click.option(
     "--volume",
     "volumes",
     multiple=True,
     metavar="PATH=SIZE",
-    help=f"A file system of its own at PATH; again for more, `none` for none. "
-    f"[default: {DATA_PATH}={size_text(DATA_BYTES)}]",
+    help=(
+        "A separate file system at PATH; may be repeated, `none` for none. [default: "
+        f"{DATA_PATH}={size_text(DATA_BYTES)}]"
+    ),
 )
 @click.option(
     "--mount",
     "mounts",
     multiple=True,
     metavar="SOURCE:PATH",
-    help="Show a file or folder of this machine at PATH in all hosts, read-only; again for more.",
+    help=(
+        "Mount a file or directory of this machine at PATH in all hosts, read-only; may be "
+        "repeated."
+    ),
 )
-@click.option("--mirror", default="", help="Debian mirror for the base.", metavar="URL")
+@click.option("--mirror", default="", help="Debian mirror for the base image.", metavar="URL")
 @lab_option
 @json_option
 def up(
@@ -80,10 +89,10 @@ def up(
     as_json: bool,
     **numbers: int | None,
 ) -> None:
-    """Boot a lab; returns when every host answers over ssh.
+    """Boot a lab, and wait until every host is reachable over ssh.
 
-    The first time a base of all hosts is made from Debian's mirror (two minutes) and kept in the
-    cache; from then on eight hosts take seconds.
+    The first run builds a base image from Debian's mirror (two minutes) and caches it; after that,
+    eight hosts take seconds.
     """
     began = time.monotonic()
     named = [parse_volume(text) for text in volumes if text != "none"]
@@ -117,7 +126,7 @@ def counted(hosts: int | None, numbers: dict[str, int | None]) -> HostCounts:
     given = {name: number for name, number in numbers.items() if number is not None}
     if hosts is not None and given:
         raise click.UsageError(
-            f"-n says how many in all; it does not go with --{next(iter(given))}"
+            f"-n sets the total number of hosts and cannot be combined with --{next(iter(given))}"
         )
     return HostCounts(**given) if given else counts_of(hosts or 8)
 
@@ -126,19 +135,21 @@ def counted(hosts: int | None, numbers: dict[str, int | None]) -> HostCounts:
 @click.option("--all", "every_lab", is_flag=True, help="All labs of this user.")
 @lab_option
 def down(*, every_lab: bool, lab_name: str) -> None:
-    """End a lab and remove all of it; also what a killed `up` left. Repeating it does no harm."""
+    """Stop and remove a lab, including what a killed `up` left. Safe to repeat."""
     for name in all_labs() if every_lab else [lab_name]:
         Lab(name).down()
         click.echo(f"{name} is down")
 
 
 @lab.command("list")
-@click.option("--inventory", is_flag=True, help="As an Ansible inventory script answers --list.")
+@click.option(
+    "--inventory", is_flag=True, help="Print the output of an Ansible inventory script's --list."
+)
 @lab_option
 @json_option
 @click.pass_context
 def list_(ctx: click.Context, *, inventory: bool, lab_name: str, as_json: bool) -> None:
-    """Hosts, addresses, and what is wrong with them: of every lab that is up, or of --lab's."""
+    """List hosts, addresses and active faults. Covers every running lab, or --lab."""
     lab = Lab(lab_name)
     if inventory:
         plan = lab.plan if lab.is_up else LabPlan(lab_name, ())
@@ -150,7 +161,7 @@ def list_(ctx: click.Context, *, inventory: bool, lab_name: str, as_json: bool) 
     up = labs_up()
     dead = [name for name in all_labs() if name not in up]
     for name in dead:
-        text = f"{name} is not up: what an `up` left, or one that begins just now"
+        text = f"{name} is not up: an `up` left it behind or is still starting it"
         click.echo(f"{text}; next: broker-trio lab down --lab {name}", err=True)
     if not up:
         raise LabError("no lab is up", "broker-trio lab up")
@@ -227,7 +238,7 @@ def add(*, name: str, group: str, lab_name: str) -> None:
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @lab_option
 def ssh(*, host: str, command: tuple[str, ...], lab_name: str) -> None:
-    """A shell on HOST, or COMMAND there."""
+    """Open a shell on HOST, or run COMMAND there."""
     replace(Lab(lab_name).ssh_command(host) + list(command))
 
 
@@ -247,23 +258,23 @@ def replace(command: list[str]) -> None:
 
 
 @lab.command("needs")
-@click.option("-n", "hosts", type=click.IntRange(1), default=8, show_default=True, help="For so many hosts.")  # fmt: skip  # noqa: E501
+@click.option("-n", "hosts", type=click.IntRange(1), default=8, show_default=True, help="Check for this many hosts.")  # fmt: skip  # noqa: E501
 @json_option
 def needs_(*, hosts: int, as_json: bool) -> None:
-    """What this machine lacks for a lab; exits with 1 if anything. Installs nothing."""
+    """Check this machine's prerequisites. Exits with 1 if any is missing; installs nothing."""
     lacks, packages = needs.missing(hosts), needs.missing_packages()
     if as_json:
         print_json({"missing": lacks, "packages": packages, "base": str(base_folder())})
         sys.exit(1 if lacks else 0)
     needs.check(hosts)
-    kept = "there" if base_folder().is_dir() else "made by the first `lab up`"
+    kept = "there" if base_folder().is_dir() else "built by the first `lab up`"
     click.echo(f"a lab can run here; the base {base_folder()}: {kept}")
 
 
 @lab.command()
-@click.option("--mirror", default="", help="Debian mirror for the base.", metavar="URL")
+@click.option("--mirror", default="", help="Debian mirror for the base image.", metavar="URL")
 def base(*, mirror: str) -> None:
-    """Make the base of all hosts now. Prints where it is; cached, it takes no time."""
+    """Build the hosts' base image. Prints its path; a cached one is reused."""
     needs.check(0)
     click.echo(ensure_base(mirror, lambda text: click.echo(text, err=True)))
 

@@ -13,15 +13,19 @@ from broker_trio.ops.lab.plan import parse_size, size_text
 @click.command()
 @click.argument("host")
 @click.argument("others", nargs=-1)
-@click.option("--one-way", is_flag=True, help="Only what HOST sends vanishes.")
-@click.option("--controller", is_flag=True, help="From this machine, too: ssh and Ansible.")
+@click.option("--one-way", is_flag=True, help="Drop only the packets that HOST sends.")
+@click.option(
+    "--controller",
+    is_flag=True,
+    help="Also cut it off from this machine, including ssh and Ansible.",
+)
 @lab_option
 def cut(
     *, host: str, others: tuple[str, ...], one_way: bool, controller: bool, lab_name: str
 ) -> None:
     """Cut HOST from OTHERS, or from all hosts.
 
-    ssh from here goes on, unless --controller.
+    ssh from this machine keeps working, unless --controller is given.
     """
     for line in Faults(Lab(lab_name)).cut(host, *others, one_way=one_way, controller=controller):
         click.echo(f"cut {line}")
@@ -31,10 +35,10 @@ def cut(
 @click.argument("host")
 @click.argument("percent", type=click.IntRange(1, 99))
 @click.argument("others", nargs=-1)
-@click.option("--one-way", is_flag=True, help="Only of what HOST sends.")
+@click.option("--one-way", is_flag=True, help="Only for the packets that HOST sends.")
 @lab_option
 def lose(*, host: str, percent: int, others: tuple[str, ...], one_way: bool, lab_name: str) -> None:
-    """Lose PERCENT of the packets from and to HOST.
+    """Drop PERCENT of the packets from and to HOST.
 
     Between it and OTHERS, or all hosts.
     """
@@ -46,7 +50,7 @@ def lose(*, host: str, percent: int, others: tuple[str, ...], one_way: bool, lab
 @click.argument("rate")
 @lab_option
 def limit(*, host: str, rate: str, lab_name: str) -> None:
-    """Narrow HOST's link to RATE in both directions.
+    """Limit HOST's bandwidth to RATE in both directions.
 
     10mbit, 512kbit; none: no limit.
     """
@@ -58,9 +62,9 @@ def limit(*, host: str, rate: str, lab_name: str) -> None:
 @click.option("--unit", default="", help="Only the processes of this unit.")
 @lab_option
 def stall(*, host: str, unit: str, lab_name: str) -> None:
-    """Stop HOST in the middle of what it does.
+    """Freeze the processes of HOST.
 
-    `resume` or `heal` lets it go on.
+    `resume` or `heal` lets it continue.
     """
     Faults(Lab(lab_name)).stall(host, unit)
 
@@ -70,7 +74,7 @@ def stall(*, host: str, unit: str, lab_name: str) -> None:
 @click.option("--unit", default="", help="Only the processes of this unit.")
 @lab_option
 def resume(*, host: str, unit: str, lab_name: str) -> None:
-    """Let a stalled HOST go on."""
+    """Resume a stalled HOST."""
     Faults(Lab(lab_name)).resume(host, unit)
 
 
@@ -79,14 +83,14 @@ def resume(*, host: str, unit: str, lab_name: str) -> None:
 @click.argument("unit")
 @lab_option
 def kill(*, host: str, unit: str, lab_name: str) -> None:
-    """SIGKILL to all processes of HOST's UNIT."""
+    """Send SIGKILL to all processes of HOST's UNIT."""
     Faults(Lab(lab_name)).kill(host, unit)
 
 
 @click.command()
 @click.argument("host")
-@click.option("--volume", default="/", show_default=True, help="Which of its file systems.")
-@click.option("--leave", default="0", show_default=True, help="Room that stays, such as 1M.")
+@click.option("--volume", default="/", show_default=True, help="The file system to fill.")
+@click.option("--leave", default="0", show_default=True, help="Space to leave free, such as 1M.")
 @lab_option
 def fill(*, host: str, volume: str, leave: str, lab_name: str) -> None:
     """Fill a disk of HOST."""
@@ -99,9 +103,9 @@ def fill(*, host: str, volume: str, leave: str, lab_name: str) -> None:
 @click.argument("shift")
 @lab_option
 def clock(*, host: str, shift: str, lab_name: str) -> None:
-    """Set HOST's clock off by SHIFT seconds (+30, -3600).
+    """Shift HOST's clock by SHIFT seconds (+30, -3600).
 
-    Seen by what starts from now on.
+    Applies to processes that start from now on.
     """
     Faults(Lab(lab_name)).clock(host, shift)
     click.echo("ssh sessions see it now, a service after its restart")
@@ -120,10 +124,10 @@ def heal(*, hosts: tuple[str, ...], lab_name: str) -> None:
 
 @click.command()
 @click.argument("hosts", nargs=-1, required=True)
-@click.option("--clean", is_flag=True, help="Shut down in order, as the host's own poweroff.")
+@click.option("--clean", is_flag=True, help="Shut down cleanly, like the host's own poweroff.")
 @lab_option
 def poweroff(*, hosts: tuple[str, ...], clean: bool, lab_name: str) -> None:
-    """Take HOSTS' power away: what no fsync covered is gone."""
+    """Cut the power of HOSTS: data that was not fsynced is lost."""
     for host in hosts:
         Lab(lab_name).power_off(host, clean=clean)
         click.echo(f"{host} is off")

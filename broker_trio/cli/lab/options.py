@@ -15,7 +15,7 @@ lab_option = click.option(
     default=LAB,
     envvar=VARIABLE,
     show_default=True,
-    help="Which lab; several can be up.",
+    help="The lab's name; several can be up.",
 )
 
 

@@ -40,7 +40,7 @@ NOTES_SHOWN: Final = 8
     type=click.IntRange(0),
     default=0,
     show_default=True,
-    help="So many may be lost, where the mode promises no more.",
+    help="Number of messages that may be lost, where the mode allows loss.",
 )
 @click.option(
     "--rto-max", "rto_max_s", type=click.FloatRange(0), help="Longest gap allowed, in seconds."
@@ -51,13 +51,13 @@ NOTES_SHOWN: Final = 8
     type=click.FloatRange(0.001),
     default=1.0,
     show_default=True,
-    help="Tell of gaps of so many seconds and more.",
+    help="Report gaps of at least this many seconds.",
 )
 @click.option(
     "--fault-at",
     "fault_wall_ms",
     type=When(),
-    help="When the drill broke something: recovery is measured from there.",
+    help="The time of the fault, from which recovery is measured.",
 )
 @json_option
 def check(
@@ -69,10 +69,10 @@ def check(
     fault_wall_ms: int | None,
     as_json: bool,
 ) -> None:
-    """Judge ledgers: lost, duplicated, out of order, how long.
+    """Check ledgers for losses, duplicates, reordering and outages.
 
     \b
-    Exit codes: 0 pass, 1 a promise was broken, 5 inconclusive.
+    Exit codes: 0 pass, 1 a guarantee was broken, 5 inconclusive.
     """
     from broker_trio.ops.ledger.file import load_paths  # noqa: PLC0415
     from broker_trio.ops.ledger.judge import judge  # noqa: PLC0415
@@ -121,7 +121,7 @@ def sums(report: "Report") -> "RenderableType":
     )
     table.add_row("acknowledged", f"{report.acknowledged:,}", kinds)
     stored = f"{report.unknown_stored:,} of them stored"
-    table.add_row("failed", f"{report.failed:,}", "refused, or never left")
+    table.add_row("failed", f"{report.failed:,}", "refused or not sent")
     table.add_row("unknown", f"{report.unknown:,}", stored)
     if why:
         table.add_row("causes", "", why)
@@ -141,7 +141,7 @@ def promises(report: "Report") -> "RenderableType":
     table.add_column("looked for")
     table.add_column("found", justify="right")
     table.add_column("", overflow="fold")
-    for name, found in [*report.broken(), ("could not be judged", report.not_judged)]:
+    for name, found in [*report.broken(), ("could not be verified", report.not_judged)]:
         shown = found.examples[:EXAMPLES_SHOWN]
         more = [f"and {found.count - len(shown):,} more"] if found.count > len(shown) else []
         style = "" if not found.count else "yellow" if found is report.not_judged else "red"
@@ -167,7 +167,7 @@ def gaps_table(report: "Report") -> "RenderableType | None":
         title += f"\nlost (RPO) {report.rpo_messages:,} messages over {report.rpo_s:.3f} s"
     for recovery in report.recoveries:
         took = "never" if recovery.seconds is None else f"{recovery.seconds:.3f} s"
-        title += f"\nfrom the fault to lasting success: {took}"
+        title += f"\ntime to recovery after the fault: {took}"
     if not report.gaps:
         return Text(title)
     table = Table(title=title, title_justify="left", title_style="", box=None, pad_edge=False)

@@ -35,7 +35,7 @@ RATE_REACHED: Final = 0.95  # of the rate asked for
 
 @click.group()
 def ledger() -> None:
-    """Send numbered messages, read them back, and judge what was lost, doubled or moved."""
+    """Send numbered messages, read them back, and find lost, duplicated or reordered ones."""
 
 
 ledger.add_command(check)
@@ -45,7 +45,7 @@ file_option = click.option(
     "--file",
     "path",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Where to record it; an existing ledger is gone on with.",
+    help="The ledger file; an existing ledger is continued.",
 )
 
 
@@ -57,7 +57,7 @@ file_option = click.option(
     type=click.FloatRange(0),
     default=100.0,
     show_default=True,
-    help="Messages a second; 0: as fast as they are answered.",
+    help="Messages per second; 0: unlimited.",
 )
 @click.option("--tasks", type=click.IntRange(1, 1024), default=8, show_default=True)
 @click.option(
@@ -67,19 +67,19 @@ file_option = click.option(
     show_default=True,
     help="Bytes of each body.",
 )
-@click.option("--count", type=click.IntRange(1), help="Stop after so many messages.")
-@click.option("--seconds", type=click.FloatRange(0.001), help="Stop after so long.")
+@click.option("--count", type=click.IntRange(1), help="Stop after this many messages.")
+@click.option("--seconds", type=click.FloatRange(0.001), help="Stop after this time.")
 @click.option(
     "--attempts",
     type=click.IntRange(1, 100),
     default=1,
     show_default=True,
-    help="How often the client may try one message, as long as none may have been stored.",
+    help="Attempts per message, as long as no attempt may have been stored.",
 )
 @click.option(
     "--resend-unknown",
     is_flag=True,
-    help="Try again also after no answer: then a message may be there twice by right.",
+    help="Also retry after a timeout; duplicates are then allowed.",
 )
 @cluster_command
 def write(
@@ -96,10 +96,10 @@ def write(
     as_json: bool,
     target: ClusterTarget,
 ) -> None:
-    """Send numbered messages and record what becomes of each.
+    """Send numbered messages and record the outcome of each.
 
-    Runs until --count, --seconds, Ctrl-C or SIGTERM; what is in flight is waited for. --timeout is
-    for one send. Failures are recorded, they do not end it.
+    Runs until --count, --seconds, Ctrl-C or SIGTERM, then waits for sends in flight. --timeout
+    applies to one send. Failures are recorded and do not stop it.
     """
     from broker_trio.ops.ledger.through_client import open_writer, options_of  # noqa: PLC0415
     from broker_trio.ops.ledger.write import WritingPlan  # noqa: PLC0415
@@ -135,7 +135,7 @@ def write(
     type=click.FloatRange(0.1, 3600),
     default=30.0,
     show_default=True,
-    help="Seconds that a broker may stay silent before its queue is left open.",
+    help="Seconds to wait for a broker before its queue is reported as incomplete.",
 )
 @cluster_command
 def read(

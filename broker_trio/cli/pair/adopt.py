@@ -40,13 +40,17 @@ def adopt_all(how: How, reason: str) -> None:
     if not how.as_json:
         _show(found)
     if not found.forgot:
-        how.say(plan, "already", "nothing to do: no nameserver that answers forgot")
+        how.say(
+            plan, "already", "nothing to do: no reachable nameserver has lost its epoch records"
+        )
         return
     if found.silent and not reason:
         if how.as_json:
             print_json({"verdict": "refused", "plan": plan})
-        text = "who does not answer may know a higher record: " + ", ".join(sorted(found.silent))
-        raise GuardRefused(text, "bring them back, or name the --reason why they cannot")
+        text = "these do not respond and may have a newer epoch record: " + ", ".join(
+            sorted(found.silent)
+        )
+        raise GuardRefused(text, "bring them back, or give a --reason why that is impossible")
     if how.dry_run:
         how.say(plan, "planned", "dry run: nothing was done")
         return

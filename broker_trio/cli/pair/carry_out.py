@@ -46,7 +46,7 @@ class How:
         if self.yes:
             return
         if self.as_json:
-            raise click.UsageError("--json asks nobody: add --yes or --dry-run")
+            raise click.UsageError("--json cannot ask for confirmation: add --yes or --dry-run")
         try:
             if click.confirm("Do it?"):
                 return
@@ -62,7 +62,7 @@ def find(view: PairView, wanted: str) -> MemberStatus:
         return status
     why = "; ".join(f"{address}: {text}" for address, text in sorted(view.silent.items()))
     known = ", ".join(f"{view.broker_name}/{s.replica_id}" for s in view.replicas.values())
-    text = f"no status of {wanted}; answered: {known or 'nobody'}"
+    text = f"no status of {wanted}; responded: {known or 'nobody'}"
     raise NobodyReached(text + (f"; silent: {why}" if why else ""), "--replica HOST:PORT")
 
 
@@ -73,7 +73,7 @@ def carry_out(how: How, name: str, build: Callable[[PairView], PairPlan]) -> Non
     if not how.as_json:
         show(plan)
     if plan.already:
-        how.say(plan, "already", f"nothing to do: {plan.target} is so already")
+        how.say(plan, "already", f"nothing to do: {plan.target} is already in that state")
         return
     if plan.refused:
         if how.as_json:
@@ -107,6 +107,6 @@ async def _do(cluster: Cluster, how: How, plan: PairPlan) -> MemberStatus:
         kind = Failure if error.changed else GuardRefused
         raise kind(str(error), plan.next) from error
     except NotInForce as error:
-        raise OutcomeUnknown(str(error), "the same command again; it continues") from error
+        raise OutcomeUnknown(str(error), "run the same command again; it resumes") from error
     assert status is not None, "a plan that is carried out has steps"
     return status

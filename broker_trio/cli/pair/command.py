@@ -45,14 +45,14 @@ def acts(command: F) -> F:
 
     options = [
         click.option("--dry-run", is_flag=True, help="Print the plan, and do nothing."),
-        click.option("--yes", is_flag=True, help="Do not ask."),
+        click.option("--yes", is_flag=True, help="Do not ask for confirmation."),
         click.option(
             "--wait",
             "wait_s",
             type=click.FloatRange(0.1, 600),
             default=30.0,
             show_default=True,
-            help="Seconds until a record must be in force.",
+            help="Seconds to wait for the new epoch record to take effect.",
         ),
         click.option(
             "--replica",
@@ -69,10 +69,13 @@ def acts(command: F) -> F:
 
 
 name_option = click.option(
-    "--name", "broker_name", default="", help="The broker name, where an address is given."
+    "--name",
+    "broker_name",
+    default="",
+    help="The broker name, if the replica is given as an address.",
 )
 replica_option = click.option(
-    "--replica", "replicas", type=Addresses(), help="host:port, where not registered."
+    "--replica", "replicas", type=Addresses(), help="host:port of replicas that are not registered."
 )
 
 
@@ -82,7 +85,7 @@ def name_of(replica: str, broker_name: str) -> str:
     if slash and number.isdigit():
         return name
     if not broker_name:
-        raise click.UsageError(f"{replica!r} is no NAME/ID: add --name BROKER_NAME to an address")
+        raise click.UsageError(f"{replica!r} is not NAME/ID: add --name BROKER_NAME to an address")
     return broker_name
 
 
@@ -96,14 +99,27 @@ def risk_of(operator: str, reason: str) -> "Risk":
 
 @click.command()
 @click.argument("replica")
-@click.option("--one-copy", is_flag=True, help="Then acknowledge alone until a slave is restored.")
-@click.option("--accept-loss", is_flag=True, help="Own although acknowledged messages may be lost.")
 @click.option(
-    "--accept-settings", is_flag=True, help="Replace Apache with less durability or retention."
+    "--one-copy", is_flag=True, help="Then acknowledge with one copy until a slave is in sync."
 )
-@click.option("--fenced", default="", metavar="HOST", help="HOST is off and stays off: no lease.")
-@click.option("--operator", default="", help="Who accepts the risk; you where it is left out.")
-@click.option("--reason", default="", help="Why the risk is accepted; it is kept in the record.")
+@click.option(
+    "--accept-loss", is_flag=True, help="Promote even if acknowledged messages may be lost."
+)
+@click.option(
+    "--accept-settings",
+    is_flag=True,
+    help="Replace Apache even with weaker durability or retention.",
+)
+@click.option(
+    "--fenced",
+    default="",
+    metavar="HOST",
+    help="HOST is off and stays off: do not wait for its lease.",
+)
+@click.option("--operator", default="", help="Who accepts the risk. Default: your user name.")
+@click.option(
+    "--reason", default="", help="Why the risk is accepted; it is kept in the epoch record."
+)
 @name_option
 @acts
 def promote(
@@ -118,14 +134,16 @@ def promote(
     broker_name: str,
     how: "How",
 ) -> None:
-    """Make REPLICA the master: the old one is gone."""
+    """Make REPLICA the master when the old master is down."""
     from broker_trio.cli.pair.carry_out import carry_out, find  # noqa: PLC0415
     from broker_trio.client.admin.pairs import plans as commands  # noqa: PLC0415
 
     if accept_loss and fenced:
         raise click.UsageError("--accept-loss and --fenced exclude each other")
     if (accept_loss or fenced) and not reason:
-        raise click.UsageError("a risk needs its --reason, which is kept in the record")
+        raise click.UsageError(
+            "accepting a risk needs a --reason, which is kept in the epoch record"
+        )
 
     def build(view: "PairView") -> commands.PairPlan:
         target = find(view, replica)
@@ -145,7 +163,7 @@ def promote(
 @name_option
 @acts
 def switchover(master: str, slave: str, *, broker_name: str, how: "How") -> None:
-    """Hand MASTER's ownership to SLAVE: both are well, and nothing is lost."""
+    """Swap the roles of MASTER and SLAVE in a healthy pair. Nothing is lost."""
     from broker_trio.cli.pair.carry_out import carry_out, find  # noqa: PLC0415
     from broker_trio.client.admin.pairs.plans import plan_switchover  # noqa: PLC0415
 
@@ -158,7 +176,7 @@ def switchover(master: str, slave: str, *, broker_name: str, how: "How") -> None
 @name_option
 @acts
 def degrade(replica: str, *, broker_name: str, how: "How") -> None:
-    """Let the master REPLICA acknowledge with its copy alone: the slave is gone."""
+    """Let the master REPLICA acknowledge with one copy while its slave is down."""
     from broker_trio.cli.pair.carry_out import carry_out, find  # noqa: PLC0415
     from broker_trio.client.admin.pairs.plans import plan_degrade  # noqa: PLC0415
 
@@ -171,7 +189,7 @@ def degrade(replica: str, *, broker_name: str, how: "How") -> None:
 @name_option
 @acts
 def restore(replica: str, *, broker_name: str, how: "How") -> None:
-    """Let the master REPLICA count its slave's copy again; it does so by itself after a while."""
+    """Make the master REPLICA require two copies again; this also happens automatically."""
     from broker_trio.cli.pair.carry_out import carry_out, find  # noqa: PLC0415
     from broker_trio.client.admin.pairs.plans import plan_restore  # noqa: PLC0415
 
@@ -192,13 +210,13 @@ def _fence(replica: str, broker_name: str, how: "How", *, fenced: bool) -> None:
 @name_option
 @acts
 def fence(replica: str, *, broker_name: str, how: "How") -> None:
-    """Let REPLICA own nothing until it rejoins. Always safe."""
+    """Bar REPLICA from being master until it rejoins. Always safe."""
     _fence(replica, broker_name, how, fenced=True)
 
 
 @click.group()
 def pair() -> None:
-    """Look at pairs; pause their takeover; end a fence; tell nameservers that forgot."""
+    """Show pairs, pause automatic failover, lift a fence, and recover epoch records."""
 
 
 @pair.command()
@@ -206,7 +224,7 @@ def pair() -> None:
 @name_option
 @acts
 def rejoin(replica: str, *, broker_name: str, how: "How") -> None:
-    """End a fence: REPLICA may own again."""
+    """Lift a fence: REPLICA may become master again."""
     _fence(replica, broker_name, how, fenced=False)
 
 
@@ -221,7 +239,7 @@ def status(
     as_json: bool,
     target: ClusterTarget,
 ) -> None:
-    """Show the pair BROKER_NAME, and say what to do with it now."""
+    """Show the status of the pair BROKER_NAME, and what to do next."""
     from broker_trio.cli.pair.status import print_status  # noqa: PLC0415
 
     print_status(target, broker_name, replicas or (), as_json=as_json)
@@ -229,7 +247,9 @@ def status(
 
 @pair.command()
 @click.argument("broker_name")
-@click.option("--for", "span", default="10m", show_default=True, help="How long, a day at most.")
+@click.option(
+    "--for", "span", default="10m", show_default=True, help="How long to pause, at most a day."
+)
 @replica_option
 @cluster_command
 def pause(
@@ -240,7 +260,7 @@ def pause(
     as_json: bool,
     target: ClusterTarget,
 ) -> None:
-    """Keep the pair BROKER_NAME from giving itself orders. The pause ends by itself."""
+    """Pause automatic failover of the pair BROKER_NAME for a limited time."""
     from broker_trio.cli.pair.pause import read_span, set_pause  # noqa: PLC0415
 
     set_pause(target, broker_name, replicas or (), read_span(span), as_json=as_json)
@@ -253,19 +273,21 @@ def pause(
 def resume(
     broker_name: str, *, replicas: tuple[str, ...] | None, as_json: bool, target: ClusterTarget
 ) -> None:
-    """End a pause of the pair BROKER_NAME."""
+    """Resume automatic failover of the pair BROKER_NAME."""
     from broker_trio.cli.pair.pause import set_pause  # noqa: PLC0415
 
     set_pause(target, broker_name, replicas or (), 0, as_json=as_json)
 
 
 @pair.command()
-@click.option("--reason", default="", help="Accept that a silent replica may have known more.")
+@click.option(
+    "--reason", default="", help="Accept that an unreachable replica may have a newer epoch record."
+)
 @acts
 def adopt(*, reason: str, how: "How") -> None:
-    """Tell nameservers without records what the others know.
+    """Copy the epoch records to nameservers that have none.
 
-    For a new cluster, or after a loss.
+    For a new cluster, or after nameservers lost their data.
     """
     from broker_trio.cli.pair.adopt import adopt_all  # noqa: PLC0415
 

@@ -32,20 +32,20 @@ def set_pause(
     async def work(cluster: Cluster) -> tuple[list[str], list[str]]:
         view = await cluster.admin.pairs.look(name, replicas)
         if not view.replicas:
-            text = f"no replica of the pair {name} answers"
+            text = f"no replica of the pair {name} responds"
             raise NobodyReached(text, f"broker-trio pair status {name}{option}")
         silent = sorted({one.peer for one in view.replicas.values()} & view.silent.keys())
         return await cluster.admin.pairs.pause(view, seconds), silent
 
     reached, silent = run(target, work)
     if not reached:
-        lines = [f"{name} gives no orders by itself: its takeover is manual"]
+        lines = [f"{name} has no automatic failover: its takeover is manual"]
     elif seconds:
-        lines = [f"{', '.join(reached)}: no automatic orders for {span_text(seconds)}"]
-        lines += [f"{one} is silent: it pauses once it reaches its peer" for one in silent]
+        lines = [f"{', '.join(reached)}: automatic failover is paused for {span_text(seconds)}"]
+        lines += [f"{one} does not respond: it pauses once it reaches its peer" for one in silent]
         lines += [f"to end it sooner: broker-trio pair resume {name}{option}"]
     else:
-        lines = [f"{', '.join(reached)}: automatic orders are allowed"]
-        lines += [f"{one} is silent: run this again when it is back" for one in silent]
+        lines = [f"{', '.join(reached)}: automatic failover is resumed"]
+        lines += [f"{one} does not respond: run this again when it is back" for one in silent]
     data = {"broker_name": name, "seconds": seconds, "replicas": reached, "silent": silent}
     answer(data, *lines, as_json=as_json)

@@ -16,9 +16,9 @@ from broker_trio.ops.errors import NobodyReached
 
 DEEDS: Final = {
     "takeover": "take over",
-    "degrade": "go on alone",
-    "restore": "count two copies again",
-    "renew": "renew its record",
+    "degrade": "run degraded",
+    "restore": "require two copies again",
+    "renew": "renew its epoch record",
 }
 
 
@@ -32,7 +32,7 @@ def print_status(
         return
     if not view.replicas and not view.witnesses:
         why = "; ".join(f"{address}: {text}" for address, text in sorted(view.silent.items()))
-        raise NobodyReached(f"nobody knows the pair {name}: {why or 'no such broker name'}")
+        raise NobodyReached(f"cannot find the pair {name}: {why or 'no such broker name'}")
     found = verdict(view)
     todo = found.instruction
     command = todo.command + nameserver_option(target) if todo.command else ""
@@ -55,7 +55,7 @@ def print_status(
     print_table("", columns, [_row(address, one) for address, one in view.replicas.items()])
     lags = _lag_rows(view)
     if lags:
-        print_table("", ("behind", "told by", "bytes", "messages", "seconds", ""), lags)
+        print_table("", ("behind", "reported by", "bytes", "messages", "seconds", ""), lags)
     print_table("", ("nameserver", "record", "copies"), _witness_rows(view))
     for address, text in sorted(view.silent.items()):
         click.echo(f"silent: {address}: {text.removeprefix(f'{address}: ')}")
@@ -67,10 +67,12 @@ def print_status(
 
 def takeover_lines(view: PairView, option: str) -> list[str]:
     """Say what each replica would do by itself, what keeps it from that, and what it has done."""
-    lines = ["takeover: auto" if view.is_automatic else "takeover: manual, a person gives orders"]
+    lines = [
+        "takeover: auto" if view.is_automatic else "takeover: manual, an operator must fail over"
+    ]
     told = {label(one): one.takeover for one in view.replicas.values() if one.takeover is not None}
     if any(takeover.paused_ms for takeover in told.values()):
-        lines[0] += f", paused; to end that: broker-trio pair resume {view.broker_name}{option}"
+        lines[0] += f", paused; to resume: broker-trio pair resume {view.broker_name}{option}"
     for name, takeover in sorted(told.items()):
         deed = DEEDS.get(takeover.would, takeover.would)
         text = f"would {deed}, but {takeover.obstacle}" if takeover.obstacle else f"will {deed} now"
@@ -79,7 +81,7 @@ def takeover_lines(view: PairView, option: str) -> list[str]:
     done = [(name, order) for name, takeover in told.items() for order in takeover.orders]
     for name, order in sorted(done, key=lambda one: one[1].epoch):
         text = f"{order.verb} (epoch {order.epoch}): {reasons.get(order.cause, order.cause)}"
-        lines.append(f"  {time_text(order.time_ms)} {name} ordered {one_line(text)}")
+        lines.append(f"  {time_text(order.time_ms)} {name} started {one_line(text)}")
     return lines
 
 
@@ -100,7 +102,7 @@ def print_classic(target: ClusterTarget, view: PairView, *, as_json: bool) -> No
     print_table("", columns, [_classic_row(address, one) for address, one in view.classic.items()])
     for plan in plans.values():
         if plan.already:
-            click.echo(f"\nnothing: {plan.target} is the master; classic.follow counts no more")
+            click.echo(f"\nnothing: {plan.target} is the master; classic.follow no longer applies")
         elif plan.refused:
             for guard in plan.guards:
                 click.echo(f"{'ok     ' if guard.ok else 'not yet'}  {guard.name}: {guard.fact}")

@@ -167,7 +167,7 @@ def refuse_more(ctx: click.Context, _param: click.Parameter, words: tuple[str, .
 @click.option("--tag", "tags", default="", help="Tag of every message.")
 @click.option("--key", "keys", default="", help="Keys of each, separated by spaces.")
 @click.option("--group", type=GroupName(), default="broker-trio-produce", show_default=True)
-@click.option("--delay", type=Delay(), help="Deliver so much later: 45s, 90m, 3d.")
+@click.option("--delay", type=Delay(), help="Deliver after this delay: 45s, 90m, 3d.")
 @click.option("--at", "at_ms", type=When(), help="Deliver at this time: 2027-01-31T09:00.")
 @click.option("--delay-level", type=click.IntRange(0, 18), default=0, hidden=True)
 @click.option("--senders", type=click.IntRange(1, 256), default=1, show_default=True)
@@ -177,14 +177,14 @@ def refuse_more(ctx: click.Context, _param: click.Parameter, words: tuple[str, .
     type=click.FloatRange(0.01, 3_600),
     default=30.0,
     show_default=True,
-    help="Seconds that each line is tried.",
+    help="Seconds to keep retrying each line.",
 )
 @click.option(
     "--rejected",
     type=click.Path(path_type=Path, dir_okay=False),
     help="A new file for lines that were not stored.",
 )
-@click.option("--quiet", is_flag=True, help="No receipts, only the sum at the end.")
+@click.option("--quiet", is_flag=True, help="Print only the summary, no receipts.")
 @cluster_command
 def produce(
     *,
@@ -207,8 +207,8 @@ def produce(
     A line ends with LF or CRLF, and neither is in the message. Empty lines are
     counted and not sent.
 
-    A receipt says how durable the message is: memory, disk, replicated or
-    replicated_disk. A line is tried again through an outage, until its deadline.
+    A receipt says how durable the message is: memory, disk, replicated or replicated_disk. A line
+    is retried during an outage, until its deadline.
     """
     if rejected is not None and rejected.exists():
         raise click.BadParameter(f"{rejected} exists already", param_hint="--rejected")
@@ -220,7 +220,7 @@ def produce(
         if not await cluster.admin.brokers.replicas():
             raise no_broker(target)
         if sys.stdin.isatty():
-            click.echo("one message a line, Ctrl-D ends", err=True)
+            click.echo("one message per line, Ctrl-D ends the input", err=True)
         client = client_of(target, group, send_timeout_s=deadline_s, attempts_max=ATTEMPTS_MAX)
         async with client as mq:
             again = f"broker-trio produce{nameserver_option(target)} {topic}"

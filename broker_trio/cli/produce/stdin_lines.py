@@ -100,7 +100,7 @@ async def _text_of(read: Read, command: str) -> AsyncIterator[bytes]:
 def _begun(head: bytes, command: str) -> bytes:
     if name := wide_encoding(head):
         raise Failure(
-            f"standard input is {name}, and a message a line needs UTF-8",
+            f"standard input is {name}, and one message per line needs UTF-8",
             f"iconv -f {name} -t UTF-8 FILE | {command}",
         )
     return head.removeprefix(codecs.BOM_UTF8)

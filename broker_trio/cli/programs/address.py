@@ -22,12 +22,15 @@ GRACE_S: Final = 5.0
 @click.command()
 @config_option
 @click.option(
-    "--check", "check_only", is_flag=True, help="Say whether it could be taken, and exit."
+    "--check",
+    "check_only",
+    is_flag=True,
+    help="Check whether the address can be assigned, and exit.",
 )
 def address(path: Path, *, check_only: bool) -> None:
     """Hold a pair's floating address while the broker on this host is its master.
 
-    It reads the broker's file, and needs CAP_NET_ADMIN and CAP_NET_RAW.
+    It reads the broker's configuration file, and needs CAP_NET_ADMIN and CAP_NET_RAW.
     """
     import_structlog_alone()
     from broker_trio.broker.address.keeper import keep_address  # noqa: PLC0415

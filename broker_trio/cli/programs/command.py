@@ -69,7 +69,7 @@ config_option = click.option(
     help="TOML; BROKER_TRIO__SECTION__KEY overrides a value.",
 )
 check_option = click.option(
-    "--check", "check_only", is_flag=True, help="Validate, and start nothing."
+    "--check", "check_only", is_flag=True, help="Validate the configuration, and exit."
 )
 child_option = click.option("--child", is_flag=True, hidden=True)
 
@@ -111,7 +111,7 @@ def try_start(path: Path, config: "BrokerConfig | NameserverConfig") -> None:
     except ConfigError as error:
         role = click.get_current_context().info_name
         again = f"broker-trio {role} --config {shlex.quote(str(path))} --check"
-        raise Failure(f"{path}: {error}", f"correct that, then: {again}") from error
+        raise Failure(f"{path}: {error}", f"fix that, then: {again}") from error
 
 
 def within_open_files(config: C) -> C:
@@ -163,7 +163,7 @@ def nameserver(path: Path, *, check_only: bool, child: bool) -> None:
 def broker(path: Path, *, check_only: bool, child: bool) -> None:
     """Run a broker in the foreground, as systemd does.
 
-    A failed write or fsync ends it with exit code 74.
+    A failed write or fsync makes it exit with code 74.
     """
     import_structlog_alone()
     from broker_trio.broker.config import BrokerConfig, check  # noqa: PLC0415
@@ -200,7 +200,7 @@ def make_folder(data: str) -> list[Path]:
         folder.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         remove_all(missing)
-        raise Failure(f"data = {data}: cannot be made: {error.strerror}") from error
+        raise Failure(f"data = {data}: cannot be created: {error.strerror}") from error
     if not os.access(folder, os.R_OK | os.W_OK | os.X_OK):
         remove_all(missing)
         raise Failure(f"data = {data}: not writable for this user")

@@ -30,7 +30,7 @@ HEADS: Final = {
 
 def example_of(role: str) -> str:
     """The whole file as text that ends in a newline. `role`: broker or nameserver."""
-    lines = [f"# {HEADS[role]}", "# Every key with its default; take the # away to change one.", ""]
+    lines = [f"# {HEADS[role]}", "# Every key with its default; remove the # to change one.", ""]
     lines += section_lines(struct_of(role)(), "")
     return "\n".join(lines) + "\n"
 

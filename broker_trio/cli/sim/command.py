@@ -37,29 +37,31 @@ SEED: Final = click.IntRange(0, (1 << 63) - 1)
 @click.argument("scenario", required=False)
 @click.option("--seed", type=SEED, default=0, show_default=True, help="The run to replay.")
 @click.option(
-    "--count", type=click.IntRange(min=1), default=1, help="Run so many seeds from it on."
+    "--count", type=click.IntRange(min=1), default=1, help="Run this many consecutive seeds."
 )
 @click.option(
     "--seeds",
     type=click.IntRange(min=1),
-    help="Run so many seeds of SCENARIO, `pairs` or `all` on all cores, and sum up.",
+    help="Run this many seeds of SCENARIO, `pairs` or `all` on all cores, and print a summary.",
 )
 @click.option(
     "--fresh",
     metavar="WORD",
     default="",
-    help="With --seeds: each tenth one is drawn from the word, say a commit, and new with it.",
+    help="With --seeds: derive every tenth seed from this word, such as a commit id.",
 )
 @click.option(
-    "--floor", is_flag=True, help="With --seeds: fail where too little was run to say anything."
+    "--floor",
+    is_flag=True,
+    help="With --seeds: fail if too little was run for a meaningful result.",
 )
 @click.option(
     "--minutes",
     type=click.FloatRange(min=0, min_open=True),
     default=inf,
-    help="With --seeds: begin no run after so long, and say how many were left out.",
+    help="With --seeds: start no run after this time, and report how many were skipped.",
 )
-@click.option("--logs", is_flag=True, help="The programs' logs on stderr.")
+@click.option("--logs", is_flag=True, help="Print the servers' logs to stderr.")
 @json_option
 def sim(
     *,

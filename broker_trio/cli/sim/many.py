@@ -167,7 +167,7 @@ def run_many(
     if late:
         click.echo(f"left out after {minutes:g} min: {late} of {len(work)} runs")
     for what in missing:
-        click.echo(f"too little was run to say anything: {what}")
+        click.echo(f"too little was run for a meaningful result: {what}")
     return not failed and not missing
 
 

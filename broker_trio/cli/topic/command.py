@@ -39,11 +39,11 @@ for order in (create, change, delete):
 
 
 @topic.command("list")
-@click.option("--system", is_flag=True, help="System, retry and dead-letter topics too.")
-@click.option("--long", "-l", is_flag=True, help="Queues, messages and rates, too.")
+@click.option("--system", is_flag=True, help="Include system, retry and dead-letter topics.")
+@click.option("--long", "-l", is_flag=True, help="Also show queues, messages and rates.")
 @watch_command
 def list_topics(*, system: bool, long: bool, options: WatchOptions) -> None:
-    """List the topics that the nameserver knows. With --watch or --long: what is in them."""
+    """List the topics that the nameserver knows. With --watch or --long: statistics too."""
     target = options.target
     if long or options.every_s is not None:
         overview = Watch(
@@ -192,7 +192,8 @@ def problem_lines(problems: Mapping[str, str]) -> list["RenderableType"]:
     from rich.text import Text  # noqa: PLC0415
 
     return [
-        Text(f"no answer of {name}: {problem}", style="red") for name, problem in problems.items()
+        Text(f"no response from {name}: {problem}", style="red")
+        for name, problem in problems.items()
     ]
 
 
@@ -248,9 +249,9 @@ def route_tree(name: str, found: "TopicRouteData") -> dict[str, Any]:
 @click.argument("name", type=TopicName())
 @watch_command
 def stats(*, name: str, options: WatchOptions) -> None:
-    """Count what was stored and consumed of late.
+    """Count the messages that were recently stored and consumed.
 
-    In the last minute, hour and day; consumed, group by group.
+    Covers the last minute, hour and day. Consumption is shown per group.
     """
     columns = ("what", "group", "per s", "minute", "hour", "day")
     keys = ("what", "group", "per_s", "minute", "hour", "day")

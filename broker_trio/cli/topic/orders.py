@@ -28,7 +28,9 @@ def perm_text(perm: int) -> str:
 @click.option("--cluster", default="", help="Only brokers of this cluster.")
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
 @click.option("--order", is_flag=True, help="Keep queue numbers fixed for ordered messages.")
-@click.option("--attributes", default="", help="To set and remove: +message.type=FIFO,-other")
+@click.option(
+    "--attributes", default="", help="Attributes to set and remove: +message.type=FIFO,-other"
+)
 @guarded_command
 def create(
     *,
@@ -43,7 +45,7 @@ def create(
 ) -> None:
     """Create a topic on every master.
 
-    Where it exists, what you do not name stays as it is.
+    Where it already exists, settings that you do not give stay unchanged.
     """
     numbers = {"read_queue_nums": queues, "write_queue_nums": queues}
     changes: dict[str, int | bool] = {
@@ -71,7 +73,11 @@ def create(
 @click.command()
 @click.argument("name", type=TopicName())
 @click.option("--queues", type=queues_type, help="Read and write queues.")
-@click.option("--read-queues", type=queues_type, help="To shrink: fewer to write first, then this.")
+@click.option(
+    "--read-queues",
+    type=queues_type,
+    help="To shrink a topic, lower the write queues first, then this.",
+)
 @click.option("--write-queues", type=queues_type)
 @click.option("--perm", type=click.Choice(sorted(PERMS)))
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
@@ -86,12 +92,13 @@ def change(
     broker: str,
     guard: OrderGuard,
 ) -> None:
-    """Change what you name, and leave the rest.
+    """Change the given settings of a topic.
 
-    It is done on every broker that has the topic.
+    Applies to every broker that has the topic.
 
-    Messages in queues that are no longer read are out of reach. So with fewer queues begin with
-    --write-queues: consumers read on, and --queues takes the others away when they are empty.
+    Messages in queues that are no longer read become unreachable. To shrink a topic, lower
+    --write-queues first: consumers keep reading, and --queues removes the other queues once they
+    are empty.
     """
     wanted = {
         "read_queue_nums": read_queues or queues,

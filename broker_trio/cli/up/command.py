@@ -47,37 +47,37 @@ PORT: Final = click.IntRange(0, 65_000)
     "folder",
     type=click.Path(path_type=Path),
     metavar="FOLDER",
-    help="Where everything is kept.",
+    help="The directory for data, configuration and logs.",
 )
-@click.option("--ephemeral", is_flag=True, help="Use a temporary folder, removed at the end.")
+@click.option("--ephemeral", is_flag=True, help="Use a temporary directory, removed at the end.")
 @click.option(
     "--pairs",
     type=click.IntRange(1, PAIRS_MAX),
     default=1,
     show_default=True,
-    help="How many masters, each with a slave.",
+    help="Number of masters, each with a slave.",
 )
-@click.option("--single", is_flag=True, help="Masters alone: no slaves, one copy of everything.")
+@click.option("--single", is_flag=True, help="Masters only: no slaves, one copy of each message.")
 @click.option(
     "--nameservers",
     type=click.IntRange(1, NAMESERVERS_MAX),
     default=1,
     show_default=True,
-    help="How many.",
+    help="Number of nameservers.",
 )
 @click.option(
     "--nameserver-port",
     type=PORT,
     default=NAMESERVER_PORT,
     show_default=True,
-    help="Of the first; 0: any free one.",
+    help="The first one's port; 0: any free port.",
 )
 @click.option(
     "--broker-port",
     type=PORT,
     default=BROKER_PORT,
     show_default=True,
-    help="Of the first; 0: any free one.",
+    help="The first one's port; 0: any free port.",
 )
 @click.option(
     "--restart-after",
@@ -85,7 +85,7 @@ PORT: Final = click.IntRange(0, 65_000)
     type=click.FloatRange(0.1, 86_400),
     default=RESTART_AFTER_S,
     show_default=True,
-    help="Seconds until a replica that died is started again.",
+    help="Seconds until a crashed replica is restarted.",
 )
 @click.option(
     "--takeover",
@@ -93,10 +93,14 @@ PORT: Final = click.IntRange(0, 65_000)
     default="auto",
     envvar=TAKEOVER,
     show_default=True,
-    help="Whether a slave takes over by itself, or when you promote it.",
+    help="Whether failover is automatic or manual.",
 )
-@click.option("--secure", is_flag=True, help="With accounts and TLS; prints what clients need.")
-@click.option("--json", "as_json", is_flag=True, help="A line when ready, then one an event.")
+@click.option(
+    "--secure", is_flag=True, help="Enable accounts and TLS, and print what clients need."
+)
+@click.option(
+    "--json", "as_json", is_flag=True, help="Print JSON: one line when ready, then one per event."
+)
 def up(
     *,
     folder: Path | None,
@@ -113,9 +117,9 @@ def up(
 ) -> None:
     """Start nameservers and brokers here, in one terminal; Ctrl-C stops all.
 
-    A pair is a master and a slave, and a message is acknowledged when both have it. Kill the
-    master and watch the slave take over. Further processes take ports + 10 each. Settings of
-    brokers may be given as BROKER_TRIO__SECTION__KEY. The folder is kept between runs:
+    A pair is a master and a slave, and a message is acknowledged when both have it. Kill the master
+    and watch the slave take over. The ports of each further process are 10 higher. Settings of
+    brokers may be given as BROKER_TRIO__SECTION__KEY. The directory is kept between runs:
     $XDG_DATA_HOME/broker-trio, or ~/.local/share/broker-trio, unless --dir names another one.
     """
     if ephemeral and folder is not None:
@@ -156,7 +160,7 @@ def check_no_pair(home: Path) -> None:
     if known:
         raise GuardRefused(
             f"{home} holds replicas of pairs: {', '.join(known)}",
-            f"broker-trio up --dir {home}, or --single with another folder",
+            f"broker-trio up --dir {home}, or --single with another directory",
         )
 
 
@@ -275,7 +279,9 @@ def check_ports(plan: UpPlan) -> None:
             if not 1 <= port <= 65_535:
                 problems.append(f"port {port} ({process.instance}, {use}) is out of range")
             elif not ports.is_free(port):
-                holder = ports.holder_of(port) or "somebody who has just left, or a reserved port"
+                holder = (
+                    ports.holder_of(port) or "a process that has just exited, or a reserved port"
+                )
                 problems.append(f"port {port} ({process.instance}, {use}) is taken by {holder}")
     if problems:
         raise Failure("\n       ".join(problems), typed_with_free_ports())

@@ -129,7 +129,7 @@ class WatchedPairs:
                         PairView.of(status.broker_name, [status]), STILL_S
                     )
                 except ClientError as error:
-                    tell(f"{status.address} may hand over as it stops: {error}")
+                    tell(f"{status.address} may switch over as it stops: {error}")
 
     def _cluster(self, client: RemotingClient) -> Cluster:
         calls = Calls(client, timeout_s=ASK_S, credentials=self._plan.identity.credentials())

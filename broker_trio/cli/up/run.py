@@ -121,7 +121,7 @@ async def _show_rates(fleet: Fleet, view: UpView) -> None:
         at = trio.current_time()
         if now is None:
             silent = [address for address in brokers if await http_get(address, "/livez") is None]
-            view.rates(f"no answer from {', '.join(silent) or 'a broker'}")
+            view.rates(f"no response from {', '.join(silent) or 'a broker'}")
         else:
             if not first:
                 text = rates_text(before, now, max(at - since, 0.001))

@@ -30,7 +30,7 @@ class SecureFiles:
         try:
             from broker_trio.ops.security.certificates import Authority  # noqa: PLC0415
         except ImportError as error:
-            text = "--secure needs the package cryptography to make certificates"
+            text = "--secure needs the package cryptography to create certificates"
             raise Failure(text, INSTALL_CRYPTOGRAPHY) from error
         self.folder.mkdir(mode=0o700, exist_ok=True)
         ignore(self.folder, ["*"])
@@ -91,7 +91,7 @@ class SecureFiles:
             async with connect(nameservers, **options) as mq:
                 await mq.admin.accounts.apply([admin])
         except ClientError as error:
-            raise Failure(f"the account {ADMIN} cannot be made: {error}") from error
+            raise Failure(f"the account {ADMIN} cannot be created: {error}") from error
 
 
 def _write(path: Path, text: str) -> None:

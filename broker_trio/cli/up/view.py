@@ -236,9 +236,9 @@ class UpScreen:
         self._say(f"{seen.process.instance}: {seen.role} ({seen.state})")
 
     def died(self, child: "Child", again_s: float) -> None:
-        what = f"{child.plan.instance} (pid {child.pid}) ended with {ending(child.exit_code)}"
+        what = f"{child.plan.instance} (pid {child.pid}) exited: {ending(child.exit_code)}"
         if again_s:
-            self._say(f"{what}; it is started again in {again_s:g} s.")
+            self._say(f"{what}; restarting it in {again_s:g} s.")
             if child.plan.broker_name and not self._is_auto:
                 other = f"{child.plan.broker_name}/{3 - child.plan.replica_id}"
                 promote = f"broker-trio promote{self._option} {other} --one-copy"
@@ -289,15 +289,19 @@ OPEN = "No accounts and no TLS (--secure has both)."
 LOCAL = "No accounts and no TLS (--secure has both); only this machine can connect."
 SECURED = "Clients need TLS and an account; the variables below name the administrator."
 ALONE = {
-    "ASYNC_FLUSH": "Each broker is a single master with ASYNC_FLUSH: a send is acknowledged from "
-    "memory, and a power cut may take the last half second. There is no slave.",
+    "ASYNC_FLUSH": (
+        "Each broker is a single master with ASYNC_FLUSH: a send is acknowledged from memory, and "
+        "a power cut may lose the last half second. There is no slave."
+    ),
     "SYNC_FLUSH": "Each broker is a single master with SYNC_FLUSH: what is acknowledged is on its "
     "disk, and lost with that disk. There is no slave.",
 }
 PAIRED = {
-    ("ASYNC_FLUSH", "sync"): "A send is acknowledged when master and slave have it in memory "
-    "(ASYNC_FLUSH, sync replication): the death of one loses nothing, a power cut of both the last "
-    "half second.",
+    ("ASYNC_FLUSH", "sync"): (
+        "A send is acknowledged when master and slave have it in memory (ASYNC_FLUSH, sync "
+        "replication): a crash of one loses nothing, and a power cut of both loses the last half "
+        "second."
+    ),
     ("SYNC_FLUSH", "sync"): "A send is acknowledged when it is on the disks of master and slave: "
     "the loss of either disk, or of all power, loses nothing.",
     ("ASYNC_FLUSH", "async"): "A send is acknowledged from the master's memory (ASYNC_FLUSH, async "
@@ -381,7 +385,7 @@ def waiting_text(body: bytes) -> str:
         reasons, progress = ", ".join(tree["reasons"]), tree["progress"]
         shares = [f"{name} {share:.0%}" for name, share in progress.items()]
     except (ValueError, KeyError, TypeError, AttributeError):
-        return "not ready, and its answer cannot be read"
+        return "not ready, and its response cannot be read"
     return " ".join([reasons or "not ready", *shares])
 
 

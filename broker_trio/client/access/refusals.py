@@ -35,7 +35,7 @@ def refusal_of(address: str, answer: Command, account: str) -> BrokerRefused:
     if kind == "right" or APACHE_RIGHT in remark:
         return NotAllowed(address, remark, remark)
     if is_sign_in_refused(answer):
-        text = f"{address} knows no such account or secret: {account}"
-        missing = f"{address} asks for an account: give a user and a secret file"
+        text = f"{address} does not know this account or secret: {account}"
+        missing = f"{address} requires an account: give a user and a secret file"
         return NotSignedIn(address, remark, text if account else missing)
     return BrokerRefused(address, answer.code, remark)

@@ -87,7 +87,7 @@ def left_alone(
 
     They are no `NoAnswer`, whose outcome is unknown: nothing was changed at these brokers.
     """
-    why = "did not tell what it has, so that nothing was changed there"
+    why = "did not report its state, so nothing was changed there"
     return {
         key: Unreachable(problem.address, why, sent=False)
         if isinstance(problem, NoAnswer)

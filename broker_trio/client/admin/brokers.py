@@ -93,7 +93,7 @@ class Brokers:
             if (address := info.broker_addr_table[name].master)
         }
         if not found:
-            wanted = f"no master fits cluster {cluster or '*'}, broker {broker or '*'}"
+            wanted = f"no master matches cluster {cluster or '*'}, broker {broker or '*'}"
             raise NoSuchBroker(wanted, info.broker_addr_table)
         return found
 

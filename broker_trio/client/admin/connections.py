@@ -180,7 +180,8 @@ class Connections:
     ) -> RunningInfo | None:
         """The state of a consumer, asked through the first master that it is connected to.
 
-        None if it is connected to none. Raises `BrokerRefused` with code 207 if it does not answer.
+        None if it is connected to none. Raises `BrokerRefused` with code 207 if it does not
+        respond.
         """
         found = await self.consumers(group)
         member = (

@@ -164,7 +164,7 @@ class DeadLetters:
     # -- looking -------------------------------------------------------------------------------
 
     async def groups(self) -> list[DeadGroup]:
-        """Every group with dead letters, and those whose brokers did not answer."""
+        """Every group with dead letters, and those whose brokers did not respond."""
         names = [name for name in await self._nameservers.topics() if is_dlq(name)]
         found = await ask_each(
             {name.removeprefix(DLQ_PREFIX): name for name in names}, self._of_topic

@@ -125,7 +125,7 @@ class Groups:
         return (await self.asked(group)).some()
 
     async def asked(self, group: str) -> Asked[str, SubscriptionGroupConfig]:
-        """The same, with the problems of masters that did not answer. Raises `NoSuchGroup`."""
+        """The same, with the problems of masters that did not respond. Raises `NoSuchGroup`."""
         masters = await self._brokers.masters()
         found = await self._present(group, masters)
         known(group, found, masters)
@@ -260,7 +260,11 @@ class Groups:
         )
         if disabled and not accept_loss:
             loss = await self._waiting_for(group, {name: masters[name] for name in after})
-            refuse(loss, f"{loss.messages} messages wait for group {group}, which may read no more")
+            refuse(
+                loss,
+                f"{loss.messages} messages wait for group {group}, which would no longer be "
+                "allowed to read",
+            )
         if dry_run:
             return Asked(dict(after), before.problems).some()
 

@@ -53,7 +53,7 @@ class Hosts:
     async def facts(
         self, address: str, wall_ms: WallMs
     ) -> tuple[HostFacts, ClockDifference] | None:
-        """The host's facts and the program's clock; None from an Apache program."""
+        """The host's facts and the server's clock; None from an Apache server."""
         asked = wall_ms()
         try:
             answer = await self._calls.ask(address, RequestCode.HOST_FACTS)

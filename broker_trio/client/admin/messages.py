@@ -53,8 +53,8 @@ class Messages:
         """The message with this offset message id, from the broker whose address the id contains.
 
         Only brokers of this cluster are asked, because a unique key consists of hex digits, too,
-        and would name the address of a stranger. Raises `ForeignMessageId` for any other id, and
-        `NoSuchMessage` if the broker has no message there.
+        and would name the address of an unrelated host. Raises `ForeignMessageId` for any other id,
+        and `NoSuchMessage` if the broker has no message there.
         """
         address, offset = await self.place_of(message_id)
         header = ViewMessageRequestHeader(offset=offset)

@@ -250,7 +250,7 @@ class Offsets:
         return moves
 
     async def reset(self, group: str, moves: Iterable[Move]) -> dict[MessageQueue, int]:
-        """Carry out a plan of `plan_reset`; returns the new offsets. It may be repeated.
+        """Execute a plan of `plan_reset`; returns the new offsets. It may be repeated.
 
         Raises `BrokerRefused` with code 26 for an unknown group, and `DoneInPart` if some queues
         were not reset.
@@ -299,7 +299,7 @@ class Offsets:
         """
         if not accept_loss:
             loss = await self._passed(source, target, topic)
-            refuse(loss, f"group {target} would pass over {loss.messages} messages")
+            refuse(loss, f"group {target} would skip {loss.messages} messages")
         header = CloneGroupOffsetRequestHeader(
             src_group=source, dest_group=target, topic=topic or None
         )
@@ -340,7 +340,7 @@ class Offsets:
         done = (await ask_each(masters, one)).done()
         found = [name for name, had in done.items() if had]
         if not found:
-            raise BadPlace(f"group {group} has no place in topic {topic}")
+            raise BadPlace(f"group {group} has no offset in topic {topic}")
         return found
 
     async def _passed(self, source: str, target: str, topic: str) -> Loss:

@@ -65,7 +65,7 @@ def explain(topic: str, want: Want, heard: list[Heard]) -> Why:
     answered = [each for each in heard if not each.error]
     if not answered:
         errors = "; ".join(each.error for each in heard)
-        return Why("no nameserver", f"no nameserver answered: {errors}", "broker-trio doctor")
+        return Why("no nameserver", f"no nameserver responded: {errors}", "broker-trio doctor")
     routes = [each.route for each in answered if each.route is not None]
     if not any(each.brokers for each in answered):
         where = _named([each.address for each in answered])
@@ -86,7 +86,7 @@ def _unknown(topic: str, want: Want, heard: list[Heard], answered: list[Heard]) 
     text = f"topic unknown to {len(answered)} of {len(heard)} nameservers"
     silent = [each.error for each in heard if each.error]
     if silent:
-        text += f"; no answer of the others: {'; '.join(silent)}"
+        text += f"; no response from the others: {'; '.join(silent)}"
     if is_retry(topic) or is_dlq(topic):
         advice = "broker-trio group list"
     elif want == "write":
@@ -121,7 +121,9 @@ def _unusable(topic: str, want: Want, routes: list[TopicRouteData]) -> Why:
             f"no master is registered for {_named(sorted(here))}, only slaves",
             f"broker-trio pair status {here[0]}",
         )
-    return Why("none", "it has a route now; its brokers were not there a moment ago", "try again")
+    return Why(
+        "none", "it has a route now; its brokers were not registered a moment ago", "try again"
+    )
 
 
 def _named(names: list[str]) -> str:

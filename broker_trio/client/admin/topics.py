@@ -238,7 +238,7 @@ class Topics:
         found, gone = masters(route), headless(route)
         if not accept_loss:
             loss = await self._losses.whole(topic, route)
-            refuse(loss, f"topic {topic} holds {loss.messages} messages, which would be gone")
+            refuse(loss, f"topic {topic} holds {loss.messages} messages, which would be lost")
         if dry_run:
             return sorted(found)
         if not accept_loss:

@@ -65,7 +65,7 @@ class Consumers:
     def join(self, subscription: "Subscription") -> None:
         """Register a subscription. Raises `GroupTaken`, or `ClientClosed` on a closing client."""
         if self._closed:
-            raise ClientClosed("the client is being left: no group can be joined any more")
+            raise ClientClosed("the client is closing and cannot join a group")
         if subscription.group in self._groups:
             raise GroupTaken(subscription.group)
         self._groups[subscription.group] = subscription

@@ -30,16 +30,17 @@ TEXTS: Final[dict[type[Event], str]] = {
         "has members with different subscriptions, so messages are skipped or not read: {cause}; "
         "give all members the same topics and filters, or each its own group"
     ),
-    PullFailed: "cannot read topic {queue.topic} at {queue.broker_name}, tries again: {cause}",
+    PullFailed: "cannot read topic {queue.topic} at {queue.broker_name}, retrying: {cause}",
     OffsetMoved: (
-        "goes on at offset {after} of {queue}, not at {before}: "
-        "messages were deleted, or an operator moved the group"
+        "continues at offset {after} of {queue}, not at {before}: messages were deleted, or an "
+        "operator reset the group's offset"
     ),
     LockLost: "gave up {queue}: {cause}",
-    CommitFailed: "cannot store its offset of {queue}, tries again: {cause}",
-    ReturnFailed: "cannot give message {message_id} back to a broker, tries again: {cause}",
+    CommitFailed: "cannot commit its offset of {queue}, retrying: {cause}",
+    ReturnFailed: "cannot send message {message_id} back to a broker, retrying: {cause}",
     MessageOverdue: (
-        "message {message_id} of {topic} was not handled within {after_s:g} s, it comes again"
+        "message {message_id} of {topic} was not handled within {after_s:g} s, it will be "
+        "redelivered"
     ),
 }
 

@@ -82,8 +82,9 @@ class ConsumerOptions:
     concurrency: int = 32
     """How many messages, of all queues together, may be in handlers at once."""
     on_error: OnError = "retry"
-    """What happens to a handler's exception. "retry": it is logged, and the loop goes on.
-    "raise": it leaves the `async with message` block. The message comes again in both cases."""
+    """What happens to a handler's exception. "retry": it is logged, and the loop continues.
+    "raise": it leaves the `async with message` block. The message is redelivered in both cases.
+    """
     retries_max: int | None = None
     """How many retries a message has before it becomes a dead letter. None: the group's setting at
     the broker, 16 by default; ordered messages are then retried for ever."""
@@ -99,14 +100,15 @@ class ConsumerOptions:
     strategy: Strategy = average
     """How the members share the queues. All members of a group need the same strategy."""
     hold_s: float = 15.0
-    """How long a broker waits for a new message before it answers a pull."""
+    """How long a broker waits for a new message before it responds to a pull."""
     commit_s: float = 5.0
     """How often offsets are committed."""
     rebalance_s: float = 20.0
-    """How often the queues are shared anew. Brokers also notify the client of changes."""
+    """How often the queues are rebalanced. Brokers also notify the client of changes."""
     wait_for_topic: bool = True
     """Whether entering waits for topics that do not exist yet and for a cluster that does not
-    answer yet. False: it raises `NoRoute` or `Unreachable`."""
+    respond yet. False: it raises `NoRoute` or `Unreachable`.
+    """
 
     def __post_init__(self) -> None:
         check_fields(self)
@@ -178,7 +180,7 @@ def _check_names(group: str, filters: Mapping[str, Filter]) -> None:
         except ValueError as error:
             raise InvalidName(f"topic = {topic!r}: {error}") from error
         if is_retry(topic):
-            raise InvalidName(f"topic = {topic!r}: retries of a group come to it by themselves")
+            raise InvalidName(f"topic = {topic!r}: a group receives its retries automatically")
 
 
 def _check_start(start: Start) -> None:

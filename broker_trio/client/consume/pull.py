@@ -48,7 +48,7 @@ class Pull(NamedTuple):
     """The result of a pull. The next one must begin at `next_offset`, even if `messages` is empty.
 
     `at_end`: the queue has no further message now. `moved`: the queue does not have the requested
-    offset, and `next_offset` is where to go on.
+    offset, and `next_offset` is where to continue.
     """
 
     messages: list[Received]
@@ -86,7 +86,7 @@ class Puller:
             raise InvalidName(f"topic = {topic!r}: {error}") from error
         found = read_queues(topic, await self._session.routes.get_readable(topic))
         if not found:
-            raise NoRoute(topic, "none of its brokers is there")
+            raise NoRoute(topic, "none of its brokers is available")
         return found
 
     async def committed(self, queue: MessageQueue) -> int | None:

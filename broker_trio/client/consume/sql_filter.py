@@ -29,7 +29,8 @@ class SqlFilter:
 def sql(expression: str) -> SqlFilter:
     """A filter by properties: `mq.subscribe(…, filter=sql("price > 10 AND region = 'eu'"))`.
 
-    Raises `InvalidArgument` with the place of a mistake, also of a part that brokers would ignore.
+    Raises `InvalidArgument` with the position of a mistake, also of a part that brokers would
+    ignore.
     """
     from broker_trio.model.sql.compiler import SHOWN, compile_sql  # noqa: PLC0415
 

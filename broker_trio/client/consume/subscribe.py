@@ -151,7 +151,7 @@ class Subscription:
     async def each(self, handler: Callable[[Delivered], object]) -> None:
         """Call `handler` for every message, in `concurrency` tasks at once.
 
-        A message is acknowledged when its handler returns, and comes again when it raises or is
+        A message is acknowledged when its handler returns, and redelivered when it raises or is
         cancelled. A handler is cancelled after `handle_timeout_s`. A plain `def` runs in a thread,
         which cannot be cancelled: another thread then takes its place.
         """
@@ -173,7 +173,7 @@ class Subscription:
         broker cannot apply the SQL92 filter.
         """
         if self._left:
-            raise ClientClosed("this subscription was left: subscribe once more for another one")
+            raise ClientClosed("this subscription is closed: subscribe again for a new one")
         self._consumers.join(self)
         try:
             await self._outer.__aenter__()

@@ -194,7 +194,7 @@ class Deliveries:
         with self.masters.until_moved(topic, routed, address) as waiting:
             await self._session.calls.reach(address, within_s)
         if waiting.cancelled_caught:
-            raise Unreachable(address, "no answer before the route had a new master", sent=False)
+            raise Unreachable(address, "no response before the route had a new master", sent=False)
         return deadline - self._now()
 
     def _choose(self, target: _Target, routed: KnownRoute, tried: Collection[str]) -> MessageQueue:
@@ -209,7 +209,7 @@ class Deliveries:
         elif not queues:
             if brokers := unwritable(routed.route):
                 raise NoPermission(target.topic, "write", brokers)
-            raise NoRoute(target.topic, "none of its brokers takes messages now (no master)")
+            raise NoRoute(target.topic, "none of its brokers accepts messages now (no master)")
         elif target.ordering_key:
             chosen = queue_of_key(queues, target.ordering_key)
         else:
@@ -237,7 +237,7 @@ class Deliveries:
         except TimeoutError as error:
             names = "; ".join(self._session.nameservers.addresses)
             why = f"{names} did not within {left_s:.3g} s"
-            raise Unreachable("no nameserver answers", why, sent=False) from error
+            raise Unreachable("no nameserver responds", why, sent=False) from error
 
     def _gives_up(
         self, topic: str, routed: KnownRoute | None, error: ClientError, deadline: float

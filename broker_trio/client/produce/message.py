@@ -116,7 +116,7 @@ def level_of(delay: Delay | None) -> int:
     seconds = seconds_of(delay)
     if seconds not in DELAY_LEVELS_S:
         known = " ".join(_short(level) for level in DELAY_LEVELS_S)
-        raise UnsupportedDelay(f"delay of {seconds:g} s; brokers know these: {known}")
+        raise UnsupportedDelay(f"delay of {seconds:g} s; the delay levels are: {known}")
     return DELAY_LEVELS_S.index(int(seconds)) + 1
 
 
@@ -202,8 +202,8 @@ def _unreserved(properties: Mapping[str, str]) -> Mapping[str, str]:
     for name in properties:
         if name in RESERVED:
             raise MessageIllegal(
-                f"property {name} has a meaning of its own: tag, keys, ordering_key and delay are "
-                "arguments, the others are set by brokers"
+                f"property {name} is reserved: tag, keys, ordering_key and delay are arguments, "
+                "the others are set by brokers"
             )
     return properties
 
@@ -212,7 +212,9 @@ def _joined(keys: Iterable[str]) -> str:
     found = []
     for key in texts_of("keys", keys):
         if key.split() != [key]:
-            raise MessageIllegal(f"key {key!r} is empty or has a space; keys are parted by spaces")
+            raise MessageIllegal(
+                f"key {key!r} is empty or has a space; keys are separated by spaces"
+            )
         found.append(key)
     return " ".join(found)
 
@@ -236,7 +238,7 @@ def _as_bytes(body: object) -> bytes:
         try:
             return body.encode()
         except UnicodeEncodeError as error:
-            raise MessageIllegal(f"a body that is no text: {error}") from error
+            raise MessageIllegal(f"a body that is not valid text: {error}") from error
     if isinstance(body, bytearray | memoryview):
         return bytes(body)
     raise MessageIllegal(

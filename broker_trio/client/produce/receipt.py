@@ -27,7 +27,7 @@ STORED: Final = frozenset(
 
 
 class Durability(StrEnum):
-    """Where a message was stored when the broker answered, from the weakest to the safest.
+    """Where a message was stored when the broker responded, from the weakest to the safest.
 
     `MEMORY`: in the master's memory. `DISK`: also on its disk. `REPLICATED`: in the memory of the
     in-sync replicas. `REPLICATED_DISK`: on their disks. `NOT_TOLD`: the broker does not report it.

@@ -143,7 +143,7 @@ class Calls:
             with anyio.fail_after(within_s):
                 await self._client.send_oneway(address, command)
         except TimeoutError as error:
-            raise Unreachable(address, f"takes nothing for {within_s:g} s", sent=True) from error
+            raise Unreachable(address, f"accepts no data for {within_s:g} s", sent=True) from error
 
     def is_connected(self, address: str) -> bool:
         return self._client.spoken(address) is not None
@@ -169,7 +169,7 @@ def answered(answer: Command, header_type: type[H]) -> H:
     try:
         return from_ext(answer.ext, header_type)
     except msgspec.ValidationError as error:
-        raise RemoteProtocolError(f"an answer without what it must have: {error}") from error
+        raise RemoteProtocolError(f"a response without a required field: {error}") from error
 
 
 def number_of(answer: Command, name: str, default: int) -> int:
@@ -178,7 +178,9 @@ def number_of(answer: Command, name: str, default: int) -> int:
     try:
         return int(value)
     except ValueError as error:
-        raise RemoteProtocolError(f"an answer with {name} = {value!r}, no number") from error
+        raise RemoteProtocolError(
+            f"a response with {name} = {value!r}, which is not a number"
+        ) from error
 
 
 def request(

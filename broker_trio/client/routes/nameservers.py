@@ -86,7 +86,7 @@ class Nameservers:
         for problem in problems:
             if isinstance(problem, TlsRefused):
                 return problem
-        return Unreachable("no nameserver answers", "; ".join(map(str, problems)), sent=False)
+        return Unreachable("no nameserver responds", "; ".join(map(str, problems)), sent=False)
 
     async def route(self, topic: str) -> TopicRouteData:
         """The topic's route. Raises `NoRoute` if no nameserver knows the topic, `Unreachable` if

@@ -43,11 +43,13 @@ def check_account_name(name: str) -> None:
     """Raise `ValueError`, with a text for the user, for a name that no account may have."""
     if _NAME.fullmatch(name) is None:
         raise ValueError(
-            f"{name[:NAME_CHARS_MAX]!r} is no name of an account: write 1 to {NAME_CHARS_MAX} "
+            f"{name[:NAME_CHARS_MAX]!r} is not a valid account name: write 1 to {NAME_CHARS_MAX} "
             "printable ASCII characters without space, colon, comma and slash"
         )
     if name == INNER:
-        raise ValueError(f"the name {INNER} belongs to the cluster's own programs: choose another")
+        raise ValueError(
+            f"the name {INNER} is reserved for the cluster's own servers: choose another"
+        )
 
 
 def check_account(account: Account) -> None:

@@ -8,9 +8,9 @@ import msgspec
 class AuthSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Accounts and their rights.
 
-    `permissive` serves everybody and notes whom `enforcing` would refuse. `inner_file` holds the
-    secrets of the cluster's own programs, one a line: the first signs, and all are accepted. It is
-    read again when it changes.
+    `permissive` allows all requests and records those that `enforcing` would refuse. `inner_file`
+    holds the cluster secrets, with which servers authenticate to each other, one per line: the
+    first signs, and all are accepted. It is read again when it changes.
     """
 
     mode: Literal["disabled", "permissive", "enforcing"] = "disabled"

@@ -87,7 +87,7 @@ def read_entry(
 
 
 def _check_source(source: str) -> None:
-    problem = f"{source[:60]!r} is no IP address or network, as 10.30.4.7 or 10.30.4.0/24"
+    problem = f"{source[:60]!r} is not an IP address or network, such as 10.30.4.7 or 10.30.4.0/24"
     try:
         ip_network(source, strict=False)
     except ValueError:
@@ -101,7 +101,7 @@ def read_choice(what: str, word: str, allowed: tuple[W, ...]) -> W:
     for choice in allowed:
         if choice.lower() == word.strip().lower():
             return choice
-    raise ValueError(f"{word[:40]!r} is no {what}; allowed: {', '.join(allowed)}")
+    raise ValueError(f"{word[:40]!r} is not a valid {what}; allowed: {', '.join(allowed)}")
 
 
 def read_resource(text: str) -> str:
@@ -110,7 +110,7 @@ def read_resource(text: str) -> str:
         return "*"
     kind, _, name = text.strip().partition(":")
     if _PATTERN.fullmatch(name) is None or not name.isprintable():
-        raise ValueError(f"{text[:60]!r} is no resource; write Topic:orders, Group:shop-* or *")
+        raise ValueError(f"{text[:60]!r} is not a resource; write Topic:orders, Group:shop-* or *")
     return f"{read_choice('kind of resource', kind, RESOURCE_KINDS)}:{name}"
 
 

@@ -37,7 +37,7 @@ def read_cluster_url(value: str | Iterable[str], default_port: int) -> tuple[tup
     texts = [value] if isinstance(value, str) else list(value)
     if any("@" in text or "?" in text for text in texts):  # the error must not repeat the secret
         raise ValueError(
-            "an account or a secret has no place in an address, since addresses end up in logs; "
+            "an address must not contain an account or a secret, since addresses end up in logs; "
             "give a user and a secret file"
         )
     plain = [re.sub(TLS_SCHEME, SCHEME, text, flags=re.IGNORECASE) for text in texts]
@@ -55,7 +55,7 @@ def read_address(text: str, default_port: int | None = None) -> str:
     """Read one address as `host:port`. Raises `ValueError`."""
     host, port = split_address(_without_scheme(text), default_port)
     if port == 0:
-        raise ValueError(f"{_shown(text)}: nobody listens on port 0; write it as {EXAMPLE}")
+        raise ValueError(f"{_shown(text)}: cannot connect to port 0; write it as {EXAMPLE}")
     return join_address(host, port)
 
 
@@ -64,7 +64,7 @@ def split_address(text: str, default_port: int | None = None) -> tuple[str, int]
     bare = text.strip()
     if "://" in bare:
         scheme = bare.partition("://")[0]
-        raise ValueError(f"{_shown(text)}: {scheme}:// has no place here; write it as {EXAMPLE}")
+        raise ValueError(f"{_shown(text)}: {scheme}:// is not allowed here; write it as {EXAMPLE}")
     host, colon, port = _parts(bare)
     if ":" in host and not host.startswith("["):
         raise ValueError(
@@ -72,11 +72,11 @@ def split_address(text: str, default_port: int | None = None) -> tuple[str, int]
         )
     if not colon:
         if default_port is None or not host:
-            raise ValueError(f"{_shown(text)} is no host:port; write it as {EXAMPLE}")
+            raise ValueError(f"{_shown(text)} is not host:port; write it as {EXAMPLE}")
         port = str(default_port)
     if _DIGITS.match(port) is None or int(port) > PORT_MAX:
         raise ValueError(
-            f"{_shown(text)} is no host:port: {_shown(port)} is no port from 1 to {PORT_MAX}"
+            f"{_shown(text)} is not host:port: {_shown(port)} is not a port from 1 to {PORT_MAX}"
         )
     return read_host(host), int(port)
 
@@ -91,7 +91,9 @@ def read_host(text: str) -> str:
         is_name = _NAME.match(host) is not None and _LONE_PORT.match(host) is None
         is_host = is_name or is_ipv6(host)
     if not is_host:
-        raise ValueError(f"{_shown(text)} is no host; write a name or an IP address, as 10.0.0.7")
+        raise ValueError(
+            f"{_shown(text)} is not a host; write a name or an IP address, as 10.0.0.7"
+        )
     return host
 
 

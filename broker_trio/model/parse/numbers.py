@@ -14,5 +14,5 @@ def read_integer(value: object) -> int:
         return int(value)
     found = _INTEGER.match(value) if isinstance(value, str) else None
     if found is None:
-        raise ValueError(f"{value!r} is no whole number; write digits alone, as 9876")
+        raise ValueError(f"{value!r} is not an integer; write digits only, such as 9876")
     return int(found[1])

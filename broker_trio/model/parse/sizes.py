@@ -18,7 +18,7 @@ def read_size(value: str | int) -> int:
     if found is not None:
         size = float(found[1].replace("_", "")) * 1_024 ** _POWERS[(found[2] or "").lower()]
     if not size.is_integer():
-        raise ValueError(f"{value!r} is no size; write bytes or a unit: 4096, 64k, 1.5 GiB")
+        raise ValueError(f"{value!r} is not a size; write bytes or a unit: 4096, 64k, 1.5 GiB")
     return int(size)
 
 

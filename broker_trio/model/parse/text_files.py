@@ -30,7 +30,9 @@ def decode_text(data: bytes) -> str:
     except UnicodeDecodeError as error:
         raise ValueError(_problem(data, error)) from error
     if "\0" in text:
-        raise ValueError("it has zero bytes, as UTF-16 without a mark does; save it as UTF-8")
+        raise ValueError(
+            "it has zero bytes, as UTF-16 without a byte order mark does; save it as UTF-8"
+        )
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
@@ -53,10 +55,10 @@ def wide_encoding(head: bytes) -> str:
 
 def _problem(data: bytes, error: UnicodeDecodeError) -> str:
     if error.encoding != "utf-8":
-        return "it is UTF-16 that ends in the middle of a letter; save it as UTF-8"
+        return "it is UTF-16 that ends in the middle of a character; save it as UTF-8"
     line = data.count(b"\n", 0, error.start) + 1
     byte = data[error.start]
     return (
-        f"line {line} is no UTF-8 (byte 0x{byte:02x}); save it as UTF-8, or where it is Latin-1: "
+        f"line {line} is not UTF-8 (byte 0x{byte:02x}); save it as UTF-8, or if it is Latin-1: "
         "iconv -f ISO-8859-1 -t UTF-8 FILE > NEW"
     )

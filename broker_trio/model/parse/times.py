@@ -42,7 +42,7 @@ def read_duration(value: str | float | timedelta) -> float:
         seconds += float(found[1]) * UNITS[_WORDS[word]]
         position = found.end()
     if not text or position < len(text):
-        raise ValueError(f"{value!r} is no duration; write a number and its unit: 30s, 5m, 2h")
+        raise ValueError(f"{value!r} is not a duration; write a number and its unit: 30s, 5m, 2h")
     return seconds
 
 
@@ -83,6 +83,6 @@ def _ms(when: datetime) -> int:
 
 def _no_time(value: str) -> ValueError:
     return ValueError(
-        f"{value!r} is no time: 10m (ago), 2026-11-23T09:00, 2026-11-23T09:00Z, 20261123090000, "
-        "now, or ms since 1970"
+        f"{value!r} is not a time: 10m (ago), 2026-11-23T09:00, 2026-11-23T09:00Z, "
+        "20261123090000, now, or ms since 1970"
     )

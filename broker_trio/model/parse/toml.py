@@ -11,15 +11,18 @@ from typing import Any, Final
 
 _LINE: Final = re.compile(r"\(at line (\d+), column \d+\)")
 _HABITS: Final = (
-    (re.compile("[“”„‘’«»]"), "its quotes are a word processor's; type plain ones: \""),
+    (re.compile("[“”„‘’«»]"), 'it has typographic quotes; type plain ones: "'),
     (re.compile("\N{NO-BREAK SPACE}"), "it has a no-break space; type a plain one"),
     (re.compile(r"=\s*(?i:true|false|yes|no|on|off)\s*(?:#|\Z)"), "write true or false"),
-    (re.compile(r"=\s*0\d+\s*(?:#|\Z)"), "a number begins with no 0"),
+    (re.compile(r"=\s*0\d+\s*(?:#|\Z)"), "a number must not begin with 0"),
     (re.compile(r"^\s*[\w.-]+\s*:\s"), "a key and its value have = between them"),
     (re.compile(r"=\s*\[?\s*[^\W\d][^\"'=]*(?:#|\Z)"), 'text needs quotes: key = "text"'),
     (re.compile(r"=\s*\d+[^\d\s.,_:#-]"), 'a value with a unit needs quotes: key = "64MiB"'),
     (re.compile(r"=\s*\[?\s*\d[^\"'#]*[.:-]"), 'an address needs quotes: key = "10.0.0.7:9876"'),
-    (re.compile(r"\"[^\"]*\\"), "a backslash in quotes starts a code; write 'text' or /"),
+    (
+        re.compile(r"\"[^\"]*\\"),
+        "a backslash in quotes starts an escape sequence; write 'text' or /",
+    ),
 )
 
 

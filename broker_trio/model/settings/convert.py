@@ -112,7 +112,7 @@ def _read_number(name: str, text: str) -> float:
         return read_size(text)
     unit = next((unit for end, unit in UNITS_S.items() if name.endswith(end)), None)
     if unit is None:
-        raise ValueError(f"{text!r} is no number; write digits, as 48")
+        raise ValueError(f"{text!r} is not a number; write digits, such as 48")
     return _whole(round(read_duration(text) / unit, 6))
 
 

@@ -62,7 +62,7 @@ def load_section(kind: type[T], tree: Mapping[str, object], name: str) -> T:
     """Read one section of a program's settings, without the others. Raises `ConfigError`."""
     section, mistakes = tree.get(name, {}), list[str]()
     if not isinstance(section, dict):
-        raise _refusal([f"{name} is no section"])
+        raise _refusal([f"{name} is not a section"])
     _walk(kind, section, name, mistakes)
     if mistakes:
         raise _refusal(mistakes)
@@ -123,7 +123,7 @@ def _walk(
         except ValueError as error:
             mistakes.append(f"{where}{name}: {error}")
     mistakes.extend(
-        f"{where}{name}: required, and not there"
+        f"{where}{name}: required but missing"
         for name, field in fields.items()
         if field.required and name not in tree
     )

@@ -40,7 +40,7 @@ _TOKEN: Final = re.compile(
 )
 _ADVICE: Final = {
     "'": "this text has no closing quote",
-    '"': "a text stands in single quotes",
+    '"': "a string needs single quotes",
     "!": "write <> or NOT instead of !",
     "&": "write AND instead of &",
     "|": "write OR instead of |",
@@ -102,7 +102,7 @@ class _SqlParser:
         self.at = skipped.end()
         found = _TOKEN.match(self._source, self.at)
         if found is None:
-            raise ValueError(_ADVICE.get(self._source[self.at], "this sign is not in the language"))
+            raise ValueError(_ADVICE.get(self._source[self.at], "unexpected character"))
         self._token, word = found[0], found[0].upper()
         self._kind = word if word in _WORDS else found.lastgroup or word
         return present

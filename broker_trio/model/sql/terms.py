@@ -188,7 +188,7 @@ def _conversion(term: Term, other: Term) -> Convert:
 
 
 def _misfit(_text: bytes) -> NoReturn:
-    raise ValueError("a text is compared with a boolean only where the text stands first")
+    raise ValueError("a text is compared with a boolean only where the text comes first")
 
 
 # -- texts ---------------------------------------------------------------------------------------

@@ -9,9 +9,9 @@ from broker_trio.model.addresses import host_of
 
 
 class TlsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """TLS on every port of this program, and on the connections that it opens.
+    """TLS on every port of this server, and on the connections that it opens.
 
-    `permissive` speaks both TLS and plaintext, `enforcing` only TLS. The two files are read again
+    `permissive` accepts both TLS and plaintext, `enforcing` only TLS. The two files are read again
     every 10 s.
     """
 

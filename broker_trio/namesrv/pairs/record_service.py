@@ -86,7 +86,7 @@ class Witnessing:
 
     def routes(self) -> tuple[Route[Any], ...]:
         """The requests of replicas and operators, which Apache's nameservers do not have."""
-        note = "ours: who owns a pair"
+        note = "ours: the master of a pair"
         return (
             Route(RequestCode.PAIR_CONFIRM, None, self.confirm, note=note),
             Route(RequestCode.PAIR_RECORD, None, self.record, note=note),
@@ -129,7 +129,7 @@ class Witnessing:
         return later
 
     def _verdict(self, name: str, *, yes: bool, why: str = "") -> Response:
-        why = why or ("this nameserver forgot its records" if self.witness.forgot else "")
+        why = why or ("this nameserver lost its epoch records" if self.witness.forgot else "")
         record = self.witness.record(name)
         return Response(body=bodies.encode(bodies.RecordAnswer(yes=yes, why=why, record=record)))
 

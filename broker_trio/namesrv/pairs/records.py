@@ -22,7 +22,9 @@ from broker_trio.model import pair
 from broker_trio.model.pair import NO_RECORD, Epoch, Record
 
 NAMES_MAX: Final = 4_096  # broker names with a record
-NO_FILE: Final = "this nameserver has no record file: it neither takes nor confirms"
+NO_FILE: Final = (
+    "this nameserver has no record file: it can neither accept nor confirm epoch records"
+)
 
 
 class Known(msgspec.Struct, frozen=True):
@@ -97,11 +99,11 @@ class Witness:
         if self.state is not None:
             return ""
         if now < self.wait_until:
-            return f"leases that it may have given run out in {self.wait_until - now:.1f} s"
+            return f"leases that it may have granted expire in {self.wait_until - now:.1f} s"
         tables = list(answers)
         if len(tables) < self.needed:
             return (
-                f"{len(tables)} of {self.needed} other nameservers told what they know: "
+                f"{len(tables)} of {self.needed} other nameservers sent their epoch records: "
                 "broker-trio pair adopt, if they are lost"
             )
         found = highest(tables)
@@ -110,8 +112,8 @@ class Witness:
                 newest = found[name]
                 if newest.epoch > record.epoch and not pair.meets_floor(newest, record):
                     return (
-                        f"{name}: epochs {record.epoch} and {newest.epoch} exclude each other, and "
-                        "this one cannot know which of them it had taken"
+                        f"{name}: epochs {record.epoch} and {newest.epoch} conflict, and this "
+                        "nameserver cannot know which one it had accepted"
                     )
         self._replace(found)
         return ""
@@ -119,7 +121,7 @@ class Witness:
     def adopt(self, records: Mapping[str, Record]) -> str:
         """Take an operator's records: in a new cluster, or after too many files were lost."""
         if self.state is not None:
-            return "this nameserver did not forget: there is nothing to adopt"
+            return "this nameserver did not lose its epoch records: there is nothing to adopt"
         self._replace(dict(records))
         return ""
 

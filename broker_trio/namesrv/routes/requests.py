@@ -47,7 +47,7 @@ BODY_BYTES_MAX: Final = 15 << 20  # a frame above 16 MiB would kill a Java clien
 def answer(body: bytes) -> Response:
     """An answer with this body. Raises `Refused` if it does not fit into a frame."""
     if len(body) > BODY_BYTES_MAX:
-        text = f"the answer has {len(body)} bytes, limit {BODY_BYTES_MAX} (BODY_BYTES_MAX)"
+        text = f"the response has {len(body)} bytes, limit {BODY_BYTES_MAX} (BODY_BYTES_MAX)"
         raise Refused(ResponseCode.SYSTEM_ERROR, text)
     return Response(body=body)
 

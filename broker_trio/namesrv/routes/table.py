@@ -95,8 +95,8 @@ class RouteTable:
         if self._fenced(new.broker_name, new.broker_id, new.store_id):
             self._step_aside(new, addresses)
             raise registration.refuse(
-                f"{new.broker_name} at {new.broker_addr} is not the master: "
-                f"the owner on record is store {self.owner_of(new.broker_name)}"
+                f"{new.broker_name} at {new.broker_addr} is not the master: the epoch record "
+                f"names store {self.owner_of(new.broker_name)}"
             )
         if self._holder_is_ahead(holder, new):  # 3
             self._step_aside(new, addresses)

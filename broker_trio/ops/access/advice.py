@@ -80,17 +80,19 @@ def failure_of(error: BaseException, target: "ClusterTarget", *, changes: bool) 
         return Failure(str(error), next_command(advice, target))
     if isinstance(error, NoAnswer):
         if changes:
-            return OutcomeUnknown(f"{error}; it may have been done", "look before you try again")
+            return OutcomeUnknown(
+                f"{error}; the request may have been executed", "check the result before you retry"
+            )
         return NobodyReached(str(error), next_command("broker-trio cluster list", target))
     if isinstance(error, Unreachable) and not isinstance(error, TlsRefused):
         if ":" not in error.address or error.address in target.nameservers:
-            return no_nameserver(target, f"no nameserver answers: {error.cause}")
+            return no_nameserver(target, f"no nameserver responds: {error.cause}")
         return NobodyReached(f"unreachable: {error}", next_command("broker-trio doctor", target))
     if isinstance(error, NoSuchBroker) and not error.known:
         return no_broker(target)
     if isinstance(error, DoneInPart):
         kind = OutcomeUnknown if error.unknown else Failure
-        return kind(str(error), "the same command again, which does the rest")
+        return kind(str(error), "run the same command again to finish the rest")
     if isinstance(error, ClientError | RemoteProtocolError):
         return Failure(str(error), next_command(advice_of(error, target.identity.user), target))
     return error
@@ -108,7 +110,10 @@ def advice_of(error: "BrokerTrioError", user: str) -> str:
             "--ca-file FILE, with the cluster's CA (an inventory's tls/ca.pem, up's secure/ca.pem)"
         )
     if isinstance(error, NotSignedIn) and user not in {"", INNER}:
-        return "check the name and the file; an administrator sees why in: broker-trio account gaps"
+        return (
+            "check the user name and the secret file; an administrator can see the reason with: "
+            "broker-trio account gaps"
+        )
     if isinstance(error, NotSignedIn):
         return "--user NAME --secret-file FILE, or --profile NAME, or sudo on a host of the cluster"
     if isinstance(error, NoSuchAccount):

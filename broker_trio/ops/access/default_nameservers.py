@@ -91,7 +91,7 @@ def tree_of(path: Path) -> dict[str, Any] | str:
     except OSError as error:
         return f"{path}: {error.strerror}"
     except ValueError as error:
-        return f"{path}: no TOML: {error}"
+        return f"{path}: invalid TOML: {error}"
 
 
 def read(path: Path) -> tuple[str, ...] | str:
@@ -103,7 +103,7 @@ def read(path: Path) -> tuple[str, ...] | str:
     try:
         return read_addresses(named if isinstance(named, str) else map(str, named), NAMESERVER_PORT)
     except (TypeError, ValueError) as error:
-        return f"{path}: its nameservers are no list of host:port: {error}"
+        return f"{path}: nameservers is not a list of host:port: {error}"
 
 
 def of_nameserver(tree: dict[str, Any]) -> Any:
@@ -129,7 +129,7 @@ def why_these(nameservers: tuple[str, ...]) -> tuple[str, str]:
     if here.addresses and nameservers == here.addresses:
         return f"{', '.join(here.files)} of this host names {'; '.join(nameservers)}", look_there
     if here.problem and nameservers == (DEFAULT_NAMESERVER,):
-        mend = "mend the file" if os.geteuid() == 0 else "the same as root"
-        return f"this host's own are not known: {here.problem}", mend
+        mend = "fix the file" if os.geteuid() == 0 else "run the same command as root"
+        return f"cannot read this host's nameservers: {here.problem}", mend
     are_here = all(is_loopback(each) for each in nameservers)
     return "", "broker-trio up" if are_here and not here.addresses else look_there

@@ -71,10 +71,10 @@ def _pair(seen: StateBefore) -> DrillGuard:
     """Both copies count, the slave is in sync and could take over."""
     pair = next(iter(seen.replicas), "").rpartition("/")[0]
     found = verdict(PairView.of(pair, seen.replicas.values()))
-    fact = found.problem or f"{found.owner} owns, its slave is in sync"
+    fact = found.problem or f"{found.owner} is the master, its slave is in sync"
     if not found.owner:
         states = ", ".join(f"{who} is {one.state}" for who, one in sorted(seen.replicas.items()))
-        fact = states or "no replica answers"
+        fact = states or "no replica responds"
     return DrillGuard("the pair is in sync", found.whole, fact)
 
 
@@ -84,7 +84,7 @@ def _unpaused(seen: StateBefore) -> list[DrillGuard]:
     if not pauses:
         return []
     left_s = max(pauses) / 1_000
-    fact = f"its automatic orders are paused for {left_s:.0f} s more" if left_s else "it is not"
+    fact = f"automatic failover is paused for another {left_s:.0f} s" if left_s else "it is not"
     return [DrillGuard(UNPAUSED, not left_s, fact)]
 
 
@@ -95,7 +95,7 @@ def _nameservers(drill: Drill, seen: StateBefore) -> DrillGuard:
             name, ok=False, fact=f"{total} there, the drill needs {drill.nameservers_min}"
         )
     if seen.forgot:
-        return DrillGuard(name, ok=False, fact=f"{', '.join(seen.forgot)} forgot its records")
+        return DrillGuard(name, ok=False, fact=f"{', '.join(seen.forgot)} lost its epoch records")
     master, _ = roles(seen.replicas)
     address = seen.replicas[master].address if master else ""
     wrong = [one for one, shown in sorted(seen.nameservers.items()) if shown != address]
@@ -129,14 +129,14 @@ def _alerts(seen: StateBefore) -> DrillGuard:
 def _freeze(seen: StateBefore) -> DrillGuard:
     now = datetime.fromtimestamp(seen.now_ms / 1_000, UTC)
     inside = [text for text in seen.freeze if in_window(text, now)]
-    return DrillGuard("no freeze", not inside, ", ".join(inside) or "no window of a freeze is open")
+    return DrillGuard("no freeze", not inside, ", ".join(inside) or "no freeze window is open")
 
 
 def in_window(text: str, now: datetime) -> bool:
     """Whether the time is in `START/END` (ISO 8601, UTC without a zone). Raises ValueError."""
     first, slash, last = text.partition("/")
     if not slash:
-        raise ValueError(f"{text!r} is no window: write 2026-12-20T00:00/2027-01-02T00:00")
+        raise ValueError(f"{text!r} is not a time window: write 2026-12-20T00:00/2027-01-02T00:00")
     begin, end = (_moment(part) for part in (first, last))
     return begin <= now < end
 

@@ -15,9 +15,9 @@ from broker_trio.ops.drill.records import DrillMode, DrillRun
 RTO_MAX_S: Final = 15.0
 AFTER_HEAL_MAX_S: Final = 60.0
 IN_WORDS: Final[dict[DrillMode, str]] = {
-    "manual": "manual takeover",
-    "auto": "automatic takeover",
-    "paused": "automatic takeover, paused for the drill",
+    "manual": "manual failover",
+    "auto": "automatic failover",
+    "paused": "automatic failover, paused for the drill",
 }
 
 
@@ -46,11 +46,11 @@ def drill_of(run: DrillRun) -> Drill:
         return replace(
             drill, steps=(first, Step("await", "master"), *rest),
             rto_max_s=RTO_MAX_S, after_heal_max_s=None,
-            proves="the master goes on alone, and the slave does not take over",
-            harm="sends to this pair wait for seconds; then one copy until the cut is healed",
+            proves="the master runs degraded, and the slave does not take over",
+            harm="sends to this pair wait a few seconds; then one copy until the partition heals",
         )  # fmt: skip
     drill = replace(drill, steps=(first, Step("await", "slave"), *rest))
     if run.goes_on_alone:
         return replace(drill, rto_max_s=RTO_MAX_S)
-    harm = 'no sends to this pair until both replicas are back, because it has alone = "refuse"'
+    harm = 'sends to this pair fail until both replicas are back, because it has alone = "refuse"'
     return replace(drill, rto_max_s=None, after_heal_max_s=AFTER_HEAL_MAX_S, harm=harm)

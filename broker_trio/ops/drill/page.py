@@ -106,7 +106,7 @@ def _clock(ms: int) -> str:
 
 
 def _header(run: DrillRun, outcome: DrillOutcome) -> str:
-    drill, who = BY_NAME[run.drill], ", done by a person" if run.human else ""
+    drill, who = BY_NAME[run.drill], ", recovered by an operator" if run.human else ""
     return (
         f'<header><span class="badge {outcome.verdict}">{outcome.verdict.upper()}</span><div>'
         f"<h1>{escape(drill.title)}</h1>"
@@ -127,7 +127,7 @@ def in_a_sentence(outcome: DrillOutcome) -> str:
     """The result in a sentence, and in a second one what the pair decided."""
     ledger, zero, whole = outcome.ledger, outcome.moments[0].at_ms, outcome.moments[8].at_ms
     if zero is None:
-        return "Nothing was broken, so nothing was proved."
+        return "No fault was injected, so nothing was proved."
     lost = ledger.lost.count
     parts = [
         f"{lost:,} acknowledged messages were lost" if lost
@@ -136,13 +136,13 @@ def in_a_sentence(outcome: DrillOutcome) -> str:
     if outcome.moments[1].at_ms is None:
         parts.append("no send failed")
     elif outcome.rto_s is None:
-        parts.append("sends never went well again")
+        parts.append("sends never recovered")
     else:
-        parts.append(f"sends went well again {outcome.rto_s:.1f} s after the fault")
+        parts.append(f"sends recovered {outcome.rto_s:.1f} s after the fault")
     if whole is not None:
-        parts.append(f"the pair was whole after {(whole - zero) / 1_000:.0f} s")
+        parts.append(f"the pair was healthy after {(whole - zero) / 1000:.0f} s")
     else:
-        parts.append("the pair was not seen whole again")
+        parts.append("the pair did not become healthy again")
     return ". ".join(filter(None, ("; ".join(parts), who_decided(outcome)))) + "."
 
 
@@ -154,8 +154,8 @@ def seconds(value: float | None) -> str:
 def _tiles(outcome: DrillOutcome) -> str:
     ledger = outcome.ledger
     tiles: list[tuple[str, str, bool | None]] = [
-        ("lost of the acknowledged (RPO)", f"{ledger.lost.count:,}", not ledger.lost.count),
-        ("fault to lasting success (RTO)", seconds(outcome.rto_s), None),
+        ("acknowledged but lost (RPO)", f"{ledger.lost.count:,}", not ledger.lost.count),
+        ("time to recovery (RTO)", seconds(outcome.rto_s), None),
         ("longest without an acknowledgement", seconds(outcome.gap_s), None),
         (
             "stored twice / out of order",
@@ -163,13 +163,13 @@ def _tiles(outcome: DrillOutcome) -> str:
             not ledger.duplicated.count + ledger.out_of_order.count,
         ),
         ("acknowledged sends", f"{ledger.acknowledged:,}", None),
-        ("refused, or never left", f"{ledger.failed:,}", None),
+        ("refused or not sent", f"{ledger.failed:,}", None),
         ("unknown, some stored", f"{ledger.unknown:,} / {ledger.unknown_stored:,}", None),
     ]
     if any(check.name == "recovery after the healing" for check in outcome.checks):
-        tiles.insert(2, ("healing to lasting success", seconds(outcome.after_heal_s), None))
+        tiles.insert(2, ("recovery after the revert", seconds(outcome.after_heal_s), None))
     if outcome.person_s is not None:
-        tiles.insert(2, ("until the person acted", seconds(outcome.person_s), None))
+        tiles.insert(2, ("until the operator acted", seconds(outcome.person_s), None))
         tiles.insert(3, ("hints given", f"{outcome.hints}", None))
     kinds = {True: " good", False: " ill", None: ""}
     made = [
@@ -181,7 +181,7 @@ def _tiles(outcome: DrillOutcome) -> str:
 
 def _picture(series: Series | None, outcome: DrillOutcome) -> str:
     if series is None:
-        return "<p>No fault came, so there is nothing to draw.</p>"
+        return "<p>No fault was injected, so there is nothing to draw.</p>"
     names = list(series.failed)
     keys = "".join(
         f'<i style="background:{colour}"></i>{escape(name)}'
@@ -225,10 +225,10 @@ def _moments(outcome: DrillOutcome) -> str:
 
 def _compare(changes: Sequence[FigureChange]) -> str:
     if not changes:
-        return '<h2>Beside the last run</h2><p class="dim">This is the first one that is kept.</p>'
+        return '<h2>Compared with the last run</h2><p class="dim">There is no earlier run.</p>'
     rows = [(escape(c.name), escape(c.before), escape(c.now), _trend(c)) for c in changes]
     head = ("", "last run", "this run", "")
-    return f"<h2>Beside the last run</h2>{table(head, rows, frozenset({1, 2}))}"
+    return f"<h2>Compared with the last run</h2>{table(head, rows, frozenset({1, 2}))}"
 
 
 def _trend(change: FigureChange) -> str:
@@ -259,9 +259,9 @@ def _alerts(run: DrillRun, outcome: DrillOutcome) -> str:
 def _no_alerts(run: DrillRun, outcome: DrillOutcome) -> str:
     """The text where no alert fired, or where Prometheus did not answer."""
     if outcome.alerts_missed:
-        return "Prometheus did not answer all the while: what fired is not known."
+        return "Prometheus was not always reachable, so it is unknown which alerts fired."
     asked = any(guard.name == CALM and guard.fact != UNASKED for guard in run.guards)
-    return "None fired." if asked else "Not watched: no Prometheus was named."
+    return "None fired." if asked else "Not monitored: no Prometheus was given."
 
 
 def _gaps(outcome: DrillOutcome) -> str:
@@ -289,7 +289,7 @@ def _settings(run: DrillRun) -> str:
         *((f"settings of {who}", digest) for who, digest in sorted(run.config.items())),
     ]  # fmt: skip
     rows = [(escape(name), f"<code>{escape(str(value))}</code>") for name, value in facts]
-    return f"<h2>Under which settings</h2>{table(('', ''), rows, frozenset())}"
+    return f"<h2>Settings</h2>{table(('', ''), rows, frozenset())}"
 
 
 def _guards(run: DrillRun) -> str:
@@ -300,4 +300,4 @@ def _guards(run: DrillRun) -> str:
     ]  # fmt: skip
     if not rows:
         return ""
-    return f"<h2>Guards before it began</h2>{table(('', '', ''), rows, frozenset())}"
+    return f"<h2>Safety checks before the drill</h2>{table(('', '', ''), rows, frozenset())}"

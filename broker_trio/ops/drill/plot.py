@@ -125,7 +125,7 @@ class Plot:
     def _lag(self) -> None:
         lag = self._series.lag
         most = round_up(max((value for _, value in lag), default=0))
-        bottom = self._frame("slave lacks", TALL["lag"], most, "B")
+        bottom = self._frame("slave lag", TALL["lag"], most, "B")
         points = [
             f"{self._x(at):.1f} {bottom - value / most * TALL['lag']:.1f}" for at, value in lag
         ]

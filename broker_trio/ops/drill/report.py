@@ -62,11 +62,11 @@ def document(run: DrillRun, outcome: DrillOutcome) -> dict[str, Any]:
 def summary(outcome: DrillOutcome) -> list[str]:
     """Lines for a terminal: the ledger's figures, the times, and who decided."""
     ledger, judged = outcome.ledger, {check.name for check in outcome.checks}
-    times = [f"fault to lasting success (RTO) {_s(outcome.rto_s)}"]
+    times = [f"time to recovery (RTO) {_s(outcome.rto_s)}"]
     if "recovery after the healing" in judged:
-        times.append(f"healing to lasting success {_s(outcome.after_heal_s)}")
+        times.append(f"recovery after the revert {_s(outcome.after_heal_s)}")
     if outcome.person_s is not None:
-        times.append(f"until the person acted {_s(outcome.person_s)}, {outcome.hints} hints")
+        times.append(f"until the operator acted {_s(outcome.person_s)}, {outcome.hints} hints")
     return [
         f"acknowledged {ledger.acknowledged:,}, lost {ledger.lost.count}, stored twice "
         f"{ledger.duplicated.count}, out of order {ledger.out_of_order.count}, refused "
@@ -82,7 +82,7 @@ def who_decided(outcome: DrillOutcome) -> str:
     if one is None or zero is None or not one.cause:
         return ""
     when = f"{(one.at_ms - zero) / 1_000:.1f} s after the fault"
-    return f"{one.who} decided on the {one.order} by itself, {when}: {one.why}"
+    return f"{one.who} started the {one.order} automatically, {when}: {one.why}"
 
 
 def decision_rows(outcome: DrillOutcome) -> list[tuple[str, str, str, str]]:
@@ -120,14 +120,14 @@ def markdown(run: DrillRun, outcome: DrillOutcome, changes: Sequence[FigureChang
         *_rows(
             ("figure", "value"),
             [
-                ("lost of the acknowledged (RPO)", f"{ledger.lost.count}"),
-                ("fault to lasting success (RTO)", _s(outcome.rto_s)),
-                ("healing to lasting success", _s(outcome.after_heal_s)),
+                ("acknowledged but lost (RPO)", f"{ledger.lost.count}"),
+                ("time to recovery (RTO)", _s(outcome.rto_s)),
+                ("recovery after the revert", _s(outcome.after_heal_s)),
                 ("longest without an acknowledgement", _s(outcome.gap_s)),
                 ("stored twice", f"{ledger.duplicated.count}"),
                 ("out of order", f"{ledger.out_of_order.count}"),
                 ("acknowledged", f"{ledger.acknowledged}"),
-                ("refused, or never left", f"{ledger.failed}"),
+                ("refused or not sent", f"{ledger.failed}"),
                 ("unknown, some of them stored", f"{ledger.unknown}, {ledger.unknown_stored}"),
             ],
         ),

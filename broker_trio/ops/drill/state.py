@@ -27,19 +27,19 @@ def why_not_whole(
     """
     for who in (*run.replicas, *run.nameservers):
         if who not in now or now[who].at_ms < since_ms:
-            return f"no word of {who} yet"
+            return f"no status from {who} yet"
         if now[who].state == SILENT:
-            return f"{who} does not answer"
+            return f"{who} does not respond"
     found = verdict(PairView.of(run.pair, statuses.values()))
     if not found.owner:
-        return "nobody owns: " + ", ".join(f"{who} is {now[who].state}" for who in run.replicas)
+        return "no master: " + ", ".join(f"{who} is {now[who].state}" for who in run.replicas)
     return found.problem or _nameservers(run, now, found.owner)
 
 
 def _nameservers(run: DrillRun, now: Mapping[str, StatusSample], owner: str) -> str:
     for who in run.nameservers:
         if now[who].forgot:
-            return f"{who} has not learnt its records again"
+            return f"{who} has not recovered its epoch records"
         if now[who].shows != run.replicas[owner]:
             return f"{who} does not show {owner} as the master"
     return ""
@@ -62,7 +62,10 @@ def beyond_plan(drill: Drill, run: DrillRun, heard: Mapping[str, int], now_ms: i
     for who in (*run.replicas, *run.nameservers):
         silent_ms = now_ms - heard.get(who, now_ms)
         if who not in hit and silent_ms > SILENCE_MS:
-            return f"{who} is silent for {silent_ms / 1_000:.0f} s, and is not to be hit"
+            return (
+                f"{who} has not responded for {silent_ms / 1000:.0f} s, and is not a target of "
+                "the drill"
+            )
     return ""
 
 

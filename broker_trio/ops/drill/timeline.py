@@ -214,7 +214,11 @@ def epochs_overlap(run: DrillRun, samples: Sequence[StatusSample]) -> str | None
     if max(told, default=0) > min(max(one), max(other)):
         return None
     wrong = [c for c in sorted(told) if one.get(c) != other.get(c)]
-    return f"epochs {', '.join(map(str, wrong))} begin elsewhere in the two stores" if wrong else ""
+    return (
+        (f"epochs {', '.join(map(str, wrong))} begin at different offsets in the two stores")
+        if wrong
+        else ""
+    )
 
 
 def acknowledged_late(evidence: Evidence) -> str:
@@ -234,7 +238,8 @@ def acknowledged_late(evidence: Evidence) -> str:
         late = [n for _, began, _, n in sends if newer is not None and began > newer[0]]
         if newer is not None and late:
             return (
-                f"#{min(late)} was taken in epoch {epoch} after epoch {newer[1]} had taken others"
+                f"#{min(late)} was accepted in epoch {epoch} after epoch {newer[1]} had accepted "
+                "others"
             )
         first = min(ended for _, _, ended, _ in sends)
         newer = (first, epoch) if newer is None else min(newer, (first, epoch))

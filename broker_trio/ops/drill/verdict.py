@@ -160,7 +160,7 @@ def _kept(ledger: Report, run: DrillRun) -> list[Check]:
         text = f"{count.count}" + (f" ({count.examples[0]})" if count.count else "")
         ok: bool | None = count.count <= allowed
         if name == "lost" and ok and ledger.verdict == "inconclusive":
-            ok, text = None, f"{count.count}, and not everything could be judged"
+            ok, text = None, f"{count.count}, and not everything could be verified"
         found.append(Check(name, f"at most {allowed}", text, ok))
     return found
 
@@ -179,7 +179,7 @@ def _state(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
         found.append(Check("the other took over", run.slave, now, ok=now == run.slave))
     if any(step.do == "refused" for step in drill.steps):
         refused = first_mark(marks, "refused") is not None
-        text = "refused" if refused else "it was taken, or never asked"
+        text = "refused" if refused else "it was accepted, or never requested"
         found.append(Check("the guard refuses", "refused", text, ok=refused))
     found += _writers(folder)
     return found
@@ -203,7 +203,7 @@ def _undecided(folder: Folder, who: str) -> str:
     """Say what kept the replica from its order when the drill stopped waiting."""
     end = first_mark(folder.marks, "not_decided") or 0
     told = [s.obstacle for s in folder.samples if s.who == who and s.obstacle and s.at_ms <= end]
-    return f"no such order ({told[-1]})" if told else "no such order"
+    return f"no such action ({told[-1]})" if told else "no such action"
 
 
 def _whole(marks: Sequence[DrillMark], fault: int | None) -> Check:
@@ -214,7 +214,7 @@ def _whole(marks: Sequence[DrillMark], fault: int | None) -> Check:
     whole = bool(waited and told) and told[-1].name == "whole"
     left = told[-1].text if told and not whole else "it was not waited for"
     return Check(
-        "whole again", "both copies count, all nameservers show it", "proved" if whole else left,
+        "whole again", "in sync, and all nameservers show it", "proved" if whole else left,
         ok=None if fault is None else whole,
     )  # fmt: skip
 
@@ -226,7 +226,7 @@ def _clients(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
     if drill.reads and fault is not None and healed is not None:
         looks = [s for s in folder.samples if s.who == READER and fault <= s.at_ms < healed]
         wrong = Counter(s.state for s in looks if s.state != READ)
-        text = f"{len(looks) - wrong.total()} went well" + _told(wrong)
+        text = f"{len(looks) - wrong.total()} succeeded" + _told(wrong)
         enough = len(looks) >= READS_MIN
         found.append(Check("reads go on", "all of them", text, ok=not wrong if enough else None))
     if drill.causes and fault is not None:
@@ -261,10 +261,10 @@ def _writers(folder: Folder) -> list[Check]:
     both = two_owners(folder.run, folder.samples)
     differ, late = epochs_overlap(folder.run, folder.samples), acknowledged_late(folder.evidence)
     seen = "; ".join(both) or "at most one at a time"
-    text = "both stores tell one epoch for each byte" if differ == "" else differ
+    text = "both stores have the same epoch for each byte" if differ == "" else differ
     return [
         Check("owners seen", "at most one at a time", seen, ok=not both),
-        Check("writers by epochs", "one for each byte", text or "not told by both replicas",
+        Check("writers by epochs", "one for each byte", text or "not reported by both replicas",
               ok=None if differ is None else not differ),
         Check("writers by receipts", "none of an older epoch after a newer one", late or "none",
               ok=not late),
@@ -272,9 +272,9 @@ def _writers(folder: Folder) -> list[Check]:
 
 
 def _steady(folder: Folder, fault: int | None) -> Check:
-    wanted = f"{STEADY_MIN} acknowledged sends, none else"
+    wanted = f"{STEADY_MIN} acknowledged sends, no failures"
     if fault is None:
-        return Check("steady before", wanted, "no fault was noted", ok=None)
+        return Check("steady before", wanted, "no fault was recorded", ok=None)
     acks = failures = 0
     since = max(
         (m.at_ms for m in folder.marks if m.name == "steady" and m.at_ms < fault), default=0
@@ -301,7 +301,7 @@ def _times(made: DrillOutcome, drill: Drill, still_s: float, *, human: bool) -> 
     direction. A person is timed, and has no goal but to repair the pair.
     """
     found, fault = [], made.moments[0].at_ms is not None
-    still = f"; the observer itself stood still for {still_s:.1f} s"
+    still = f"; the observer itself stalled for {still_s:.1f} s"
     goals = (
         (
             "recovery (RTO)",
@@ -313,7 +313,7 @@ def _times(made: DrillOutcome, drill: Drill, still_s: float, *, human: bool) -> 
     )
     for name, took, most in goals:
         if most is not None:
-            text = "sends never went well again" if took is None else f"{took:.3f} s"
+            text = "sends never recovered" if took is None else f"{took:.3f} s"
             ok = took is not None and took <= most if fault else None
             if ok is False and took is not None and took - still_s <= most:
                 ok, text = None, text + still

@@ -44,7 +44,7 @@ def ensure_base(mirror: str, say: Callable[[str], None]) -> Path:
     base.parent.mkdir(parents=True, exist_ok=True)
     with locked(base.parent / "lock"):
         if not base.is_dir():
-            say(f"making the base of all hosts in {base}: once, about two minutes")
+            say(f"building the base image for all hosts in {base}: only once, about two minutes")
             build(base, mirror)
     return base
 

@@ -170,7 +170,7 @@ class Faults:
         ssh sessions have it at once, a service after its restart. Monotonic time stays as it is.
         """
         if not SHIFT.fullmatch(shift):
-            raise LabError(f"{shift!r} is no shift of a clock: write +30 or -3600, in seconds")
+            raise LabError(f"{shift!r} is not a clock offset: write +30 or -3600, in seconds")
         self.lab.execute(name, "sh", "-e", "-s", "--", shift, text=SET_CLOCK)
 
     # -- healing ---------------------------------------------------------------------------------

@@ -367,7 +367,7 @@ class Lab:
         else:
             started.returncode = 0  # it outlives this process, which must not wait for it
         if ready != "ready\n":
-            raise LabError(f"the lab's network could not be made: {log.read_text().strip()}")
+            raise LabError(f"the lab's network could not be created: {log.read_text().strip()}")
 
     def _make(self, host: Host) -> None:
         """Create a host's disks as sparse files, and its key."""

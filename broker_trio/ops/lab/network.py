@@ -130,7 +130,7 @@ def limit_commands(device: str, rate: str) -> list[list[str]]:
     if rate == "none":
         return [["tc", "qdisc", "del", "dev", device, "root"]]
     if not RATE.fullmatch(rate):
-        raise LabError(f"{rate!r} is no rate: write 10mbit, 512kbit, or none")
+        raise LabError(f"{rate!r} is not a rate: write 10mbit, 512kbit, or none")
     bucket = ["tbf", "rate", rate, "burst", "64kb", "latency", "400ms"]
     return [["tc", "qdisc", "replace", "dev", device, "root", *bucket]]
 

@@ -170,14 +170,17 @@ def pair_letter(index: int) -> str:
 def check_lab_name(name: str) -> None:
     """Lower case, digits, dashes: the name becomes a folder and a control group."""
     if not LAB_NAME.fullmatch(name):
-        raise LabError(f"{name!r} is no name of a lab: a-z, 0-9 and -, at most 30, a letter first")
+        raise LabError(
+            f"{name!r} is not a valid lab name: a-z, 0-9 and -, at most 30, a letter first"
+        )
 
 
 def check_host_name(name: str) -> None:
     """The name is also part of the host's network link, whose name the kernel keeps short."""
     if not HOST_NAME.fullmatch(name) or len(name) > NAME_BYTES_MAX:
         raise LabError(
-            f"{name!r} is no name of a host: a-z, 0-9 and -, at most {NAME_BYTES_MAX} characters"
+            f"{name!r} is not a valid host name: a-z, 0-9 and -, at most {NAME_BYTES_MAX} "
+            "characters"
         )
 
 
@@ -186,7 +189,7 @@ def check_sizes(disk: int, volumes: Sequence[Volume]) -> None:
     for what, size in (("the disk", disk), *((each.path, each.size) for each in volumes)):
         if size < DISK_BYTES_MIN:
             least = size_text(DISK_BYTES_MIN)
-            raise LabError(f"{what} of a host has at least {least}, not {size_text(size)}")
+            raise LabError(f"{what} of a host needs at least {least}, not {size_text(size)}")
 
 
 def check_paths(paths: Sequence[str]) -> None:
@@ -199,7 +202,7 @@ def parse_size(text: str) -> int:
     """`512M`, `4G`, `4GiB` or bytes. Raises LabError."""
     found = re.fullmatch(r"(\d{1,12})([KMG]?)(?:i?B)?", text.strip())
     if found is None:
-        raise LabError(f"{text!r} is no size: write 512M or 4G")
+        raise LabError(f"{text!r} is not a size: write 512M or 4G")
     return int(found[1]) * UNITS[found[2]]
 
 
@@ -207,7 +210,7 @@ def parse_volume(text: str) -> Volume:
     """`/srv/disk2=4G`. Raises LabError."""
     path, _, size = text.partition("=")
     if not PATH.fullmatch(path) or not size:
-        raise LabError(f"{text!r} is no volume: write PATH=SIZE, such as {DATA_PATH}=4G")
+        raise LabError(f"{text!r} is not a volume: write PATH=SIZE, such as {DATA_PATH}=4G")
     return Volume(path, parse_size(size))
 
 
@@ -215,7 +218,7 @@ def parse_mount(text: str) -> Mount:
     """`/opt/jdk:/usr/lib/jvm/jdk`. Raises LabError."""
     source, _, path = text.partition(":")
     if not (PATH.fullmatch(source) and PATH.fullmatch(path)):
-        raise LabError(f"{text!r} is no mount: write SOURCE:PATH, such as /opt/jdk:/opt/jdk")
+        raise LabError(f"{text!r} is not a mount: write SOURCE:PATH, such as /opt/jdk:/opt/jdk")
     return Mount(source, path)
 
 

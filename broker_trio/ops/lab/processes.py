@@ -45,7 +45,7 @@ def run(
             env=HOST_ENVIRONMENT if in_host else {**os.environ, "PATH": needs.search_path()},
         )
     except subprocess.TimeoutExpired:
-        raise LabError(f"{' '.join(command)}: no end after {timeout:.0f} s") from None
+        raise LabError(f"{' '.join(command)}: timed out after {timeout:.0f} s") from None
     if check and done.returncode:
         said = (done.stderr or done.stdout).strip()
         raise LabError(f"{' '.join(command)} exited with {done.returncode}: {said}")
@@ -85,7 +85,7 @@ def end_process(pid: int) -> None:
         with contextlib.suppress(LabError):
             wait_until(lambda: not Path(f"/proc/{pid}/ns/net").exists(), "", END_TIMEOUT_S)
             return
-    raise LabError(f"process {pid} of the lab does not end")
+    raise LabError(f"process {pid} of the lab does not exit")
 
 
 def cut_power(leader: int, disks: Iterable[Path]) -> None:

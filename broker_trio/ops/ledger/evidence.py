@@ -153,5 +153,6 @@ class Evidence:
                 self._now.cut = True
         elif torn_bytes:
             self.notes.append(
-                f"{self._file}: its last {torn_bytes} bytes are no whole record, as after a kill"
+                f"{self._file}: its last {torn_bytes} bytes are an incomplete record, as after a "
+                "kill"
             )

@@ -120,7 +120,7 @@ def load(disk: Disk, name: str, evidence: Evidence) -> int:
     finally:
         file.close()
     if not count and (problem or frames.problem):
-        raise LedgerDamaged(f"{name} is no ledger: {problem or frames.problem}")
+        raise LedgerDamaged(f"{name} is not a ledger: {problem or frames.problem}")
     if not problem and frames.rest and not frames.torn:
         problem = frames.problem
     evidence.end_file(torn_bytes=frames.rest, problem=problem)

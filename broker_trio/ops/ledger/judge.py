@@ -133,7 +133,7 @@ class _Case:
             report.causes[cause] = report.causes.get(cause, 0) + 1
         if writer.ended is None:
             report.notes.append(
-                f"writer {writer.heading.writer} has not ended by itself: killed, or still at work"
+                f"writer {writer.heading.writer} did not finish: it was killed or is still running"
             )
 
     def _judge_writer(self, writer: Writer) -> None:
@@ -141,7 +141,9 @@ class _Case:
             outcome, name = writer.outcomes[n], Name(writer.heading.writer, n)
             places = self._places.get(name, [])
             if outcome.how == "fail" and places:
-                self.report.refused_but_stored.add(f"{name} ({outcome.why}) lies at {places[0]}")
+                self.report.refused_but_stored.add(
+                    f"{name} ({outcome.why}) is stored at {places[0]}"
+                )
             elif outcome.how == "ok":
                 self._judge_acknowledged(writer, name, outcome, places)
             if len(places) > 1 and writer.heading.resend and outcome.tries != 1:
@@ -157,7 +159,7 @@ class _Case:
 
     def _judge_single(self, name: Name, places: list[StoredPlace]) -> None:
         if len(places) > 1:
-            self.report.duplicated.add(f"{name} lies at {', '.join(map(str, places))}")
+            self.report.duplicated.add(f"{name} is stored at {', '.join(map(str, places))}")
 
     def _judge_acknowledged(
         self, writer: Writer, name: Name, outcome: SendOutcome, places: list[StoredPlace]
@@ -165,7 +167,9 @@ class _Case:
         place = writer.place(outcome)
         if places:
             if outcome.offset >= 0 and place not in places:
-                self.report.misplaced.add(f"{name} was told {place}, lies at {places[0]}")
+                self.report.misplaced.add(
+                    f"{name} has a receipt for {place} but is stored at {places[0]}"
+                )
             return
         doubt = self._why_not_judged(outcome, place)
         if doubt:
@@ -222,7 +226,7 @@ class _Case:
                 if writer.cut:
                     self._open(where, "its ledger is damaged")
                 else:
-                    self.report.phantom.add(f"{where}: its ledger knows no such attempt")
+                    self.report.phantom.add(f"{where}: its ledger has no such attempt")
 
     def _judge_order(self) -> None:
         """Find messages that lie in front of one that was acknowledged before they were sent.
@@ -247,8 +251,8 @@ class _Case:
             if outcome is not None and outcome.how == "ok" and latest > outcome.t:
                 place = StoredPlace(*queue, offset)
                 self.report.out_of_order.add(
-                    f"{Name(writer.heading.writer, n)} at {place} lies behind "
-                    f"#{ahead}, sent {latest - outcome.t:.3f} s after it was acknowledged"
+                    f"{Name(writer.heading.writer, n)} at {place} is stored after #{ahead}, sent "
+                    f"{latest - outcome.t:.3f} s after it was acknowledged"
                 )
             if attempt is not None and attempt.t > latest:
                 latest, ahead = attempt.t, n
@@ -301,21 +305,21 @@ class _Case:
             broken.append(f"no send acknowledged for {report.rto_s:.3f} s, allowed {limit_s:g} s")
         for recovery in report.recoveries:
             if recovery.seconds is None:
-                text = f"writer {recovery.writer}: sends never went well again after the fault"
+                text = f"writer {recovery.writer}: sends never recovered after the fault"
                 broken.append(text)
         return broken
 
     def _doubt(self) -> None:
         report, doubts = self.report, self._doubts
         if not self._writers:
-            doubts.append("no ledger of a writer was given")
+            doubts.append("no writer's ledger was given")
         elif not report.acknowledged:
             doubts.append("nothing was acknowledged, so nothing could be lost")
         if not self._readers:
             doubts.append("nothing was read back: run `broker-trio ledger read`")
         elif all(reader.ended is None for reader in self._readers):
-            doubts.append("no reading came to its end")
+            doubts.append("no read was completed")
         if self._demands.fault_wall_ms is not None and not report.recoveries:
-            doubts.append("no writer was at work when the fault came")
+            doubts.append("no writer was running at the time of the fault")
         for why, count in self._why_open.most_common():
-            doubts.append(f"{count} messages could not be judged: {why}")
+            doubts.append(f"{count} messages could not be verified: {why}")

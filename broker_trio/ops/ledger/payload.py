@@ -49,7 +49,7 @@ def parse_body(body: bytes, keys: list[str]) -> Numbered | str | None:
     parts = first[len(MAGIC) :].split(b" ")
     numbers = len(parts) == 4 and parts[1].isdigit() and parts[2].isdigit()
     if not numbers or len(first) > SIZE_MIN:
-        return f"its first line does not tell what it is: {first[:80]!r}"
+        return f"its first line does not identify it: {first[:80]!r}"
     writer, number, size, crc = parts
     if int(size) != len(body):
         return f"{len(body)} bytes where {int(size)} were sent"

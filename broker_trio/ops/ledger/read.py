@@ -143,7 +143,7 @@ class _Queue:
         self._broker, self._queue = broker, queue
         self._low = self._high = self._at = 0
         self._found = self._foreign = self._damaged = self._seen = self._idle = 0
-        self._problem = "its broker does not answer"
+        self._problem = "its broker does not respond"
         self.is_complete = False
 
     async def read(self, patience: trio.CancelScope, patience_s: float) -> None:
@@ -186,7 +186,7 @@ class _Queue:
             self._idle = 0
             return True
         self._problem = (
-            f"its broker gives nothing at offset {before}, though it ends at {self._high}"
+            f"its broker returns nothing at offset {before}, though it ends at {self._high}"
         )
         self._idle += 1
         if self._idle < ANSWERS_WITHOUT_PROGRESS_MAX:

@@ -145,7 +145,7 @@ def decode_record(data: bytes) -> Record:
     try:
         record: Record = msgspec.convert(value, Record)
     except msgspec.ValidationError as problem:
-        raise RemoteProtocolError(f"no record of a ledger: {problem}") from None
+        raise RemoteProtocolError(f"not a ledger record: {problem}") from None
     if isinstance(record, WritingBegun | Reading) and record.version > VERSION:
         raise RemoteProtocolError(
             f"a ledger of version {record.version}, this program reads up to {VERSION}"

@@ -72,7 +72,7 @@ class Frames:
         """The position of the next record; None where it is incomplete or damaged."""
         head = bytes(self._buffer[at : at + HEAD_BYTES_MAX])
         if not CRC_HEAD.startswith(head[:2]):
-            self.problem = f"byte {self.good} begins no record"
+            self.problem = f"no record begins at byte {self.good}"
             return None
         if len(head) < 8:
             return None

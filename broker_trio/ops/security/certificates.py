@@ -72,7 +72,7 @@ class Authority:
             return "its names differ"
         begin, end = present.not_valid_before_utc, present.not_valid_after_utc
         if end - (now or datetime.now(UTC)) < (end - begin) / 3:
-            return "less than a third of its time is left"
+            return "less than a third of its lifetime is left"
         return ""
 
     def _loaded(self) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey]:
@@ -80,7 +80,7 @@ class Authority:
         try:
             key = serialization.load_pem_private_key(self.key.encode(), None)
         except (ValueError, TypeError) as error:
-            raise ValueError("the CA's key is no PEM key without a passphrase") from error
+            raise ValueError("the CA's key is not a PEM key without a passphrase") from error
         if not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
             raise ValueError("the CA's key is neither an ECDSA nor an RSA key")  # noqa: TRY004
         for each in x509.load_pem_x509_certificates(self.certificate.encode()):

@@ -53,7 +53,7 @@ def _refuse_to_hide_variables(folder: Path) -> None:
         single = folder / (VARIABLES + ending)
         if single.is_file():
             raise GuardRefused(
-                f"{single} is a file, and the secrets need the folder {VARIABLES}/ in its place",
+                f"{single} is a file, and the secrets need the directory {VARIABLES}/ in its place",
                 f"move it to {folder / VARIABLES}/main.yml, and run this again",
             )
 

@@ -111,7 +111,11 @@ class TlsNetwork:
             self.handshakes["failed"] += 1
             if not isinstance(error, OSError):
                 raise
-            cause = str(error) if isinstance(error, TlsError) else "it left; does it trust our CA?"
+            cause = (
+                str(error)
+                if isinstance(error, TlsError)
+                else "it disconnected; does it trust our CA?"
+            )
             self._warn("tls.handshake_failed", stream.peer_address, cause)
             raise trio.BrokenResourceError(cause) from error
         self.handshakes["ok"] += is_done

@@ -35,8 +35,8 @@ FOR_CLIENTS_ONLY: Final = (
     "its certificate is not for servers: add serverAuth to its extended key usage"
 )
 FOR_SERVERS_ONLY: Final = (
-    "its certificate is for servers only, but tls.client_certificates asks whoever connects for "
-    'one, other servers too: add clientAuth to its extended key usage, or set that to "none"'
+    "its certificate is for servers only, but tls.client_certificates asks every client for one, "
+    'other servers too: add clientAuth to its extended key usage, or set that to "none"'
 )
 WRONG_KEY: Final = (
     "its private key does not belong to its first certificate: "

@@ -52,7 +52,7 @@ class IndexStart:
             path = f"{INDEX_FOLDER}/{name}"
             size = self._disk.stat(path).size
             if not name.isdigit() or size > size_wanted:
-                problem = f"an index file has {size_wanted} bytes; it may be deleted, with its like"
+                problem = f"an index file has {size_wanted} bytes; the index files may be deleted"
                 raise StoreCorrupt(f"{self._disk.root}/{path}", size, problem)
 
     def load(self) -> None:

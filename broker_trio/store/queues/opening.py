@@ -66,7 +66,7 @@ class QueueStart:
             for name in self._disk.list(f"{CONSUME_QUEUE_FOLDER}/{topic}"):
                 if not name.isdigit() or str(int(name)) != name:
                     path = f"{self._disk.root}/{CONSUME_QUEUE_FOLDER}/{topic}/{name}"
-                    raise StoreCorrupt(path, 0, "not the folder of a queue id")
+                    raise StoreCorrupt(path, 0, "not the directory of a queue id")
                 yield self._table.new(topic, int(name))
 
     def load(self) -> None:

@@ -99,7 +99,7 @@ class RecoveryPlan(NamedTuple):
         if self.rewrite_from < self.end:
             parts.append(f"write {self.end - self.rewrite_from} bytes again")
         if self.cut:
-            parts.append("cut what lies behind")
+            parts.append("truncate the rest")
         if self.lost:
             parts.append(f"ACCEPTED DAMAGE: {self.lost}")
         return "; ".join(parts)

@@ -111,7 +111,7 @@ GROUPS: Final = {
         do=nothing,
         load=SENDS,
         calm=nothing_waits,
-        finds={"ConsumerGroupEmpty": "nobody of consumer group billing is online"},
+        finds={"ConsumerGroupEmpty": "no member of consumer group billing is online"},
     ),
     "members_disagree": AlertFault(
         "two members of a group filter by different tags",

@@ -38,8 +38,11 @@ def test_a_bad_file_of_secrets_is_refused_without_its_content(content):
 @pytest.mark.parametrize(
     ("account", "said"),
     [
-        *[(Account(name, SECRET), "no name") for name in ("", "a b", "a:b", "ä", "a\n", "a" * 129)],
-        (Account("broker-trio", SECRET), "own programs"),
+        *[
+            (Account(name, SECRET), "not a valid account name")
+            for name in ("", "a b", "a:b", "ä", "a\n", "a" * 129)
+        ],
+        (Account("broker-trio", SECRET), "own servers"),
         (Account("shop"), "needs a secret"),
         (Account("shop", SECRET, old_secret=Secret("short")), "5 characters"),
         (Account("anonymous", SECRET), "has no secret"),
@@ -54,13 +57,13 @@ def test_accounts_that_no_table_may_hold(account, said):
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (("orders", ["Pub"]), "no resource"),
-        (("Topic:a*b", ["Pub"]), "no resource"),
-        (("Queue:a", ["Pub"]), "no kind of resource"),
+        (("orders", ["Pub"]), "not a resource"),
+        (("Topic:a*b", ["Pub"]), "not a resource"),
+        (("Queue:a", ["Pub"]), "not a valid kind of resource"),
         (("Topic:a", []), "needs actions"),
-        (("Topic:a", ["Write"]), "no action"),
-        (("Topic:a", ["Pub"], ["10.0.0.*"]), "no IP address"),
-        (("Topic:a", ["Pub"], [], ""), "no decision"),
+        (("Topic:a", ["Write"]), "not a valid action"),
+        (("Topic:a", ["Pub"], ["10.0.0.*"]), "not an IP address"),
+        (("Topic:a", ["Pub"], [], ""), "not a valid decision"),
     ],
 )
 def test_entries_that_no_policy_may_hold(words, said):

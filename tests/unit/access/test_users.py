@@ -60,7 +60,7 @@ async def test_a_bad_change_is_refused_with_its_cause(world):
     before = secured.access("b0").table.fingerprint
     for command, code, said in (
         (user_command(3001, "app", password="another secret"), 29, "exists with other"),
-        (user_command(3001, "broker-trio", password="12345678"), 29, "own programs"),
+        (user_command(3001, "broker-trio", password="12345678"), 29, "own servers"),
         (user_command(3001, "shop", password="short"), 29, "5 characters"),
         (user_command(3002, "app", user_type="Root"), 29, "allowed: Super, Normal"),
         (user_command(3002, "admin", sees_secrets=True), 29, "only the inventory"),
@@ -162,7 +162,7 @@ async def test_a_full_disk_does_not_keep_an_account_from_being_revoked(world):
     disk = secured.cluster.node("b0").disk
     disk.faults.fail("write", path="accounts", number=errno.ENOSPC, times=None)
     answer = await secured.call("b0", user_command(3003, "app"), AS_ADMIN)
-    assert "counts, but is not on this disk" in answer.remark
+    assert "in effect, but is not on this disk" in answer.remark
     assert (await secured.call("b0", send(), AS_APP)).code == 16
     disk.faults.clear()
     await trio.sleep(6)

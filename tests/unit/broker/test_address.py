@@ -166,7 +166,7 @@ def settings(wanted="10.0.0.9", peer="10.0.0.2:10911", listen="10.0.0.1:10911"):
     ("config", "text"),
     [
         (settings("10.0.0.9/24"), "without port or prefix"),
-        (settings("fd00::9"), "no IPv4 address"),
+        (settings("fd00::9"), "not an IPv4 address"),
         (settings("224.0.0.9"), "cannot be a host's address"),
         (settings("10.0.0.2"), "a replica's own address"),
         (settings(peer="10.0.0.2:10921"), "with one port"),

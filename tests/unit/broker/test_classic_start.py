@@ -49,7 +49,7 @@ def test_where_it_begins(
 def test_a_gap_is_refused_with_what_to_do() -> None:
     found = beginning(0, 500 * KIB, facts(512 * KIB, 900 * KIB))
     assert isinstance(found, str)
-    assert "empty data folder" in found
+    assert "empty data directory" in found
 
 
 def test_facts_come_from_the_answers_of_requests_26_and_28() -> None:

@@ -61,7 +61,7 @@ async def test_a_reply_that_is_not_stored_is_still_delivered(autojump_clock, bro
     [
         (Silent(), "within 10 s"),
         (FakeSession(reply=trio.ClosedResourceError()), "left"),
-        (FakeSession(reply=Command(3)), "answered with code 3"),
+        (FakeSession(reply=Command(3)), "responded with code 3"),
     ],
 )
 async def test_an_unconfirmed_reply_is_no_success(autojump_clock, broker, session, cause):

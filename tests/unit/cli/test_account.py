@@ -102,7 +102,7 @@ def test_root_rotates_saves_and_restores_secrets(site, host):
     assert {Path(name).stat().st_mode & 0o777 for name in ("saved", "new")} == {0o600}
     invoke("account", "secret", "rotated", "--drop-old", code=0)
     refused = invoke("whoami", "--user", "rotated", "--secret-file", "old", code=1)
-    assert "no such account or secret: user=rotated, secret_file=old" in refused.output
+    assert "does not know this account or secret: user=rotated, secret_file=old" in refused.output
     assert invoke("account", "apply", "saved", code=0).stdout == "changed rotated\n  old_secret\n"
 
 
@@ -169,7 +169,7 @@ def test_a_refusal_ends_each_command_with_1(site, command, monkeypatch):
     monkeypatch.setattr("broker_trio.access.gate.FAILURE_WAIT_S", 0)
     for more, text in (
         (["--no-tls"], f"speaks TLS only: rocketmqs://{site.nameserver}"),
-        (["--user", "nobody"], "no such account or secret: user=nobody"),
+        (["--user", "nobody"], "does not know this account or secret: user=nobody"),
     ):
         assert text in site.run(*command.split(), *more, code=1, stdin="line\n").output
 

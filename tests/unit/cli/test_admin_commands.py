@@ -162,7 +162,7 @@ def test_lag_of_one_and_of_all(cluster: Live, name: str) -> None:
     groups = {each["group"]: each["lag"] for each in cluster.json("group", "lag")["groups"]}
     assert groups[name] == 3
     assert "TOOLS_CONSUMER" not in groups
-    assert "group is at" in cluster.run("group", "lag", name, "--queues").stdout
+    assert "group offset" in cluster.run("group", "lag", name, "--queues").stdout
     assert cluster.run("group", "lag", "nobody-at-all", code=1).stderr.startswith(
         "error: no consumer"
     )
@@ -172,7 +172,7 @@ def test_a_group_with_waiting_messages_is_deleted_only_with_yes(cluster: Live, n
     filled(cluster, name)
     consumed(cluster, name, name, 1)
     result = cluster.run("group", "delete", name, code=3)
-    assert "0 members online and 3 messages that wait" in result.stderr
+    assert "0 members online and 3 unconsumed messages" in result.stderr
     assert f"next: broker-trio group delete {name} --yes" in result.stderr
     done = cluster.run("group", "delete", name, "--yes")
     assert done.stdout == f"{name}: deleted on broker-a\n"
@@ -198,14 +198,14 @@ def test_a_reset_of_a_group_that_never_was_there_says_so(cluster: Live, name: st
     cluster.run("topic", "create", name, "--queues", "1")
     words = ("offset", "reset", "misspelt", name, "--to", "first")
     result = cluster.run(*words, code=3)
-    assert f"; group misspelt had no place in {name} before" in result.stderr
+    assert f"; group misspelt had no offset in {name} before" in result.stderr
 
 
 def test_a_reset_needs_one_place(cluster: Live, name: str) -> None:
     for words in ([], ["--to", "first", "--to-offset", "1"], ["--to-offset", "1"]):
         result = cluster.run("offset", "reset", name, name, *words, code=2)
         assert "Usage:" in result.stderr
-    assert "is no time" in cluster.run("offset", "find", name, "yesterday-ish", code=2).stderr
+    assert "is not a time" in cluster.run("offset", "find", name, "yesterday-ish", code=2).stderr
 
 
 def test_places_are_copied_and_found_by_time(cluster: Live, name: str) -> None:
@@ -294,7 +294,7 @@ def test_dead_letters_go_back_with_yes_only(cluster: Live, name: str) -> None:
     words = ("dlq", "send-back", name, "--rate", "1000", "--yes")
     filtered = cluster.run(*words, "--cause", "price", "--dry-run").stdout
     assert filtered.startswith(f"dry run: up to 3 dead letters of group {name} would go to its")
-    assert "those that do not fit are passed over" in filtered
+    assert "those that do not match are skipped" in filtered
     assert cluster.json(*words, "--limit", "1")["sent"] == 1
     done = cluster.json(*words, "--cause", "valueerror")
     assert (done["sent"], done["passed_over"]) == (1, 1)
@@ -311,7 +311,7 @@ def test_to_the_origin_all_groups_get_it(cluster: Live, name: str) -> None:
 
 def test_a_bad_rate_is_a_usage_error(cluster: Live, name: str) -> None:
     result = cluster.run("dlq", "send-back", name, "--rate", "fast", code=2)
-    assert "'fast' is no rate above 0" in result.stderr
+    assert "'fast' is not a rate above 0" in result.stderr
 
 
 # -- cluster and clients -------------------------------------------------------------------------
@@ -337,9 +337,9 @@ def test_brokers_nameservers_and_settings(cluster: Live) -> None:
 def test_a_broker_is_drained_and_comes_back(cluster: Live) -> None:
     """Whoever looks at the cluster meanwhile is told, with what ends it."""
     assert "drained" not in cluster.json("cluster", "list")["brokers"][0]
-    assert "takes no new messages" in cluster.run("cluster", "drain", "broker-a").stdout
+    assert "accepts no new messages" in cluster.run("cluster", "drain", "broker-a").stdout
     assert cluster.json("cluster", "list")["brokers"][0]["drained"] is True
-    assert "drained: takes no new messages" in cluster.run("cluster", "list").stdout
+    assert "drained: accepts no new messages" in cluster.run("cluster", "list").stdout
     told = cluster.run("doctor", code=None).stdout
     assert "drained at 127.0.0.1:" in told
     assert "cluster undrain broker-a" in told
@@ -364,10 +364,10 @@ def test_what_a_broker_holds_is_shown_before_it_is_taken_away(cluster: Live, nam
 def test_nobody_online_is_said(cluster: Live, name: str) -> None:
     cluster.run("group", "create", name)
     assert cluster.json("client", "list") == {"clients": []}
-    assert "nobody is online" in cluster.run("client", "list").stdout
+    assert "no client is online" in cluster.run("client", "list").stdout
     for words in (["consumers", name], ["info", name]):
         result = cluster.run("client", *words, code=1)
-        assert f"nobody of consumer group {name} is online" in result.stderr
+        assert f"no member of consumer group {name} is online" in result.stderr
     assert f"no producer of {name}" in cluster.run("client", "producers", name).stdout
 
 

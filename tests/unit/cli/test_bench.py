@@ -37,7 +37,7 @@ def test_a_rate_measures_from_when_it_was_due(run: Run, cluster: FakeCluster) ->
     cluster.topics["load"] = 2
     words = ("--seconds", "0.3", "--warm-up", "0", "--rate", "200")
     result = run("bench", "produce", "load", *words, code=0)
-    assert "produce load: tasks 64, size 128, batch 1, 200 a second" in result.stdout
+    assert "produce load: tasks 64, size 128, batch 1, 200 per second" in result.stdout
     assert "from sent" in result.stdout
     assert "from due" in result.stdout
     assert "/s over 0 s" in result.stdout

@@ -89,7 +89,7 @@ def test_what_it_is_known_to_lack_needs_an_accepted_loss(run: Run, follower: Fak
     assert done.exit_code == 0, done.output
     told = json.loads(done.stdout)
     assert told["verdict"] == "done"
-    assert "known to have had" in told["plan"]["loss"]
+    assert "known to have stored" in told["plan"]["loss"]
     assert follower.orders[0].risk is not None
 
 
@@ -100,7 +100,7 @@ def test_promote_shows_its_plan_and_has_nothing_to_do_again(
         LEVEL, answers=False, unserved={"rmq_sys_wheel_timer": 3}
     )
     done = run("promote", f"{NAME}/1", "--yes", code=0)
-    for text in ("takes writes", "lost     nothing", "rmq_sys_wheel_timer holds 3"):
+    for text in ("accepts writes", "lost     nothing", "rmq_sys_wheel_timer holds 3"):
         assert text in done.output
     assert [order.verb for order in follower.orders] == ["promote"]
     again = run("promote", SLAVE, "--name", NAME, "--yes", code=0)
@@ -117,4 +117,4 @@ def test_the_plan_of_a_promotion_names_the_pending_work(run: Run, follower: Fake
 def test_a_master_that_was_busy_to_the_end_leaves_a_doubt(run: Run, follower: FakeFollower) -> None:
     follower.following = msgspec.structs.replace(LEVEL, answers=False, still_ms=100)
     done = run("promote", f"{NAME}/1", "--dry-run", code=0)
-    assert "nobody knows how much" in done.output
+    assert "the amount is unknown" in done.output

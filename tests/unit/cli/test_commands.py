@@ -125,7 +125,7 @@ def test_an_http_port_is_called_by_its_name() -> None:
 
     words = ["cluster", "list", "-n", "127.0.0.1:9878"]
     result = invoke(*words, obj=NetworkAccess(connect), code=4)
-    assert "no nameserver answers: 127.0.0.1:9878: the peer breaks the protocol" in result.stderr
+    assert "no nameserver responds: 127.0.0.1:9878: the peer breaks the protocol" in result.stderr
     assert "this is an HTTP port; a broker's port is 10911, a nameserver's 9876" in result.stderr
     assert " next: -n HOST:PORT, or export BROKER_TRIO_NAMESERVER=HOST:PORT" in result.stderr
 
@@ -186,7 +186,7 @@ def test_an_order_without_an_answer_is_exit_code_5(run: Run, cluster: FakeCluste
     """The connection broke after the order left: it may have been carried out."""
     cluster.close_on.add(RequestCode.UPDATE_AND_CREATE_TOPIC)
     result = run("topic", "create", "orders", code=5)
-    assert "it may have been done" in result.stderr
+    assert "may have been executed" in result.stderr
 
 
 def test_a_question_without_an_answer_is_exit_code_4(run: Run, cluster: FakeCluster) -> None:
@@ -329,7 +329,7 @@ def test_a_delay_is_told_in_seconds_minutes_or_hours(run: Run, cluster: FakeClus
     (message,) = cluster.messages[MessageQueue("orders", "broker-a", 0)]
     assert message.properties["DELAY"] == "3"
     result = run("produce", "orders", "--delay", "11", stdin="a\n")
-    assert (result.exit_code, "is no duration" in result.stderr) == (2, True)
+    assert (result.exit_code, "is not a duration" in result.stderr) == (2, True)
 
 
 def store_compressed(cluster: FakeCluster, body: bytes, kind: int = 0) -> None:
@@ -366,10 +366,10 @@ def test_consume_stops_at_a_body_that_it_cannot_read_and_names_it(
     for printed in ("one\n", ""):
         result = run("consume", "orders", "--from-first")
         assert (result.exit_code, result.stdout) == (1, printed)
-        assert "compressed in a way that is not known here" in result.stderr
+        assert "unknown compression type" in result.stderr
     lines = [json.loads(line) for line in run("consume", "orders", "--json").stdout.splitlines()]
     assert [line.get("body") for line in lines] == ["?", "two"]
-    assert "not known here" in lines[0]["body_error"]
+    assert "unknown compression type" in lines[0]["body_error"]
 
 
 def test_consume_prints_what_is_there_and_commits(run: Run, cluster: FakeCluster) -> None:

@@ -70,11 +70,11 @@ def test_a_silent_nameserver_and_a_silent_broker() -> None:
     assert (finding.level, finding.subject) == ("fail", "10.0.0.9:9876")
     assert "Connection refused" in finding.text
     assert "grep 9876" in finding.advice
-    gone = BROKER._replace(error="no answer within 5 s", runtime={}, facts=None, clock=None)
+    gone = BROKER._replace(error="no response within 5 s", runtime={}, facts=None, clock=None)
     finding = one([NAMESERVER], [gone])
     assert (
         finding.text
-        == "registered at 10.0.0.2:10911, and no answer from here: no answer within 5 s"
+        == "registered at 10.0.0.2:10911, but does not respond from here: no response within 5 s"
     )
 
 
@@ -119,8 +119,8 @@ def test_a_broker_that_cannot_reach_a_nameserver_says_so_itself() -> None:
 @pytest.mark.parametrize(
     ("address", "text"),
     [
-        ("0.0.0.0:10911", "which is no address of any host"),
-        ("127.0.0.1:10911", "those on other hosts connect to themselves"),
+        ("0.0.0.0:10911", "which is not a host's address"),
+        ("127.0.0.1:10911", "clients on other hosts connect to themselves"),
     ],
 )
 def test_an_address_that_clients_cannot_use(address: str, text: str) -> None:
@@ -140,7 +140,7 @@ def test_ports_beside_the_main_one() -> None:
     ports = (TriedPort("VIP channel", "10.0.0.2:10909", "Connection refused"),)
     finding = one([NAMESERVER], [BROKER._replace(ports=ports)])
     assert (finding.level, finding.subject) == ("warn", "broker-a (id 0) VIP channel")
-    assert "clients with the VIP channel switched on cannot connect" in finding.text
+    assert "clients with the VIP channel enabled cannot connect" in finding.text
 
 
 def test_masters() -> None:
@@ -254,7 +254,7 @@ def test_a_host_that_fits_a_broker(tmp_path: Path) -> None:
     config = msgspec.structs.replace(config, address="127.0.0.1:10911")
     findings = by_check(host.broker_host(config))
     assert findings["data folder broker-a"].level == "ok"
-    assert "will be made in" in findings["data folder broker-a"].text
+    assert "will be created in" in findings["data folder broker-a"].text
     assert findings["advertised address broker-a"].level == "ok"
     assert not (tmp_path / "data").exists(), "doctor makes nothing"
     assert list(tmp_path.iterdir()) == []
@@ -265,7 +265,7 @@ def test_a_host_that_does_not(tmp_path: Path) -> None:
     taken = tmp_path / "file"
     taken.write_text("")
     findings = host.data_folder("b", str(taken / "data"))
-    assert (findings[0].level, findings[0].text) == ("fail", f"{taken} is no folder")
+    assert (findings[0].level, findings[0].text) == ("fail", f"{taken} is not a directory")
 
     async def ports() -> list[Finding]:
         (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
@@ -315,7 +315,7 @@ def test_the_command_looks_at_a_real_cluster_and_says_what_is_wrong(tmp_path: Pa
         assert "this host" not in own  # a shell's limit is no running program's
         dead = f"{cluster.nameservers};127.0.0.1:1"
         result = cluster.run("doctor", "-n", dead, code=1)
-        assert "127.0.0.1:1: no answer" in result.stdout
+        assert "127.0.0.1:1: no response" in result.stdout
         assert "1 failure" in result.stderr
         cluster.run("doctor", "-n", "127.0.0.1:1", code=4)
         configuration = tmp_path / "broker.toml"

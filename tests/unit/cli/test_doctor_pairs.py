@@ -51,7 +51,9 @@ def found(run: Run) -> list[dict[str, str]]:
 def test_a_whole_pair_is_ok(run, pair: Asked) -> None:
     (finding,) = found(run)
     assert (finding["level"], finding["subject"], finding["advice"]) == ("ok", NAME, "")
-    assert finding["text"] == "broker-a/1 is the master, two copies count, its slave is in sync"
+    assert (
+        finding["text"] == "broker-a/1 is the master, two copies are required, its slave is in sync"
+    )
 
 
 def lagging(pair: Asked) -> None:
@@ -67,11 +69,11 @@ def both_down(pair: Asked) -> None:
 @pytest.mark.parametrize(
     ("before", "text"),
     [
-        (master_down, "nobody owns it with a lease; promote: broker-a/2 holds everything"),
-        (slave_down, "the slave whose copy counts is not attached; degrade: broker-a/1 has no"),
-        (degraded, "fewer than two copies count; wait: one copy counts; "),
-        (lagging, "its slave is attached and not in sync (broker-a/2 lacks 3.0 MiB, for 4.3 s)"),
-        (both_down, "nobody owns it with a lease; wait: no replica answers: 127.0.0.1:10"),
+        (master_down, "no master holds a lease; promote: broker-a/2 holds everything"),
+        (slave_down, "the in-sync slave is not attached; degrade: broker-a/1 has no"),
+        (degraded, "the pair is degraded; wait: degraded; "),
+        (lagging, "its slave is attached but not in sync (broker-a/2 lacks 3.0 MiB, for 4.3 s)"),
+        (both_down, "no master holds a lease; wait: no replica responds: 127.0.0.1:10"),
     ],
 )
 def test_a_pair_that_is_not_whole_fails(

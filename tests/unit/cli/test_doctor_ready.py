@@ -59,7 +59,7 @@ def test_each_program_of_the_host_is_asked(told: Path) -> None:
     assert nameserver == Finding("ok", "serves", "nameserver", f"ready at http://{good}/readyz")
     assert broker == Finding(
         "fail", "serves", "broker-a-1",
-        "runs, and is not ready: recovering the store (logs 43%)",
+        "running, but not ready: recovering the store (logs 43%)",
         "journalctl -u broker-trio-broker@broker-a-1 -n 50",
     )  # fmt: skip
     assert done.exit_code == 1
@@ -72,7 +72,7 @@ def test_a_door_where_nobody_answers_is_a_failure(told: Path) -> None:
     put(told, "nameserver.toml", address)
     (found,) = local_programs.of_this_host()
     assert (found.level, found.advice) == ("fail", "systemctl status broker-trio-nameserver")
-    assert found.text == f"nobody answers at http://{address}/readyz within 2 s"
+    assert found.text == f"no response at http://{address}/readyz within 2 s"
 
 
 def test_a_program_without_a_door_is_named(told: Path) -> None:
@@ -80,7 +80,7 @@ def test_a_program_without_a_door_is_named(told: Path) -> None:
     put(told, "broker-a-1.toml", "")
     (found,) = local_programs.of_this_host()
     assert (found.level, found.subject) == ("info", "broker-a-1")
-    assert "has no HTTP door" in found.text
+    assert "has no HTTP listener" in found.text
     assert found.advice == "systemctl status broker-trio-broker@broker-a-1"
 
 
@@ -96,9 +96,9 @@ def test_a_file_that_says_nothing_of_a_door_means_the_default(told: Path) -> Non
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("[http", "no TOML"),
-        ("http = 3", "no section"),
-        ("[http]\naddress = 3", "no host:port"),
+        ("[http", "invalid TOML"),
+        ("http = 3", "not a section"),
+        ("[http]\naddress = 3", "not host:port"),
         (None, "Is a directory"),
     ],
 )

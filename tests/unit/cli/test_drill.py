@@ -48,10 +48,10 @@ def test_the_list_has_every_drill_and_says_where() -> None:
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["run"], "which drill?"),
+        (["run"], "name a drill"),
         (["run", "no-such"], "no drill 'no-such'"),
-        (["run", "wrong-key", "--human"], "leaves a person nothing to do"),
-        (["run", "kill-master", "--grafana", "http://127.0.0.1:1"], "go together"),
+        (["run", "wrong-key", "--human"], "needs no operator action"),
+        (["run", "kill-master", "--grafana", "http://127.0.0.1:1"], "must be given together"),
     ],
 )
 def test_wrong_usage_is_told(words: list[str], said: str) -> None:
@@ -110,7 +110,7 @@ def test_an_annotation_is_left_with_the_token_of_the_file(tmp_path: Path) -> Non
         with pytest.raises(Failure, match="missing"):
             annotate(grafana.address, tmp_path / "missing", body)
         assert len(grafana.taken) == 1
-    with pytest.raises(Failure, match="does not answer"):
+    with pytest.raises(Failure, match="does not respond"):
         annotate(grafana.address, tmp_path / "token", body)
 
 
@@ -132,7 +132,7 @@ async def test_alerts_of_this_cluster_that_ask_somebody_to_act_are_a_guards_fact
             "BrokerMasterDown", "HostDown", "DrillProofOld", "InsecureListen",
         }  # fmt: skip
     assert await alerts_of("", "c1") is None
-    with pytest.raises(NobodyReached, match="does not tell its alerts"):
+    with pytest.raises(NobodyReached, match="cannot read the alerts"):
         await alerts_of("http://127.0.0.1:1", "c1")
 
 

@@ -99,7 +99,7 @@ def test_somebody_at_a_terminal_is_asked(
     filled(cluster, topic, 1, queues=1)
     monkeypatch.setattr(guard, "at_terminal", lambda: True)
     result = cluster.run("topic", "delete", topic, stdin=f"{answer}\n", code=code)
-    assert f"topic {topic} holds 1 messages, which would be gone" in result.stderr
+    assert f"topic {topic} holds 1 messages, which would be lost" in result.stderr
     assert "Do it? [y/N]" in result.stderr
     assert "accepted:" not in result.stderr, "what was just shown is not said again"
     assert [1 for each in cluster.json("topic", "list")["topics"] if each == topic] == left
@@ -145,7 +145,7 @@ def test_a_group_without_places_cannot_be_copied(cluster: Live, name: str) -> No
     filled(cluster, name)
     for words in ((f"{name}-2", name), (name, f"{name}-2", "--topic", name)):
         result = cluster.run("offset", "clone", *words, code=1)
-        assert "has no place in" in result.stderr
+        assert "has no offset in" in result.stderr
 
 
 def test_an_order_that_some_brokers_took_is_no_failure_without_a_trace() -> None:

@@ -50,9 +50,9 @@ def test_a_nameserver_that_listens_anywhere_is_asked_here(
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("nameservers = [", "no TOML"),
-        ('nameservers = ["http://10.0.0.1"]', "no list of host:port"),
-        ("nameservers = 3", "no list of host:port"),
+        ("nameservers = [", "invalid TOML"),
+        ('nameservers = ["http://10.0.0.1"]', "not a list of host:port"),
+        ("nameservers = 3", "not a list of host:port"),
     ],
 )
 def test_a_file_that_names_none_ends_nothing(told: Path, text: str, problem: str) -> None:
@@ -62,7 +62,7 @@ def test_a_file_that_names_none_ends_nothing(told: Path, text: str, problem: str
     source, advice = here.why_these((here.DEFAULT_NAMESERVER,))
     assert str(told / "broken.toml") in source
     assert problem in source
-    assert advice in {"mend the file", "the same as root"}
+    assert advice in {"fix the file", "run the same command as root"}
     put(told, whole=BROKER_FILE)
     assert len(here.default_nameservers()) == 2
 
@@ -85,8 +85,8 @@ def test_a_folder_that_may_not_be_read_is_said(told: Path, monkeypatch: pytest.M
     monkeypatch.setattr(Path, "iterdir", refuse)
     monkeypatch.setattr(here.os, "geteuid", lambda: 1000)
     source, advice = here.why_these((here.DEFAULT_NAMESERVER,))
-    assert source == f"this host's own are not known: {told}: Permission denied"
-    assert advice == "the same as root"
+    assert source == f"cannot read this host's nameservers: {told}: Permission denied"
+    assert advice == "run the same command as root"
 
 
 def test_commands_go_there(run: Run, told: Path) -> None:
@@ -116,7 +116,7 @@ def test_without_any_the_usual_advice(run: Run) -> None:
     lost = run("cluster", "list", "-n", "127.0.0.1:1", code=4)
     assert "next: broker-trio up, or -n HOST:PORT, or export BROKER_TRIO_NAMESERVER" in lost.stderr
     shown = run("cluster", "list", "--help").output
-    assert "those of this host's programs" in " ".join(shown.split())
+    assert "those of this host's servers" in " ".join(shown.split())
 
 
 def test_nobody_is_told_to_start_a_laptops_cluster_for_a_hosts(told: Path) -> None:

@@ -223,7 +223,7 @@ def test_programs_get_each_host_with_its_lab(labs: Callable[..., None]) -> None:
         ("demo", "ns1", "on"),
         ("lab", "ns1", "on"),
     ]
-    assert "half is not up: what an `up` left" in done.stderr
+    assert "half is not up: an `up` left it behind" in done.stderr
     assert "next: broker-trio lab down --lab half" in done.stderr
 
 
@@ -272,7 +272,7 @@ def test_an_inventory_without_a_lab_is_empty() -> None:
 
 
 def test_words_that_do_not_go_together_are_wrong_usage() -> None:
-    assert "does not go with --pairs" in lab("up", "-n2", "--pairs=1").output
+    assert "cannot be combined with --pairs" in lab("up", "-n2", "--pairs=1").output
     assert lab("up", "--volume", "data").exit_code == 1
 
 

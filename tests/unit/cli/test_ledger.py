@@ -117,7 +117,7 @@ def test_a_file_that_is_no_ledger_is_refused(run: Run, folder: Path) -> None:
     """Neither read nor written to."""
     (folder / "notes.txt").write_text("remember the milk")
     result = run("ledger", "check", "notes.txt", code=1)
-    assert "notes.txt is no ledger: byte 0 begins no record" in result.stderr
+    assert "notes.txt is not a ledger: no record begins at byte 0" in result.stderr
     result = run("ledger", "write", "orders", "-o", "notes.txt", "--count", "1", code=1)
     assert "write to another file" in result.stderr
     assert (folder / "notes.txt").read_text() == "remember the milk"
@@ -128,7 +128,7 @@ def test_a_file_that_is_no_ledger_is_refused(run: Run, folder: Path) -> None:
     [
         (("check", "nowhere.cbor"), "does not exist"),
         (("check",), "Missing argument"),
-        (("check", __file__, "--fault-at", "noon"), "is no time: 10m (ago)"),
+        (("check", __file__, "--fault-at", "noon"), "is not a time: 10m (ago)"),
         (("write", "orders", "--size", "10"), "64<=x"),
     ],
 )
@@ -145,7 +145,7 @@ def test_a_fault_can_be_given_in_milliseconds_and_as_a_date(run: Run, cluster: F
     run("ledger", "read", "orders")
     for moment in ("1700000000500", "2024-01-01T10:00:00", "2024-01-01T10:00:00+00:00"):
         result = run("ledger", "check", WRITTEN, READ, "--fault-at", moment, code=5)
-        assert "no writer was at work when the fault came" in result.stdout
+        assert "no writer was running at the time of the fault" in result.stdout
 
 
 def test_a_gap_is_a_recovery_time_only_after_a_fault() -> None:
@@ -156,8 +156,8 @@ def test_a_gap_is_a_recovery_time_only_after_a_fault() -> None:
     report.recoveries = [RecoveryTimes("w", 3.25), RecoveryTimes("x", None)]
     assert str(gaps_table(report)).splitlines() == [
         f"longest gap (RTO) 4.200 s   {each}",
-        "from the fault to lasting success: 3.250 s",
-        "from the fault to lasting success: never",
+        "time to recovery after the fault: 3.250 s",
+        "time to recovery after the fault: never",
     ]
 
 

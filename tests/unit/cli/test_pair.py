@@ -156,7 +156,7 @@ def run(pair: FakePair, monkeypatch: pytest.MonkeyPatch):
 def test_status_shows_everybody_and_what_to_do(run, pair: FakePair):
     """A table of replicas and nameservers, and one instruction."""
     result = run("pair", "status", NAME, code=0)
-    assert "ok: broker-a/1 is the master, both copies are there" in result.stdout
+    assert "ok: broker-a/1 is the master, and its slave is in sync" in result.stdout
     behind = [line.split() for line in result.stdout.splitlines()]
     assert ["2", "1", "640", "4", "0.3", "in", "sync"] in behind, "as the master sees it"
     assert ["2", "2", "512", "3", "0.2"] in behind, "as the slave says itself"
@@ -183,7 +183,7 @@ def test_promote_prints_its_plan_asks_and_watches(run, pair: FakePair):
     pair.down.add(ADDRESSES[A])
     dry = run("promote", "broker-a/2", "--one-copy", "--dry-run")
     assert (dry.exit_code, pair.orders) == (0, [])
-    assert "step 2   broker-a/2 acknowledges with its copy alone" in dry.stdout
+    assert "step 2   broker-a/2 acknowledges with one copy" in dry.stdout
     assert "lost     nothing that was acknowledged with two copies" in dry.stdout
     assert run("promote", "broker-a/2", stdin="n\n").exit_code == 1
     assert pair.orders == []
@@ -200,7 +200,7 @@ def test_what_is_not_in_force_in_time_exits_with_5(run, pair: FakePair):
     pair.down.add(ADDRESSES[A])
     pair.slow = True
     result = run("promote", "broker-a/2", "--yes", "--wait", "0.2", code=5)
-    assert "not in force after 0.2 s: it is proposing" in result.stderr
+    assert "not in effect after 0.2 s: it is proposing" in result.stderr
     pair.slow = False
     assert run("promote", "broker-a/2", "--yes").exit_code == 0
     assert pair.machines[B].state.settled.epoch == Epoch(2, B)
@@ -214,7 +214,7 @@ def test_degrade_and_restore(run, pair: FakePair):
     pair.down.clear()
     assert run("restore", "broker-a/1", "--yes").exit_code == 0
     assert pair.machines[A].state.settled.members == (A, B)
-    assert run("restore", "broker-a/1", "--yes").stdout.endswith("so already\n")
+    assert run("restore", "broker-a/1", "--yes").stdout.endswith("already in that state\n")
 
 
 def test_switchover_pauses_first_and_resumes_where_the_slave_refuses(run, pair: FakePair):
@@ -265,4 +265,4 @@ def test_adopt_tells_those_that_forgot(run, pair: FakePair):
     assert run("pair", "adopt", "--yes").exit_code == 3
     run("pair", "adopt", "--yes", "--reason", "b has no disk any more", code=0)
     assert [w.record(NAME).epoch for w in pair.witnesses.values()] == [FIRST] * 3
-    assert run("pair", "adopt", "--yes", "--reason", "x").stdout.endswith("forgot\n")
+    assert run("pair", "adopt", "--yes", "--reason", "x").stdout.endswith("its epoch records\n")

@@ -163,7 +163,7 @@ def test_degrade_is_the_master_s(run, pair: FakePair):
 def test_a_fence_says_what_it_stops_and_how_it_ends(run, pair: FakePair):
     """The master's is a stop of writes; status and a refused promotion know the way back."""
     shown = run("fence", "broker-a/1", "--dry-run").stdout
-    assert "nobody writes broker-a until another is promoted" in shown
+    assert "broker-a accepts no sends until another replica is promoted" in shown
     assert "until broker-trio pair rejoin broker-a/1" in shown
     assert run("fence", "broker-a/2", "--yes").exit_code == 0
     assert "next: broker-trio pair rejoin broker-a/2" in run("pair", "status", "broker-a").stdout

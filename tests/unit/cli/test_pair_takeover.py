@@ -23,7 +23,7 @@ class Automatic(Asked):
         orders = (AutomaticOrder("takeover", "master_disk", 7, 1_700_000_000_000),)
         self.told = {
             ADDRESSES[A]: replace(both, would="degrade", obstacle="no send waits", orders=orders),
-            ADDRESSES[B]: replace(both, would="takeover", obstacle="the master works"),
+            ADDRESSES[B]: replace(both, would="takeover", obstacle="the master is healthy"),
         }
 
     def status(self, address, *, table=False):
@@ -48,9 +48,9 @@ def findings(run):
 
 def test_status_says_what_each_replica_would_do_and_has_done(run):
     shown = run("pair", "status", NAME).stdout
-    assert "takeover: auto\n  broker-a/1 would go on alone, but no send waits" in shown
-    assert "broker-a/2 would take over, but the master works" in shown
-    assert "broker-a/1 ordered takeover (epoch 7): the master's disk hung" in shown
+    assert "takeover: auto\n  broker-a/1 would run degraded, but no send waits" in shown
+    assert "broker-a/2 would take over, but the master is healthy" in shown
+    assert "broker-a/1 started takeover (epoch 7): the master's disk hung" in shown
 
 
 def test_one_manual_replica_makes_the_pair_manual(run, pair):
@@ -63,11 +63,11 @@ def test_a_pause_reaches_both_replicas_and_doctor_warns_until_its_end(run, pair)
     assert run("pair", "pause", NAME, "--for", "5 min").exit_code == 0
     assert [one.paused_ms for one in pair.told.values()] == [300_000, 300_000]
     assert list(findings(run)) == ["warn"]
-    assert "paused for 5 min" in findings(run)["warn"]
+    assert "paused for another 5 min" in findings(run)["warn"]
     assert "broker-trio pair resume broker-a" in run("pair", "status", NAME).stdout
     assert run("pair", "resume", NAME).exit_code == 0
     assert list(findings(run)) == ["info"]
-    assert "Not: the loss of 127.0.0.1, which has both replicas" in findings(run)["info"]
+    assert "not survive: the loss of 127.0.0.1, which has both replicas" in findings(run)["info"]
 
 
 def test_a_pause_names_silent_replicas_and_fails_without_any(run, pair):

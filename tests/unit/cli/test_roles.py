@@ -69,7 +69,7 @@ def test_a_data_folder_that_cannot_be_made_is_one_line(
         result = invoke(role, "--config", str(config), *words)
     structlog.reset_defaults()
     assert result.exit_code == 1
-    text = f"error: data = {tmp_path}/file/data: cannot be made: Not a directory\n"
+    text = f"error: data = {tmp_path}/file/data: cannot be created: Not a directory\n"
     assert result.stderr == text
 
 

@@ -57,7 +57,7 @@ def cluster(whole: Live, monkeypatch: pytest.MonkeyPatch) -> Live:
 def test_a_look_names_who_did_not_answer(cluster: Live, words: tuple[str, ...]) -> None:
     """Otherwise a missing row reads as `nothing there`."""
     result = cluster.run(*words)
-    assert "no answer of broker-b" in result.stdout + result.stderr
+    assert "no response from broker-b" in result.stdout + result.stderr
     told = cluster.json(*words)
     for each in [told, *told.get("groups", [])]:
         if isinstance(each, dict) and "broker-b" in each.get("problems", {}):
@@ -70,6 +70,6 @@ def test_an_order_is_no_success_while_a_broker_has_not_taken_it(cluster: Live) -
     for words in (("topic", "change", "orders", "--queues", "4"), ("group", "create", "billing")):
         result = cluster.run(*words, code=1)
         assert "done on broker-a, and not on broker-b" in result.stderr
-        assert "next: the same command again" in result.stderr
+        assert "next: run the same command again" in result.stderr
     for words in (("topic", "delete", "orders"), ("group", "delete", "billing")):
         assert "not counted: broker-b" in cluster.run(*words, code=3).stderr

@@ -114,7 +114,7 @@ def test_a_letter_that_the_locale_lacks_is_spelled(pipe: tuple[int, int]) -> Non
 def test_text_that_is_no_utf_8_is_wrong_usage(words: tuple[str, ...]) -> None:
     """Python hands it over as what cannot be encoded: one line that shows it, before any work."""
     result = invoke(*words, os.fsdecode(b"caf\xe9"), code=2)
-    assert r"'caf\xe9' is no UTF-8 text" in result.stderr
+    assert r"'caf\xe9' is not valid UTF-8" in result.stderr
 
 
 def test_a_path_may_be_any_bytes(tmp_path: Path) -> None:

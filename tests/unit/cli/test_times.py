@@ -18,7 +18,7 @@ def test_a_rate_is_read(text: str, per_s: float) -> None:
 
 @pytest.mark.parametrize("text", ["0", "fast", "-1", "10/week"])
 def test_what_is_no_rate_is_refused(text: str) -> None:
-    with pytest.raises(ValueError, match="no rate above 0"):
+    with pytest.raises(ValueError, match="not a rate above 0"):
         parse_rate(text)
 
 

@@ -48,7 +48,7 @@ def test_track_says_what_is_not_there(cluster: Live) -> None:
         receipt = mq.send("later", "x", delay=1_000)
         mq.wait(receipt.recall)
     shown = cluster.run("message", "track", receipt.message_id).stdout
-    assert shown.index("recalled") < shown.index("its topic does not have it")
+    assert shown.index("recalled") < shown.index("no longer in its topic")
     assert "pending" not in shown
     plain = cluster.json("message", "send", "later", "y")["offset_message_id"]
     assert "no trace: clients write one" in cluster.run("message", "track", plain).stdout

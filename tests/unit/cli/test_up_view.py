@@ -226,7 +226,7 @@ def test_a_pair_is_whole_when_its_master_writes_and_its_slave_counts(
         [ReplicaSeen(first.plan, None), ReplicaSeen(second.plan, None)]
     )
     assert "no master yet" in why_not_whole(seen(("detached", "owner, no lease"), ("A", "B")))
-    assert "fewer than two copies" in why_not_whole(seen(("learner", "owner"), ("B",)))
+    assert "the pair is degraded" in why_not_whole(seen(("learner", "owner"), ("B",)))
     assert "catching up" in why_not_whole(seen(("catching up", "owner"), ("A", "B")))
     whole = seen(("slave", "owner"), ("A", "B"))
     assert why_not_whole(whole) == ""
@@ -262,7 +262,7 @@ def test_a_replica_that_died_is_said_to_come_back(
     text = capsys.readouterr().out
     assert not end.failed
     assert not end.asked.is_set()
-    assert "signal 9; it is started again in 30 s" in text
+    assert "signal 9; restarting it in 30 s" in text
     assert "broker-trio promote -n 127.0.0.1:1 broker-a/2 --one-copy" in text
     assert "broker-1 is back, pid 4711" in text
 
@@ -275,7 +275,7 @@ def test_a_death_is_shown_with_the_end_of_its_log(
     dead.plan.log.write_text("all is well\nfsync failed\n")
     UpScreen(live=False).died(dead, 0.0)
     text = capsys.readouterr().err
-    assert "broker-1 (pid 4711) ended with exit code 74 (a write or fsync failed)" in text
+    assert "broker-1 (pid 4711) exited: exit code 74 (a write or fsync failed)" in text
     assert "  fsync failed\n" in text
     assert ending(-9) == "signal 9"
 
@@ -314,8 +314,8 @@ def test_a_log_that_is_not_there_is_said(child: Callable[..., Child]) -> None:
             "recovering the store scan 42%",
         ),
         (b'{"ready":true,"reasons":[],"progress":{}}', "not ready"),
-        (b"<html>", "not ready, and its answer cannot be read"),
-        (b"[]", "not ready, and its answer cannot be read"),
+        (b"<html>", "not ready, and its response cannot be read"),
+        (b"[]", "not ready, and its response cannot be read"),
     ],
 )
 def test_a_long_recovery_is_told_with_its_share(body: bytes, expected: str) -> None:

@@ -74,9 +74,9 @@ async def test_pub_and_sub_are_all_that_an_application_needs(cluster, ordered):
 @pytest.mark.parametrize(
     ("options", "kind", "text"),
     [
-        ({}, NotSignedIn, "asks for an account"),
-        ({"user": "shop", "secret": NEW}, NotSignedIn, "no such account or secret: user=shop$"),
-        ({"user": "nobody", "secret": NEW}, NotSignedIn, "no such account or secret"),
+        ({}, NotSignedIn, "requires an account"),
+        ({"user": "shop", "secret": NEW}, NotSignedIn, "this account or secret: user=shop$"),
+        ({"user": "nobody", "secret": NEW}, NotSignedIn, "this account or secret"),
         ({"user": "billing"}, NotAllowed, ": broker-trio account allow billing Topic:orders Pub$"),
     ],
 )

@@ -26,7 +26,7 @@ SENDS: dict[str, Call] = {
     "topic = 5": lambda mq: mq.send(5, "x"),
     r"topic = \['t'\]": lambda mq: mq.send(["t"], "x"),
     "a body of type int": lambda mq: mq.send("t", 5),
-    "a body that is no text": lambda mq: mq.send("t", "\udc80"),
+    "a body that is not valid text": lambda mq: mq.send("t", "\udc80"),
     "tag = 5": lambda mq: mq.send("t", "x", tag=5),
     "tag = None": lambda mq: mq.send("t", "x", tag=None),
     "keys = 17": lambda mq: mq.send("t", "x", keys=17),
@@ -36,7 +36,7 @@ SENDS: dict[str, Call] = {
     "property n = 5": lambda mq: mq.send("t", "x", properties={"n": 5}),
     "property 'n' = ''": lambda mq: mq.send("t", "x", properties={"n": ""}),
     "ordering_key = 17 is of type int; give text": lambda mq: mq.send("t", "x", ordering_key=17),
-    "delay = '5 parsecs' is no duration": lambda mq: mq.send("t", "x", delay="5 parsecs"),
+    "delay = '5 parsecs' is not a duration": lambda mq: mq.send("t", "x", delay="5 parsecs"),
     "delay = True": lambda mq: mq.send("t", "x", delay=True),
     "queue = 0 is of type int": lambda mq: mq.send("t", "x", queue=0),
     "timeout_s = '5'": lambda mq: mq.send("t", "x", timeout_s="5"),
@@ -121,7 +121,7 @@ def test_what_can_be_understood_is() -> None:
     """Delays as people write them; one key without a list around it."""
     same = ("5m", "5 minutes", 300, 300.0, timedelta(minutes=5), DelayLevel.M5)
     assert [level_of(delay) for delay in same] == [9] * 6
-    with pytest.raises(UnsupportedDelay, match="delay of 660 s; brokers know these"):
+    with pytest.raises(UnsupportedDelay, match="delay of 660 s; the delay levels are"):
         level_of("11m")
 
 

@@ -43,7 +43,7 @@ def test_errors_arrive_as_they_are(net: FakeNet):
     """The same types as from the awaited client, and the block's own."""
     del net.topics["TBW102"]
     mq = blocking.connect(net.nameservers, connect=net.connect, send_attempts_max=1)
-    with pytest.raises(ClientClosed, match="not entered"):
+    with pytest.raises(ClientClosed, match="not open"):
         mq.send("t", b"x")
     with mq, pytest.raises(NoRoute):
         mq.send("unknown", b"x")

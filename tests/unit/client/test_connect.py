@@ -56,12 +56,12 @@ def test_addresses(given: str, expected: tuple[str, ...]):
     [
         ("", "0 nameservers"),
         ("rocketmq://", "0 nameservers"),
-        ("http://a:1", "http:// has no place here"),
-        ("a:0", "nobody listens on port 0"),
-        ("a:65536", "no port from 1 to 65535"),
-        ("a:b", "no port from 1 to 65535"),
-        ("user@a:1", "no place in an address"),
-        ("a:1?x=y", "no place in an address"),
+        ("http://a:1", "http:// is not allowed here"),
+        ("a:0", "cannot connect to port 0"),
+        ("a:65536", "not a port from 1 to 65535"),
+        ("a:b", "not a port from 1 to 65535"),
+        ("user@a:1", "must not contain an account"),
+        ("a:1?x=y", "must not contain an account"),
         (9876, "nameservers = 9876 is of type int"),
         ("::1:9876", "an IPv6 address is written in brackets"),
     ],
@@ -81,7 +81,7 @@ def test_a_client_may_be_closed_by_another_task_than_started_it(net: FakeNet, ba
         await clients[0].send("t", "one")
 
         async def close() -> None:
-            with pytest.raises(ClientClosed, match="entered already"):
+            with pytest.raises(ClientClosed, match="already open"):
                 await clients[0].start()
             await clients[0].close()
             await clients[0].close()

@@ -20,7 +20,7 @@ def test_what_repeats_is_written_once_a_minute(caplog: pytest.LogCaptureFixture)
     for now in range(int(AGAIN_S) + 1):
         log.event(PullFailed("billing", QUEUE, "refused"), now)
     log.event(PullFailed("billing", QUEUE, "silent"), 0)
-    first = "group billing cannot read topic orders at broker-a, tries again: "
+    first = "group billing cannot read topic orders at broker-a, retrying: "
     more = f" ({int(AGAIN_S) - 1} more like it since it was last written)"
     assert written(caplog) == [f"{first}refused", f"{first}refused{more}", f"{first}silent"]
 
@@ -28,7 +28,7 @@ def test_what_repeats_is_written_once_a_minute(caplog: pytest.LogCaptureFixture)
 @pytest.mark.parametrize(
     ("event", "line"),
     [
-        (CommitFailed("g", QUEUE, "no\nCRITICAL all is lost"), "again: no CRITICAL all is lost"),
+        (CommitFailed("g", QUEUE, "no\nCRITICAL all is lost"), "retrying: no CRITICAL all is lost"),
         (ReturnFailed("g", "orders", "id\r\nof others", "x"), "message id  of others back"),
     ],
 )

@@ -24,7 +24,7 @@ def options(**named: Any) -> ConsumerOptions:
     [
         ({"group": "no blanks"}, "group = 'no blanks'"),
         ({"filters": filters_of("a/b", "*")}, "topic = 'a/b'"),
-        ({"filters": filters_of("%RETRY%g", "*")}, "come to it by themselves"),
+        ({"filters": filters_of("%RETRY%g", "*")}, "receives its retries automatically"),
         ({"filters": {}}, "0 topics"),
         ({"filters": filters_of([f"t{n}" for n in range(257)], "*")}, "257 topics"),
         ({"mode": "cluster "}, "mode = 'cluster '"),

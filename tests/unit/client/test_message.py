@@ -100,10 +100,10 @@ def test_properties_carry_everything_beside_the_body():
         ({"tag": "a\x02"}, "separator"),
         ({"keys": ["a b"]}, "has a space"),
         ({"keys": [""]}, "is empty"),
-        ({"properties": {"DELAY": "3"}}, "property DELAY has a meaning of its own"),
-        ({"properties": {"UNIQ_KEY": "x"}}, "meaning of its own"),
+        ({"properties": {"DELAY": "3"}}, "property DELAY is reserved"),
+        ({"properties": {"UNIQ_KEY": "x"}}, "is reserved"),
         ({"properties": {"a": "b\x02c"}}, "separator"),
-        ({"properties": {"": "b"}}, "not empty"),
+        ({"properties": {"": "b"}}, "must not be empty"),
         (
             {"properties": {"a": "x" * 33_000}},
             r"33\d{3} bytes of properties, tag and keys; limit 32",

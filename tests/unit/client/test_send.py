@@ -478,7 +478,7 @@ async def test_a_client_outside_of_its_block_says_so(net: FakeNet):
         await mq.send("t", b"x")
     async with mq:
         await mq.send("t", b"x")
-        with pytest.raises(ClientClosed, match="entered already"):
+        with pytest.raises(ClientClosed, match="already open"):
             await mq.__aenter__()
     with pytest.raises(ClientClosed):
         await mq.send("t", b"x")

@@ -78,7 +78,7 @@ async def test_a_handle_outlives_its_client(rocketmq_simulated):
             await one.recall()
     async with rocketmq_simulated.connect() as mq:
         await mq.recall(copy.recall_handle)
-        with pytest.raises(InvalidArgument, match="no recall handle"):
+        with pytest.raises(InvalidArgument, match="not a recall handle"):
             await mq.recall(copy.message_id)
     await rocketmq_simulated.jump(80)
     assert texts(rocketmq_simulated) == []

@@ -42,7 +42,7 @@ def test_a_plain_body_is_left_alone() -> None:
     [
         (b"no zlib", 0, "message U cannot be unpacked: zlib: .*incorrect header check"),
         (zlib.compress(TEXT)[:-3], 0, "ends too early"),
-        (b"x", 0x400, "not known here, number 4"),
+        (b"x", 0x400, "unknown compression type, number 4"),
         (b"x", SysFlag.COMPRESSION_LZ4, "LZ4"),
         (b"x", SysFlag.COMPRESSION_ZSTD, "Zstandard"),
     ],

@@ -35,14 +35,14 @@ def test_addresses_are_read(written, expected):
 @pytest.mark.parametrize(
     ("written", "reason"),
     [
-        ("http://ns1:9876", "http:// has no place here"),
+        ("http://ns1:9876", "http:// is not allowed here"),
         ("2001:db8::21:9876", r"in brackets, as in \[2001"),
         ("ns1:0", "port 0"),
-        ("ns1:99999", "'99999' is no port"),
-        ("ns1:", "'' is no port"),
-        (":9876", "is no host"),
-        ("me@ns1:9876", "is no host"),
-        ("ns1 9876", "'9876' is no host"),
+        ("ns1:99999", "'99999' is not a port"),
+        ("ns1:", "'' is not a port"),
+        (":9876", "is not a host"),
+        ("me@ns1:9876", "is not a host"),
+        ("ns1 9876", "'9876' is not a host"),
     ],
 )
 def test_what_is_no_address_is_refused_with_its_reason(written, reason):
@@ -53,7 +53,7 @@ def test_what_is_no_address_is_refused_with_its_reason(written, reason):
 
 def test_an_address_without_a_port_is_refused_where_none_is_usual():
     """Only nameservers have a port that everybody expects."""
-    with pytest.raises(ValueError, match="'broker-1' is no host:port"):
+    with pytest.raises(ValueError, match="'broker-1' is not host:port"):
         read_address("broker-1")
 
 
@@ -72,7 +72,7 @@ def test_a_duration_is_read(written, seconds):
 @pytest.mark.parametrize("written", ["", "10", "5x", "m", "-5m", "5m!"])
 def test_what_is_no_duration_is_refused(written):
     """A number without its unit too: it may be seconds or minutes."""
-    with pytest.raises(ValueError, match="is no duration; write"):
+    with pytest.raises(ValueError, match="is not a duration; write"):
         read_duration(written)
 
 
@@ -113,7 +113,7 @@ def test_seconds_since_1970_are_read():
 )
 def test_what_is_no_time_is_refused(written):
     """Read as milliseconds, 14 digits would be the year 2612."""
-    with pytest.raises(ValueError, match="is no time"):
+    with pytest.raises(ValueError, match="is not a time"):
         read_time(written, NOW)
 
 
@@ -128,7 +128,7 @@ def test_a_size_is_read(written, size):
 @pytest.mark.parametrize("written", ["", "0.3", "10x", "-1", "many"])
 def test_what_is_no_size_is_refused(written):
     """Half a byte too."""
-    with pytest.raises(ValueError, match="is no size; write"):
+    with pytest.raises(ValueError, match="is not a size; write"):
         read_size(written)
 
 
@@ -156,9 +156,9 @@ def test_a_text_file_is_read_whatever_editor_saved_it(encoding):
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        ("eins\nzwö".encode("latin-1"), "line 2 is no UTF-8 .byte 0xf6"),
+        ("eins\nzwö".encode("latin-1"), "line 2 is not UTF-8 .byte 0xf6"),
         ("a".encode("utf-16-le"), "zero bytes"),
-        (b"\xff\xfea", "in the middle of a letter"),
+        (b"\xff\xfea", "in the middle of a character"),
         ("a".encode("utf-32"), "UTF-32"),
     ],
 )
@@ -172,5 +172,5 @@ def test_whole_numbers_are_read():
     """INI files have text where YAML has numbers; half a port is none."""
     assert [read_integer(written) for written in (9_876, " 9876 ", 9876.0)] == [9_876] * 3
     for written in ("9876x", "", 1.5, True):
-        with pytest.raises(ValueError, match="is no whole number; write digits"):
+        with pytest.raises(ValueError, match="is not an integer; write digits"):
             read_integer(written)

@@ -79,7 +79,7 @@ def test_a_list_may_be_written_as_toml_in_a_variable() -> None:
         ("zebra = 1\n", {}, "no key named zebra; there are: broker_name, store"),
         ("store = 1\n", {}, "store: 1: Expected `object`, got `int`"),
         ("", {"BROKER_TRIO__STORE": "x"}, "BROKER_TRIO__STORE: no key named store"),
-        ("[store]\nretention_hours = 'x'\n", {}, "[store] retention_hours: 'x' is no duration"),
+        ("[store]\nretention_hours = 'x'\n", {}, "[store] retention_hours: 'x' is not a duration"),
         (
             "[store]\nretention_hours = '90m'\n",
             {},
@@ -88,7 +88,7 @@ def test_a_list_may_be_written_as_toml_in_a_variable() -> None:
         (
             "",
             {"BROKER_TRIO__STORE__DELETE_WHEN_HOURS": "[1, "},
-            "[store] delete_when_hours: '[1' is no number",
+            "[store] delete_when_hours: '[1' is not a number",
         ),
     ],
 )
@@ -146,25 +146,27 @@ def test_values_are_read_as_people_write_them(written, expected):
 @pytest.mark.parametrize("key", ["replication.peer", "classic.follow", "classic.door", "listen"])
 def test_each_address_of_a_broker_is_checked(key):
     """Whichever program would be asked there."""
-    with pytest.raises(ConfigError, match="'here' is no host:port"):
+    with pytest.raises(ConfigError, match="'here' is not host:port"):
         load(BrokerConfig, f'{key} = "here"\n', {})
 
 
 def test_an_address_that_cannot_be_is_refused_with_its_key_and_value():
     """`--check` says it, instead of a broker that is registered nowhere."""
-    with pytest.raises(ConfigError, match=r"\[store\] nameservers: 'http://a:1': http:// has no"):
+    with pytest.raises(
+        ConfigError, match=r"\[store\] nameservers: 'http://a:1': http:// is not allowed"
+    ):
         load(Config, NAMED + "[store]\nnameservers = ['http://a:1']\n", {})
 
 
 @pytest.mark.parametrize(
     ("line", "habit"),
     [
-        ("broker_name = “a”", "word processor"),
+        ("broker_name = “a”", "typographic quotes"),
         ("sync = True", "write true or false"),
         ("broker_name = broker-a", "text needs quotes"),
         ("listen = 10.0.0.7:9876", "an address needs quotes"),
         ("size = 64MiB", "a value with a unit needs quotes"),
-        ("hour = 04", "a number begins with no 0"),
+        ("hour = 04", "a number must not begin with 0"),
         ("broker_name: 'a'", "have = between them"),
         ('data = "C:\\data"', "a backslash"),
     ],

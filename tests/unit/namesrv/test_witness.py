@@ -96,11 +96,11 @@ async def test_a_full_disk_takes_nothing():
 
 @pytest.mark.parametrize("content", [None, b"nonsense"])
 async def test_without_its_file_it_is_silent(content):
-    """Rule 15: a witness that forgot neither takes nor confirms, and says so."""
+    """Rule 15: a witness that forgot neither accept nor confirms, and says so."""
     disk = MemoryDisk(files={} if content is None else {FILE: content})
     server = nameserver(disk, new=content is not None)
     verdict = await tell(server, record(1))
-    assert (verdict.yes, "neither takes" in verdict.why) == (False, True)
+    assert (verdict.yes, "neither accept" in verdict.why) == (False, True)
     assert not confirms(server, Epoch(1, A))
     status = bodies.encode(bodies.Naming(broker_name="broker-a"))
     found = bodies.decode(server.ask(RequestCode.PAIR_STATUS, None, status).body, MemberStatus)
@@ -111,7 +111,7 @@ def test_it_learns_again_after_the_wait_and_from_enough():
     """Rule 15: no sooner than its own leases end, and from N - majority + 1 others."""
     witness = Witness(None, others=2, wait_until=10.0)
     old, new = {"x": record(1)}, {"x": record(2), "y": record(1)}
-    assert "run out in 1.0 s" in witness.relearn([old, new], 9.0)
+    assert "expire in 1.0 s" in witness.relearn([old, new], 9.0)
     assert "1 of 2 other nameservers" in witness.relearn([new], 10.0)
     assert witness.relearn([old, new], 10.0) == ""
     assert witness.unsaved == Known({"x": record(2), "y": record(1)})

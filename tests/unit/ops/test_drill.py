@@ -219,7 +219,7 @@ def test_an_acknowledgement_in_an_old_epoch_after_a_newer_one_fails_it() -> None
     made = Made(epochs={**made.epochs, 300: 1})
     outcome = made.outcome()
     assert (outcome.verdict, epochs_overlap(made.run, made.samples)) == ("fail", "")
-    assert "#300 was taken in epoch 1 after epoch 3" in " ".join(outcome.reasons)
+    assert "#300 was accepted in epoch 1 after epoch 3" in " ".join(outcome.reasons)
 
 
 def test_the_moment_of_the_fault_is_the_hit_hosts_if_its_clock_can_be_right() -> None:
@@ -244,7 +244,7 @@ def test_reads_must_go_on_where_the_drill_says_so() -> None:
     disk = run_of("disk_full")
     assert check_of(looks(Made(run=disk)).outcome(), "reads go on").ok is True
     broken = check_of(looks(Made(run=disk), "no answer").outcome(), "reads go on")
-    assert (broken.ok, broken.found) == (False, "7 went well, 1 no answer")
+    assert (broken.ok, broken.found) == (False, "7 succeeded, 1 no answer")
     assert check_of(Made(run=disk).outcome(), "reads go on").ok is None
     found = [check.name for check in looks(Made(), "no answer").outcome().checks]
     assert "reads go on" not in found
@@ -298,7 +298,7 @@ def test_an_observer_that_stood_still_proves_no_failure_of_others() -> None:
         made.marks.append(DrillMark(at_ms=wall(at), name="stood_still", text=still))
         outcome = made.outcome()
         assert outcome.verdict == verdict
-        told = f"stood still for {still} s" in " ".join(outcome.reasons)
+        told = f"stalled for {still} s" in " ".join(outcome.reasons)
         assert told is (verdict == "inconclusive")
     lost = Made(unread={30})
     lost.marks.append(DrillMark(at_ms=wall(30), name="stood_still", text="4.5"))
@@ -383,7 +383,7 @@ def test_a_window_of_a_freeze_has_two_ends_and_a_zone() -> None:
     window = "2026-12-20T00:00/2027-01-02T00:00+01:00"
     assert in_window(window, datetime(2027, 1, 1, 22, 59, tzinfo=UTC))
     assert not in_window(window, datetime(2027, 1, 1, 23, 0, tzinfo=UTC))
-    with pytest.raises(ValueError, match="no window"):
+    with pytest.raises(ValueError, match="not a time window"):
         in_window("tomorrow", datetime(2027, 1, 1, tzinfo=UTC))
 
 
@@ -418,13 +418,13 @@ def test_whole_means_two_copies_that_every_nameserver_shows() -> None:
     assert whole_now() == ""
     nameserver = StatusSample(at_ms=wall(44), who=NAMESERVER, state="up", shows="")
     assert "does not show" in whole_now(**{NAMESERVER: nameserver})
-    assert "learnt" in whole_now(**{NAMESERVER: changed(nameserver, forgot=True)})
+    assert "recovered" in whole_now(**{NAMESERVER: changed(nameserver, forgot=True)})
     assert "learner" in whole_now({TWO: status_of(2, "learner")})
     assert "not in sync" in whole_now({ONE: status_of(1, "owner", -(1 << 30))})
-    assert "fewer than two copies" in whole_now({ONE: status_of(1, "owner", members=1)})
-    assert "nobody owns" in whole_now({ONE: status_of(1, "slave")})
-    assert "no word" in whole_now(**{TWO: two_at(10)})
-    assert "does not answer" in whole_now(
+    assert "the pair is degraded" in whole_now({ONE: status_of(1, "owner", members=1)})
+    assert "no master" in whole_now({ONE: status_of(1, "slave")})
+    assert "no status" in whole_now(**{TWO: two_at(10)})
+    assert "does not respond" in whole_now(
         **{TWO: StatusSample(at_ms=wall(44), who=TWO, state="silent")}
     )
 
@@ -442,7 +442,7 @@ def test_harm_is_beyond_the_plan_where_somebody_else_is_silent_for_long() -> Non
     heard = {ONE: wall(0), TWO: wall(30), NAMESERVER: wall(30)}
     assert KILL is not None
     assert beyond_plan(KILL, run, heard, wall(44)) == ""
-    assert f"{TWO} is silent for 16 s" in beyond_plan(KILL, run, heard, wall(46))
+    assert f"{TWO} has not responded for 16 s" in beyond_plan(KILL, run, heard, wall(46))
     lost = find("lose_all_nameservers")
     assert lost is not None
     assert beyond_plan(lost, run, heard | {ONE: wall(46), TWO: wall(46)}, wall(60)) == ""
@@ -530,10 +530,10 @@ def test_alerts_are_told_with_their_seconds() -> None:
     assert band.spans == [(7.5, 9.0, "BrokerMasterDown")]
     asked = run_of(guards=[DrillGuard("no alert fires", ok=True, fact="none does")])
     assert "None fired" in page(asked, Made().outcome(), None, [])
-    assert "Not watched" in page(made.run, Made().outcome(), None, [])
+    assert "Not monitored" in page(made.run, Made().outcome(), None, [])
     silent = Made()
     silent.marks.append(DrillMark(at_ms=wall(22), name="alerts_unknown"))
-    assert "what fired is not known" in page(asked, silent.outcome(), None, [])
+    assert "unknown which alerts fired" in page(asked, silent.outcome(), None, [])
 
 
 def test_an_annotation_covers_the_drill_and_says_how_it_ended() -> None:

@@ -95,12 +95,12 @@ def test_a_pair_that_refuses_to_go_on_alone_is_timed_from_the_healing() -> None:
 def test_each_report_says_who_decided_when_and_why() -> None:
     """The replica's order is T2."""
     made = automatic("kill_master", TAKEOVER)
-    outcome, why = made.outcome(), "the master did not answer"
+    outcome, why = made.outcome(), "the master did not respond"
     told = document(made.run, outcome)
     assert (told["verdict"], told["moments"][2]["seconds"]) == ("pass", 2.5)
     assert (told["decided"]["who"], told["decided"]["cause"]) == (TWO, "master_silent")
     assert f"| +2.500 | {TWO} | takeover | {why} |" in markdown(made.run, outcome, [])
-    assert f"by itself, 2.5 s after the fault: {why}" in page(made.run, outcome, None, [])
+    assert f"automatically, 2.5 s after the fault: {why}" in page(made.run, outcome, None, [])
 
 
 def test_moments_within_a_second_do_not_cover_each_other() -> None:
@@ -116,7 +116,7 @@ def test_a_pair_that_did_not_decide_fails_with_its_obstacle() -> None:
     made.samples = [changed(one, obstacle="it is fenced") for one in made.samples]
     outcome = made.outcome()
     assert outcome.verdict == "fail"
-    assert f"no such order (it is fenced), wanted takeover by {TWO}" in outcome.reasons[0]
+    assert f"no such action (it is fenced), wanted takeover by {TWO}" in outcome.reasons[0]
 
 
 def test_a_takeover_that_the_fault_does_not_need_fails() -> None:
@@ -154,7 +154,7 @@ def test_a_paused_pair_refuses_a_drill() -> None:
     pair = replicas(ARMED, msgspec.structs.replace(ARMED, paused_ms=90_000))
     seen = StateBefore("c1", pair, {NAMESERVER: ADDRESSES[ONE]})
     (guard,) = refused_by(guards_of(BY_NAME["kill_master"], seen, "c1"))
-    assert guard.fact == "its automatic orders are paused for 90 s more"
+    assert guard.fact == "automatic failover is paused for another 90 s"
 
 
 async def test_tickets_about_the_past_refuse_no_drill(monkeypatch: pytest.MonkeyPatch) -> None:

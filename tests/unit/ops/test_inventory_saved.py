@@ -42,7 +42,7 @@ def test_an_ini_file_is_read_whatever_editor_saved_it(data: bytes, tmp_path: Pat
 def test_latin_1_is_refused_by_its_line_unless_it_is_a_comment(tmp_path: Path) -> None:
     """What nobody reads may be in any encoding, as ever."""
     latin = TEXT.encode("latin-1")
-    with pytest.raises(AnsibleParserError, match=r"line 5 is no UTF-8 .* save it as UTF-8"):
+    with pytest.raises(AnsibleParserError, match=r"line 5 is not UTF-8 .* save it as UTF-8"):
         read(tmp_path / "hosts.ini", latin)
     found = read(tmp_path / "hosts.ini", latin.replace("größe".encode("latin-1"), b"x"))
     assert list(found.hosts) == ["ns1"]

@@ -43,7 +43,7 @@ def test_a_variable_is_read_in_its_type(name: str, written: object, read: object
 @pytest.mark.parametrize(
     ("variables", "said"),
     [
-        ({"broker_port": "10911x"}, "broker_port: '10911x' is no whole number; write digits alone"),
+        ({"broker_port": "10911x"}, "broker_port: '10911x' is not an integer; write digits only"),
         ({"broker_mode": "asynchronous"}, "broker_mode: 'asynchronous' is none of sync, async"),
         ({"base_firewall": ""}, "base_firewall is blank; write true, or delete the line"),
         ({"broker_port": None}, "broker_port is blank; write 10911, or delete the line"),
@@ -58,7 +58,7 @@ def test_a_variable_is_read_in_its_type(name: str, written: object, read: object
         ),
         (
             {"ansible_host": "http://a"},
-            "ansible_host: 'http://a' is no host; write a name or an IP",
+            "ansible_host: 'http://a' is not a host; write a name or an IP",
         ),
         ({"ansible_host": 1234}, "ansible_host: 1234 is a number; write the address"),
         (
@@ -73,7 +73,7 @@ def test_a_variable_is_read_in_its_type(name: str, written: object, read: object
         ({"cluster_name": None}, 'cluster_name is blank; write "orders", or delete the line'),
         (
             {"broker_instances": [{"broker_id": "x"}]},
-            "broker_instances: broker_id: 'x' is no whole",
+            "broker_instances: broker_id: 'x' is not an integer",
         ),
     ],
 )
@@ -147,7 +147,7 @@ def test_a_mistake_of_many_hosts_is_said_once() -> None:
     for host in groups["brokers"]:
         hostvars[host]["broker_port"] = "x"
     number, name = problems((hostvars, groups))
-    assert number.startswith("group brokers: broker_port: 'x' is no whole number")
+    assert number.startswith("group brokers: broker_port: 'x' is not an integer")
     assert name == "group all: unknown variable broker_mod, is it broker_mode?"
 
 

@@ -61,7 +61,7 @@ def test_a_message_in_two_places_is_duplicated() -> None:
     report = drill.report()
     assert (report.verdict, broken(report)) == ("fail", {"duplicated": 1})
     assert report.duplicated.examples == [
-        f"{W1} #3 lies at orders broker-a/0@1, orders broker-a/1@4"
+        f"{W1} #3 is stored at orders broker-a/0@1, orders broker-a/1@4"
     ]
 
 
@@ -108,7 +108,7 @@ def test_a_message_behind_one_that_was_sent_later_is_out_of_order() -> None:
     report = drill.report()
     assert (report.verdict, broken(report)) == ("fail", {"out of order": 1})
     assert report.out_of_order.examples == [
-        f"{W1} #1 at orders broker-a/0@1 lies behind #2, sent 0.500 s after it was acknowledged"
+        f"{W1} #1 at orders broker-a/0@1 is stored after #2, sent 0.500 s after it was acknowledged"
     ]
 
 
@@ -310,9 +310,9 @@ def test_nothing_written_or_nothing_read_is_no_pass() -> None:
     unread = judge(evidence_of(drill.writing()))
     assert unread.verdict == "inconclusive"
     assert "nothing was read back: run `broker-trio ledger read`" in unread.reasons
-    assert judge(evidence_of(drill.reading())).reasons == ["no ledger of a writer was given"]
+    assert judge(evidence_of(drill.reading())).reasons == ["no writer's ledger was given"]
     drill.reader_ended = False
-    assert drill.report().reasons == ["no reading came to its end"]
+    assert drill.report().reasons == ["no read was completed"]
 
 
 def test_a_damaged_ledger_is_no_pass() -> None:
@@ -324,10 +324,10 @@ def test_a_damaged_ledger_is_no_pass() -> None:
     evidence.begin_file("w")
     for record in drill.writing()[:-1]:
         evidence.add(record)
-    evidence.end_file(torn_bytes=40, problem="byte 700 begins no record")
+    evidence.end_file(torn_bytes=40, problem="no record begins at byte 700")
     report = judge(evidence)
     assert (report.verdict, broken(report)) == ("inconclusive", {})
-    assert report.reasons[0] == "w: byte 700 begins no record; nothing after it was read"
+    assert report.reasons[0] == "w: no record begins at byte 700; nothing after it was read"
 
 
 def test_the_longest_gap_is_the_recovery_time() -> None:
@@ -409,7 +409,7 @@ def test_no_recovery_fails_and_a_fault_outside_the_run_proves_nothing() -> None:
     assert (report.verdict, report.recoveries[0].seconds) == ("fail", None)
     outside = drill.report(Demands(fault_wall_ms=wall(-50.0)))
     assert (outside.verdict, outside.reasons) == (
-        "inconclusive", ["no writer was at work when the fault came"]
+        "inconclusive", ["no writer was running at the time of the fault"]
     )  # fmt: skip
 
 

@@ -65,7 +65,7 @@ def test_a_host_added_moves_no_other() -> None:
     [
         ("ns1", "nameservers", "has a host 'ns1' already"),
         ("nameserver-12", "nameservers", "at most 12 characters"),
-        ("Ns9", "nameservers", "is no name of a host"),
+        ("Ns9", "nameservers", "is not a valid host name"),
         ("ns9", "routers", "no group 'routers': there are nameservers, brokers"),
     ],
 )
@@ -81,7 +81,7 @@ def test_plans_that_cannot_be_are_refused() -> None:
         make_plan("lab", HostCounts(spares=1), disk=1 << 20)
     with pytest.raises(LabError, match="two volumes or mounts at one path"):
         make_plan("lab", HostCounts(spares=1), volumes=[Volume("/a", 1 << 30)] * 2)
-    with pytest.raises(LabError, match="is no name of a lab"):
+    with pytest.raises(LabError, match="is not a valid lab name"):
         make_plan("../lab", HostCounts(spares=1))
 
 
@@ -92,7 +92,7 @@ def test_sizes_are_read_and_told() -> None:
     assert [size_text(size) for size in (2 << 30, 3 << 20, 77)] == ["2G", "3M", "77"]
     assert parse_volume("/srv/disk2=1G") == Volume("/srv/disk2", 1 << 30)
     for wrong in ("1T", "", "-1", "4 G"):
-        with pytest.raises(LabError, match="is no size"):
+        with pytest.raises(LabError, match="is not a size"):
             parse_size(wrong)
     for wrong in ("/srv", "srv=1G", "/a b=1G", "/../x=1G/"):
         with pytest.raises(LabError):
@@ -110,7 +110,7 @@ def test_a_mount_is_read_only_in_every_host_and_in_one_added_later() -> None:
         words = files.nspawn_command(host, "/root", {"/data": "/v"}, "br0")
         assert {"--bind-ro=/opt/a.b:/srv/c", "--bind=/v:/data"} < set(words)
     for wrong in ("/opt", "/opt:", ":/opt", "opt:/srv", "/a:/b:/c", "/a b:/c"):
-        with pytest.raises(LabError, match="is no mount"):
+        with pytest.raises(LabError, match="is not a mount"):
             parse_mount(wrong)
     with pytest.raises(LabError, match="two volumes or mounts at one path"):
         make_plan("lab", HostCounts(spares=1), volumes=[Volume("/srv/c", 1 << 30)], mounts=[mount])
@@ -157,7 +157,7 @@ def test_losses_and_rates_have_bounds() -> None:
         with pytest.raises(LabError, match="1 to 99 percent"):
             network.loss_command([Way("a", "b")], percent)
     for rate in ("10", "0mbit", "10mbit; reboot", "fast"):
-        with pytest.raises(LabError, match="is no rate"):
+        with pytest.raises(LabError, match="is not a rate"):
             network.limit_commands("host0", rate)
     assert network.limit_commands("host0", "none") == [
         ["tc", "qdisc", "del", "dev", "host0", "root"]

@@ -95,7 +95,7 @@ def test_a_changed_byte_is_never_taken_for_a_record(at: int, flip: int) -> None:
 
 @given(st.binary(max_size=300))
 def test_any_bytes_end_in_records_or_in_a_problem(data: bytes) -> None:
-    """What is no ledger is refused, never decoded into something else."""
+    """What is not a ledger is refused, never decoded into something else."""
     frames = Frames()
     for one in frames.records(data):
         with pytest.raises(RemoteProtocolError):
@@ -107,7 +107,7 @@ def test_any_bytes_end_in_records_or_in_a_problem(data: bytes) -> None:
 )
 def test_a_record_of_another_shape_is_refused(value: object) -> None:
     """By a typed error."""
-    with pytest.raises(RemoteProtocolError, match="no record of a ledger"):
+    with pytest.raises(RemoteProtocolError, match="not a ledger record"):
         decode_record(cbor.dumps(value))
 
 
@@ -143,9 +143,11 @@ async def test_a_file_of_something_else_is_never_written_to(tmp_path: Path) -> N
     path = tmp_path / "notes.txt"
     path.write_text("remember the milk")
     disk = RealDisk(str(tmp_path), nowait=False)
-    with pytest.raises(LedgerDamaged, match="byte 0 begins no record; write to another file"):
+    with pytest.raises(LedgerDamaged, match="no record begins at byte 0; write to another file"):
         await open_ledger(disk, "notes.txt")
-    with pytest.raises(LedgerDamaged, match=r"notes\.txt is no ledger: byte 0 begins no record"):
+    with pytest.raises(
+        LedgerDamaged, match=r"notes\.txt is not a ledger: no record begins at byte 0"
+    ):
         load(disk, "notes.txt", Evidence())
     assert path.read_text() == "remember the milk"
 

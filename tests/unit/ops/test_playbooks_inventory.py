@@ -35,7 +35,7 @@ def test_a_pair_is_not_judged_by_an_id_that_cannot_be_read() -> None:
     hostvars, groups = pair_of(0, 1)
     hostvars["a1"]["broker_id"] = "one"
     (text,) = problems((hostvars, groups))
-    assert text.startswith("a1: broker_id: 'one' is no whole number")
+    assert text.startswith("a1: broker_id: 'one' is not an integer")
 
 
 def test_one_mistake_does_not_hide_another() -> None:

@@ -37,12 +37,12 @@ def line(answer: dict[str, str]) -> str:
 
 def test_a_pair_is_a_line_with_its_owner_and_its_host() -> None:
     """Whole, alone, without anybody who may write, and without an answer."""
-    whole = pair("broker-a/2 is the master, both copies are there", "slave", "owner")
-    assert line(whole) == "broker-a: broker-a/2 on a1 is the master, both copies are there"
-    alone = pair("one copy counts and no slave follows: start the other broker", "owner, paused")
+    whole = pair("broker-a/2 is the master, and its slave is in sync", "slave", "owner")
+    assert line(whole) == "broker-a: broker-a/2 on a1 is the master, and its slave is in sync"
+    alone = pair("degraded, and no slave is attached: start the other broker", "owner, paused")
     assert line(alone) == (
         "broker-a: broker-a/1 on a0 is the master; "
-        "one copy counts and no slave follows: start the other broker"
+        "degraded, and no slave is attached: start the other broker"
     )
     headless = pair("broker-a/2 holds everything", "fenced", "slave", command="broker-trio x -n y")
     assert line(headless) == (
@@ -90,7 +90,9 @@ BROKERS = said(
 
 def test_people_get_tables_and_lines() -> None:
     """Each in its column, with its host of the inventory; who did not answer says why."""
-    pairs = {"results": [pair("broker-a/2 is the master, both copies are there", "slave", "owner")]}
+    pairs = {
+        "results": [pair("broker-a/2 is the master, and its slave is in sync", "slave", "owner")]
+    }
     told = f.status_told(NAMESERVERS, BROKERS, pairs, INSTANCES, ["a0"])
     hosts = {"10.0.0.1:9876": "ns1", "10.0.0.4:9876": "ns2", "10.0.0.5:9876": "ns3"}
     assert f.status_lines(told, INSTANCES, hosts) == [
@@ -108,7 +110,7 @@ def test_people_get_tables_and_lines() -> None:
         + "drained: takes no new messages",
         "b0    broker-b/1  10.0.0.5:10911" + 46 * " " + "no nameserver shows it",
         "",
-        "broker-a: broker-a/2 on a1 is the master, both copies are there",
+        "broker-a: broker-a/2 on a1 is the master, and its slave is in sync",
         "silent: a0",
     ]
 

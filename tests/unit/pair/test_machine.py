@@ -191,7 +191,7 @@ def test_a_rerun_finishes_the_same_record():
 def test_a_store_that_never_made_it_refuses_its_own_record():
     """A rolled back disk under its old id: an epoch of its own that it does not know."""
     alien = Record(epoch=Epoch(9, A), members=(A,), min=1, floor=Epoch(9, A), prev=E1, start=0)
-    assert "never made it" in owner().take(alien, log_end=0)
+    assert "never created it" in owner().take(alien, log_end=0)
 
 
 @pytest.mark.parametrize(

@@ -223,7 +223,7 @@ async def test_a_replaced_disk_is_a_learner_until_restored(autojump_clock, found
     found.b.start(found.nursery)
     await found.until(found.b, "learner")
     assert not found.a.replica.counted(found.b.replica.store_id)
-    with pytest.raises(Refused, match="no member"):
+    with pytest.raises(Refused, match="not a member"):
         await found.order(found.b, "promote")
     await found.order(found.a, "degrade")
     await found.until(found.b, "slave")
@@ -232,7 +232,7 @@ async def test_a_replaced_disk_is_a_learner_until_restored(autojump_clock, found
 async def test_accepted_loss_is_recorded_and_waits(autojump_clock, found):
     """A forced record needs a majority and a wait, and says who accepted it."""
     found.a.kill()
-    with pytest.raises(Refused, match="names who accepts"):
+    with pytest.raises(Refused, match="must name who accepts"):
         await found.order(found.b, "force")
     began = trio.current_time()
     await found.order(found.b, "force", risk=Risk("me", "the host burnt", 1))

@@ -126,6 +126,6 @@ def test_a_plan_prints_well() -> None:
     given = facts(marks=MARKS)
     plan = make_plan(given, begin_at(given), scanned(4900, ROTTEN), record(4950, NOW))
     assert str(plan) == (
-        "log ends at 4900 (body checksum: 1, stored is 2); cut what lies behind; ACCEPTED DAMAGE: "
+        "log ends at 4900 (body checksum: 1, stored is 2); truncate the rest; ACCEPTED DAMAGE: "
         "the log was on disk up to 5000, a good record follows at 4950"
     )

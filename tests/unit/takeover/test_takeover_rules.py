@@ -70,25 +70,25 @@ MASTER = Situation(
 ANY_ORDER: list[Row] = [
     ({}, ""),
     ({"peer_is_auto": False}, "takeover = auto"),
-    ({"paused_s": 7.0}, "paused for 7 s"),
+    ({"paused_s": 7.0}, "paused for another 7 s"),
     ({"disk_silent_s": 3.0}, "its own disk hangs"),
     ({"is_changing": True}, "under way"),
 ]
 TAKEOVER: list[Row] = [
     ({"state": replace(state(B), fenced=True)}, "fenced"),
-    ({"state": state("c" * 32)}, "does not count"),
+    ({"state": state("c" * 32)}, "not an in-sync member"),
     ({"is_stopping": True}, "stopping"),
-    ({"barred_s": 9.0}, "bars another for 9 s"),
-    ({"owner_lost_s": 0.9}, "the master works"),
+    ({"barred_s": 9.0}, "blocks another for 9 s"),
+    ({"owner_lost_s": 0.9}, "the master is healthy"),
     ({"owner_lost_s": 0.0, "peer_refuses": True}, ""),
-    ({"peer": peer(state(A), Vitals(lease_ms=2_999))}, "the master works"),
+    ({"peer": peer(state(A), Vitals(lease_ms=2_999))}, "the master is healthy"),
     ({"peer": peer(state(A, ALONE))}, "without it"),
-    ({"witnesses": (MISSES,)}, "1 of 3 nameservers answer"),
-    ({"witnesses": (MISSES,), "witness_count": 2}, "1 of 2 nameservers answer"),
+    ({"witnesses": (MISSES,)}, "1 of 3 nameservers respond"),
+    ({"witnesses": (MISSES,), "witness_count": 2}, "1 of 2 nameservers respond"),
     ({"witnesses": (MISSES,), "witness_count": 1}, ""),
-    ({"witnesses": (MISSES, replace(MISSES, forgot=True))}, "1 of 3 nameservers answer"),
-    ({"witnesses": (MISSES, HEARS, HEARS)}, "1 of 3 nameservers miss"),
-    ({"witnesses": (MISSES, replace(MISSES, hearing=None))}, "1 of 3 nameservers miss"),
+    ({"witnesses": (MISSES, replace(MISSES, forgot=True))}, "1 of 3 nameservers respond"),
+    ({"witnesses": (MISSES, HEARS, HEARS)}, "1 of 3 nameservers have lost"),
+    ({"witnesses": (MISSES, replace(MISSES, hearing=None))}, "1 of 3 nameservers have lost"),
     ({"witnesses": (MISSES, MISSES, HEARS)}, ""),
     ({"witnesses": (MISSES, replace(MISSES, record=ALONE))}, "may lack"),
     ({"witnesses": (MISSES, MISSES, replace(MISSES, record=ALONE))}, ""),
@@ -96,8 +96,8 @@ TAKEOVER: list[Row] = [
     ({"state": state(B, replace(BOTH, min=1))}, "asynchronous"),
     (lagging(5), ""),
     (lagging(6), "lacks 6 messages, limit 5"),
-    (lagging(0, end=-1), "nobody knows"),
-    (lagging(0, end=1), "nobody knows"),  # it has lost bytes that it had acknowledged
+    (lagging(0, end=-1), "it is unknown"),
+    (lagging(0, end=1), "it is unknown"),  # it has lost bytes that it had acknowledged
 ]
 DEGRADE: list[Row] = [
     ({"state": state(A, ALONE)}, "one copy already"),
@@ -111,7 +111,7 @@ ANNOUNCE: list[Row] = [
     ({}, "neither"),
     ({"peer_is_auto": False}, ""),
     ({"witnesses": (HEARS, HEARS)}, ""),
-    ({"witnesses": (HEARS, HEARS, witness(0, of=B))}, "hears the other"),
+    ({"witnesses": (HEARS, HEARS, witness(0, of=B))}, "sees the other"),
     ({"peer": peer(state(B))}, ""),
     ({"peer": peer(state(B, BOTH, TAKEN), Vitals())}, ""),
     ({"peer": peer(state(B, TAKEN), Vitals())}, "is the master"),
@@ -147,7 +147,10 @@ def test_a_takeover_is_sent_only_while_its_reasons_hold() -> None:
     """T6: the master may have recovered since the proposal was made."""
     proposing = SLAVE._replace(state=state(B, BOTH, TAKEN), leads=True)
     check("", rules.against_announcing(proposing))
-    check("miss the master", rules.against_announcing(proposing._replace(witnesses=(HEARS,) * 2)))
+    check(
+        "lost contact with the master",
+        rules.against_announcing(proposing._replace(witnesses=(HEARS,) * 2)),
+    )
 
 
 def test_an_outranked_owner_renews_its_record() -> None:

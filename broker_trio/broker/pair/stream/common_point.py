@@ -22,7 +22,7 @@ def common_point(
     for line in reversed(ends):
         if line in their_ends:
             return min(ends[line], their_ends[line])
-    raise AssertionError("the line of no epoch is in both")
+    raise AssertionError("the two logs have no epoch in common")
 
 
 def end_of(epoch: Epoch, lines: Sequence[EpochStart], log_end: int) -> int:

@@ -92,7 +92,7 @@ class ReplicationConnection:
                 return await self.receive()
         except trio.TooSlowError:
             raise RefusedPeerError(
-                "timeout", f"nothing was heard of it for {within_s:g} s"
+                "timeout", f"nothing was received from it for {within_s:g} s"
             ) from None
 
     async def expect(self, kind: type[T]) -> T:
@@ -141,13 +141,16 @@ async def greet_slave(
     await line.send(wire.encode(challenge))
     hello = await line.expect(Hello)
     if hello.version != wire.VERSION:
-        text = f"it speaks version {hello.version} of the stream, this broker {wire.VERSION}"
+        text = (
+            f"it uses version {hello.version} of the replication protocol, this broker "
+            f"{wire.VERSION}"
+        )
         raise RefusedPeerError("version", text)
     for key in keys.all:
         if wire.is_equal(hello.proof, wire.slave_proof(key, challenge, hello)):
             break
     else:
-        raise RefusedPeerError("key", "its proof is not made with this pair's key")
+        raise RefusedPeerError("key", "it did not authenticate with this pair's key")
     if (hello.cluster, hello.broker_name) != (who.cluster, who.broker_name):
         text = (
             f"it belongs to {hello.cluster}/{hello.broker_name}, "
@@ -163,7 +166,10 @@ async def greet_master(line: ReplicationConnection, key: bytes, who: Who, entrop
     """Identify this slave to a master, and check that the master has the key too."""
     challenge = await line.expect(Challenge)
     if challenge.version != wire.VERSION:
-        text = f"it speaks version {challenge.version} of the stream, this broker {wire.VERSION}"
+        text = (
+            f"it uses version {challenge.version} of the replication protocol, this broker "
+            f"{wire.VERSION}"
+        )
         raise RefusedPeerError("version", text)
     own = nonce(entropy, key, who.store_id.encode())
     blank = Hello(wire.VERSION, *who, own, bytes(wire.PROOF_BYTES))
@@ -171,5 +177,5 @@ async def greet_master(line: ReplicationConnection, key: bytes, who: Who, entrop
     await line.send(wire.encode(hello))
     welcome = await line.expect(Welcome)
     if not wire.is_equal(welcome.proof, wire.master_proof(key, challenge, hello)):
-        raise RefusedPeerError("key", "the master's proof is not made with this pair's key")
+        raise RefusedPeerError("key", "the master did not authenticate with this pair's key")
     line.trust()

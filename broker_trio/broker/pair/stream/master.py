@@ -120,13 +120,13 @@ class Master:
                 await line.accept_tls(self._network)
                 hello = await greet_slave(line, self._keys, self._who, self._entropy)
         except trio.TooSlowError:
-            text = f"it did not say who it is within {HANDSHAKE_S:g} s"
+            text = f"it did not identify itself within {HANDSHAKE_S:g} s"
             raise RefusedPeerError("timeout", text) from None
         try:
             with trio.fail_after(self._streaming.silence_s):
                 attach = await line.expect(Attach)
         except trio.TooSlowError:
-            raise RefusedPeerError("timeout", "it did not say what it holds") from None
+            raise RefusedPeerError("timeout", "it did not report the state of its log") from None
         attached = await self._admit(line, hello, attach)
         epoch = Epoch(*attached.epoch)
         now = self._clock.monotonic()
@@ -138,7 +138,7 @@ class Master:
         """Check the slave, and find the offset from which it follows. Raises `RefusedPeerError`."""
         role, own = self._role, self._who
         if not role.leads:
-            raise RefusedPeerError("role", f"this replica is no master (epoch {role.epoch})")
+            raise RefusedPeerError("role", f"this replica is not the master (epoch {role.epoch})")
         if hello.store_id == role.store_id or hello.replica_id == own.replica_id:
             text = f"replica id {hello.replica_id}, store {hello.store_id}: those are this broker's"
             raise RefusedPeerError("duplicate", text)
@@ -164,7 +164,7 @@ class Master:
         await self._compare(attach, common)
         crc_from, crc = await self._replica_log.tail_crc(common)
         if not self._leads_in(epoch):
-            raise RefusedPeerError("role", "the epoch changed meanwhile, come again")
+            raise RefusedPeerError("role", "the epoch changed meanwhile, reconnect")
         return Attached(
             epoch=epoch,
             record=role.record,
@@ -192,8 +192,8 @@ class Master:
         may_lose = not self._store.is_sync and self._role.min_copies == 1  # in a power loss
         if end < before and not may_lose:
             text = (
-                f"store {store_id} holds {end} bytes, but it acknowledged {before}: an old copy of "
-                "its disk? Start it with an empty data folder"
+                f"store {store_id} holds {end} bytes, but it acknowledged {before}: an old copy "
+                "of its disk? Start it with an empty data directory"
             )
             raise RefusedPeerError("log", text)
 

@@ -254,7 +254,7 @@ class Slave:
         store, role, common = self._store, self._role, attached.common
         end = store.log.max_offset
         if common > end:
-            raise RemoteProtocolError(f"a common point {common} behind this log's end {end}")
+            raise RemoteProtocolError(f"a common point {common} beyond this log's end {end}")
         if common - attached.crc_from > CRC_BYTES:
             raise RemoteProtocolError(f"a checksum of {common - attached.crc_from} bytes")
         if common > attached.crc_from >= store.log.min_offset:
@@ -262,7 +262,7 @@ class Slave:
             if crc != attached.crc:
                 text = (
                     f"the logs differ within [{attached.crc_from}, {common}), although their "
-                    "epochs agree: follow it with an empty data folder"
+                    "epochs agree: follow it with an empty data directory"
                 )
                 raise RefusedPeerError("log", text)
         if common < end:
@@ -284,8 +284,8 @@ class Slave:
         low, end = self._store.log.min_offset, self._store.log.max_offset
         if begin <= common < low:
             text = (
-                f"the logs parted at {common}, before this one begins ({low}): follow the master "
-                "with an empty data folder"
+                f"the logs diverged at {common}, before this one begins ({low}): follow the "
+                "master with an empty data directory"
             )
             raise RefusedPeerError("log", text)
         log.warning("replication.diverged", common=common, end=end, bytes=end - common)
@@ -317,7 +317,9 @@ class Slave:
                 inbox.take(message)
                 await trio.lowlevel.checkpoint()  # many parts may have come in one read
             elif isinstance(message, wire.Rejection):
-                raise RefusedPeerError("role", f"the master ends it: {message.reason[:300]}")
+                raise RefusedPeerError(
+                    "role", f"the master closes the connection: {message.reason[:300]}"
+                )
             else:
                 raise RemoteProtocolError(f"{type(message).__name__} from a master")
             inbox.apply_deletions()

@@ -313,7 +313,7 @@ class TableInbox:
 def check_name(name: str) -> str:
     """Refuse a name that could be used as a path to another folder."""
     if not 0 < len(name) <= NAME_CHARS_MAX or "/" in name or "\0" in name or name in {".", ".."}:
-        raise RemoteProtocolError(f"{name[:80]!r} is no name of a topic or group")
+        raise RemoteProtocolError(f"{name[:80]!r} is not a valid topic or group name")
     return name
 
 

@@ -119,7 +119,7 @@ class Accounts:
         return sorted(info.username for info in infos if info.short_password)
 
     async def reports(self, also: Sequence[str] = ()) -> Asked[ReportingProgram, AccessReport]:
-        """Gaps, connections and keys of each program. `also`: brokers that are not registered."""
+        """Would-be denials, connections and keys of each server. `also`: unregistered brokers."""
         programs = {one: ReportingProgram(one, "nameserver") for one in self._nameservers}
         for name, addresses in sorted((await registered(self._calls, self._nameservers)).items()):
             programs |= {one: ReportingProgram(one, "broker", name) for one in sorted(addresses)}
@@ -127,7 +127,7 @@ class Accounts:
         return await self._reports(programs.values())
 
     async def wait_until_spread(self, within_s: float = SPREAD_S) -> list[str]:
-        """Wait until all programs that answer have the same accounts.
+        """Wait until all servers that respond have the same accounts.
 
         Returns the addresses of those that are silent, or still differ after `within_s`.
         """
@@ -150,13 +150,13 @@ class Accounts:
     async def apply(
         self, accounts: Iterable[AccountLike], *, exact: bool = False, dry_run: bool = False
     ) -> AccountsApplied:
-        """Create these accounts, or make them as they are given; `exact` deletes all others.
+        """Create these accounts, or update them to match; `exact` deletes all others.
 
         An account is an `Account`, or a dict as in an inventory. One without a secret keeps those
         that it has. A dry run notices new secrets only if this client may see secrets.
 
-        Raises `InvalidArgument` before anything is changed. After any other error a part may be
-        done, and the same call does the rest.
+        Raises `InvalidArgument` before anything is changed. After any other error some changes may
+        have been applied; repeat the call to finish.
         """
         wanted = {one.name: one for one in read_accounts(accounts)}
         holder, me = await self._holder()

@@ -86,7 +86,7 @@ def _entries(kind: str, default: str, lines: list[str]) -> Iterator[PolicyEntry]
     perms = {name.strip(): perm for name, _, perm in (line.partition("=") for line in lines)}
     for name, perm in perms.items():
         if "*" in name or not perm:  # RocketMQ 4 has no patterns, so a star would widen the right
-            raise ValueError(f"{name!r} needs a whole name and a permission, as orders=PUB")
+            raise ValueError(f"{name!r} needs a full name and a permission, such as orders=PUB")
         resource, actions = f"{kind}:{name}", _actions(perm)
         yield read_entry(resource, actions or ["All"], decision="Allow" if actions else "Deny")
         if actions and by_default - actions:  # in RocketMQ 4 a named right replaces the default

@@ -128,7 +128,7 @@ class TopicOrder:
         loss = await self._losses.of(self._topic, self._masters, closed)
         if not loss.is_nothing:
             (await self._put({name: self._before.answers[name] for name in closed})).done()
-            refuse(loss, f"{loss.messages} messages came to topic {self._topic} just now")
+            refuse(loss, f"{loss.messages} messages arrived in topic {self._topic} just now")
 
     async def _put(self, configs: Configs, attributes: str = "") -> Asked[str, TopicConfig]:
         async def one(name: str) -> TopicConfig:

@@ -46,7 +46,7 @@ class Pairs:
         self._calls, self._nameservers = calls, nameservers.addresses
 
     async def look(self, name: str, replicas: tuple[str, ...] = ()) -> PairView:
-        """Ask all replicas and nameservers of the pair `name` for their statuses.
+        """Ask all replicas and nameservers of the pair `name` for their status.
 
         `replicas` adds the host:port of replicas that may not be registered.
         """
@@ -55,13 +55,13 @@ class Pairs:
         return await ask_pair(self._calls, self._nameservers, name, addresses)
 
     async def verdict(self, name: str) -> PairVerdict:
-        """Return the owner of the pair, what is wrong with it, and what to do now."""
+        """Return the master of the pair, what is wrong with it, and what to do now."""
         return verdict(await self.look(name))
 
     async def pause(self, view: PairView, seconds: float) -> list[str]:
-        """Stop the pair's automatic orders for so long; 0 allows them again.
+        """Pause the pair's automatic failover for this long; 0 resumes it.
 
-        Return the NAME/ID of each replica that obeyed. Raises the errors of `Calls.ask`.
+        Return the NAME/ID of each replica that confirmed. Raises the errors of `Calls.ask`.
         """
         if not 0 <= seconds <= SUSPEND_S_MAX:
             raise InvalidArgument(f"seconds={seconds!r}: allowed are 0 to {SUSPEND_S_MAX}")
@@ -111,5 +111,5 @@ class Pairs:
                 await anyio.sleep(POLL_S)
                 now = await status_of(self._calls, step.address, plan.broker_name)
         what = f"it is {now.state}" if isinstance(now, MemberStatus) else now
-        text = f"ordered, and not in force after {wait_s:g} s: {what}"
+        text = f"the command was accepted, but is not in effect after {wait_s:g} s: {what}"
         raise NotInForce(f"{step.address}: {text}")

@@ -88,16 +88,18 @@ def plan_promote(view: PairView, target: MemberStatus, *, one_copy: bool = False
     stuck = any(kept_of(one).promised > kept.promised for one in view.replicas.values())
     steps = []
     if stuck or not (owns and target.state in LEADING):
-        text = f"{label(target)} makes a record above {view.above} and tells everybody"
+        text = f"{label(target)} creates an epoch record above {view.above} and announces it"
         steps.append(_step(view, target, "promote", text, PairState.OWNER))
     if one_copy and settled.min == 2:
-        text = f"{label(target)} acknowledges with its copy alone until a slave is restored"
+        text = f"{label(target)} acknowledges with one copy until a slave is in sync"
         steps.append(_step(view, target, "degrade", text, PairState.OWNER, members=1))
     notes = _pending_notes(target)
     if settled.min == 2 and not one_copy:
-        notes.append("sends are refused until a slave is in sync; with --one-copy they are taken")
+        notes.append(
+            "sends are refused until a slave is in sync; with --one-copy they are accepted"
+        )
     if one_copy:
-        notes.append("while one copy counts, no other replica can be promoted until restored")
+        notes.append("while the pair is degraded, no other replica can be promoted")
     if settled.min == 1 and steps:
         notes.append("the first write comes one lease after a majority of the nameservers agreed")
     return _plan(
@@ -118,7 +120,7 @@ def _after_refused_promote(view: PairView, target: MemberStatus, name: str) -> s
     if owner is not None and owner is not target:
         return f"broker-trio switchover {label(owner)} {label(target)}"
     if not witnesses_reached(view).ok:
-        return "bring a nameserver back; or with the other host surely off: --fenced HOST"
+        return "bring a nameserver back; or, if the other host is certainly off: --fenced HOST"
     for status in view.replicas.values():
         if status is not target and not against_promoting(view, status):
             return f"broker-trio promote {label(status)}"
@@ -136,8 +138,8 @@ def _loss(view: PairView, target: MemberStatus) -> str:
     if higher:
         return f"what was not copied: {higher}"
     return (
-        f"what the master wrote beyond {target.log_end} and did not copy; "
-        "it does not answer, so nobody knows how much"
+        f"what the master wrote beyond {target.log_end} and did not copy; it does not respond, so "
+        "the amount is unknown"
     )
 
 
@@ -160,14 +162,14 @@ def plan_force(
     notes = [f"recorded: {risk.operator} accepted it: {risk.reason}", *_pending_notes(target)]
     if fenced_host:
         guards += [is_a_member(target), above_the_floor(view, target)]
-        fact = f"{view.knowing} of {view.witness_count} nameservers answered"
+        fact = f"{view.knowing} of {view.witness_count} nameservers responded"
         few = view.knowing < majority(view.witness_count)
         guards.append(PairGuard("no majority can be had", few, fact))
         notes.append(f"if {fenced_host} is on after all, two masters write: split brain")
     else:
         guards.append(witnesses_reached(view))
         notes.append("the first write comes one lease after a majority of the nameservers agreed")
-    text = f"{label(target)} makes a forced record with its copy alone"
+    text = f"{label(target)} creates a forced epoch record with one copy"
     order = Order(
         broker_name=view.broker_name, verb="force", above=view.above, risk=risk,
         unleased=bool(fenced_host),
@@ -187,11 +189,13 @@ def plan_degrade(view: PairView, target: MemberStatus) -> PairPlan:
     proposes = _proposes(kept, members=1)
     guards = [not_fenced(target), is_the_master(target, *proposes), witnesses_reached(view)]
     already = target.state in LEADING and len(kept.settled.members) == 1 and kept.settled.min == 1
-    text = f"{label(target)} acknowledges with its copy alone until a slave is restored"
+    text = f"{label(target)} acknowledges with one copy until a slave is in sync"
     steps = [_step(view, target, "degrade", text, PairState.OWNER, members=1)]
-    notes = ["if it dies before a slave is restored, the other can only own with accepted loss"]
+    notes = [
+        "if it fails before a slave is in sync, promoting the other replica needs --accept-loss"
+    ]
     if target.follower and target.level:
-        notes.append("a slave follows and is level: it will be restored by itself")
+        notes.append("a slave is in sync: two copies will be required again automatically")
     return _plan("degrade", view, target, guards, steps, notes=notes, already=already)
 
 
@@ -206,7 +210,7 @@ def plan_restore(view: PairView, target: MemberStatus) -> PairPlan:
         PairGuard(
             "a slave follows and is level",
             follows and target.level,
-            f"{target.follower[:8] or 'nobody'} follows" + (", level" if target.level else ""),
+            f"{target.follower[:8] or 'nobody'} follows" + (", in sync" if target.level else ""),
         ),
         witnesses_reached(view),
     ]
@@ -214,7 +218,7 @@ def plan_restore(view: PairView, target: MemberStatus) -> PairPlan:
     order = Order(
         broker_name=view.broker_name, verb="restore", above=view.above, follower=target.follower
     )
-    text = f"{label(target)} counts the copy of {target.follower[:8]} again"
+    text = f"{label(target)} requires the copy of {target.follower[:8]} again"
     steps = [PairOrder(text, target.address, order, PairState.OWNER, 2)]
     return _plan("restore", view, target, guards, steps, already=already)
 
@@ -263,13 +267,18 @@ def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) 
 def plan_fence(view: PairView, target: MemberStatus, *, fenced: bool) -> PairPlan:
     """Plan to set or lift a fence. A fence only restricts a replica, so there are no guards."""
     rejoin = f"broker-trio pair rejoin {label(target)}"
-    notes = [f"until {rejoin}, over restarts too"] if fenced else []
+    notes = [f"until {rejoin}, even across restarts"] if fenced else []
     if fenced and target is view.owner:
         notes.append(
-            f"it is the master: nobody writes {view.broker_name} until another is promoted"
+            f"it is the master: {view.broker_name} accepts no sends until another replica is "
+            "promoted"
         )
     verb: Verb = "fence" if fenced else "rejoin"
-    text = f"{label(target)} owns nothing until it rejoins" if fenced else "it may own again"
+    text = (
+        (f"{label(target)} cannot become master until it rejoins")
+        if fenced
+        else "it may become master again"
+    )
     order = Order(broker_name=view.broker_name, verb=verb)
     then = PairState.FENCED if fenced else PairState.NONE
     steps = [PairOrder(text, target.address, order, then)]
@@ -290,7 +299,7 @@ def plan_classic(
     if following.settings and risk is None and not accept_settings:
         checks.append(settings_guard(following))
     order = Order(broker_name=view.broker_name, verb="promote", risk=risk)
-    text = f"{label(target)} follows no more, takes writes and registers as the master"
+    text = f"{label(target)} stops following, accepts writes and registers as the master"
     notes = [*_pending_notes(target), *map(str, following.settings)]
     if risk is not None:
         notes.append(f"logged: {risk.operator} accepted it: {risk.reason}")
@@ -314,14 +323,15 @@ def _after_refused_classic(target: MemberStatus, following: Following) -> str:
     if following.answers:
         return (
             f"mqadmin updateBrokerConfig -b {following.master} -k brokerPermission -v 4, wait "
-            f"until it is level (broker-trio pair status {target.broker_name}), stop it, then again"
+            f"until it is in sync (broker-trio pair status {target.broker_name}), stop it, then "
+            "retry"
         )
     if all(guard.ok for guard in apache_guards(target, following)):
         return (
             "start the master again, and restart this broker with those keys changed; or accept "
             f"them: broker-trio promote {label(target)} --accept-settings"
         )
-    return "start the master once more until it is level; the last resort: --accept-loss"
+    return "start the master again until this slave is in sync; the last resort: --accept-loss"
 
 
 def _step(

@@ -30,7 +30,7 @@ from broker_trio.model.pair import (
 )
 from broker_trio.model.parse.sizes import size_text
 
-NO_OWNER = "nobody owns it with a lease"
+NO_OWNER = "no master holds a lease"
 
 
 class Instruction(NamedTuple):
@@ -74,40 +74,43 @@ def _with_owner(view: PairView, owner: MemberStatus) -> tuple[str, Instruction]:
     kept = kept_of(owner)
     for status in view.replicas.values():
         if status is not owner and kept_of(status).promised > kept.promised:
-            text = f"{label(status)} promised epoch {kept_of(status).promised}: a command ended "
-            text += f"half way; to end it for good let {label(owner)} make a record above it"
+            text = (
+                f"{label(status)} promised epoch {kept_of(status).promised}: a command was "
+                "interrupted "
+            )
+            text += f"halfway; to finish it, let {label(owner)} create a higher epoch record"
             command = f"broker-trio promote {label(owner)}"
-            return "a command ended half way", Instruction("finish", text, command)
+            return "a command was interrupted halfway", Instruction("finish", text, command)
     if len(kept.settled.members) == 2:
         return _with_two_members(view, owner)
     if owner.follower:
-        text = f"one copy counts; {owner.follower[:8]} follows and is restored once it is level"
+        text = f"degraded; {owner.follower[:8]} is replicating and is restored once it is in sync"
         todo = Instruction("wait", text, f"broker-trio restore {label(owner)}")
     else:
-        text = "one copy counts and no slave follows: start the other broker"
+        text = "degraded, and no slave is attached: start the other broker"
         todo = Instruction("restore", text)
-    return "fewer than two copies count", todo
+    return "the pair is degraded", todo
 
 
 def _with_two_members(view: PairView, owner: MemberStatus) -> tuple[str, Instruction]:
     """Judge a pair whose record has two members."""
     member = kept_of(owner).settled.other(kept_of(owner).store_id)
     if owner.follower != member:
-        problem = "the slave whose copy counts is not attached"
+        problem = "the in-sync slave is not attached"
         if not owner.follower:
             return problem, _without_slave(owner)
-        text = f"{owner.follower[:8]} follows {label(owner)}, but the copy that counts is "
-        text += f"{member[:8]}: a new or replaced disk; it counts once the old one does not"
+        text = f"{owner.follower[:8]} follows {label(owner)}, but the in-sync member is "
+        text += f"{member[:8]}: a new or replaced disk; it can join once the old one is removed"
         return problem, Instruction("degrade", text, f"broker-trio degrade {label(owner)}")
     slave = next((s for s in view.replicas.values() if kept_of(s).store_id == member), None)
     if slave is not None and slave.state not in {PairState.SLAVE, PairState.FENCED}:
-        text = f"{label(slave)} follows and does not count yet: {slave.state}"
+        text = f"{label(slave)} is replicating but not yet in sync: {slave.state}"
         return f"{label(slave)} is {slave.state}", Instruction("wait", text)
     if not any(lag.in_sync for lag in owner.slaves):
         behind = "; ".join(lag_text(view.broker_name, lag) for lag in owner.slaves)
-        problem = f"its slave is attached and not in sync ({behind or 'its master tells no lag'})"
+        problem = f"its slave is attached but not in sync ({behind or 'its master tells no lag'})"
         return problem, _without_slave(owner)
-    text = f"{label(owner)} is the master, both copies are there"
+    text = f"{label(owner)} is the master, and its slave is in sync"
     fenced = next((one for one in view.replicas.values() if kept_of(one).fenced), None)
     if fenced is not None:
         problem = f"{label(fenced)} is fenced and cannot take over"
@@ -115,17 +118,17 @@ def _with_two_members(view: PairView, owner: MemberStatus) -> tuple[str, Instruc
         return problem, Instruction("ok", f"{text}; {problem}", command)
     problem = "it is paused for a switchover" if owner.state == PairState.PAUSED else ""
     if slave is None:
-        problem = "its slave does not answer"
+        problem = "its slave does not respond"
     return problem, Instruction("ok", f"{text}; {problem}" if problem else text)
 
 
 def _without_slave(owner: MemberStatus) -> Instruction:
     """Advise on a master whose other member is away or too far behind."""
-    text = f"{label(owner)} has no level slave"
+    text = f"{label(owner)} has no slave in sync"
     if kept_of(owner).settled.min == 1:
-        return Instruction("wait", f"{text}; it goes on with one copy")
+        return Instruction("wait", f"{text}; it runs degraded")
     command = f"broker-trio degrade {label(owner)}"
-    return Instruction("degrade", f"{text}: sends are refused until one is there", command)
+    return Instruction("degrade", f"{text}: sends are refused until one is in sync", command)
 
 
 def lag_text(name: str, lag: ReplicationLag) -> str:
@@ -139,7 +142,7 @@ def lag_text(name: str, lag: ReplicationLag) -> str:
 def _without_owner(view: PairView) -> Instruction:
     if not view.replicas:
         why = "; ".join(f"{address}: {text}" for address, text in view.silent.items())
-        return Instruction("wait", f"no replica answers: {why or 'none is known'}")
+        return Instruction("wait", f"no replica responds: {why or 'none is known'}")
     for status in view.replicas.values():
         if status.state == PairState.NO_LEASE:
             return _without_lease(view, status)
@@ -154,8 +157,8 @@ def _without_lease(view: PairView, status: MemberStatus) -> Instruction:
     for witness in view.witnesses.values():
         held = witness.record
         if held is not None and held.epoch > settled.epoch and not meets_floor(held, settled):
-            text = f"a nameserver keeps epoch {held.epoch}, which may not be taken: "
-            text += f"let {label(status)} make a record above it"
+            text = f"a nameserver keeps epoch {held.epoch}, which cannot be accepted: "
+            text += f"let {label(status)} create a higher epoch record"
             return Instruction("finish", text, f"broker-trio promote {label(status)}")
     if too_many_forgot(view):
         return _adopt(view)
@@ -169,7 +172,7 @@ def too_many_forgot(view: PairView) -> bool:
 
 
 def _adopt(view: PairView) -> Instruction:
-    text = f"too many nameservers have no records, or are new: {witnesses_reached(view).fact}"
+    text = f"too many nameservers have no epoch records, or are new: {witnesses_reached(view).fact}"
     return Instruction("adopt", text, "broker-trio pair adopt")
 
 
@@ -191,7 +194,7 @@ def _unfinished(view: PairView, status: MemberStatus) -> Instruction:
     ]
     if len(refusing) > view.witness_count - majority(view.witness_count):
         return _to_promote(view)
-    text = f"{label(status)} proposed epoch {proposed.epoch}, which is not in force: run it again"
+    text = f"{label(status)} proposed epoch {proposed.epoch}, which is not in effect: run it again"
     risk = " --accept-loss" if proposed.forced else ""
     return Instruction("finish", text, f"broker-trio {verb} {label(status)}{risk}")
 
@@ -210,11 +213,11 @@ def _to_promote(view: PairView) -> Instruction:
     if too_many_forgot(view):
         return _adopt(view)
     if not witnesses_reached(view).ok:
-        return Instruction("wait", f"nobody may own: {witnesses_reached(view).fact}")
+        return Instruction("wait", f"no replica may become master: {witnesses_reached(view).fact}")
     if view.silent:
         missing = ", ".join(sorted(view.silent))
-        text = f"who answers may lack acknowledged messages; bring back {missing}"
+        text = f"the reachable replicas may lack acknowledged messages; bring back {missing}"
         return Instruction("wait", text)
     best = max(view.replicas.values(), key=rank)
     command = f"broker-trio promote {label(best)} --accept-loss"
-    return Instruction("loss", "no store is sure to hold everything acknowledged", command)
+    return Instruction("loss", "no store is certain to hold everything acknowledged", command)

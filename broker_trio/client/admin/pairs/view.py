@@ -110,10 +110,10 @@ def kept_of(status: MemberStatus) -> DurableState:
 def witnesses_reached(view: PairView) -> PairGuard:
     """Require a majority of the witnesses, without which one replica cannot get a lease."""
     need = majority(view.witness_count)
-    fact = f"{view.knowing} of {view.witness_count} nameservers answered, {need} are needed"
+    fact = f"{view.knowing} of {view.witness_count} nameservers responded, {need} are needed"
     forgot = [address for address, status in view.witnesses.items() if status.forgot]
     if forgot:
-        fact += f"; {', '.join(forgot)} forgot"
+        fact += f"; {', '.join(forgot)} lost their epoch records"
     return PairGuard("a majority of the nameservers", view.knowing >= need, fact)
 
 
@@ -161,7 +161,9 @@ def master_is_gone(view: PairView, target: MemberStatus) -> PairGuard:
     """Require that no other master may write. A healthy master needs a switchover instead."""
     owner = view.owner
     ok = owner is None or owner is target
-    fact = "nobody that answers may write" if owner is None else f"{label(owner)} is {owner.state}"
+    fact = (
+        ("no reachable replica may write") if owner is None else f"{label(owner)} is {owner.state}"
+    )
     return PairGuard("the master is gone", ok, fact)
 
 

@@ -116,7 +116,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
         self._choose(Outcome(Verdict.REJECTED, cause=cause))
 
     def retry(self, delay: Delay | None = None, cause: str = "") -> None:
-        """Get it again when the block ends, with or without an exception.
+        """Have it redelivered when the block ends, with or without an exception.
 
         `delay` is one of the 18 that brokers know; None means longer with each attempt. Raises
         `UnsupportedDelay`, and `MessageSettled` after the block.

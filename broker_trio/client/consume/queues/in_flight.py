@@ -138,8 +138,8 @@ class InFlightMessages:
             await self._member.wait()
         if late.cancelled_caught and not any(each.entered for each in self._out.values()):
             raise ClientError(
-                f"{len(self._out)} messages are out (concurrency), and none of them was entered: "
-                "handle each inside `async with message`"
+                f"{len(self._out)} messages are in flight (concurrency), and none of them was "
+                "entered: handle each inside `async with message`"
             )
 
     # ---- outcomes

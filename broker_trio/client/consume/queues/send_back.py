@@ -145,7 +145,7 @@ class Returns:
         route = await member.session.routes.get(topic)
         queues, addresses = write_queues(topic, route), masters(route)
         if not queues:
-            raise NoRoute(topic, "none of its brokers takes messages")
+            raise NoRoute(topic, "none of its brokers accepts messages")
         others = [queue for queue in queues if queue.broker_name not in self._silent] or queues
         queue = others[member.session.entropy.randrange(len(others))]
         header = SendMessageV2RequestHeader(

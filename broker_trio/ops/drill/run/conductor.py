@@ -153,7 +153,7 @@ class Conductor:
         if (decided := self._decided()) is None:
             self._observer.mark("not_decided")
             (who,) = whom(step, self._observer.run)
-            raise Aborted(f"{who} gave itself no order within {TRY_S:g} s")
+            raise Aborted(f"{who} took no automatic action within {TRY_S:g} s")
         self._tell(f"{decided.order} by {decided.who}: {decided.why}")
 
     def _decided(self) -> Decision | None:
@@ -196,7 +196,7 @@ class Conductor:
                     await trio.sleep(AGAIN_S)
         if code:
             self._observer.mark(f"not_{done}", text)
-            raise Aborted(f"{' '.join(words)} was not done within {TRY_S:g} s: {text}")
+            raise Aborted(f"{' '.join(words)} did not finish within {TRY_S:g} s: {text}")
         self._observer.mark(done, " ".join(words))
         self._tell("done")
 
@@ -216,7 +216,7 @@ class Conductor:
             played = await self._game.played(self._observer, self._fault_ms or 0)
             nursery.cancel_scope.cancel()
         if not played:
-            raise Aborted("nobody brought it back in time")
+            raise Aborted("it was not brought back in time")
 
     # -- recovery ---------------------------------------------------------------------------------
 
@@ -230,9 +230,9 @@ class Conductor:
         """Wait until both copies count. Raises `Aborted` with the reason if they do not."""
         began = self._observer.clock.wall_ms()
         why = await self._observer.note_whole(began, WHOLE_S)
-        self._tell(f"not whole: {why}" if why else "whole: both copies count")
+        self._tell(f"not healthy: {why}" if why else "healthy: both replicas are in sync")
         if why:
-            raise Aborted(f"not whole after {WHOLE_S:g} s: {why}")
+            raise Aborted(f"not healthy after {WHOLE_S:g} s: {why}")
 
     async def _quiet(self) -> None:
         """Wait until sends have succeeded for some seconds, or for too long."""

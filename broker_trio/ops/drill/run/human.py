@@ -36,10 +36,10 @@ class Game:
         """Wait for the person; returns whether sends succeeded again."""
         before = dict(observer.latest)
         commands = f"-n '{';'.join(observer.run.nameservers)}'"
-        how = "Enter gives one" if sys.stdin.isatty() else f"{HINT_S:g} s bring one"
+        how = "press Enter for one" if sys.stdin.isatty() else f"one appears every {HINT_S:g} s"
         self._say(
-            f"Something is wrong with {observer.run.pair}. Sends must go well again.\n"
-            f"Your clock runs. There are {len(self._hints)} hints; {how}. Commands need {commands}"
+            f"Something is wrong with {observer.run.pair}. Make sends succeed again.\nThe clock "
+            f"is running. There are {len(self._hints)} hints; {how}. Commands need {commands}"
         )
         done = False
         with trio.move_on_after(PATIENCE_S):
@@ -52,7 +52,7 @@ class Game:
                 nursery.cancel_scope.cancel()
         if done:
             took = (observer.clock.wall_ms() - fault_ms) / 1_000 - QUIET_S
-            self._say(f"Sends go well again after {took:.1f} s; {self.hints_used} hints used.")
+            self._say(f"Sends recovered after {took:.1f} s; {self.hints_used} hints used.")
         observer.mark("hints", str(self.hints_used))
         return done
 

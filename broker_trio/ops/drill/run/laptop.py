@@ -92,7 +92,9 @@ def find_home(folder: Path | None, nameservers: tuple[str, ...] = ()) -> Path:
         return homes[0]
     if not homes:
         raise Failure("no `broker-trio up` runs here", "broker-trio up")
-    raise Failure(f"which one? {', '.join(map(str, homes))}", f"--dir {homes[0]}")
+    raise Failure(
+        f"several local clusters are running: {', '.join(map(str, homes))}", f"--dir {homes[0]}"
+    )
 
 
 @final
@@ -133,12 +135,12 @@ class Laptop:
                 case "key":
                     await self._another_key(who)
                 case _:
-                    raise AssertionError(f"{step.do} is not for a laptop")
+                    raise AssertionError(f"{step.do} is not available on a local cluster")
 
     def _signal(self, who: str, number: signal.Signals) -> UpProcess:
         child = self.child(who)
         if child is None:
-            raise Failure(f"{who} does not run, so it cannot be broken")
+            raise Failure(f"{who} is not running, so no fault can be injected")
         os.kill(child.pid, number)
         return child
 

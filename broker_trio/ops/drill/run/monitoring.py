@@ -52,7 +52,7 @@ def annotate(grafana: str, token_file: Path, body: dict[str, Any]) -> None:
     try:
         answer = exchange(request, TIMEOUT_S)
     except OSError as error:
-        raise Failure(f"Grafana at {grafana} does not answer: {error}") from error
+        raise Failure(f"Grafana at {grafana} does not respond: {error}") from error
     if answer.status >= HTTPStatus.BAD_REQUEST:
         reason = responses.get(answer.status, "")
         raise Failure(f"Grafana refused the annotation: {answer.status} {reason}")

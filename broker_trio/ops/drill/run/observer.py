@@ -264,7 +264,7 @@ class Observer:
         while True:
             now = await firing(self._prometheus, self.run.cluster)
             if now is None and answered:
-                self.mark("alerts_unknown", f"{self._prometheus} does not answer")
+                self.mark("alerts_unknown", f"{self._prometheus} does not respond")
             answered = now is not None
             if known is None:
                 known = now

@@ -24,14 +24,14 @@ def show_plan(
         say(f"  steps     {', '.join(in_words(step, run) for step in what.steps)}")
         say(f"  harm      {what.harm}")
         if run.beside:
-            say(f"            the host is hit, so {', '.join(run.beside)} on it, too")
+            say(f"            the fault hits the host, and so also {', '.join(run.beside)}")
         say(f"  revert    {what.revert}")
         say(f"            {by_itself(what, run)}")
         say(f"  takes     about {seconds_of(what, run.steady_s):.0f} s")
     hosts = ", ".join(f"{who} at {address}" for who, address in run.replicas.items())
     say(f"  hosts     {hosts}; nameservers {', '.join(run.nameservers)}")
     say(f"  master    {run.master or 'none'}, {run.mode} replication, {run.flush}")
-    say(f"  orders    {IN_WORDS[run.takeover]}")
+    say(f"  failover  {IN_WORDS[run.takeover]}")
     say(f"  load      {run.rate:g} sends/s to topic {run.topic} on {run.pair}, and no other topic")
     for guard in guards:
         say(f"  {'ok     ' if guard.ok else 'REFUSED'}  {guard.name}: {guard.fact}")
@@ -48,8 +48,8 @@ def in_words(step: Step, run: DrillRun) -> str:
 def by_itself(what: Drill, run: DrillRun) -> str:
     """What happens if the fault is not healed in time."""
     if any(step.do == "poweroff" for step in what.steps):
-        return "nothing does that by itself: a host that is off has no timer"
-    return f"armed before the fault: {run.revert_s:.0f} s later it happens without us"
+        return "not automatic: a host that is off cannot run a timer"
+    return f"scheduled before the fault: it runs after {run.revert_s:.0f} s even if the drill dies"
 
 
 def refuse(run: DrillRun, guards: list[DrillGuard]) -> None:

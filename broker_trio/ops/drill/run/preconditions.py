@@ -65,7 +65,7 @@ async def before(
     pair = asked.pair or await only_pair(cluster)
     view = await cluster.admin.pairs.look(pair)
     if not view.replicas:
-        raise NobodyReached(f"no replica of {pair} answers", "broker-trio pair status " + pair)
+        raise NobodyReached(f"no replica of {pair} responds", "broker-trio pair status " + pair)
     replicas = {f"{pair}/{status.replica_id}": status for status in view.replicas.values()}
     shown, name = await nameservers_of(cluster, asked.nameservers, pair)
     alerts = await alerts_of(asked.prometheus, name)
@@ -112,7 +112,7 @@ async def alerts_of(prometheus: str, cluster: str) -> list[str] | None:
         return None
     alerts = await firing(prometheus, cluster)
     if alerts is None:
-        raise NobodyReached(f"Prometheus at {prometheus} does not tell its alerts")
+        raise NobodyReached(f"cannot read the alerts of Prometheus at {prometheus}")
     return sorted(name for name in alerts.keys() - OWN if alerts[name] != "info")
 
 
@@ -124,7 +124,7 @@ async def only_pair(cluster: Cluster) -> str:
     )
     if len(found) != 1:
         known = ", ".join(found) or "none"
-        raise Failure(f"which pair? found: {known}", "broker-trio drill … --pair NAME")
+        raise Failure(f"cannot choose a pair; found: {known}", "broker-trio drill … --pair NAME")
     return found[0]
 
 

@@ -252,7 +252,11 @@ class DrillSession:
 
 async def end_alone(most_s: float, observer: Observer) -> None:
     """No signal came: by now the hosts have healed themselves, which is checked."""
-    observer.mark("aborted", f"nobody ended it in {most_s:g} s; hosts heal by their timers")
+    observer.mark(
+        "aborted",
+        f"the drill was not finished within {most_s:g} s; the hosts revert the fault by their "
+        "timers",
+    )
     await observer.note_whole(observer.mark("awaited"), WHOLE_S)
 
 

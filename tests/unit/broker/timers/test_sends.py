@@ -67,7 +67,7 @@ async def test_some_sends_are_no_timers(autojump_clock, broker, properties, topi
         ({"TIMER_DELAY_MS": 40 * DAY_MS + 1}, "3456001 s ahead"),
         ({"TIMER_DELIVER_MS": START_MS + 36_500 * DAY_MS}, "timers.delay_s_max"),
         ({"TIMER_DELAY_SEC": 2**63 - 1}, "timers.delay_s_max"),
-        *[({"TIMER_DELAY_SEC": x}, "no whole") for x in ("soon", "1.5", " 1", "1_0", "9" * 9_000)],
+        *[({"TIMER_DELAY_SEC": x}, "not an integer") for x in ("soon", "1.5", " 1", "1_0", "9" * 9_000)],
         ({"TIMER_DELAY_SEC": 5, "TIMER_DEL_UNIQKEY": "U+K"}, "only brokers set"),
         ({"TIMER_DELAY_SEC": 5, "TIMER_ROLL_TIMES": 1}, "only brokers set"),
         ({"TIMER_DELAY_SEC": 5, "long": "x" * 32_600}, "properties of the timer"),
@@ -152,11 +152,13 @@ async def test_bad_handles_cancel_and_store_nothing(autojump_clock):
             f"v1 T broker-a {'9' * 19} A": "no message 'A' is pending",
             f"v1 T broker-b {at} A": "of broker 'broker-b'",
             f"v1 U broker-a {at} A": "of topic U",
-            f"v2 T broker-a {at} A": "no recall handle",
-            "v1 T broker-a soon A": "no recall handle",
+            f"v2 T broker-a {at} A": "not a recall handle",
+            "v1 T broker-a soon A": "not a recall handle",
         }
         texts = {urlsafe_b64encode(raw.encode()).decode(): text for raw, text in forged.items()}
-        texts |= dict.fromkeys(("", "ü!", "A" * 1_000_000), "no recall handle") | {old: "was due"}
+        texts |= dict.fromkeys(("", "ü!", "A" * 1_000_000), "not a recall handle") | {
+            old: "was due"
+        }
         for handle, text in texts.items():
             answer = await recall(broker, handle)
             assert (answer.code, text in answer.remark) == (604, True), answer.remark

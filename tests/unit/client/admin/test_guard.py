@@ -156,7 +156,7 @@ async def test_a_message_between_count_and_change_is_not_hidden(
     """The queue was empty when it was counted: the change is taken back, and says why."""
     await cluster.topic("orders", 8)
     counts = sends_after_the_count(cluster, monkeypatch, queue=5)
-    with pytest.raises(LossRefused, match="1 messages came to topic orders just now"):
+    with pytest.raises(LossRefused, match="1 messages arrived in topic orders just now"):
         await cluster.admin.topics.change("orders", {"read_queue_nums": 2, "write_queue_nums": 2})
     assert counts() == 2
     assert await shape(cluster) == {"broker-a": (8, 8, 6)}
@@ -168,7 +168,7 @@ async def test_a_message_between_count_and_deletion_is_not_deleted(
     """Nobody can write when the topic is counted for the last time."""
     await cluster.topic("orders")
     sends_after_the_count(cluster, monkeypatch, queue=0)
-    with pytest.raises(LossRefused, match="1 messages came to topic orders just now"):
+    with pytest.raises(LossRefused, match="1 messages arrived in topic orders just now"):
         await cluster.admin.topics.delete("orders")
     assert await shape(cluster) == {"broker-a": (1, 1, 6)}
     assert (await cluster.admin.topics.state("orders")).messages == 1
@@ -336,7 +336,7 @@ async def test_a_group_forgets_a_topic_that_it_has_left(cluster: Running) -> Non
         await offsets.forget("billing", "orders")
     assert await offsets.forget("billing", "orders", accept_loss=True) == ["broker-a"]
     assert (await offsets.lag("billing")).queues == {}
-    with pytest.raises(BadPlace, match="group billing has no place in topic orders"):
+    with pytest.raises(BadPlace, match="group billing has no offset in topic orders"):
         await offsets.forget("billing", "orders", accept_loss=True)
 
 
@@ -347,7 +347,7 @@ async def test_a_clone_that_skips_messages_needs_a_yes(cluster: Running) -> None
     await cluster.admin.groups.put(SubscriptionGroupConfig("audit"))
     await offsets.clone("billing", "audit")
     await offsets.commit("billing", cluster.queue("orders", 7), address, 1)
-    with pytest.raises(LossRefused, match="group audit would pass over 1 messages"):
+    with pytest.raises(LossRefused, match="group audit would skip 1 messages"):
         await offsets.clone("billing", "audit")
     assert await offsets.clone("billing", "audit", accept_loss=True) == ["broker-a"]
     assert (await offsets.lag("audit")).messages == 5

@@ -21,14 +21,19 @@ def heard(
 @pytest.mark.parametrize(
     ("want", "words", "cause", "text"),
     [
-        ("read", [SILENT], "no nameserver", "no nameserver answered: ns1:9876: Connection refused"),
+        (
+            "read",
+            [SILENT],
+            "no nameserver",
+            "no nameserver responded: ns1:9876: Connection refused",
+        ),
         ("read", [STRANGER], "unknown topic", "topic unknown to 1 of 1 nameservers"),
         (
             "read",
             [SILENT, STRANGER],
             "unknown topic",
-            "topic unknown to 1 of 2 nameservers; no answer of the others: ns1:9876: Connection "
-            "refused",
+            "topic unknown to 1 of 2 nameservers; no response from the others: "
+            "ns1:9876: Connection refused",
         ),
         (
             "read",
