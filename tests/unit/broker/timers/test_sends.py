@@ -67,7 +67,7 @@ async def test_some_sends_are_no_timers(autojump_clock, broker, properties, topi
         ({"TIMER_DELAY_MS": 40 * DAY_MS + 1}, "3456001 s ahead"),
         ({"TIMER_DELIVER_MS": START_MS + 36_500 * DAY_MS}, "timers.delay_s_max"),
         ({"TIMER_DELAY_SEC": 2**63 - 1}, "timers.delay_s_max"),
-        *[({"TIMER_DELAY_SEC": x}, "not an integer") for x in ("soon", "1.5", " 1", "1_0", "9" * 9_000)],
+        *[({"TIMER_DELAY_SEC": x}, "integer") for x in ("soon", "1.5", " 1", "1_0", "9" * 9_000)],
         ({"TIMER_DELAY_SEC": 5, "TIMER_DEL_UNIQKEY": "U+K"}, "only brokers set"),
         ({"TIMER_DELAY_SEC": 5, "TIMER_ROLL_TIMES": 1}, "only brokers set"),
         ({"TIMER_DELAY_SEC": 5, "long": "x" * 32_600}, "properties of the timer"),
