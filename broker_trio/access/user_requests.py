@@ -142,7 +142,7 @@ def _name_in(header: UserHeader | SubjectHeader) -> str:
 
 def _existing(account: Account | None, header: UserHeader | SubjectHeader) -> Account:
     if account is None:
-        text = f"there is no account {_name_in(header)}: broker-trio account create creates one"
+        text = f"there is no account {_name_in(header)}; create it with broker-trio account create"
         raise Refused(ResponseCode.USER_NOT_EXIST, text)
     return account
 

@@ -76,7 +76,7 @@ class MasterTables:
         """Send a request. Raises one of `LOST` unless it is answered with SUCCESS."""
         answer = await self._call(code)
         if answer.code != ResponseCode.SUCCESS:
-            text = f"request {code} was answered {answer.code}: {answer.remark}"
+            text = f"request {code} failed with code {answer.code}: {answer.remark}"
             raise RemoteProtocolError(text[:300])
         return answer
 
@@ -139,7 +139,9 @@ class MasterTables:
         if answer.code == ResponseCode.SYSTEM_ERROR:
             return b""
         if answer.code != ResponseCode.SUCCESS:
-            raise RemoteProtocolError(f"request {code} was answered {answer.code}: {answer.remark}")
+            raise RemoteProtocolError(
+                f"request {code} failed with code {answer.code}: {answer.remark}"
+            )
         return answer.body
 
     # -- applying ---------------------------------------------------------------------------------

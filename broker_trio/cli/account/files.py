@@ -32,7 +32,7 @@ def _parsed(text: str, *, all_text: bool) -> Any:
     try:
         return json.loads(text)
     except json.JSONDecodeError as error:
-        problem = f"line {error.lineno} is no JSON"
+        problem = f"line {error.lineno} is not JSON"
     try:
         import yaml  # noqa: PLC0415
     except ImportError:

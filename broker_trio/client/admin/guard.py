@@ -58,7 +58,9 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
         if self.pending:
             parts.append(f"not delivered yet: {pending_text(self.pending)}")
         if self.unreadable:
-            parts.append(f"{self.unreadable} queues would take messages that nobody can read")
+            parts.append(
+                f"{self.unreadable} queues would accept messages that no consumer can read"
+            )
         parts += [f"not counted: {name} ({why})" for name, why in self.uncounted.items()]
         return "; ".join(parts)
 

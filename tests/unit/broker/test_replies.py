@@ -60,7 +60,7 @@ async def test_a_reply_that_is_not_stored_is_still_delivered(autojump_clock, bro
     ("session", "cause"),
     [
         (Silent(), "within 10 s"),
-        (FakeSession(reply=trio.ClosedResourceError()), "left"),
+        (FakeSession(reply=trio.ClosedResourceError()), "disconnected"),
         (FakeSession(reply=Command(3)), "responded with code 3"),
     ],
 )

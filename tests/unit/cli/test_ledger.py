@@ -151,7 +151,7 @@ def test_a_fault_can_be_given_in_milliseconds_and_as_a_date(run: Run, cluster: F
 def test_a_gap_is_a_recovery_time_only_after_a_fault() -> None:
     """Where nothing was broken the longest gap is no RTO; after --fault-at it is named as one."""
     report = Report(rto_s=4.2, rto_by_broker={"broker-b": 0.5, "broker-a": 4.2})
-    each = "each broker by itself: broker-a 4.200 s, broker-b 0.500 s"
+    each = "per broker: broker-a 4.200 s, broker-b 0.500 s"
     assert str(gaps_table(report)) == f"longest gap 4.200 s   {each}"
     report.recoveries = [RecoveryTimes("w", 3.25), RecoveryTimes("x", None)]
     assert str(gaps_table(report)).splitlines() == [
