@@ -88,7 +88,7 @@ GROUPS: Final = (
     Group("dashboards", _files("interop", "dashboards drill_panels exposed"), 200, 0.6, ALERTS),
     Group("pairs", ("tests/interop/test_pair", *_files("interop", "drill takeover")), 750, 0.5,
           PAIRS + DRILLS),
-    Group("secured", ("tests/interop/secured/",), 300, 1.0, SECURITY),
+    Group("secured", ("tests/interop/secured/",), 350, 1.0, SECURITY),
     Group("from-apache", _files("interop", "migrate mixed files"), 450, 0.7,
           (*_product("broker/apache"), *STORE)),
     Group("interop-rest", ("tests/interop/",), 700, 0.7, PROTOCOL + _product("client")),
