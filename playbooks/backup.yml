@@ -1,5 +1,5 @@
 ---
-# Backs up stores while their brokers run: all of them, or -e pair=broker-a. Of a pair it copies the slave, to spare the master.
+# Backs up stores while their brokers run: all of them, or -e pair=broker-a. Of a pair it copies the slave.
 - name: Backup
   hosts: brokers
   gather_facts: false
@@ -23,17 +23,17 @@
         backup_stamped: "{{ now(utc=true).strftime('%Y%m%dT%H%M%SZ') }}"
       run_once: true
 
-    - name: Refuse a broker name that the inventory lacks
+    - name: Fail if the broker name is not in the inventory
       ansible.builtin.assert:
         that: backup_names | length > 0
-        fail_msg: "no broker of this run is called {{ pair | default('') }}"
+        fail_msg: "no broker in this run is named {{ pair | default('') }}"
         quiet: true
       run_once: true
 
-    - name: Find a host that can ask the cluster
+    - name: Find a host that can query the cluster
       ansible.builtin.import_tasks: tasks/find_asker.yml
 
-    - name: Ask each pair for its status
+    - name: Get the status of each pair
       ansible.builtin.command:
         argv: ["{{ broker_program }}", pair, status, "{{ backup_name }}", -n, "{{ nameserver_addresses | join(';') }}", --json]
       loop: "{{ backup_names }}"
@@ -49,7 +49,7 @@
       ansible.builtin.set_fact:
         backup_sources: "{{ backup_status.results | bt_chosen(hostvars, groups['brokers'], backup_from) }}"
 
-    - name: Refuse a broker that cannot be copied
+    - name: Fail if a broker cannot be copied
       ansible.builtin.assert:
         that: backup_problems | length == 0
         fail_msg: "{{ backup_problems | join('; ') }}"
@@ -61,7 +61,7 @@
           {{ (backup_sources.values() | map(attribute='problem') | select | list)
              + (backup_left_out | select | map('regex_replace', '$', ' is to be copied and --limit leaves out its host') | list) }}
 
-    - name: Plan
+    - name: Show the plan
       ansible.builtin.debug:
         msg: "plan: copy {{ backup_sources.values() | map(attribute='replica') | join(', ') }} to {{ backup_to if backup_fetch | bool else backup_folder }}"
       run_once: true
@@ -89,7 +89,7 @@
       loop_control: {loop_var: backup_each, label: "{{ backup_each.manifest.replica | default('') }}"}
       when: backup_fetch | bool and not ansible_check_mode
 
-    - name: Say what is covered
+    - name: Show the range of each backup
       ansible.builtin.debug:
         msg: >-
           {{ 'would be covered, ' if ansible_check_mode else '' }}{{ each_manifest.broker }}: log {{ each_manifest.begin }} to

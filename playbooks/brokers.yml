@@ -5,7 +5,7 @@
     prepared: brokers
   when: hosts_prepared is not defined
 
-- name: Configure brokers, start those that do not run
+- name: Configure and start brokers
   hosts: brokers
   gather_facts: false
   any_errors_fatal: true
@@ -14,7 +14,7 @@
   roles:
     - role: broker
   post_tasks:
-    - name: Wait until every broker serves
+    - name: Wait until every broker is ready
       rmq_state:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
@@ -23,7 +23,7 @@
       run_once: true
       tags: [broker_verify, broker_service]
 
-    - name: Sort brokers that must restart by their role of today
+    - name: Sort brokers that need a restart by their current role
       ansible.builtin.group_by:
         key: "brokers_restart_{{ hostvars | bt_role_now(inventory_hostname, brokers_today.roles) }}"
       changed_when: false
@@ -55,12 +55,12 @@
   vars_files: [vars/cluster.yml]
   tags: [broker_service]
   tasks:
-    - name: Remove them
+    - name: Remove the floating addresses
       ansible.builtin.import_tasks: tasks/remove_floating.yml
       vars:
         floating_gone: "{{ my_broker_instances | map(attribute='instance') | intersect(host_now.facts.floating) | difference(my_floating) }}"
 
-    - name: Take them out of the certificates
+    - name: Remove the addresses from the certificates
       ansible.builtin.import_tasks: tasks/secret_files.yml
       vars: {secrets_moment: restarted}
       when: hostvars[inventory_hostname] | bt_leaving_addresses | length > 0

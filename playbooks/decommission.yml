@@ -1,5 +1,5 @@
 ---
-# Drains a pair until consumers have read everything, then stops it: -e pair=broker-b. Refuses to lose a message.
+# Drains a pair until consumers have read everything, then stops it: -e pair=broker-b. Fails rather than lose a message.
 - name: Preflight
   ansible.builtin.import_playbook: preflight.yml
 
@@ -26,18 +26,18 @@
     decommission_now: "{{ decommission_before.reasons | default([]) | join('; ') | default('nothing is left', true) }}"
     decommission_plan: >-
       plan: {{ 'give ' ~ pair ~ ' back to producers' if decommission_give_back | bool else
-      'stop what still runs of ' ~ pair ~ ' (' ~ decommission_hosts ~ '), which a run before found empty, or is not there' if decommission_emptied else
-      ('go on draining ' if decommission_drained | int else 'drain ') ~ pair ~ ' (' ~ decommission_hosts
+      'stop what still runs of ' ~ pair ~ ' (' ~ decommission_hosts ~ '), which an earlier run found empty or absent' if decommission_emptied else
+      ('continue draining ' if decommission_drained | int else 'drain ') ~ pair ~ ' (' ~ decommission_hosts
       ~ ') until nothing is left, stop it, keep its files; now: ' ~ decommission_now }}
   tags: [decommission_drain]
   tasks:
     - name: Find the pair's members
       ansible.builtin.include_tasks: {file: tasks/one_pair.yml, apply: {tags: [decommission_drain]}}
 
-    - name: Find a host that can ask the cluster
+    - name: Find a host that can query the cluster
       ansible.builtin.import_tasks: tasks/find_asker.yml
 
-    - name: Ask what the pair still holds
+    - name: Get the pair's remaining messages
       rmq_holdings:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
@@ -48,16 +48,16 @@
       run_once: true
       when: not decommission_emptied
 
-    - name: Plan
+    - name: Show the plan
       ansible.builtin.debug:
         msg: "{{ decommission_plan }}"
       run_once: true
 
-    - name: Refuse where producers would have nowhere to go
+    - name: Fail if a topic exists on no other broker
       ansible.builtin.assert:
         that: decommission_give_back | bool or decommission_stranded | length == 0
         fail_msg: >-
-          no other broker has {{ decommission_stranded | join(', ') }}: put it into `topics` of the inventory and run topics.yml,
+          no other broker has {{ decommission_stranded | join(', ') }}: add it to `topics` of the inventory and run topics.yml,
           or broker-trio topic create NAME --broker OTHER
         quiet: true
       run_once: true
@@ -65,7 +65,7 @@
       vars:
         decommission_stranded: "{{ decommission_before.holdings.only_here | difference(decommission_abandon) }}"
 
-    - name: Close the pair for producers, or open it, at every nameserver
+    - name: Set the pair's write permission on every nameserver
       rmq_write_perm:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
@@ -76,11 +76,11 @@
       run_once: true
       when: not decommission_emptied
 
-    - name: Compute how often to look in the time that is left
+    - name: Compute the number of polls until the timeout
       ansible.builtin.set_fact:
         drain_looks_left: "{{ [1, (decommission_rest | int / decommission_look_s | int) | round(0, 'ceil') | int] | max }}"
 
-    - name: Note when the drain began, for the next run
+    - name: Record the start of the drain for the next run
       rmq_files:
         files:
           - path: "/etc/broker-trio/{{ broker_each.instance }}.draining"
@@ -95,23 +95,23 @@
       ansible.builtin.include_tasks: {file: tasks/drain_look.yml, apply: {tags: [decommission_drain]}}
       when: not (ansible_check_mode or decommission_give_back | bool or decommission_emptied)
 
-    - name: Delete the note of the drain
+    - name: Delete the drain marker
       rmq_gone:
         paths: "{{ my_pair_instances | map(attribute='instance') | map('regex_replace', '^(.*)$', '/etc/broker-trio/\\1.draining') | list }}"
       changed_when: false
       when: not ansible_check_mode
 
-    - name: Refuse to stop a pair that still holds messages
+    - name: Fail if the pair still holds messages
       ansible.builtin.assert:
         that: drain_now.reasons | length == 0
         fail_msg: >-
-          {{ pair }} was not stopped: {{ drain_now.reasons | join('; ') }}. It stays drained: let the groups read on and run this again
-          (-e decommission_timeout=SECONDS), name what may be lost in decommission_abandon, or -e decommission_give_back=true
+          {{ pair }} was not stopped: {{ drain_now.reasons | join('; ') }}. It stays drained: let the groups catch up and run this again
+          (-e decommission_timeout=SECONDS), list topics that may be lost in decommission_abandon, or -e decommission_give_back=true
         quiet: true
       run_once: true
       when: not (ansible_check_mode or decommission_give_back | bool or decommission_emptied)
 
-- name: Stop
+- name: Stop the pair
   hosts: brokers
   gather_facts: false
   any_errors_fatal: true
@@ -123,11 +123,11 @@
     - name: Find the pair's members
       ansible.builtin.include_tasks: {file: tasks/one_pair.yml, apply: {tags: [decommission_stop]}}
 
-    - name: Find a host that can ask the cluster
+    - name: Find a host that can query the cluster
       ansible.builtin.import_tasks: tasks/find_asker.yml
 
     # A change of its topics makes the broker register anew, which opens it for producers.
-    - name: Close the pair for producers again, and wait until nothing is written
+    - name: Revoke the write permission again and wait until sends stop
       rmq_write_perm:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
@@ -140,7 +140,7 @@
       # In check mode the pair is not drained, and the task above has shown what would change.
       when: not (ansible_check_mode or decommission_give_back | bool or decommission_emptied)
 
-    - name: Check that the pair holds nothing
+    - name: Check that the pair is empty
       rmq_holdings:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
@@ -152,7 +152,7 @@
       run_once: true
       when: not (decommission_give_back | bool or decommission_emptied)
 
-    - name: Note that the pair is empty, for the next run
+    - name: Mark the pair as empty for the next run
       rmq_files:
         files:
           - {path: "/etc/broker-trio/{{ broker_each.instance }}.empty", content: "decommission.yml\n", mode: "0600"}
@@ -160,12 +160,12 @@
       loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
       when: not (decommission_give_back | bool or decommission_emptied)
 
-    - name: Hand nothing over while both replicas stop
+    - name: Pause automatic failover while both replicas stop
       ansible.builtin.import_tasks: tasks/pause_pairs.yml
       vars: {pause_pair: "{{ pair }}", pause_seconds: 120}
       when: not decommission_give_back | bool
 
-    - name: Stop its members
+    - name: Stop the replicas
       ansible.builtin.systemd_service:
         name: "{{ broker_each.unit }}"
         state: stopped
@@ -174,19 +174,19 @@
       loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
       when: not decommission_give_back | bool and broker_each.instance in host_now.facts.told
 
-    - name: Stop monitoring it
+    - name: Stop monitoring the pair
       ansible.builtin.import_tasks: tasks/remove_targets.yml
       vars:
         target_labels: {node_type: [broker], node_id: ["{{ pair }}"]}
       when: not decommission_give_back | bool
 
-    - name: Remove its floating address
+    - name: Remove the floating address
       ansible.builtin.import_tasks: tasks/remove_floating.yml
       vars:
         floating_gone: "{{ my_pair_instances | map(attribute='instance') | intersect(host_now.facts.floating) }}"
       when: not decommission_give_back | bool
 
-    - name: Delete the members' configuration, so that nothing starts them
+    - name: Delete the replicas' configuration so that they cannot start
       rmq_gone:
         paths:
           - "/etc/broker-trio/{{ broker_each.instance }}.toml"
@@ -198,11 +198,11 @@
       loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
       when: not decommission_give_back | bool
 
-    - name: Say what is left to do
+    - name: Show the next steps
       ansible.builtin.debug:
         msg:
           - "{{ pair }} is stopped; its stores: {{ decommission_stores | join(', ') }}"
-          - "next: take its hosts out of the inventory, then site.yml; a new pair needs another name, for nameservers keep this one's record"
+          - "next: remove its hosts from the inventory, then run site.yml; a new pair needs another name, because nameservers keep this one's epoch record"
       run_once: true
       when: not (ansible_check_mode or decommission_give_back | bool)
       vars:

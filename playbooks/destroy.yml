@@ -1,6 +1,6 @@
 ---
-# Removes a cluster and its messages from its hosts: -e cluster=NAME, as the inventory has it.
-- name: Check the cluster's name, read the hosts
+# Removes a cluster and its messages from its hosts: -e cluster=NAME, the inventory's cluster_name.
+- name: Check the cluster name and gather host facts
   hosts: nameservers:brokers
   gather_facts: false
   any_errors_fatal: true
@@ -17,7 +17,7 @@
          + (my_broker_instances | map(attribute='unit') | map('regex_replace', '^(.*)$', '/etc/systemd/system/\1.d') | list) }}
   tags: [always]
   tasks:
-    - name: Refuse without the cluster's name
+    - name: Fail unless the cluster name is confirmed
       ansible.builtin.assert:
         that: destroy_problems | length == 0
         fail_msg: "{{ destroy_problems | join('; ') }}"
@@ -27,12 +27,12 @@
         destroy_left_out: "{{ groups['nameservers'] | union(groups['brokers']) | difference(ansible_play_hosts_all) }}"
         destroy_problems: >-
           {{ ([] if cluster | default('') == cluster_name else
-              ['this destroys ' ~ cluster_name ~ ' and every message in it: -e cluster=' ~ cluster_name ~ ', if that is meant'
-               ~ (', and not ' ~ cluster if cluster | default('') | length > 0 else '')])
+              ['this destroys ' ~ cluster_name ~ ' and every message in it: -e cluster=' ~ cluster_name ~ ' confirms that'
+               ~ (', not ' ~ cluster if cluster | default('') | length > 0 else '')])
              + ([] if destroy_left_out | length == 0 or destroy_part | bool else
-                ['--limit leaves ' ~ destroy_left_out | join(', ') ~ ' as they are: -e destroy_part=true, if that is meant']) }}
+                ['--limit leaves ' ~ destroy_left_out | join(', ') ~ ' unchanged: -e destroy_part=true confirms that']) }}
 
-    - name: Read every host
+    - name: Gather facts of every host
       rmq_host:
         root: "{{ runtime_root | default('/opt/broker-trio') }}"
         paths: "{{ my_paths }}"
@@ -40,12 +40,12 @@
       any_errors_fatal: false
       register: host_read
 
-    - name: Plan
+    - name: Show the plan
       ansible.builtin.debug:
         msg: >-
           plan: destroy {{ cluster_name }} on {{ ansible_play_hosts_all | join(', ') }}; stores
-          {{ 'stay' if destroy_keep_data | bool else 'go: ' ~ destroy_stores | join(', ') | default('none', true)
-          }}{{ '; not reached, left as they are: ' ~ destroy_silent | join(', ') if destroy_silent | length > 0 else '' }}
+          {{ 'kept' if destroy_keep_data | bool else 'deleted: ' ~ destroy_stores | join(', ') | default('none', true)
+          }}{{ '; unreachable, left unchanged: ' ~ destroy_silent | join(', ') if destroy_silent | length > 0 else '' }}
       run_once: true
       vars:
         destroy_silent: "{{ ansible_play_hosts_all | reject('in', hostvars | bt_answered) | list }}"
@@ -72,7 +72,7 @@
       become: false
       when: targets_removed is changed and not ansible_check_mode
 
-    - name: Hand nothing over while both replicas stop
+    - name: Pause automatic failover while both replicas stop
       ansible.builtin.import_tasks: tasks/pause_pairs.yml
       vars: {pause_seconds: 120}
 
@@ -108,24 +108,24 @@
       # A removed package leaves its file in /etc/default.
       failed_when: destroy_stopped is failed and 'Could not find the requested service' not in destroy_stopped.msg
 
-    - name: Look for the firewall's unit
+    - name: Check for the firewall unit
       ansible.builtin.stat:
         path: /etc/systemd/system/broker-trio-firewall.service
       register: destroy_firewall
 
-    - name: Stop the firewall of our ports
+    - name: Stop the firewall unit
       ansible.builtin.systemd_service:
         name: broker-trio-firewall.service
         state: stopped
         enabled: false
       when: destroy_firewall.stat.exists
 
-    - name: Remove programs, units, settings and secrets
+    - name: Remove releases, units, settings and secrets
       rmq_gone:
         paths: "{{ destroy_paths + ['/var/lib/prometheus/node-exporter/broker-trio-firewall.prom'] }}"
       notify: Reload systemd
 
-    - name: Remove stores and records
+    - name: Remove stores and epoch records
       rmq_gone:
         paths: "{{ my_paths + ['/var/lib/broker-trio'] }}"
       when: not destroy_keep_data | bool
@@ -137,7 +137,7 @@
       register: destroy_user
       when: not destroy_keep_data | bool
 
-    - name: Remove the group, where it did not go with the user
+    - name: Remove the group if it still exists
       ansible.builtin.group:
         name: "{{ base_user | default('broker-trio') }}"
         state: absent

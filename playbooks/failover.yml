@@ -1,6 +1,6 @@
 ---
-# Replaces a lost master: -e pair=broker-a [-e to=broker-a/2]. Fences it if it answers, then promotes the slave with one copy.
-# Refuses where acknowledged messages may be missing, unless -e accept_loss=true -e reason='…'.
+# Replaces a lost master: -e pair=broker-a [-e to=broker-a/2]. Fences it if it is reachable, then promotes the slave, degraded.
+# Refuses if acknowledged messages may be missing, unless -e accept_loss=true -e reason='…'.
 - name: Failover
   hosts: nameservers
   gather_facts: false
@@ -10,25 +10,25 @@
   vars:
     failover_members: "{{ hostvars | bt_all_instances(groups['brokers']) | selectattr('name', 'eq', pair) | map(attribute='address') | list }}"
   tasks:
-    - name: Refuse a broker without a pair
+    - name: Fail if the broker is not a pair
       ansible.builtin.assert:
         that: failover_members | length == 2
         fail_msg: "{{ pair }} has {{ failover_members | length }} members in the inventory, a failover needs 2"
         quiet: true
       run_once: true
 
-    - name: Plan
+    - name: Show the plan
       ansible.builtin.debug:
         msg: >-
-          plan: fence what can be reached of {{ pair }}, promote {{ to | default('the member that is not its master', true) }} with one copy;
+          plan: fence the master of {{ pair }} if it is reachable, promote {{ to | default('the member that is not its master', true) }} with one copy;
           {{ 'a loss is accepted: ' ~ reason | default('no reason given') if accept_loss | default(false) | bool
-          else 'refused where acknowledged messages may be missing' }}
+          else 'refused if acknowledged messages may be missing' }}
       run_once: true
 
-    - name: Find a host that can ask the cluster
+    - name: Find a host that can query the cluster
       ansible.builtin.import_tasks: tasks/find_asker.yml
 
-    - name: Fence what can be reached, promote with one copy until a slave is restored
+    - name: Fence the old master if reachable and promote the slave
       rmq_failover:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
@@ -42,7 +42,7 @@
       delegate_to: "{{ asking_host }}"
       run_once: true
 
-    - name: Say how it went
+    - name: Show the result
       ansible.builtin.debug:
         msg:
           - "{{ failover_done.verdict }}: {{ failover_done.to }} is master; lost: {{ failover_done.plan.loss | default('unknown') }}"

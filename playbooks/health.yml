@@ -1,5 +1,5 @@
 ---
-# Fails with every reason if anything does not work (exit code 2). Changes nothing.
+# Checks the cluster, and fails with a list of all problems (exit code 2). Changes nothing.
 - name: Health
   hosts: nameservers:brokers
   gather_facts: false
@@ -8,7 +8,7 @@
   vars_files: [vars/cluster.yml]
   tags: [health]
   tasks:
-    - name: Ask the nameserver
+    - name: Check the nameserver
       rmq_state:
         kind: nameserver
         nameservers: "{{ nameserver_addresses }}"
@@ -22,7 +22,7 @@
       ignore_unreachable: true
       register: health_nameserver
 
-    - name: Ask each broker
+    - name: Check each broker
       rmq_state:
         nameservers: "{{ nameserver_addresses }}"
         address: "{{ broker_each.address }}"
@@ -38,7 +38,7 @@
       ignore_unreachable: true
       register: health_brokers
 
-    - name: Judge
+    - name: Fail if any check failed
       any_errors_fatal: true
       run_once: true
       ansible.builtin.assert:

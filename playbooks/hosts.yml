@@ -1,5 +1,5 @@
 ---
-# Prepares every host: user, folders, firewall and release. Restarts nothing.
+# Prepares every host: user, directories, firewall and release. Restarts nothing.
 - name: Preflight
   ansible.builtin.import_playbook: preflight.yml
   when: preflight_passed is not defined
@@ -16,13 +16,13 @@
         release_wanted: "{{ wanted_release }}"
       tags: [always]
 
-    - name: Plan
+    - name: Show the plan
       ansible.builtin.debug:
         msg: "{{ hostvars | bt_plan_line(ansible_play_hosts_all, bundle.release) }}"
       run_once: true
       tags: [always]
 
-    - name: Name the settings that an earlier release lacks
+    - name: List the settings that an earlier release lacks
       ansible.builtin.debug:
         msg: "{{ hostvars | bt_settings_left_out(groups, ansible_play_hosts_all) }}"
       when: hostvars | bt_settings_left_out(groups, ansible_play_hosts_all) | length > 0
@@ -32,7 +32,7 @@
     - role: base
     - role: runtime
   post_tasks:
-    - name: Let Prometheus scrape without TLS before programs stop serving it
+    - name: Switch Prometheus to plain HTTP before the servers disable TLS
       ansible.builtin.replace:
         path: /etc/prometheus/broker-trio/targets/broker-trio.json
         regexp: '"__scheme__": "https"'
@@ -44,7 +44,7 @@
       failed_when: scheme_changed is failed and scheme_changed.rc | default(0) != 257 # a new monitor has no such file
       run_once: true
 
-    - name: Note that hosts are prepared
+    - name: Mark the hosts as prepared
       ansible.builtin.set_fact:
         hosts_prepared: true
       tags: [always]

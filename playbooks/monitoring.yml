@@ -4,7 +4,7 @@
   ansible.builtin.import_playbook: preflight.yml
   when: preflight_passed is not defined
 
-- name: Read monitors
+- name: Gather facts of monitors
   hosts: monitors
   gather_facts: false
   any_errors_fatal: true
@@ -21,7 +21,7 @@
       - "{{ alertmanager_port | default(9093) }}"
   tags: [always]
   tasks:
-    - name: Read the host
+    - name: Gather host facts
       rmq_host:
         ports: "{{ my_monitoring_ports }}"
         address: "{{ my_address }}"
@@ -29,7 +29,7 @@
         controller_time: "{{ now(utc=true).timestamp() }}"
       register: host_read
 
-    - name: Keep it
+    - name: Store the host facts
       ansible.builtin.set_fact:
         host_now: "{{ host_read }}"
 
@@ -67,7 +67,7 @@
     - role: base
     - role: node_exporter
   post_tasks:
-    - name: Let units wait for their address after a reboot
+    - name: Make units wait for their address after a reboot
       ansible.builtin.include_tasks: {file: tasks/patient_units.yml, apply: {tags: [node_exporter_service]}}
       vars: {patient_units: [prometheus-node-exporter.service]}
       tags: [node_exporter_service]
@@ -84,7 +84,7 @@
     - role: prometheus
     - role: grafana
   post_tasks:
-    - name: Let units wait for their address after a reboot
+    - name: Make units wait for their address after a reboot
       ansible.builtin.include_tasks: {file: tasks/patient_units.yml, apply: {tags: [alertmanager_service, prometheus_service]}}
       vars: {patient_units: [prometheus-alertmanager.service, prometheus.service]}
       tags: [alertmanager_service, prometheus_service]

@@ -5,7 +5,7 @@
     prepared: nameservers
   when: hosts_prepared is not defined
 
-- name: Configure nameservers, start those that do not run
+- name: Configure and start nameservers
   hosts: nameservers
   gather_facts: false
   any_errors_fatal: true
@@ -14,16 +14,16 @@
   roles:
     - role: nameserver
   post_tasks:
-    - name: Wait until every nameserver serves
+    - name: Wait until every nameserver is ready
       rmq_state:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
         members: "{{ hostvars | bt_members_of(groups, ansible_play_hosts, 'nameservers') }}"
-        advice: scale_out.yml ends an adding of nameservers that was cut short, health.yml says who is not well
+        advice: scale_out.yml finishes an interrupted addition of nameservers, health.yml shows which server is unhealthy
       run_once: true
       tags: [nameserver_verify]
 
-    - name: Adopt, where no host of the inventory has a record or a store
+    - name: Initialize the nameservers if no host has an epoch record or a store
       rmq_pair:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
@@ -62,7 +62,7 @@
   vars_files: [vars/cluster.yml]
   tags: [accounts]
   tasks:
-    - name: Keep accounts
+    - name: Apply the accounts
       rmq_accounts:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
@@ -75,7 +75,7 @@
       no_log: "{{ ops_hide_secrets | default(true) }}"
       diff: false
 
-    - name: Say how the accounts differed
+    - name: Show the account changes
       ansible.builtin.debug:
         msg: "{{ accounts_kept.lines | default(accounts_kept.msg) }}"
       failed_when: accounts_kept.lines is not defined

@@ -7,14 +7,14 @@
   vars_files: [vars/settings.yml]
   tags: [always]
   tasks:
-    - name: Refuse an Ansible that is too old # for runs without our ansible.cfg
+    - name: Check the Ansible version # for runs without our ansible.cfg
       ansible.builtin.assert:
         that: ansible_version.full is version('2.19', '>=')
         fail_msg: "these playbooks need ansible-core 2.19 or newer, not {{ ansible_version.full }}: run `uv run ansible-playbook` in the checkout"
         quiet: true
       run_once: true
 
-    - name: Refuse an inventory with which no host can be asked
+    - name: Fail if the inventory prevents connecting to the hosts
       ansible.builtin.assert:
         that: hostvars | bt_blocking_problems(groups) | length == 0
         fail_msg: "{{ hostvars | bt_cluster_problems(groups, known_settings) }}"
@@ -29,7 +29,7 @@
   vars_files: [vars/cluster.yml, vars/settings.yml]
   tags: [always]
   tasks:
-    - name: Read every host
+    - name: Gather facts of every host
       rmq_host:
         root: "{{ runtime_root | default('/opt/broker-trio') }}"
         paths: "{{ my_paths }}"
@@ -42,7 +42,7 @@
       ignore_unreachable: true
       any_errors_fatal: false # for the same reason
 
-    - name: Keep it
+    - name: Store the host facts
       ansible.builtin.set_fact:
         host_now: "{{ host_read }}"
         host_seen_at: "{{ now().timestamp() }}"
@@ -51,7 +51,7 @@
     - name: Find the release that the cluster runs
       ansible.builtin.import_tasks: tasks/cluster_release.yml
 
-    - name: Ask the network whether the floating addresses are free
+    - name: Check that the floating addresses are unused
       ansible.builtin.command:
         argv: "{{ [ansible_python_interpreter | default('python3'), '-I', '-'] + floating_each }}"
         stdin: "{{ 'runtime/floating.py' | bt_package_file }}"
@@ -63,7 +63,7 @@
       failed_when: false # reported with all other mistakes
       when: host_now.facts is defined
 
-    - name: Ask whom a change of the modes would lock out
+    - name: Find clients that a change of auth_mode or tls_mode would lock out
       ansible.builtin.command:
         argv: "{{ [broker_program] + question.words + ['--json'] }}"
       delegate_to: "{{ question.host }}"
@@ -75,7 +75,7 @@
       failed_when: false # reported with all other mistakes
       run_once: true
 
-    - name: Collect every mistake
+    - name: Collect all problems
       ansible.builtin.set_fact:
         preflight_all: >-
           {{ (hostvars | bt_cluster_problems(groups, known_settings))
@@ -89,18 +89,18 @@
              + (hostvars | bt_problems_of(groups, ansible_play_hosts_all, bundle if takes_bundle else {})) }}
       run_once: true
 
-    - name: Refuse with every reason
+    - name: Fail if there are problems
       ansible.builtin.assert:
         that: preflight_all | length == 0
         fail_msg: "{{ preflight_all }}"
         quiet: true
       run_once: true
 
-    - name: Say what to keep in mind
+    - name: Show warnings
       ansible.builtin.debug:
         msg: "{{ hostvars | bt_notes(groups) }}"
       run_once: true
 
-    - name: Note that preflight passed
+    - name: Mark preflight as passed
       ansible.builtin.set_fact:
         preflight_passed: true

@@ -1,6 +1,6 @@
 ---
-# Brings a replica back as a slave: -e pair=broker-a. Starts it, ends its fence, waits until its copy counts.
-# -e rebuild=broker-a/2 is for a replica whose store is lost: the other copy counts alone until all of it is copied.
+# Brings a replica back as a slave: -e pair=broker-a. Starts it, lifts its fence, waits until it is in sync.
+# -e rebuild=broker-a/2 is for a replica whose store is lost: the master runs degraded until the copy is complete.
 - name: Rejoin
   hosts: brokers
   gather_facts: false
@@ -29,10 +29,10 @@
         paths: "{{ my_pair_instances | map(attribute='data') }}"
       register: rejoin_host
 
-    - name: Find a host that can ask the cluster
+    - name: Find a host that can query the cluster
       ansible.builtin.import_tasks: tasks/find_asker.yml
 
-    - name: Ask for the status of the pair
+    - name: Get the status of the pair
       ansible.builtin.command:
         argv: "{{ rejoin_status }}"
       register: rejoin_before
@@ -42,24 +42,24 @@
       delegate_to: "{{ asking_host }}"
       run_once: true
 
-    - name: Decide
+    - name: Plan the rejoin
       ansible.builtin.set_fact:
         rejoin_todo: "{{ rejoin_before.stdout | default('') | bt_rejoin(pair, pair_members, hostvars, rebuild | default('')) }}"
       run_once: true
 
-    - name: Refuse what could lose a copy
+    - name: Fail if the rejoin could lose a copy
       ansible.builtin.assert:
         that: rejoin_todo.problem | length == 0
         fail_msg: "{{ rejoin_todo.problem }}"
         quiet: true
       run_once: true
 
-    - name: Plan
+    - name: Show the plan
       ansible.builtin.debug:
         msg: "plan: {{ rejoin_todo.text }}"
       run_once: true
 
-    - name: Let the other copy count alone, where one is rebuilt
+    - name: Degrade the pair if a replica is rebuilt
       rmq_pair: &degrade
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
@@ -70,14 +70,14 @@
       run_once: true
       when: rejoin_todo.degrade | length > 0
 
-    - name: Start what stands still
+    - name: Start stopped replicas
       ansible.builtin.systemd_service:
         name: "{{ broker_each.unit }}"
         state: started
       loop: "{{ my_pair_instances }}"
       loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
 
-    - name: End the fence of each replica
+    - name: Lift the fence of each replica
       rmq_pair:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
@@ -89,7 +89,7 @@
       throttle: 1
       when: not ansible_check_mode or broker_each.replica in rejoin_todo.answered
 
-    - name: Ask for the status of the pair now that both replicas run
+    - name: Get the status of the pair now that both replicas run
       ansible.builtin.command:
         argv: "{{ rejoin_status }}"
       register: rejoin_started
@@ -99,12 +99,12 @@
       delegate_to: "{{ asking_host }}"
       run_once: true
 
-    - name: Decide again, because a stopped broker could not report its store id
+    - name: Plan again with the store ids of the started replicas
       ansible.builtin.set_fact:
         rejoin_todo: "{{ rejoin_started.stdout | default('') | bt_rejoin(pair, pair_members, hostvars, rebuild | default('')) }}"
       run_once: true
 
-    - name: Refuse what could lose a copy, now that it is known
+    - name: Fail if the new plan could lose a copy
       ansible.builtin.assert:
         that: rejoin_todo.problem | length == 0
         fail_msg: "{{ rejoin_todo.problem }}"
@@ -112,13 +112,13 @@
       run_once: true
       when: not ansible_check_mode
 
-    - name: Let the other copy count alone, where the one that started is new
+    - name: Degrade the pair if the started replica has a new store
       rmq_pair: *degrade
       delegate_to: "{{ asking_host }}"
       run_once: true
       when: rejoin_todo.degrade | length > 0 and not ansible_check_mode
 
-    - name: Wait until both copies count
+    - name: Wait until the slave is in sync
       rmq_state:
         nameservers: "{{ nameserver_addresses }}"
         address: "{{ broker_each.address }}"
@@ -131,14 +131,14 @@
       loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
       when: not ansible_check_mode
 
-    - name: Count what was cut off and saved
+    - name: Count the truncated messages
       rmq_tails:
         paths: "{{ my_pair_instances | map(attribute='data') }}"
       register: rejoin_tails
 
-    - name: Say how much, and where it is
+    - name: Show the truncated messages and their files
       ansible.builtin.debug:
         msg: >-
-          {{ rejoin_tails.messages }} messages that only this member had were cut off{{
+          {{ rejoin_tails.messages }} messages that only this replica had were truncated{{
           ', saved in ' ~ rejoin_tails.tails | map(attribute='path') | join(', ') if rejoin_tails.tails else '' }}
       when: my_pair_instances | length > 0

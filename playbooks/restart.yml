@@ -1,9 +1,9 @@
 ---
-# Restarts all nameservers and brokers, or those of --limit, one host at a time. Each must serve before the next.
+# Restarts all nameservers and brokers, or those of --limit, one host at a time. Each must be ready before the next.
 - name: Preflight
   ansible.builtin.import_playbook: preflight.yml
 
-- name: Sort brokers by the role of today
+- name: Sort brokers by their current role
   hosts: brokers
   gather_facts: false
   any_errors_fatal: true
@@ -22,7 +22,7 @@
   any_errors_fatal: true
   tags: [always]
   tasks:
-    - name: Plan
+    - name: Show the plan
       ansible.builtin.debug:
         msg: "{{ groups | bt_restart_plan(ansible_play_hosts_all, ansible_run_tags) }}"
       run_once: true
@@ -58,6 +58,6 @@
       loop: "{{ my_broker_instances }}"
       loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
 
-- name: Say who owns each pair now
+- name: Show the master of each pair
   ansible.builtin.import_playbook: owners.yml
   tags: [restart_brokers]

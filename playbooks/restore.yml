@@ -23,19 +23,19 @@
     - name: Find the pair's members
       ansible.builtin.include_tasks: {file: tasks/one_pair.yml, apply: {tags: [always]}}
 
-    - name: Refuse without the nameservers, whose firewalls must let the hosts in
+    - name: Fail if --limit excludes nameservers, whose firewalls must admit the hosts
       ansible.builtin.assert:
         that: restore_unread | length == 0
-        fail_msg: "--limit leaves out {{ restore_unread | join(', ') }}: nameservers must let the hosts of {{ pair }} in"
+        fail_msg: "--limit leaves out {{ restore_unread | join(', ') }}: the nameservers' firewalls must admit the hosts of {{ pair }}"
         quiet: true
       run_once: true
       vars:
         restore_unread: "{{ hostvars | bt_unread(groups['nameservers']) }}"
 
-    - name: Refuse without a backup
+    - name: Fail if no backup is given
       ansible.builtin.assert:
         that: from | default('') | length > 0
-        fail_msg: "say which backup: -e from=FOLDER, one that backup.yml wrote on this controller"
+        fail_msg: "name a backup: -e from=FOLDER, a directory that backup.yml wrote on this controller"
         quiet: true
       run_once: true
 
@@ -50,14 +50,14 @@
       vars:
         ansible_python_interpreter: "{{ ansible_playbook_python }}"
 
-    - name: Refuse another broker's backup
+    - name: Fail if the backup is of another broker
       ansible.builtin.assert:
         that: restore_checked.manifest.broker == pair
         fail_msg: "{{ from }} is of {{ restore_checked.manifest.broker }}, not of {{ pair }}"
         quiet: true
       run_once: true
 
-    - name: Refuse where a store is that is not this backup's
+    - name: Fail if the host has a store that is not from this backup
       rmq_restore:
         digest: "{{ restore_checked.digest }}"
         data: "{{ restore_first.data }}"
@@ -65,7 +65,7 @@
       register: restore_allowed
       when: inventory_hostname == restore_first.host
 
-    - name: Refuse where the second member has a store
+    - name: Fail if the second member has a store
       rmq_restore:
         data: "{{ broker_each.data }}"
         state: allowed
@@ -73,18 +73,18 @@
       loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
       when: not restore_is_done
 
-    - name: Plan
+    - name: Show the plan
       ansible.builtin.debug:
         msg: >-
           plan: {{ pair }} from {{ from }} ({{ restore_checked.manifest.time }}, log {{ restore_checked.manifest.begin }} to
           {{ restore_checked.manifest.end }}) onto {{ restore_first.host }}{{ ', copied by ' ~ pair_members[1].host if pair_members | length > 1 else '' }};
-          what was stored after the backup is not there
+          messages stored after the backup are not restored
       run_once: true
 
 - name: Nameservers
   ansible.builtin.import_playbook: nameservers.yml
 
-- name: Write the store where the first member will find it
+- name: Restore the store on the first member
   hosts: brokers
   gather_facts: false
   any_errors_fatal: true
@@ -93,7 +93,7 @@
   vars: *restore
   tags: [restore]
   tasks:
-    - name: Ask whether a broker of this name serves
+    - name: Check for a running broker of this name
       ansible.builtin.command:
         argv: ["{{ broker_program }}", cluster, list, -n, "{{ nameserver_addresses | join(';') }}", --json]
       register: restore_others
@@ -103,10 +103,10 @@
       delegate_to: "{{ groups['nameservers'][0] }}"
       run_once: true
 
-    - name: Refuse where a broker of this name serves
+    - name: Fail if a broker of this name is running
       ansible.builtin.assert:
         that: restore_living | length == 0
-        fail_msg: "{{ pair }} is served by {{ restore_living | join(', ') }}: stop it first, two histories of one name cannot be joined"
+        fail_msg: "{{ pair }} is served by {{ restore_living | join(', ') }}: stop it first, two histories of one name cannot be merged"
         quiet: true
       run_once: true
       vars:
@@ -118,7 +118,7 @@
         name: base
       when: inventory_hostname == restore_first.host
 
-    - name: Copy the backup there
+    - name: Copy the backup to the host
       ansible.builtin.copy:
         src: "{{ from }}/"
         dest: "{{ restore_staging }}/"
@@ -127,7 +127,7 @@
       changed_when: false # it is deleted again
       when: inventory_hostname == restore_first.host and not (ansible_check_mode or restore_is_done)
 
-    - name: Make the store
+    - name: Create the store from the backup
       rmq_restore:
         folder: "{{ '' if ansible_check_mode else restore_staging }}"
         digest: "{{ restore_checked.digest }}"
@@ -135,7 +135,7 @@
         owner: "{{ base_user | default('broker-trio') }}"
       when: inventory_hostname == restore_first.host and not restore_is_done
 
-    - name: Delete that copy of the backup
+    - name: Delete the host's copy of the backup
       rmq_gone:
         paths: ["{{ restore_staging }}"]
       changed_when: false
@@ -150,18 +150,18 @@
   vars: *restore
   tags: [restore]
   tasks:
-    - name: Prepare their hosts
+    - name: Prepare the members' hosts
       ansible.builtin.include_role:
         name: "{{ restore_role }}"
       loop: [base, runtime, broker]
       loop_control: {loop_var: restore_role}
       when: my_pair_instances | length > 0
 
-    - name: Leave all orders to this run
+    - name: Pause automatic failover
       ansible.builtin.import_tasks: tasks/pause_pairs.yml
       vars: {pause_pair: "{{ pair }}", pause_seconds: "{{ restore_timeout }}"}
 
-    - name: Ask whether the first member owns the pair
+    - name: Check whether the first member is the master
       ansible.builtin.command:
         argv:
           - "{{ broker_program }}"
@@ -184,7 +184,7 @@
       run_once: true
       when: pair_members | length > 1
 
-    - name: Promote the first member, where nameservers still have a record of lost ones
+    - name: Promote the first member if the epoch record names lost replicas
       rmq_pair:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
@@ -197,14 +197,14 @@
       run_once: true
       when: pair_members | length > 1 and not ansible_check_mode and restore_status.stdout | default('') | bt_owner_known(restore_first.replica) != 'own'
 
-    - name: Promote the first member, where nameservers still have a record of lost ones
+    - name: Promote the first member if the epoch record names lost replicas
       ansible.builtin.debug:
-        msg: "{{ restore_first.replica }} would own with accepted loss: {{ restore_reason }}"
+        msg: "{{ restore_first.replica }} would become master with accepted loss: {{ restore_reason }}"
       changed_when: true
       run_once: true
       when: pair_members | length > 1 and ansible_check_mode and not restore_is_done and restore_status.stdout | default('') | bt_recorded
 
-    - name: Wait until the second member has copied everything and counts
+    - name: Wait until the second member is in sync
       rmq_state:
         nameservers: "{{ nameserver_addresses }}"
         address: "{{ broker_each.address }}"
@@ -217,11 +217,11 @@
       loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
       when: not ansible_check_mode
 
-    - name: Allow automatic orders again
+    - name: Resume automatic failover
       ansible.builtin.import_tasks: tasks/pause_pairs.yml
       vars: {pause_pair: "{{ pair }}", pause_seconds: 0}
 
-    - name: Ask each member how far its log reaches
+    - name: Get the end of each member's commit log
       ansible.builtin.command:
         argv: ["{{ broker_program }}", cluster, info, "{{ broker_each.address }}", -n, "{{ nameserver_addresses | join(';') }}", --json]
       loop: "{{ pair_members }}"
@@ -233,11 +233,11 @@
       run_once: true
       when: not ansible_check_mode
 
-    - name: Refuse to call it done where the log is shorter than the backup
+    - name: Fail if the commit log is shorter than the backup
       ansible.builtin.assert:
         that: restore_shortest | int >= restore_checked.manifest.end
         fail_msg: "the log ends at {{ restore_shortest }}, the backup at {{ restore_checked.manifest.end }}"
-        success_msg: "{{ pair }} serves: its log reaches {{ restore_shortest }}, the backup reached {{ restore_checked.manifest.end }}"
+        success_msg: "{{ pair }} is ready: its log ends at {{ restore_shortest }}, the backup at {{ restore_checked.manifest.end }}"
       run_once: true
       when: not ansible_check_mode
       vars:

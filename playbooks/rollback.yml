@@ -1,23 +1,23 @@
 ---
-# Returns to the release before, as an upgrade does it. Hosts have that release still, so nothing is copied.
-- name: Find the release before
+# Returns to the previous release, in the same order as an upgrade. Hosts still have that release, so nothing is copied.
+- name: Find the previous release
   hosts: nameservers:brokers
   gather_facts: false
   any_errors_fatal: true
   become: true
   vars_files: [vars/cluster.yml]
   tasks:
-    - name: Read every host
+    - name: Gather facts of every host
       rmq_host:
         root: "{{ runtime_root | default('/opt/broker-trio') }}"
       register: rollback_now
 
     # A host that came after an upgrade has none: it takes that of most others.
-    - name: Choose the release before
+    - name: Choose the previous release
       ansible.builtin.set_fact:
         rollback_to: "{{ rollback_release | default(rollback_now.facts.previous or hostvars | bt_common_previous(ansible_play_hosts_all), true) }}"
 
-    - name: Refuse where no release was before
+    - name: Fail if there is no previous release
       ansible.builtin.assert:
         that: rollback_to in rollback_known
         fail_msg: "no release before {{ rollback_now.facts.release }} here; installed: {{ rollback_known | join(', ') }}"
@@ -25,7 +25,7 @@
       vars:
         rollback_known: "{{ ansible_play_hosts_all | map('extract', hostvars, ['rollback_now', 'facts', 'releases']) | flatten | unique }}"
 
-    - name: Refuse to leave pending work to a release that does not deliver it
+    - name: Fail if the previous release cannot deliver the pending messages
       rmq_pending:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
@@ -35,13 +35,13 @@
         - rollback_to.split('-')[0] is version(rollback_now.facts.release.split('-')[0], '<')
         - not rollback_abandon | default(false) | bool
 
-    - name: Let the deployment install it
+    - name: Select the previous release for the deployment
       ansible.builtin.set_fact:
         runtime_release: "{{ rollback_to }}"
 
-- name: Deploy the release before
+- name: Deploy the previous release
   ansible.builtin.import_playbook: site.yml
 
-- name: Say who owns each pair now
+- name: Show the master of each pair
   ansible.builtin.import_playbook: owners.yml
   tags: [broker_service]

@@ -1,6 +1,6 @@
 ---
-# Changes the inner secret, the pairs' keys or the CA without a restart: -e what=inner, pair or ca.
-# All programs accept the new one, then use it, then drop the old one. Run it again after an interruption.
+# Changes the cluster secret, the pairs' keys or the CA without a restart: -e what=inner, pair or ca.
+# All servers accept the new one, then use it, then drop the old one. Run it again after an interruption.
 - name: Rotate
   hosts: nameservers:brokers
   gather_facts: false
@@ -12,11 +12,11 @@
     rotate_folder: "{{ hostvars[inventory_hostname] | bt_ca_folder }}"
     rotate_waits: "{{ what == 'ca' and clients | default('') != 'done' }}"
   tasks:
-    - name: Read every host
+    - name: Gather facts of every host
       rmq_host:
       register: host_now
 
-    - name: Refuse with every reason
+    - name: Fail if there are problems
       ansible.builtin.assert:
         that: rotate_problems | length == 0
         fail_msg: "{{ rotate_problems }}"
@@ -27,7 +27,7 @@
           {{ hostvars | bt_cluster_problems(groups, known_settings)
              or hostvars | bt_rotation_problems(groups, ansible_play_hosts_all, what | default('')) }}
 
-    - name: Plan
+    - name: Show the plan
       ansible.builtin.debug:
         msg: "{{ hostvars | bt_rotation_plan(ansible_play_hosts_all, what, rotate_waits) }}"
       run_once: true
@@ -36,12 +36,12 @@
       ansible.builtin.meta: end_play
       when: ansible_check_mode
 
-    - name: Take each step
+    - name: Run each rotation step
       ansible.builtin.include_tasks: tasks/rotate_step.yml
       loop: "{{ ['accept'] if rotate_waits else ['accept', 'use', 'drop'] }}"
       loop_control: {loop_var: rotate_step}
 
-    - name: Delete the folder of the next CA, which is the present one now
+    - name: Delete the directory of the next CA, which is now the current one
       ansible.builtin.file:
         path: "{{ rotate_folder }}/next"
         state: absent
@@ -52,7 +52,7 @@
         ansible_python_interpreter: "{{ ansible_playbook_python }}"
       when: what == 'ca' and not rotate_waits
 
-    - name: Say what is left to do
+    - name: Show the next steps
       ansible.builtin.debug:
         msg: "next: give {{ rotate_folder }}/ca.pem to every client, then rotate.yml -e what=ca -e clients=done"
       run_once: true

@@ -1,12 +1,12 @@
 ---
-# Adds what the inventory has and the cluster has not: a nameserver, pairs, further brokers of a host.
+# Adds what is new in the inventory: a nameserver, pairs, or more brokers on a host.
 # For a new nameserver all brokers and nameservers restart, one at a time. Clients keep the nameservers that they know.
 - name: Preflight
   ansible.builtin.import_playbook: preflight.yml
   vars:
     preflight_needs_bundle: "{{ takes_bundle and (runtime_release | default('')) | length == 0 }}"
 
-- name: Plan the addition, check that the cluster is whole
+- name: Plan the addition and check that the cluster is healthy
   hosts: nameservers:brokers
   gather_facts: false
   any_errors_fatal: true
@@ -21,7 +21,7 @@
   tags: [always]
   tasks:
     # Shows a nameserver that an interrupted run has started, and that brokers do not know yet.
-    - name: Ask each nameserver which brokers it shows
+    - name: List the brokers registered at each nameserver
       rmq_state:
         kind: nameserver
         nameservers: "{{ nameserver_addresses }}"
@@ -32,7 +32,7 @@
       check_mode: false
       register: scale_seen
 
-    - name: Refuse where nothing can be added
+    - name: Fail if nothing can be added
       ansible.builtin.assert:
         that: scale_problems | length == 0
         fail_msg: "{{ scale_problems | join('; ') }}"
@@ -41,12 +41,12 @@
       vars:
         scale_problems: "{{ hostvars | bt_scale_problems(scale_all, ansible_play_hosts_all, scale_added, scale_has_pairs) }}"
 
-    - name: Plan
+    - name: Show the plan
       ansible.builtin.debug:
         msg: "{{ hostvars | bt_scale_plan(scale_all, scale_added) }}"
       run_once: true
 
-    - name: Refuse while a pair is not whole
+    - name: Fail if a pair is not healthy
       rmq_state:
         nameservers: "{{ hostvars | bt_nameservers_of(groups['nameservers'] | difference(scale_added.nameservers)) }}"
         address: "{{ broker_each.address }}"
@@ -62,7 +62,7 @@
 - name: Hosts
   ansible.builtin.import_playbook: hosts.yml
 
-- name: Start the nameserver that is added
+- name: Start the new nameserver
   hosts: nameservers
   gather_facts: false
   any_errors_fatal: true
@@ -71,12 +71,12 @@
   vars: *scale_out
   tags: [nameserver_service]
   tasks:
-    - name: Start it
+    - name: Start the service
       ansible.builtin.include_role:
         name: nameserver
       when: inventory_hostname in scale_added.nameservers
 
-- name: Tell brokers of the new nameserver
+- name: Add the new nameserver to the brokers' configuration
   hosts: brokers
   gather_facts: false
   any_errors_fatal: true
@@ -85,12 +85,12 @@
   vars: *scale_out
   tags: [broker_service]
   tasks:
-    - name: Configure brokers where all of the host's brokers run
+    - name: Configure brokers on hosts where all of them run
       ansible.builtin.include_role:
         name: broker
       when: scale_added.nameservers | length > 0 and inventory_hostname not in scale_added.hosts
 
-    - name: Sort the brokers that must restart by their role of today
+    - name: Sort the brokers that need a restart by their current role
       ansible.builtin.include_tasks: {file: tasks/sort_brokers.yml, apply: {tags: [broker_service]}}
       vars: {restart_groups: scale_restart}
 
@@ -125,7 +125,7 @@
 - name: Monitoring
   ansible.builtin.import_playbook: monitoring.yml
 
-- name: Check that all nameservers show the same
+- name: Check that all nameservers agree
   hosts: nameservers
   gather_facts: false
   any_errors_fatal: true
@@ -142,7 +142,7 @@
         http: "{{ my_nameserver.http }}"
         program: "{{ broker_program }}"
 
-    - name: Ask how many brokers have each topic
+    - name: Count the brokers of each topic
       ansible.builtin.command:
         argv: ["{{ broker_program }}", topic, list, --long, -n, "{{ nameserver_addresses | join(';') }}", --json]
       register: scale_topics
@@ -151,7 +151,7 @@
       failed_when: false
       run_once: true
 
-    - name: Say how clients come to use it
+    - name: Show how clients pick up the addition
       ansible.builtin.debug:
         msg: "{{ scale_topics.stdout | default('') | bt_scale_said(scale_added) }}"
       run_once: true

@@ -1,6 +1,6 @@
 ---
-# Shows nameservers, brokers and pairs: a table for people, `told` in the recap for programs. Never fails: health.yml does.
-- name: Read the hosts
+# Shows nameservers, brokers and pairs: as a table, and as `told` in the JSON recap. Never fails: health.yml does.
+- name: Gather facts of the hosts
   hosts: nameservers:brokers
   gather_facts: false
   any_errors_fatal: false
@@ -8,7 +8,7 @@
   vars_files: [vars/cluster.yml]
   tags: [status]
   tasks:
-    - name: Read every host
+    - name: Gather facts of every host
       rmq_host:
         root: "{{ runtime_root | default('/opt/broker-trio') }}"
         paths: "{{ my_paths }}"
@@ -20,9 +20,9 @@
         key: "status_{{ 'asked' if host_read.facts.release | default('') | length > 0 else 'silent' }}"
       changed_when: false
 
-    - name: Say that no host can be asked
+    - name: Report that no host is reachable
       ansible.builtin.debug:
-        msg: "nobody can be asked; silent: {{ groups['status_silent'] | join(', ') }}"
+        msg: "no host can query the cluster; unreachable: {{ groups['status_silent'] | join(', ') }}"
       run_once: true
       when: groups['status_asked'] | default([]) | length == 0
 
@@ -37,10 +37,10 @@
     status_now: >-
       {{ status_nameservers | bt_status_told(status_brokers, pairs_asked, status_instances, groups['status_silent'] | default([])) }}
   tasks:
-    - name: Find a host that can ask the cluster
+    - name: Find a host that can query the cluster
       ansible.builtin.import_tasks: tasks/find_asker.yml
 
-    - name: Ask every nameserver
+    - name: Query every nameserver
       ansible.builtin.command:
         argv: ["{{ broker_program }}", cluster, nameservers, -n, "{{ nameserver_addresses | join(';') }}", --json]
       register: status_nameservers
@@ -50,7 +50,7 @@
       delegate_to: "{{ asking_host }}"
       run_once: true
 
-    - name: Ask every broker
+    - name: Query every broker
       ansible.builtin.command:
         argv: ["{{ broker_program }}", cluster, list, -n, "{{ nameserver_addresses | join(';') }}", --json]
       register: status_brokers
@@ -60,15 +60,15 @@
       delegate_to: "{{ asking_host }}"
       run_once: true
 
-    - name: Ask every pair
+    - name: Query every pair
       ansible.builtin.import_tasks: tasks/ask_pairs.yml
 
-    - name: Keep the status in the recap, for programs
+    - name: Store the status in the JSON recap
       ansible.builtin.set_stats:
         data: {status: "{{ status_now }}"}
       run_once: true
 
-    - name: Show it
+    - name: Show the status
       ansible.builtin.debug:
         msg: "{{ status_now | bt_status_lines(status_instances, dict(nameserver_addresses | zip(groups['nameservers']))) }}"
       run_once: true

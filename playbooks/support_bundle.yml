@@ -1,5 +1,5 @@
 ---
-# Collects logs, settings without secrets, metrics and the status of pairs in one file. It names hosts that cannot be reached.
+# Collects logs, settings without secrets, metrics and the status of pairs in one file. It lists unreachable hosts.
 - name: Support bundle
   hosts: nameservers:brokers
   gather_facts: false
@@ -30,7 +30,7 @@
     support_silent: "{{ ansible_play_hosts_all | difference(support_got) }}"
   tags: [support_bundle]
   tasks:
-    - name: Collect
+    - name: Collect the host's diagnostics
       rmq_support:
         dest: "{{ support_file }}"
         name: "{{ inventory_hostname }}"
@@ -44,7 +44,7 @@
       changed_when: false # the file on the host is deleted again
       ignore_unreachable: true
 
-    - name: Create the folder on the controller
+    - name: Create the directory on the controller
       ansible.builtin.file:
         path: "{{ support_to }}"
         state: directory
@@ -56,7 +56,7 @@
       vars: &here
         ansible_python_interpreter: "{{ ansible_playbook_python }}"
 
-    - name: Fetch
+    - name: Fetch the host's archive
       ansible.builtin.fetch:
         src: "{{ support_file }}"
         dest: "{{ support_to }}/.{{ inventory_hostname }}.tar.gz"
@@ -64,7 +64,7 @@
       changed_when: false
       when: &reached not (ansible_check_mode or support_collected.unreachable | default(false) or support_collected.failed | default(false))
 
-    - name: Delete it on the host
+    - name: Delete the archive on the host
       rmq_gone:
         paths: ["{{ support_file }}"]
       changed_when: false
@@ -103,7 +103,7 @@
       run_once: true
       vars: *here
 
-    - name: Say where it is
+    - name: Show the path of the support bundle
       ansible.builtin.debug:
         msg:
           - "{{ support_to }}/{{ support_name }}.tar.gz"

@@ -1,5 +1,5 @@
 ---
-# Lets the master and the slave of a pair change roles: -e pair=broker-a. Nothing is lost, or it refuses.
+# Swaps the master and the slave of a pair: -e pair=broker-a. Nothing is lost, or it refuses.
 - name: Switchover
   hosts: nameservers
   gather_facts: false
@@ -7,10 +7,10 @@
   become: true
   vars_files: [vars/cluster.yml]
   tasks:
-    - name: Find a host that can ask the cluster
+    - name: Find a host that can query the cluster
       ansible.builtin.import_tasks: tasks/find_asker.yml
 
-    - name: Ask for the status of the pair
+    - name: Get the status of the pair
       ansible.builtin.command:
         argv: ["{{ broker_program }}", pair, status, "{{ pair }}", -n, "{{ nameserver_addresses | join(';') }}", --json]
       register: switchover_before
@@ -19,14 +19,14 @@
       delegate_to: "{{ asking_host }}"
       run_once: true
 
-    - name: Plan
+    - name: Show the plan
       ansible.builtin.debug:
-        msg: "plan: {{ switchover_plan.from }} hands {{ pair }} over to {{ switchover_plan.to }}; nothing is lost, or it refuses"
+        msg: "plan: switch {{ pair }} over from {{ switchover_plan.from }} to {{ switchover_plan.to }}; nothing is lost, or it refuses"
       run_once: true
       vars: &who
         switchover_plan: "{{ switchover_before.stdout | bt_handed_over(pair) }}"
 
-    - name: Hand the pair over to its slave
+    - name: Switch the pair over to its slave
       rmq_pair:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
@@ -37,7 +37,7 @@
       run_once: true
       vars: *who
 
-    - name: Say how it went
+    - name: Show the result
       ansible.builtin.debug:
         msg: "{{ switchover_done.verdict }}: {{ switchover_done.plan.target | default('') }}"
       run_once: true

@@ -8,17 +8,17 @@
   vars_files: [vars/cluster.yml]
   tags: [topics]
   tasks:
-    - name: Plan
+    - name: Show the plan
       ansible.builtin.debug:
         msg: >-
-          plan: keep topics {{ topics | default([]) | map(attribute='name') | join(', ') | default('none', true) }}; groups of consumers {{
-            groups_of_consumers | default([]) | map(attribute='name') | join(', ') | default('none', true) }}; what is so already stays untouched
+          plan: apply topics {{ topics | default([]) | map(attribute='name') | join(', ') | default('none', true) }}; consumer groups {{
+            groups_of_consumers | default([]) | map(attribute='name') | join(', ') | default('none', true) }}; only differences are changed
       run_once: true
 
-    - name: Find a host that can ask the cluster
+    - name: Find a host that can query the cluster
       ansible.builtin.import_tasks: tasks/find_asker.yml
 
-    - name: Keep topics
+    - name: Apply topics
       rmq_topic:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"
@@ -34,7 +34,7 @@
       delegate_to: "{{ asking_host }}"
       run_once: true
 
-    - name: Keep consumer groups
+    - name: Apply consumer groups
       rmq_group:
         nameservers: "{{ nameserver_addresses }}"
         program: "{{ broker_program }}"

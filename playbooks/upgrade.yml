@@ -1,7 +1,7 @@
 ---
-# Installs the bundle's release: on nameservers, slaves, then masters, which hand over first; one at a time.
-# The release before stays installed for rollback.yml.
-- name: The cluster must be whole before anything changes
+# Installs the bundle's release: on nameservers, slaves, then masters, which switch over first; one at a time.
+# The previous release stays installed for rollback.yml.
+- name: Check that the cluster is healthy before any change
   ansible.builtin.import_playbook: health.yml
 
 - name: Deploy the release
@@ -9,6 +9,6 @@
   vars:
     brings_release: true # otherwise every host keeps its release
 
-- name: Say who owns each pair now
+- name: Show the master of each pair
   ansible.builtin.import_playbook: owners.yml
   tags: [broker_service]

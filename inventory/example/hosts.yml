@@ -1,5 +1,5 @@
 ---
-# Two pairs, three nameservers, one monitor. Copy this folder, change names and addresses, then
+# Two pairs, three nameservers, one monitor. Copy this directory, change names and addresses, then
 #   broker-trio secure inventory/mine
 #   ansible-playbook -i inventory/mine playbooks/preflight.yml
 # A host's groups say what runs on it; a host may be in several. Host names have no meaning.
@@ -11,9 +11,9 @@ nameservers:
 
 brokers:
   hosts:
-    # broker_id 0 is the master of a new cluster. Afterwards each pair keeps a record of its master, and
+    # broker_id 0 is the master of a new cluster. Afterwards each pair records its master, and
     # site.yml never undoes a switchover.
-    # The same broker_address: 10.20.0.101 on both hosts of a pair lets Java clients follow a takeover at once.
+    # The same broker_address: 10.20.0.101 on both hosts of a pair lets Java clients follow a failover at once.
     broker-a0: {ansible_host: 10.20.0.21, broker_name: broker-a, broker_id: 0}
     broker-a1: {ansible_host: 10.20.0.22, broker_name: broker-a, broker_id: 1}
     broker-b0: {ansible_host: 10.20.0.23, broker_name: broker-b, broker_id: 0}

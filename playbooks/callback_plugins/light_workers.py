@@ -14,7 +14,7 @@ DOCUMENTATION = """
 name: light_workers
 type: aggregate
 short_description: Less CPU time for each task
-description: Loads the filters before workers are forked, and keeps their collector off inherited objects.
+description: Loads the filters before workers are forked, and keeps their garbage collector off inherited objects.
 """
 
 

@@ -26,11 +26,14 @@ DOCUMENTATION = """
 name: recap_json
 type: notification
 short_description: JSON recap and lock
-description: Writes a recap for programs and keeps a second run away.
+description: Writes a JSON recap and prevents concurrent runs.
 """
 
 READ_ONLY = {"preflight.yml", "status.yml", "health.yml", "support_bundle.yml"}
-NOBODY = "no host in this inventory, so nothing was looked at: -i names another; inventory/lab asks for the lab in BROKER_TRIO_LAB"
+NOBODY = (
+    "no host in this inventory, so nothing was checked: name another with -i; inventory/lab uses "
+    "the lab in BROKER_TRIO_LAB"
+)
 SHOWN = 2000  # characters of a failure's text
 
 
@@ -81,7 +84,7 @@ class CallbackModule(CallbackBase):
         except OSError:
             lock.seek(0)
             who = lock.read().strip()
-            self._end(3, "another run changes this cluster: %s; wait for its end" % who)
+            self._end(3, "another run is changing this cluster: %s; wait until it finishes" % who)
         os.register_at_fork(after_in_child=lock.close)
         lock.truncate(0)
         lock.write("process %d, %s\n" % (os.getpid(), self.playbook))

@@ -1,5 +1,5 @@
 ---
-# Proves that a master whose disk answers nothing is replaced, and follows when the disk answers again.
+# Proves that a master whose disk hangs is replaced, and becomes the slave when the disk recovers.
 # Harm: no sends to this pair until the slave is promoted; nothing else can write to the master's volume either.
 #   ansible-playbook -i inventory/mine playbooks/drills/disk_hangs.yml -e pair=broker-a -e confirm=CLUSTER
 - name: The master's disk hangs

@@ -1,6 +1,6 @@
 ---
-# Carries a drill out; the playbooks beside this one name the drill. A host that the fault spares keeps the ledger, and
-# the report is fetched into the folder drill_keep of the controller.
+# Runs a drill; the playbooks beside this one name the drill. A host that the fault spares keeps the ledger, and
+# the report is fetched into the directory drill_keep of the controller.
 - name: Choose the ledger's host
   hosts: nameservers[0]
   gather_facts: false
@@ -23,7 +23,7 @@
     drill_person: "{{ human | default(false) | bool }}"
     drill_person_s: 900 # that a person has to recover the cluster
   tasks:
-    - name: Plan the drill, check the guards
+    - name: Plan the drill and run the safety checks
       ansible.builtin.include_tasks: tasks/begin.yml
 
     - name: End here in check mode
@@ -33,21 +33,21 @@
     - name: Start the ledger
       ansible.builtin.include_tasks: tasks/watch.yml
 
-    - name: Carry out the drill
+    - name: Run the drill
       block:
         - name: Wait for a steady state, arm the reverts
           ansible.builtin.include_tasks: tasks/arm.yml
 
-        - name: Carry out each step
+        - name: Run each step
           ansible.builtin.include_tasks: "tasks/{{ drill_step.kind }}.yml"
           loop: "{{ drill_plan }}"
           loop_control: {loop_var: drill_step, label: "{{ drill_person | bool | ternary('…', drill_step.do ~ ' ' ~ drill_step.whom) }}"}
       rescue:
-        - name: Remember that the drill broke off
+        - name: Remember that the drill was aborted
           ansible.builtin.set_fact:
             drill_must_heal: "{{ not drill_healed | default(false) }}"
 
-        - name: Note that the drill broke off
+        - name: Record the abort in the ledger
           ansible.builtin.shell:
             cmd: printf '{"at_ms":%s,"name":"aborted","text":"%s"}\n' "$(date +%s%3N)" "$why" >> {{ drill_folder }}/marks.jsonl
           environment:
@@ -56,5 +56,5 @@
                  | regex_replace('[^ -~]|["\\]', ' ') | truncate(300) }}
           changed_when: true
       always:
-        - name: Heal, read back, judge, fetch the report
+        - name: Revert the faults, verify the ledger and fetch the report
           ansible.builtin.include_tasks: tasks/finish.yml

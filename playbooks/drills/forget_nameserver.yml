@@ -1,5 +1,5 @@
 ---
-# Proves that a nameserver that lost its data answers only after it has copied the records from the others.
+# Proves that a nameserver that lost its data answers only after it has copied the others' epoch records.
 # Harm: one nameserver does not answer for some seconds.
 #   ansible-playbook -i inventory/mine playbooks/drills/forget_nameserver.yml -e pair=broker-a -e confirm=CLUSTER
 - name: A nameserver restarts empty

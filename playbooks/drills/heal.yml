@@ -1,11 +1,11 @@
 ---
-# Undoes on every host every fault that a drill may have left. Safe at any time. Hosts that are off stay off.
+# Reverts all faults that a drill may have left on any host. Safe at any time. Hosts that are off stay off.
 - name: Heal
   hosts: nameservers:brokers
   gather_facts: false
   become: true
   tasks:
-    - name: Copy the script that heals
+    - name: Copy the fault script
       ansible.builtin.copy:
         src: files/fault.sh
         dest: /run/broker-trio-drill.sh
@@ -17,13 +17,13 @@
       register: heal_done
       changed_when: "'undone' in heal_done.stdout_lines"
 
-    - name: Find units of drills that still run
+    - name: Find running drill units
       ansible.builtin.command:
         argv: [systemctl, list-units, --plain, --no-legend, "broker-trio-drill*"]
       register: heal_units
       changed_when: false
 
-    - name: Stop them
+    - name: Stop the drill units
       ansible.builtin.command:
         argv: "{{ ['systemctl', 'stop'] + heal_units.stdout_lines | map('split') | map('first') | list }}"
       changed_when: true

@@ -1,15 +1,15 @@
 ---
-# Drills a person: draws one of the faults that need a promotion, and does not show which. The person makes sends
-# succeed again with the help of the runbooks, and is timed. The person may start this playbook.
+# Trains an operator: picks a random fault that needs a promotion, and does not show which. The operator makes sends
+# succeed again with the help of the runbooks, and is timed. The operator may start this playbook.
 #   ansible-playbook -i inventory/mine playbooks/drills/human.yml -e pair=broker-a -e confirm=CLUSTER
-- name: Draw a drill
+- name: Choose a random drill
   hosts: nameservers[0]
   gather_facts: false
   tasks:
-    - name: Draw a fault
+    - name: Choose a random fault
       ansible.builtin.set_fact:
         drill_drawn: "{{ drill_draw | default(['kill_master', 'isolate_master', 'stall_master'], true) | random }}"
 
-- name: Carry out the drawn drill
+- name: Run the chosen drill
   ansible.builtin.import_playbook: drill.yml
   vars: {drill: "{{ hostvars[groups['nameservers'][0]].drill_drawn }}", human: true}

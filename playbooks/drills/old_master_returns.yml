@@ -1,5 +1,5 @@
 ---
-# Proves that an old master cuts off what it alone had, and copies what it missed.
+# Proves that an old master truncates its unreplicated messages, and catches up.
 # Harm: no sends to this pair until the slave is promoted; then one copy for a minute.
 #   ansible-playbook -i inventory/mine playbooks/drills/old_master_returns.yml -e pair=broker-a -e confirm=CLUSTER
 - name: The old master returns after a long absence

@@ -1,5 +1,5 @@
 ---
-# Proves that a dead machine is survived, with what its disk had not flushed.
+# Proves that the pair survives a power loss on one host, including unflushed writes.
 # Harm: no sends to this pair until the slave is promoted; a host is off until it boots.
 #   ansible-playbook -i inventory/mine playbooks/drills/power_off.yml -e pair=broker-a -e confirm=CLUSTER
 - name: Power off the master's host

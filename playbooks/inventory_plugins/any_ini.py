@@ -15,7 +15,7 @@ sys.path.append(
 
 DOCUMENTATION = """
 name: any_ini
-short_description: INI inventories whatever editor saved them
+short_description: INI inventories in any common encoding
 description: The ini plugin, which reads UTF-16 and files with a byte order mark as well.
 """
 COMMENTS = (b"#", b";")

@@ -5,20 +5,20 @@ DOCUMENTATION = r"""
 module: rmq_accounts
 short_description: Create, change and delete accounts as they are listed
 description:
-  - Runs C(broker-trio account apply), which gets the secrets by its standard input and prints none.
+  - Runs C(broker-trio account apply), which reads the secrets from standard input and prints none.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: Says what would change.}
+  check_mode: {support: full, description: Reports what would change.}
   diff_mode: {support: none, description: The differences are in C(lines).}
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
-  program: {description: The command to ask with., type: str, default: /opt/broker-trio/current/bin/broker-trio}
+  program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   accounts: {description: The list of accounts as JSON., type: str, required: true}
   exact: {description: Delete accounts that are not listed., type: bool, default: false}
 """
 
 EXAMPLES = r"""
-- name: Keep accounts
+- name: Apply the accounts
   rmq_accounts:
     nameservers: [10.0.0.1:9876]
     accounts: "{{ accounts | to_json }}"
@@ -26,7 +26,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 lines:
-  description: A sentence for each change, for the accounts that are not listed, and for programs that lack the changes.
+  description: A sentence for each change, for the accounts that are not listed, and for servers that lack the changes.
   returned: success
   type: list
 """
@@ -44,7 +44,7 @@ def lines_of(data):
         lines.append("not in the inventory, and kept: " + ", ".join(data["others"]))
     if data["behind"]:
         lines.append("not in effect yet at " + ", ".join(data["behind"]) + ": see health.yml")
-    return lines or ["accounts are as the inventory lists them"]
+    return lines or ["accounts match the inventory"]
 
 
 def main():

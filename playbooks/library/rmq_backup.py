@@ -3,29 +3,29 @@
 
 DOCUMENTATION = r"""
 module: rmq_backup
-short_description: Copy a running broker's store to a folder, consistent as of one offset
+short_description: Copy a running broker's store to a directory, consistent as of one offset
 description:
   - Consumer and delay offsets are copied first, then the commit log as far as it is confirmed and on disk, then topics
     and groups. So no offset points beyond the copy, and no delayed message is wrongly taken for delivered.
   - Consume queues and the key index are left out, since they are derived from the commit log. So is the store id.
-  - I(state=verified) compares a folder with its manifest and changes nothing.
+  - I(state=verified) compares a directory with its manifest and changes nothing.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: Says how many bytes would be copied.}
-  diff_mode: {support: none, description: A folder that was not there.}
+  check_mode: {support: full, description: Reports how many bytes would be copied.}
+  diff_mode: {support: none, description: A new directory.}
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, default: []}
-  program: {description: The command to ask with., type: str, default: /opt/broker-trio/current/bin/broker-trio}
+  program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   broker_name: {description: Name of the broker., type: str, default: ''}
   replica: {description: NAME/ID of the replica that is copied., type: str, default: ''}
   address: {description: Its address as host:port., type: str, default: ''}
   pair: {description: Whether it has a pair., type: bool, default: false}
-  data: {description: Its data folder., type: path, default: ''}
+  data: {description: Its data directory., type: path, default: ''}
   settings: {description: Its configuration file, kept for people., type: path, default: ''}
   folder: {description: Where the backup is., type: path, required: true}
   cluster: {description: The cluster's name., type: str, default: ''}
-  piece_bytes: {description: Size of a piece of the log., type: int, default: 33554432}
-  state: {description: What to bring about., type: str, choices: [taken, verified], default: taken}
+  piece_bytes: {description: Size of each file of the copied log., type: int, default: 33554432}
+  state: {description: The desired state., type: str, choices: [taken, verified], default: taken}
 """
 
 EXAMPLES = r"""
@@ -50,7 +50,7 @@ digest:
   returned: always
   type: str
 seconds:
-  description: How long it took.
+  description: Duration in seconds.
   returned: always
   type: float
 """
@@ -151,7 +151,7 @@ class Backup:
             while left:
                 block = os.pread(content.fileno(), min(BLOCK, left), position + size - left)
                 if not block:
-                    text = "the log of %s ends at %d, it should reach further"
+                    text = "the log of %s ends at %d, earlier than expected"
                     self.module.fail_json(msg=text % (self.params["data"], at + size - left))
                 digest.update(block)
                 out.write(block)
@@ -191,7 +191,10 @@ class Backup:
         self.copy_configs(late=True)
         after = ConfirmedLog(self.cli, params)
         if (after.store_id, after.epoch) != (before.store_id, before.epoch):
-            text = "%s changed from epoch %s to %s during the copy, its log may have been cut: run it again"
+            text = (
+                "%s changed from epoch %s to %s during the copy, its log may have been truncated: "
+                "run it again"
+            )
             words = (params["broker_name"], before.epoch, after.epoch)
             self.module.fail_json(msg=text % words)
         self.write("about/pair.json", json.dumps(before.status, indent=1).encode())

@@ -5,16 +5,16 @@ DOCUMENTATION = r"""
 module: rmq_debs
 short_description: Debian packages, with or without a network
 description:
-  - Installs missing packages, and with a folder also newer versions. Never removes or downgrades a package.
-  - All packages of a folder are installed, so it holds one role's packages and their dependencies.
-  - Waits while another program holds apt's lock, as unattended-upgrades does for minutes.
+  - Installs missing packages, and with a directory also newer versions. Never removes or downgrades a package.
+  - All packages of a directory are installed, so it holds one role's packages and their dependencies.
+  - Waits while another process holds apt's lock, as unattended-upgrades does for minutes.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: Says what would be installed.}
+  check_mode: {support: full, description: Reports what would be installed.}
   diff_mode: {support: full, description: Shows the versions before and after.}
 options:
-  packages: {description: Names of the packages that are wanted., type: list, elements: str, required: true}
-  folder: {description: A folder of .deb files on this host; empty asks the host's sources., type: path, default: ''}
+  packages: {description: Names of the packages to install., type: list, elements: str, required: true}
+  folder: {description: A directory of .deb files on this host; empty uses the host's sources., type: path, default: ''}
   install: {description: False only reads the installed versions., type: bool, default: true}
   lock_timeout: {description: Seconds to wait for apt's lock., type: int, default: 1200}
 """
@@ -28,7 +28,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 versions:
-  description: Installed packages of those wanted, with their versions.
+  description: The requested packages that are installed, with their versions.
   returned: always
   type: dict
 """
@@ -93,7 +93,7 @@ def from_folder(module, names, folder):
     have = installed(module, sorted({*names, *there}))
     absent = [name for name in names if name not in there and name not in have]
     if absent:
-        text = "%s holds no package %s: put its .deb and those that it depends on there"
+        text = "%s has no package %s: put its .deb and its dependencies there"
         module.fail_json(msg=text % (folder, ", ".join(absent)))
     wanted = newer(module, there, have)
     paths = [there[name][1] for name in wanted]
@@ -132,7 +132,7 @@ def main():
     after = installed(module, names) if wanted and not module.check_mode else before
     lacking = sorted(set(names) - set(after))
     if wanted and not module.check_mode and lacking:
-        module.fail_json(msg="%s: not installed, apt-get said nothing" % ", ".join(lacking))
+        module.fail_json(msg="%s: not installed, apt-get gave no output" % ", ".join(lacking))
     shown = {**after, **dict.fromkeys(wanted, "to be installed")} if module.check_mode else after
     module.exit_json(
         changed=bool(wanted), versions=after, wanted=wanted, diff={"before": before, "after": shown}

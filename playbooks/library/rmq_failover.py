@@ -6,15 +6,15 @@ module: rmq_failover
 short_description: Fence the old master if it can be reached, and promote the slave
 description:
   - Every second counts, so one task runs the three commands C(pair status), C(fence) and C(promote).
-  - Refuses if the pair is whole, or if a guard of C(promote) refuses.
-  - Leaves a pair with automatic takeover alone if it has a working master and both replicas answer.
+  - Refuses if the pair is healthy, or if a safety check of C(promote) fails.
+  - Does not change a pair with automatic failover if it has a working master and both replicas answer.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Reads the status and plans the promotion.}
-  diff_mode: {support: none, description: The plan says what changes.}
+  diff_mode: {support: none, description: The plan shows what changes.}
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
-  program: {description: The command to ask with., type: str, default: /opt/broker-trio/current/bin/broker-trio}
+  program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   pair: {description: Name of the pair., type: str, required: true}
   to: {description: NAME/ID of the new master; empty means the current slave., type: str, default: ''}
   addresses: {description: host:port of both members., type: list, elements: str, required: true}
@@ -25,7 +25,7 @@ options:
 """
 
 EXAMPLES = r"""
-- name: Its master is gone
+- name: Replace the lost master
   rmq_failover:
     nameservers: [10.0.0.1:9876]
     pair: broker-a
@@ -50,7 +50,7 @@ plan:
   returned: always
   type: dict
 seconds:
-  description: How long looking, fencing and promoting took.
+  description: How long the status check, fencing and promotion took.
   returned: always
   type: dict
 """
@@ -108,7 +108,8 @@ class Failover:
         self.end_if_mended(view)
         if is_ok(view) and not self.params["to"]:
             text = (
-                "%s is whole: switchover.yml hands it over without risk (or name one: -e to=%s/ID)"
+                "%s is healthy: switchover.yml changes its master without risk (or name one: -e "
+                "to=%s/ID)"
             )
             self.module.fail_json(msg=text % (pair, pair), rc=REFUSED)
         to, left = choose(pair, view, self.params["to"])
@@ -137,7 +138,7 @@ class Failover:
     def fence(self, left):
         """Fence the old master and describe the outcome. One that is cut off loses its lease anyway."""
         if not left:
-            return "not reached: without the nameservers' lease it cannot acknowledge"
+            return "unreachable: without the nameservers' lease it cannot acknowledge"
         if self.module.check_mode:
             return "%s would be fenced" % left
         words = ["fence", left, *self.common, "--wait", str(self.params["wait"]), "--yes"]

@@ -3,15 +3,15 @@
 
 DOCUMENTATION = r"""
 module: rmq_files
-short_description: User, folders and files of a role in one round trip
+short_description: User, directories and files of a role in one round trip
 description:
   - Changes only what differs, and replaces each file by a rename.
   - A command of I(apply) runs if one of its files differs from the last time, or if its effect does not hold. So the next
     run finishes one that was interrupted between a file and its command.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: Says what would change.}
-  diff_mode: {support: full, description: One difference a file and folder.}
+  check_mode: {support: full, description: Reports what would change.}
+  diff_mode: {support: full, description: One diff for each file and directory.}
 options:
   user:
     description: System user with a group of the same name, created first.
@@ -20,12 +20,12 @@ options:
       name: {description: Name of both., type: str, required: true}
       home: {description: Its home, which is not created., type: path, required: true}
   folders:
-    description: Folders, parents first.
+    description: Directories, parents first.
     type: list
     elements: dict
     default: []
     suboptions:
-      path: {description: The folder., type: path, required: true}
+      path: {description: The directory., type: path, required: true}
       owner: {description: User., type: str, default: root}
       group: {description: Group., type: str, default: root}
       mode: {description: Permissions in octal., type: str, default: '0755'}
@@ -43,21 +43,21 @@ options:
       validate:
         description:
           - Command that must accept the new file before it replaces the old one; C(%s) is the new file's path.
-          - The new file has its final name, in a folder of its own.
+          - The new file has its final name, in a directory of its own.
         type: str
         default: ''
   apply:
-    description: Commands that make files take effect.
+    description: Commands that apply the files.
     type: list
     elements: dict
     default: []
     suboptions:
-      name: {description: Name of the note that keeps the files' hashes., type: str, required: true}
+      name: {description: Name of the stamp file that stores the files' hashes., type: str, required: true}
       files: {description: The files., type: list, elements: path, required: true}
       run: {description: Commands., type: list, elements: str, required: true}
       hashes: {description: sha256 of files that check mode has not written., type: dict, default: {}}
       holds: {description: Command that succeeds while the change is in effect., type: str, default: ''}
-      notes: {description: Folder of the notes., type: path, default: /etc/broker-trio/.applied}
+      notes: {description: Directory of the stamp files., type: path, default: /etc/broker-trio/.applied}
 """
 
 EXAMPLES = r"""
@@ -139,7 +139,7 @@ class Changes:
             return pwd.getpwnam(wanted["owner"]).pw_uid, grp.getgrnam(wanted["group"]).gr_gid
         except KeyError as error:
             if not self.dry:
-                self.fail("%s of %s is not there: %s" % (error, wanted["path"], wanted))
+                self.fail("%s of %s does not exist: %s" % (error, wanted["path"], wanted))
             return None
 
     def folder(self, wanted):

@@ -3,16 +3,16 @@
 
 DOCUMENTATION = r"""
 module: rmq_gone
-short_description: Remove paths, and the contents of those that are mounted
+short_description: Remove paths, or the contents of mount points
 description:
-  - The folder of a mounted file system cannot be deleted, so its contents are.
-  - Refuses C(/) and paths of less than two folders.
+  - A mount point cannot be deleted, so its contents are.
+  - Refuses C(/) and top-level directories.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: Says what would be removed.}
+  check_mode: {support: full, description: Reports what would be removed.}
   diff_mode: {support: full, description: Shows what is there before and after.}
 options:
-  paths: {description: Files and folders to delete., type: list, elements: path, required: true}
+  paths: {description: Files and directories to delete., type: list, elements: path, required: true}
 """
 
 EXAMPLES = r"""
@@ -27,7 +27,7 @@ removed:
   returned: always
   type: list
 bytes:
-  description: Disk space that they took.
+  description: Disk space that they used.
   returned: always
   type: int
 """
@@ -90,7 +90,7 @@ def main():
     paths = [os.path.normpath(path) for path in module.params["paths"]]
     shallow = [p for p in paths if not p.startswith("/") or p.count("/") < DEPTH_MIN]
     if shallow:
-        text = "%s is not removed: a path of at least two folders is wanted"
+        text = "%s is not removed: the path must be at least two levels deep"
         module.fail_json(msg=text % ", ".join(shallow))
     there = found(paths)
     total = sum(size(path) for path in there)

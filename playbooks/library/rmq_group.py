@@ -10,22 +10,22 @@ description:
     I(even_with_messages) is true. Check mode counts them, too.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: Says what would change.}
+  check_mode: {support: full, description: Reports what would change.}
   diff_mode: {support: full, description: Shows settings before and after.}
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
-  program: {description: The command to ask with., type: str, default: /opt/broker-trio/current/bin/broker-trio}
+  program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   name: {description: Name of the group., type: str, required: true}
   retries: {description: Attempts before a message is a dead letter., type: int, default: 16}
   ordered: {description: Whether its members consume in order., type: bool, default: false}
   coming:
-    description: Brokers that the same run adds; check mode, which added none, counts them in.
+    description: Brokers that the same run adds; check mode, which added none, includes them.
     type: list
     elements: str
     default: []
   enabled: {description: Whether it may consume., type: bool, default: true}
   even_with_messages: {description: Delete or disable it in spite of unread messages., type: bool, default: false}
-  state: {description: What to bring about., type: str, choices: [present, absent], default: present}
+  state: {description: The desired state., type: str, choices: [present, absent], default: present}
 """
 
 EXAMPLES = r"""
@@ -42,7 +42,7 @@ before:
   returned: always
   type: dict
 plan:
-  description: The command line's answer to a change or a deletion; C(loss) counts unread messages.
+  description: The command's output to a change or a deletion; C(loss) counts unread messages.
   returned: where something is changed or deleted
   type: dict
 """

@@ -5,7 +5,7 @@ DOCUMENTATION = r"""
 module: rmq_holdings
 short_description: Wait until a broker holds no message that is still needed
 description:
-  - Reads only. Asks the broker's master for messages that groups have not read, that no group reads, and that are delayed or undecided.
+  - Reads only. Queries the master for messages that groups have not read, that no group reads, and that are delayed or undecided.
   - I(abandon) names topics whose messages may be lost, dead letters among them.
 author: [broker_trio]
 attributes:
@@ -13,14 +13,14 @@ attributes:
   diff_mode: {support: none, description: Changes nothing.}
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
-  program: {description: The command to ask with., type: str, default: /opt/broker-trio/current/bin/broker-trio}
+  program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   broker_name: {description: Name of the broker., type: str, required: true}
   abandon: {description: Topics whose messages may be lost., type: list, elements: str, default: []}
   wait: {description: Seconds to wait until the broker is empty; it does not fail afterwards., type: int, default: 0}
 """
 
 EXAMPLES = r"""
-- name: Look what broker-b still holds
+- name: Get the remaining messages of broker-b
   rmq_holdings:
     nameservers: [10.0.0.1:9876]
     broker_name: broker-b
@@ -32,7 +32,7 @@ reasons:
   returned: always
   type: list
 holdings:
-  description: The command line's answer.
+  description: The command's output.
   returned: always
   type: dict
 """

@@ -3,7 +3,7 @@
 
 DOCUMENTATION = r"""
 module: rmq_host
-short_description: Facts of a host, and of broker-trio's programs on it
+short_description: Facts of a host, and of broker-trio's servers on it
 description:
   - Reads only. One round trip instead of fact gathering, for preflight and plans.
 author: [broker_trio]
@@ -12,15 +12,15 @@ attributes:
   diff_mode: {support: none, description: Changes nothing.}
 options:
   root: {description: Where releases are installed., type: path, default: /opt/broker-trio}
-  paths: {description: Folders whose file systems are read., type: list, elements: path, default: []}
-  ports: {description: TCP ports that the host's programs need., type: list, elements: int, default: []}
+  paths: {description: Directories whose file systems are read., type: list, elements: path, default: []}
+  ports: {description: TCP ports that the host's servers need., type: list, elements: int, default: []}
   address: {description: An address that this host must have; empty skips the check., type: str, default: ''}
   peers: {description: Names and IP addresses of other hosts, to be resolved here., type: list, elements: str, default: []}
   controller_time: {description: Seconds since 1970 on the controller., type: float, default: 0}
 """
 
 EXAMPLES = r"""
-- name: Read the host
+- name: Gather host facts
   rmq_host:
     paths: [/var/lib/broker-trio]
     ports: [9876]
@@ -32,7 +32,7 @@ facts:
   description:
     - python, systemd, clock, release, previous, releases, bundles, units, taken, volumes, stores, witness.
     - C(told) has the nameservers in each broker's file; C(late) the instances that started with other files than are on disk.
-    - C(security) has the modes of each program, the certificates, and digests of the secrets.
+    - C(security) has the modes of each server, the certificates, and digests of the secrets.
     - C(peers) has the C(addresses) of each of I(peers), and the C(sources) from which this host reaches them.
     - C(emptied) are instances that an interrupted decommission found empty; C(draining) those that it drains, with the
       start of the drain in seconds since 1970.

@@ -3,23 +3,23 @@
 
 DOCUMENTATION = r"""
 module: rmq_known
-short_description: Wait until every program uses the secrets or certificates of its host
+short_description: Wait until every server uses the secrets or certificates of its host
 description:
-  - Reads only. Compares the digests in each program's access report, in their order.
+  - Reads only. Compares the digests in each server's access report, in their order.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Waits as a run does.}
   diff_mode: {support: none, description: Changes nothing.}
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
-  program: {description: The command to ask with., type: str, default: /opt/broker-trio/current/bin/broker-trio}
+  program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   known: {description: The digests to wait for by address and kind., type: dict, required: true}
-  at_least: {description: Seconds to wait for programs that cannot be asked., type: int, default: 0}
+  at_least: {description: Seconds to wait for unreachable servers., type: int, default: 0}
   timeout: {description: Seconds to wait at most., type: int, default: 90}
 """
 
 EXAMPLES = r"""
-- name: Wait until it signs with the new secret
+- name: Wait until the server signs with the new secret
   rmq_known:
     nameservers: [10.0.0.1:9876]
     known: {"10.0.0.1:9876": {inner: [1a2b3c4d, 5e6f7a8b]}}
@@ -72,7 +72,7 @@ def main():
     time.sleep(params["at_least"])
     while missing := behind(Cli(module).ask("account", "gaps", *also), params["known"]):
         if time.monotonic() - began >= params["timeout"]:
-            advice = "see the program's journal, then run rotate.yml again"
+            advice = "see the server's journal, then run rotate.yml again"
             module.fail_json(msg="; ".join([*missing, advice]))
         time.sleep(POLL_S)
     module.exit_json(changed=False, waited=round(time.monotonic() - began, 2))

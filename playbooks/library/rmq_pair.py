@@ -5,15 +5,15 @@ DOCUMENTATION = r"""
 module: rmq_pair
 short_description: switchover, promote, fence, rejoin, degrade, restore and adopt
 description:
-  - Runs the installed command, which reads the status, plans, checks its guards and acts; it can be run again at any time.
+  - Runs the installed command, which reads the status, plans, runs its safety checks and acts; it can be run again at any time.
   - In check mode the plan is made and nothing done.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Prints the plan.}
-  diff_mode: {support: none, description: The plan says what changes.}
+  diff_mode: {support: none, description: The plan shows what changes.}
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
-  program: {description: The command to ask with., type: str, default: /opt/broker-trio/current/bin/broker-trio}
+  program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   verb:
     description: The command.
     type: str
@@ -30,7 +30,7 @@ options:
 """
 
 EXAMPLES = r"""
-- name: Hand the pair over
+- name: Switch the pair over
   rmq_pair:
     nameservers: [10.0.0.1:9876]
     verb: switchover

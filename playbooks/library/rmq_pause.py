@@ -3,25 +3,25 @@
 
 DOCUMENTATION = r"""
 module: rmq_pause
-short_description: Keep a pair from giving itself orders for a time
+short_description: Pause or resume the automatic failover of a pair
 description:
   - Runs C(pair pause) or C(pair resume). A pause ends by itself, so it is not reported as a change.
-  - A pair of which no replica runs, or whose release has no automatic takeover, needs no pause.
-  - Any other failure is a warning, because a pause only saves needless changes of the master.
+  - A pair of which no replica runs, or whose release has no automatic failover, needs no pause.
+  - Any other failure is a warning, because a pause only avoids needless changes of the master.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Does nothing.}
   diff_mode: {support: none, description: Changes no file.}
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
-  program: {description: The command to ask with., type: str, default: /opt/broker-trio/current/bin/broker-trio}
+  program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   pair: {description: Name of the pair., type: str, required: true}
   addresses: {description: host:port of both replicas., type: list, elements: str, required: true}
   seconds: {description: Length of the pause; 0 ends it., type: int, required: true}
 """
 
 EXAMPLES = r"""
-- name: Hand nothing over while both replicas stop
+- name: Pause automatic failover while both replicas stop
   rmq_pause:
     nameservers: [10.0.0.1:9876]
     pair: broker-a
@@ -31,7 +31,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 replicas:
-  description: NAME/ID of the replicas that obeyed.
+  description: NAME/ID of the replicas that accepted the command.
   returned: always
   type: list
 """

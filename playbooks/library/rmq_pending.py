@@ -3,21 +3,21 @@
 
 DOCUMENTATION = r"""
 module: rmq_pending
-short_description: Refuse a rollback while work is pending that the release lacks
+short_description: Refuse a rollback if the release cannot deliver the pending messages
 description:
-  - Reads only. A broker that does not answer is a warning, because the rollback may be what mends it.
+  - Reads only. A broker that does not answer is a warning, because the rollback may be what fixes it.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Reads only.}
   diff_mode: {support: none, description: Changes nothing.}
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
-  program: {description: The command to ask with., type: str, default: /opt/broker-trio/current/bin/broker-trio}
+  program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   release: {description: The release to return to., type: str, required: true}
 """
 
 EXAMPLES = r"""
-- name: Refuse while work is pending that the release lacks
+- name: Fail if the release cannot deliver the pending messages
   rmq_pending:
     nameservers: [10.0.0.1:9876]
     release: 0.4.0

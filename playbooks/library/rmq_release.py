@@ -5,19 +5,19 @@ DOCUMENTATION = r"""
 module: rmq_release
 short_description: Install a release of broker-trio beside the others
 description:
-  - Checks every hash, creates an environment without pip, unpacks the wheels into it and runs the program once. If a wheel
-    needs more than unpacking, the bundle's own pip installs all of them.
+  - Checks every hash, creates an environment without pip, unpacks the wheels into it and runs the
+    command once. If a wheel needs more than unpacking, the bundle's own pip installs all of them.
   - I(state=current) switches the link C(current) to the release, and C(previous) to the one before.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: Says what would be installed or linked.}
+  check_mode: {support: full, description: Reports what would be installed or linked.}
   diff_mode: {support: full, description: Shows the release before and after.}
 options:
-  release: {description: Name of the release's folder., type: str, required: true}
+  release: {description: Name of the release's directory., type: str, required: true}
   digest: {description: Digest of the bundle; empty takes the end of the release's name., type: str, default: ''}
   bundle: {description: The bundle's tar file on this host., type: path}
   root: {description: Where releases are installed., type: path, default: /opt/broker-trio}
-  state: {description: What to bring about., type: str, choices: [installed, current], default: installed}
+  state: {description: The desired state., type: str, choices: [installed, current], default: installed}
 """
 
 EXAMPLES = r"""
@@ -59,11 +59,11 @@ sys.exit(main())
 def unpack(module, bundle, house):
     """Unpack a bundle, and refuse files that differ from its manifest."""
     if not os.path.exists(bundle):
-        module.fail_json(msg="%s is not there: its bundle was not copied to this host" % bundle)
+        module.fail_json(msg="%s does not exist: its bundle was not copied to this host" % bundle)
     with tarfile.open(bundle) as tar:
         names = [entry.name for entry in tar if not entry.isfile() or "/" in entry.name]
         if names:
-            module.fail_json(msg="%s holds %s: no bundle of ours" % (bundle, names[0]))
+            module.fail_json(msg="%s contains %s: not a broker-trio bundle" % (bundle, names[0]))
         tar.extractall(house)
     with open(house + "/manifest.json") as text:
         manifest = json.load(text)
@@ -77,7 +77,7 @@ def unpack(module, bundle, house):
     if os.path.exists(compiled):
         with open(compiled, "rb") as content:
             if hashlib.sha256(content.read()).hexdigest() != manifest.get("compiled"):
-                module.fail_json(msg="compiled.zip in %s is not the manifest's" % bundle)
+                module.fail_json(msg="compiled.zip in %s does not match the manifest" % bundle)
     return manifest
 
 
@@ -130,7 +130,7 @@ def install(module, folder):
         manifest = unpack(module, params["bundle"], house)
         wanted = params["digest"] or params["release"].rpartition("-")[2]
         if not manifest["digest"].startswith(wanted):
-            text = "%s has digest %s, wanted is %s"
+            text = "%s has digest %s, expected %s"
             module.fail_json(msg=text % (params["bundle"], manifest["digest"], wanted))
         shutil.rmtree(folder, ignore_errors=True)
         run(module, sys.executable, "-m", "venv", "--without-pip", folder)

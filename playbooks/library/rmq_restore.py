@@ -3,21 +3,21 @@
 
 DOCUMENTATION = r"""
 module: rmq_restore
-short_description: Write a backup into an empty data folder
+short_description: Write a backup into an empty data directory
 description:
-  - Refuses a folder that has a store. To its pair the restored store is a new one, without the old identity and epoch.
+  - Refuses a directory that has a store. To its pair the restored store is a new one, without the old identity and epoch.
   - I(state=allowed) only checks whether the backup may be restored.
-  - An interrupted run starts anew. A backup that is restored already is left unchanged.
+  - An interrupted run starts over. A backup that is restored already is left unchanged.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: 'Looks, and says that it would be written; there the backup need not be on the host.'}
-  diff_mode: {support: none, description: A store that was not there.}
+  check_mode: {support: full, description: "Checks, and reports that the store would be written; the backup need not be on the host."}
+  diff_mode: {support: none, description: A new store.}
 options:
-  folder: {description: 'The backup, whole; with I(state=allowed) it may be elsewhere.', type: path, default: ''}
-  digest: {description: 'sha256 of its manifest, which a restored store notes.', type: str, default: ''}
-  data: {description: The data folder., type: path, required: true}
+  folder: {description: The complete backup; with I(state=allowed) it may be elsewhere., type: path, default: ''}
+  digest: {description: "sha256 of its manifest, which a restored store records.", type: str, default: ''}
+  data: {description: The data directory., type: path, required: true}
   owner: {description: Owner of the restored store., type: str, default: root}
-  state: {description: What to bring about., type: str, choices: [restored, allowed], default: restored}
+  state: {description: The desired state., type: str, choices: [restored, allowed], default: restored}
 """
 
 EXAMPLES = r"""
@@ -157,7 +157,9 @@ def main():
     already = bool(came_from) and came_from == digest
     unfinished = os.path.isdir(os.path.join(data, HALF))
     if there and not already and not unfinished:
-        text = "%s has a store (%s): a backup is restored onto a host without one; rename it, or destroy.yml"
+        text = (
+            "%s has a store (%s): a restore needs a host without one; rename it, or run destroy.yml"
+        )
         module.fail_json(msg=text % (data, ", ".join(there)))
     result = {"already": already, "end": manifest["end"] if manifest else 0}
     if params["state"] == "allowed" or already:

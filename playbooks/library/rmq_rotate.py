@@ -3,13 +3,13 @@
 
 DOCUMENTATION = r"""
 module: rmq_rotate
-short_description: One step of the rotation of the inner secret or of pairs' keys
+short_description: One step of the rotation of the cluster secret or of pairs' keys
 description:
-  - I(step=accept) adds the new secret behind the one that signs, I(step=use) puts it first, I(step=drop) leaves it alone.
+  - I(step=accept) adds the new secret behind the one that signs, I(step=use) puts it first, I(step=drop) removes the old one.
   - No step undoes a later one, so an interrupted rotation is run again from its start. Old secrets never leave the host.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: Says whether a file would change.}
+  check_mode: {support: full, description: Reports whether a file would change.}
   diff_mode: {support: none, description: The files are secret.}
 options:
   secrets: {description: The new secret of each file., type: dict, required: true}
@@ -17,7 +17,7 @@ options:
 """
 
 EXAMPLES = r"""
-- name: Accept the new inner secret
+- name: Accept the new cluster secret
   rmq_rotate:
     secrets: {/etc/broker-trio/secrets/inner: "{{ vault_inner_secret }}"}
     step: accept

@@ -3,14 +3,14 @@
 
 DOCUMENTATION = r"""
 module: rmq_service
-short_description: Start or restart a unit, and find out whether it runs with older files
+short_description: Start or restart a unit, and find out whether it runs with outdated files
 description:
-  - Each unit notes its release and the hashes of its files when it starts. If they differ from those on disk, it is C(stale).
+  - Each unit records its release and the hashes of its files when it starts. If they differ from those on disk, it is C(stale).
   - So the next run notices one that was interrupted between a change and the restart.
   - I(state=started) never restarts a running unit; I(state=restarted) does, and waits until it is ready.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: Says what would be started.}
+  check_mode: {support: full, description: Reports what would be started.}
   diff_mode: {support: none, description: The state of a unit is one word.}
 options:
   unit: {description: Name of the unit., type: str, required: true}
@@ -22,7 +22,7 @@ options:
     description: Where releases are installed; if set, a restart switches C(current) to I(release) first.
     type: str
     default: ''
-  state: {description: What to bring about., type: str, choices: [started, restarted, stopped], default: started}
+  state: {description: The desired state., type: str, choices: [started, restarted, stopped], default: started}
 """
 
 EXAMPLES = r"""

@@ -3,28 +3,28 @@
 
 DOCUMENTATION = r"""
 module: rmq_state
-short_description: Wait until a program serves, or may be taken out
+short_description: Wait until a server is ready, or can be stopped safely
 description:
-  - Reads only. Asks the program's C(/readyz), every nameserver and, for a replica, C(pair status).
-  - I(expect=serving) means that it is ready, registered at every nameserver, and that both copies of its pair count.
-  - I(expect=removable) means that both copies of its pair count or, for one of several nameservers, that another serves.
+  - Reads only. Queries the server's C(/readyz), every nameserver and, for a replica, C(pair status).
+  - I(expect=serving) means that it is ready, registered at every nameserver, and that the slave of its pair is in sync.
+  - I(expect=removable) means that the slave of its pair is in sync or, for one of several nameservers, that another is ready.
 author: [broker_trio]
 attributes:
   check_mode:
     support: full
-    description: Asks once, and warns of what a real run would wait for.
+    description: Checks once, and warns of what a real run would wait for.
   diff_mode: {support: none, description: Changes nothing.}
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
-  program: {description: The command to ask with., type: str, default: /opt/broker-trio/current/bin/broker-trio}
-  kind: {description: Which program., type: str, choices: [nameserver, broker], default: broker}
+  program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
+  kind: {description: The kind of server., type: str, choices: [nameserver, broker], default: broker}
   address: {description: Its address as host:port., type: str, default: ''}
-  http: {description: Its HTTP address as host:port; empty asks nothing., type: str, default: ''}
+  http: {description: Its HTTP address as host:port; empty skips this check., type: str, default: ''}
   broker_name: {description: Name of the broker., type: str, default: ''}
   pair: {description: Whether it has a pair., type: bool, default: false}
-  expect: {description: What must hold., type: str, choices: [serving, removable, anything], default: serving}
+  expect: {description: The condition to wait for., type: str, choices: [serving, removable, anything], default: serving}
   members:
-    description: Several programs asked together; each is a dict of I(kind), I(address), I(http), I(broker_name), I(pair).
+    description: Several servers checked together; each is a dict of I(kind), I(address), I(http), I(broker_name), I(pair).
     type: list
     elements: dict
     default: []
@@ -33,7 +33,7 @@ options:
 """
 
 EXAMPLES = r"""
-- name: Go on only when it is really back
+- name: Wait until the server is ready again
   rmq_state:
     nameservers: [10.0.0.1:9876]
     address: 10.0.0.4:10911
@@ -72,8 +72,9 @@ from ansible.module_utils.rmq_secured import get_page
 POLL_S = 0.5
 SILENCES = ("timed out", "no answer within")  # where a program is down, the kernel refuses at once
 FIREWALL = (
-    "who does not answer at all may be behind a firewall: nft list table inet broker_trio, and that "
-    "of the provider; docs/operating/ports.md has who must reach what"
+    "a server that does not answer at all may be behind a firewall: check `nft list table inet "
+    "broker_trio` and the provider's firewall; docs/operating/ports.md lists the required "
+    "connections"
 )
 
 
@@ -113,9 +114,11 @@ class Look:
         serving = {name for name, row in self.seen.items() if "error" not in row}
         if self.params["expect"] == "removable":
             if not serving - {self.params["address"]} and len(self.params["nameservers"]) > 1:
-                self.missing.append("no other nameserver serves: clients would find nobody")
+                self.missing.append("no other nameserver is ready: clients would find no broker")
             return
-        own = self.seen.get(self.params["address"], {"error": answer.problem or "nobody answered"})
+        own = self.seen.get(
+            self.params["address"], {"error": answer.problem or "no server answered"}
+        )
         if "error" in own:
             self.missing.append("%s: %s" % (self.params["address"], own["error"]))
         elif own["missing"]:

@@ -5,25 +5,25 @@ DOCUMENTATION = r"""
 module: rmq_support
 short_description: Logs, redacted settings, metrics and facts of a host as one tar file
 description:
-  - Changes nothing but the tar file. It goes on where something cannot be read, and lists that in index.txt.
+  - Changes nothing but the tar file. It continues if something cannot be read, and lists that in index.txt.
   - Replaces the values of keys that are named like secrets, and the content of each credential wherever it appears.
   - I(state=joined) joins the hosts' tar files on the controller.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Writes nothing.}
-  diff_mode: {support: none, description: A file that was not there.}
+  diff_mode: {support: none, description: A new file.}
 options:
   dest: {description: The tar file to write., type: path, required: true}
-  name: {description: Folder inside of it., type: str, required: true}
+  name: {description: Directory inside of it., type: str, required: true}
   units: {description: Units whose journals are collected., type: list, elements: str, default: []}
-  doors: {description: HTTP addresses of programs as host:port., type: list, elements: str, default: []}
-  stores: {description: Data folders., type: list, elements: path, default: []}
+  doors: {description: HTTP addresses of servers as host:port., type: list, elements: str, default: []}
+  stores: {description: Data directories., type: list, elements: path, default: []}
   commands: {description: Further commands, whose output is collected., type: list, elements: list, default: []}
   since: {description: Start of the journals, as --since of journalctl., type: str, default: '-24h'}
   lines: {description: Most lines of each journal., type: int, default: 20000}
   parts: {description: With joined, the hosts' tar files., type: list, elements: path, default: []}
   notes: {description: With joined, texts by file name., type: dict, default: {}}
-  state: {description: What to bring about., type: str, choices: [collected, joined], default: collected}
+  state: {description: The desired state., type: str, choices: [collected, joined], default: collected}
 """
 
 EXAMPLES = r"""
@@ -135,7 +135,7 @@ class Bundle:
             return
         self.keep(name, out + (("\n" + err) if err else ""))
         if code:
-            self.lack(name, "%s ended by %d" % (" ".join(command), code))
+            self.lack(name, "%s exited with %d" % (" ".join(command), code))
 
     def files(self, patterns):
         for path in sorted({path for pattern in patterns for path in glob.glob(pattern)}):

@@ -3,20 +3,20 @@
 
 DOCUMENTATION = r"""
 module: rmq_tails
-short_description: Messages that a broker alone had, and gave up
+short_description: Count the messages that a former master truncated
 description:
-  - A broker that comes back behind a new master cuts what it alone had off its log, and keeps it in
-    C(divergent/) of its data. Reads only; counts the messages of each of these files.
+  - A former master that returns as a slave truncates its unreplicated messages, and saves them in
+    C(divergent/) of its data directory. Reads only; counts the messages in each of these files.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Reads only.}
   diff_mode: {support: none, description: Changes nothing.}
 options:
-  paths: {description: Data folders of brokers., type: list, elements: path, required: true}
+  paths: {description: Data directories of brokers., type: list, elements: path, required: true}
 """
 
 EXAMPLES = r"""
-- name: What was cut off here?
+- name: Count the truncated messages
   rmq_tails:
     paths: [/var/lib/broker-trio/broker-a-1]
 """
@@ -27,7 +27,7 @@ tails:
   returned: always
   type: list
 messages:
-  description: Of all of them.
+  description: Total over all tails.
   returned: always
   type: int
 """

@@ -10,16 +10,16 @@ description:
     to read), and with their number, unless I(even_with_messages) is true. Check mode counts them, too.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: Says what would change.}
+  check_mode: {support: full, description: Reports what would change.}
   diff_mode: {support: full, description: Shows queues and permission before and after.}
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
-  program: {description: The command to ask with., type: str, default: /opt/broker-trio/current/bin/broker-trio}
+  program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   name: {description: Name of the topic., type: str, required: true}
-  queues: {description: Read and write queues a broker., type: int, default: 8}
+  queues: {description: Read and write queues per broker., type: int, default: 8}
   perm: {description: Permission of clients., type: str, choices: [r, w, rw], default: rw}
   coming:
-    description: Brokers that the same run adds; check mode, which added none, counts them in.
+    description: Brokers that the same run adds; check mode, which added none, includes them.
     type: list
     elements: str
     default: []
@@ -27,7 +27,7 @@ options:
     description: Queues that producers use, where these are fewer than I(queues) until consumers have read the others.
     type: int
   even_with_messages: {description: Accept that messages cannot be read any more., type: bool, default: false}
-  state: {description: What to bring about., type: str, choices: [present, absent], default: present}
+  state: {description: The desired state., type: str, choices: [present, absent], default: present}
 """
 
 EXAMPLES = r"""
@@ -44,7 +44,7 @@ before:
   returned: always
   type: dict
 plan:
-  description: The command line's answer to a change or a deletion; C(loss) counts messages that cannot be read any more.
+  description: The command's output to a change or a deletion; C(loss) counts messages that cannot be read any more.
   returned: where something is changed or deleted
   type: dict
 """

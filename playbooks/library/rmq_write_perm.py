@@ -10,13 +10,13 @@ description:
   - A broker that registers a change of its topics is open again. Run the module again before you stop the broker.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: Says what would change and waits for nothing.}
+  check_mode: {support: full, description: Reports what would change and waits for nothing.}
   diff_mode: {support: full, description: Shows the permission at each nameserver before and after.}
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
-  program: {description: The command to ask with., type: str, default: /opt/broker-trio/current/bin/broker-trio}
+  program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   broker_name: {description: Name of the broker., type: str, required: true}
-  state: {description: What to bring about., type: str, choices: [open, drained], default: open}
+  state: {description: The desired state., type: str, choices: [open, drained], default: open}
   quiet_for: {description: Seconds without a new message; 0 does not wait., type: int, default: 5}
   timeout: {description: Seconds to wait for that at most., type: int, default: 90}
 """
@@ -96,7 +96,7 @@ def main():
     before = shown(cli, name)
     silent = sorted(address for address, perm in before.items() if perm == UNKNOWN)
     if silent:
-        text = "%s is not shown by %s: a drain must hold at every nameserver; look at health.yml"
+        text = "%s is not shown by %s: a drain must apply at every nameserver; run health.yml"
         module.fail_json(msg=text % (name, ", ".join(silent)), before=before)
     wrong = sorted(address for address, perm in before.items() if perm != want)
     result = {

@@ -9,10 +9,10 @@ import os
 PROGRAM = "/opt/broker-trio/current/bin/broker-trio"
 MEANINGS = {
     1: "failed",
-    2: "called wrongly",
-    3: "refused by a guard, nothing was done",
-    4: "reached nobody, nothing was done",
-    5: "asked, and the outcome is unknown",
+    2: "usage error",
+    3: "refused by a safety check, nothing was done",
+    4: "no server was reachable, nothing was done",
+    5: "the request was sent, and its outcome is unknown",
 }
 OPTIONS = {
     "nameservers": {"type": "list", "elements": "str", "required": True},
@@ -34,7 +34,7 @@ class Answer:
 
     @property
     def meaning(self):
-        return MEANINGS.get(self.code, "ended by exit code %s" % self.code)
+        return MEANINGS.get(self.code, "exited with code %s" % self.code)
 
 
 class Cli:

@@ -35,7 +35,7 @@ def read_manifest(folder):
             data = text.read()
         manifest = json.loads(data)
     except (OSError, ValueError) as error:
-        raise ValueError("%s holds no finished backup: %s" % (folder, error)) from error
+        raise ValueError("%s contains no complete backup: %s" % (folder, error)) from error
     if not isinstance(manifest, dict) or manifest.get("format") != FORMAT:
         words = (folder, manifest.get("format") if isinstance(manifest, dict) else None, FORMAT)
         raise ValueError("%s has format %s, this version reads %d" % words)
@@ -55,10 +55,10 @@ def problems_of(folder, manifest):
             words = (each["path"], os.path.getsize(path), each["size"])
             problems.append("%s has %d bytes, %d were written" % words)
         elif digest_of(path) != each["sha256"]:
-            problems.append("%s is not what was written (sha256)" % each["path"])
+            problems.append("%s does not match its sha256" % each["path"])
         if each["path"].startswith("log/"):
             if each["path"] != "log/%020d" % at:
-                problems.append("%s follows on %d: a piece is missing" % (each["path"], at))
+                problems.append("%s does not start at %d: a file is missing" % (each["path"], at))
             at = int(each["path"][4:]) + each["size"]
     if at != manifest["end"]:
         problems.append("the log ends at %d, the manifest says %d" % (at, manifest["end"]))

@@ -1,6 +1,6 @@
 ---
 # Asks each pair for its status, from asking_host. pairs_asked.results is for the filter bt_pairs_told.
-- name: Ask every pair
+- name: Query every pair
   ansible.builtin.command:
     argv: ["{{ broker_program }}", pair, status, "{{ pair_name }}", -n, "{{ nameserver_addresses | join(';') }}", --json]
   loop: "{{ hostvars | bt_all_instances(groups['brokers']) | selectattr('id', 'gt', 0) | map(attribute='name') | unique }}"

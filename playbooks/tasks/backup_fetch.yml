@@ -1,6 +1,6 @@
 ---
 # Fetches a backup from its host. None of this counts as a change: the task that made the backup has counted one.
-- name: Create the backup's folder on the controller
+- name: Create the backup's directory on the controller
   ansible.builtin.file:
     path: "{{ backup_target }}"
     state: directory
@@ -12,7 +12,7 @@
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
     backup_target: "{{ backup_to }}/{{ backup_each.manifest.broker }}-{{ backup_stamped }}"
 
-- name: Fetch every piece
+- name: Fetch the backup's files
   ansible.builtin.fetch:
     src: "{{ backup_folder }}/{{ backup_each.manifest.broker }}-{{ backup_stamped }}/{{ piece }}"
     dest: "{{ backup_to }}/{{ backup_each.manifest.broker }}-{{ backup_stamped }}/{{ piece }}"
@@ -21,7 +21,7 @@
   loop: "{{ backup_each.manifest.files | map(attribute='path') | list + ['manifest.json'] }}"
   loop_control: {loop_var: piece}
 
-- name: Verify what arrived
+- name: Verify the fetched backup
   rmq_backup:
     folder: "{{ backup_target }}"
     state: verified

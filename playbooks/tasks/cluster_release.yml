@@ -1,6 +1,6 @@
 ---
 # Sets cluster_release, the release that new hosts get: the one that most hosts run, empty in a new cluster.
-- name: Ask hosts outside of this run, where all of its own are new
+- name: Query hosts outside this run if all hosts in it are new
   rmq_host:
     root: "{{ runtime_root | default('/opt/broker-trio') }}"
   delegate_to: "{{ left_out }}"

@@ -1,6 +1,6 @@
 ---
 # Asks what the pair still holds, and includes itself until it holds nothing or drain_looks_left is 0.
-- name: Wait until the pair holds less
+- name: Wait for the drain to progress
   rmq_holdings:
     nameservers: "{{ nameserver_addresses }}"
     program: "{{ broker_program }}"
@@ -11,15 +11,15 @@
   delegate_to: "{{ asking_host }}"
   run_once: true
 
-- name: Say what is left
+- name: Show the remaining messages
   ansible.builtin.debug:
     msg: "{{ pair }} still has: {{ drain_now.reasons | join('; ') | default('nothing', true) }}"
   run_once: true
 
-- name: Count the looks
+- name: Count the polls
   ansible.builtin.set_fact:
     drain_looks_left: "{{ drain_looks_left | int - 1 }}"
 
-- name: Look again
+- name: Poll again
   ansible.builtin.include_tasks: drain_look.yml
   when: drain_now.reasons | length > 0 and drain_looks_left | int > 0

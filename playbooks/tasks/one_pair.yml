@@ -1,9 +1,9 @@
 ---
 # Sets pair_members to the replicas of -e pair=NAME, and refuses a run that leaves out one of their hosts.
-- name: Refuse a run that names no pair of the inventory
+- name: Fail unless a pair of the inventory is named
   ansible.builtin.assert:
     that: pair | default('') in broker_names
-    fail_msg: "say which broker: -e pair=NAME, one of {{ broker_names | join(', ') }}"
+    fail_msg: "name a broker: -e pair=NAME, one of {{ broker_names | join(', ') }}"
     quiet: true
   run_once: true
   vars:
@@ -14,10 +14,10 @@
     pair_members: "{{ hostvars | bt_all_instances(groups['brokers']) | selectattr('name', 'eq', pair) | list }}"
     my_pair_instances: "{{ my_broker_instances | selectattr('name', 'eq', pair) | list }}"
 
-- name: Refuse a run that leaves out a member
+- name: Fail if --limit excludes a member
   ansible.builtin.assert:
     that: pair_left_out | length == 0
-    fail_msg: "--limit leaves out {{ pair_left_out | join(', ') }} of {{ pair }}: all its members, or none"
+    fail_msg: "--limit leaves out {{ pair_left_out | join(', ') }} of {{ pair }}: include all its members, or none"
     quiet: true
   run_once: true
   vars:

@@ -1,7 +1,7 @@
 ---
 # Lets units wait for the address that they listen on. After a reboot the address may come later than the units, and
 # Debian's units of Prometheus, Alertmanager and node exporter try five times within a second and then stay failed.
-- name: Let the unit wait for its address
+- name: Make the unit wait for its address
   rmq_files:
     folders:
       - {path: "/etc/systemd/system/{{ patient_unit }}.d"}

@@ -1,7 +1,7 @@
 ---
 # Pauses this host's automatic pairs, or only pause_pair, for pause_seconds; 0 resumes them.
 # A pair with a replica outside of the run is left alone, so that this replica can take over.
-- name: Set the pause of automatic orders
+- name: Pause or resume automatic failover
   rmq_pause:
     nameservers: "{{ nameserver_addresses }}"
     program: "{{ broker_program }}"

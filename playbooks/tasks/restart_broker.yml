@@ -1,6 +1,6 @@
 ---
 # Restarts a broker with the wanted release, if its pair is whole. A master hands over to its slave before.
-- name: Stop unless taking this broker out is safe
+- name: Check that this broker can be stopped safely
   rmq_state:
     nameservers: "{{ nameserver_addresses }}"
     address: "{{ broker_each.address }}"
@@ -13,7 +13,7 @@
   vars: &peer
     restart_peer: "{{ hostvars | bt_peer_of(groups['brokers'], broker_each.name, broker_each.id) }}"
 
-- name: Hand the pair over where this is its master
+- name: Switch the pair over if this is its master
   rmq_pair:
     nameservers: "{{ nameserver_addresses }}"
     program: "{{ broker_program }}"
@@ -22,7 +22,7 @@
   when: restart_peer | length > 0 and restart_before.role == 'master'
   vars: *peer
 
-- name: Switch to the release and restart it
+- name: Activate the release and restart the server
   rmq_service:
     unit: "{{ broker_each.unit }}"
     stamp: "/run/broker-trio/{{ broker_each.instance }}/started"
@@ -30,7 +30,7 @@
     root: "{{ runtime_root | default('/opt/broker-trio') }}"
     state: restarted
 
-- name: Go on only when it is really back
+- name: Wait until the server is ready again
   rmq_state:
     nameservers: "{{ nameserver_addresses }}"
     address: "{{ broker_each.address }}"

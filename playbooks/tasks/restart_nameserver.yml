@@ -1,6 +1,6 @@
 ---
 # Restarts a nameserver with the wanted release, if another one serves meanwhile, and waits until it serves again.
-- name: Stop unless taking this nameserver out is safe
+- name: Check that this nameserver can be stopped safely
   rmq_state:
     kind: nameserver
     nameservers: "{{ nameserver_addresses }}"
@@ -9,7 +9,7 @@
     expect: removable
     timeout: 30
 
-- name: Switch to the release and restart it
+- name: Activate the release and restart the server
   rmq_service:
     unit: broker-trio-nameserver.service
     stamp: /run/broker-trio/nameserver/started
@@ -17,7 +17,7 @@
     root: "{{ runtime_root | default('/opt/broker-trio') }}"
     state: restarted
 
-- name: Go on only when it is really back
+- name: Wait until the server is ready again
   rmq_state:
     kind: nameserver
     nameservers: "{{ nameserver_addresses }}"

@@ -1,6 +1,6 @@
 ---
 # Each step changes the inventory first, so that site.yml can run while clients get the new CA.
-- name: Change the inventory
+- name: Update the inventory
   delegate_to: localhost
   become: false
   run_once: true
@@ -27,12 +27,12 @@
         rotate_file: "{{ 'ca.key' if rotate_step == 'use' else 'ca.pem' }}"
       when: rotate_step != 'accept'
 
-- name: Change the hosts
+- name: Update the hosts
   ansible.builtin.import_tasks: secret_files.yml
   vars:
     secrets_moment: "{{ 'renew' if rotate_step == 'use' else 'trust' }}"
 
-- name: Give Prometheus the CAs
+- name: Copy the CAs to Prometheus
   rmq_files:
     files: [{path: /etc/prometheus/broker-trio/ca.pem, content: "{{ cluster_trust }}"}]
   delegate_to: "{{ rotate_monitor }}"

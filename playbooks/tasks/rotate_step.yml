@@ -8,7 +8,7 @@
   no_log: "{{ ops_hide_secrets | default(true) }}"
   diff: false
 
-- name: Change the CA
+- name: Rotate the CA
   ansible.builtin.include_tasks: rotate_ca.yml
   when: what == 'ca'
 
@@ -16,7 +16,7 @@
   rmq_host:
   register: host_now
 
-- name: Wait until every program has read the step {{ rotate_step }}
+- name: Wait until every server has loaded the step {{ rotate_step }}
   rmq_known:
     nameservers: "{{ nameserver_addresses }}"
     program: "{{ broker_program }}"

@@ -1,7 +1,7 @@
 ---
 # Sorts brokers that must restart into the groups brokers_restart_slave and brokers_restart_master, or those of another
 # restart_groups. Their role of today counts, not the inventory's: a failover is not undone.
-- name: Ask each broker for its role of today
+- name: Get the current role of each broker
   rmq_state:
     nameservers: "{{ nameserver_addresses }}"
     address: "{{ broker_each.address }}"

@@ -41,8 +41,8 @@ def test_a_part_and_a_pair_that_is_not_whole_are_refused(small: Small, saved: Sa
         sick = small.play("backup", good=False, pair="broker-a")
     finally:
         small.lab.execute(slave, "systemctl", "start", unit)
-    assert "broker-a is not whole: " in sick.said
-    assert "-e backup_from=broker-a/N copies one replica all the same" in sick.said
+    assert "broker-a is not healthy: " in sick.said
+    assert "-e backup_from=broker-a/N copies one replica anyway" in sick.said
     small.wait_until_whole()
 
 
@@ -87,7 +87,7 @@ def test_a_restored_pair_serves_and_is_not_restored_twice(small: Small, saved: S
     """The same backup again changes nothing; the firewalls of all hosts learn the new addresses."""
     small.program("produce", KEPT, text="and on\n")
     again = small.play("restore", pair="broker-a", **{"from": str(saved.folder)})
-    assert "Make the store" not in {task for _, task in again.changed_tasks}
+    assert "Create the store from the backup" not in {task for _, task in again.changed_tasks}
     small.play("site")
     assert small.play("site").changed_tasks == set()
     small.wait_until_whole()

@@ -73,7 +73,7 @@ def test_failover_loses_nothing_and_rejoin_saves_the_divergent_tail(manual: Flee
     lab.power_on(old)
     rejoin = manual.play("rejoin", pair="broker-a")
     told = re.findall(
-        r'[1-9]\d* messages that only this member had .*?saved in ([^"\n]+)', rejoin.output
+        r'[1-9]\d* messages that only this replica had .*?saved in ([^"\n]+)', rejoin.output
     )
     named = {path for paths in told for path in paths.split(", ") if f"/{MEMBERS[old]}/" in path}
     new = named - set(earlier.split())
@@ -109,5 +109,5 @@ def test_an_upgrade_and_the_way_back_cost_nothing(whole: Fleet, next_bundle: Pat
     assert releases(whole) == before
     later = whole.play("site", runtime_bundle=str(next_bundle))  # which it is not asked to bring
     assert later.changed_tasks == set()
-    assert "comes by upgrade.yml" in later.output
+    assert "is installed by upgrade.yml" in later.output
     assert releases(whole) == before

@@ -82,13 +82,13 @@ def test_one_run_at_a_time_and_a_killed_one_leaves_no_lock(small: Small) -> None
         before = small.traces()
         second = small.play("backup", good=False, pair="broker-a")
         assert second.code == 3, second.output
-        assert "another run changes this cluster: process " in second.output
-        assert "decommission.yml; wait for its end" in second.output
+        assert "another run is changing this cluster: process " in second.output
+        assert "decommission.yml; wait until it finishes" in second.output
         assert small.play("status").code == 0
         assert small.traces() == before
-    assert "drained: takes no new messages" in small.play("status").output
+    assert "drained: accepts no new messages" in small.play("status").output
     late = small.play("decommission", good=False, pair="broker-b", decommission_timeout=1)
-    assert "plan: go on draining broker-b" in late.output
+    assert "plan: continue draining broker-b" in late.output
     assert late.output.count("broker-b still has: ") == 1
     given = small.play("decommission", pair="broker-b", decommission_give_back=True)
     assert "plan: give broker-b back to producers" in given.output
@@ -141,7 +141,7 @@ def test_killed_while_it_stops_the_next_run_ends_it(small: Small) -> None:
     small.play("site")
     assert {row["role"] for row in brokers_b(small)} == {"master", "slave"}
     wanted = emptied(small)
-    with small.beside("decommission", "TASK [Stop its members]", **wanted):
+    with small.beside("decommission", "TASK [Stop the replicas]", **wanted):
         stopped = ("systemctl", "is-active", "broker-trio-broker@broker-b-1")
         off = lambda: small.lab.execute("broker-b0", *stopped, check=False).returncode != 0  # noqa: E731
         wait_for(off, "broker-b0's broker to stop", 120)

@@ -14,7 +14,7 @@ def test_without_the_name_nothing_is_destroyed(small: Small) -> None:
     before = small.traces()
     for words in ({}, {"cluster": "lap"}):
         refused = small.play("destroy", good=False, **words)
-        assert f"-e cluster={CLUSTER}, if that is meant" in refused.said
+        assert f"-e cluster={CLUSTER} confirms that" in refused.said
     part = small.play("destroy", "--limit", small.members[1], good=False, cluster=CLUSTER)
     assert "--limit leaves " in part.said
     assert small.traces() == before
@@ -29,7 +29,7 @@ def test_a_host_without_power_does_not_keep_the_others(small: Small) -> None:
     finally:
         small.lab.power_on(gone)
     assert look.code == 4  # unreachable, as Ansible has it
-    assert f"not reached, left as they are: {gone}" in look.output
+    assert f"unreachable, left unchanged: {gone}" in look.output
     assert {host for host, _ in look.changed_tasks} == set(small.hosts) - {gone}
     small.wait_until_whole()
 
@@ -40,7 +40,7 @@ def test_a_destroyed_cluster_leaves_bare_hosts_and_comes_back_from_its_backup(
     """A look says all that goes; then nothing of ours is left, and restore begins from there."""
     look, play = small.rehearsed("destroy", cluster=CLUSTER)
     figure("destroy", hosts=len(small.hosts), seconds=round(play.seconds, 1))
-    assert f"stores go: {small.members[0]}:/var/lib/broker-trio/broker-a-1" in look.output
+    assert f"stores deleted: {small.members[0]}:/var/lib/broker-trio/broker-a-1" in look.output
     for host in small.hosts:
         assert [path for path in PATHS if small.has(host, path)] == []
         units = ("systemctl", "list-unit-files", "--no-legend", "broker-trio-*")

@@ -20,8 +20,8 @@ except OSError as error:
 PORTS = {"ns1": (9876, 9878), "broker-a0": (10909, 10911, 10912, 10913)}
 FIREWALL = {
     "base : Write kernel settings and firewall",
-    "base : Bring kernel settings and firewall into effect",
-    "base : Verify that the kernel guards every port of ours",
+    "base : Apply kernel settings and firewall",
+    "base : Verify that the firewall covers every cluster port",
 }
 
 

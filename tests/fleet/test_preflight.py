@@ -59,15 +59,15 @@ def leave_connections(fleet: Fleet) -> None:
 
 
 MISTAKES = (
-    "broker broker-a wants exactly one broker_id 0, has 2 (0 on broker-a0, 0 on broker-a1)",
+    "broker broker-a needs exactly one broker_id 0, has 2 (0 on broker-a0, 0 on broker-a1)",
     "no broker_pair_key of at least 16 characters for pair broker-a on broker-a1",
     "broker-a0: unknown variable broker_mod, is it broker_mode?",
     "broker-a0: unknown key store.retention_hour in broker_settings, is it store.retention_hours?",
     "ns1: unknown key routs in nameserver_settings, is it routes?",
-    "broker-a0: 10.86.0.99 is no address of this host",
+    "broker-a0: 10.86.0.99 is not an address of this host",
     "broker-a1: /srv/store would fill the root disk: mount a volume there",
     "ns1: port 9990 is taken by squatter.service",
-    "ns2: python3 is 3.9, wanted is 3.11 or newer",
+    "ns2: python3 is 3.9, needs 3.11 or newer",
     "ns2: the clock is -3",
 )
 STATE = """
@@ -106,7 +106,7 @@ def test_a_host_without_python_hides_no_other_mistake(fleet: Fleet) -> None:
         play = fleet.play("preflight", good=False)
     finally:
         fleet.host_variables = {}
-    assert "ns2: cannot be read: " in play.said
+    assert "ns2: cannot gather facts: " in play.said
     assert "/usr/bin/python2.4" in play.said
     assert "broker-a0: unknown variable broker_mod, is it broker_mode?" in play.said
     assert fleet.play("preflight").changed_tasks == set()

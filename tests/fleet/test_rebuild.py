@@ -86,14 +86,14 @@ def test_an_empty_slave_is_rebuilt_under_load(whole: Fleet) -> None:
     with whole.load("rebuild") as ledger:
         lose_the_store(whole, host)
         refused = whole.play("rejoin", good=False, pair="broker-a")
-        assert f"{replica} has an empty or new store, and the copy that counts is" in refused.said
+        assert f"{replica} has an empty or new store, and the in-sync replica is" in refused.said
         assert f"-e rebuild={replica}" in refused.said
         assert refused.changed_tasks == set()
         look = whole.play("rejoin", "--check", pair="broker-a", rebuild=replica)
-        assert "plan: let broker-a/" in look.output
+        assert "plan: run broker-a/" in look.output
         assert {task for _, task in look.changed_tasks} == {
-            "Let the other copy count alone, where one is rebuilt",
-            "Start what stands still",
+            "Degrade the pair if a replica is rebuilt",
+            "Start stopped replicas",
         }
         assert len(stores(whole)[3 - number]["settled"]["members"]) == 2
         play = whole.play("rejoin", pair="broker-a", rebuild=replica)
@@ -122,7 +122,7 @@ def test_nothing_is_rebuilt_from_a_copy_that_does_not_lead(whole: Fleet) -> None
     lose_the_store(whole, host)
     whole.lab.execute(other, "systemctl", "stop", UNIT % NUMBERS[other], timeout=180)
     refused = whole.play("rejoin", good=False, pair="broker-a", rebuild=replica)
-    assert f"{replica} is not rebuilt while no whole copy leads the pair" in refused.said
+    assert f"{replica} cannot be rebuilt while the pair has no master" in refused.said
     assert refused.changed_tasks == set()
     whole.lab.execute(other, "systemctl", "start", UNIT % NUMBERS[other], timeout=180)
     whole.lab.execute(host, "systemctl", "start", UNIT % NUMBERS[host], timeout=180)

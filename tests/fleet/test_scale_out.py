@@ -41,7 +41,7 @@ def test_everybody_shows_everybody(grown: Growth, small: Small) -> None:
     """Both nameservers know both pairs, and running brokers were restarted to register at both."""
     assert grown.starts[0] != grown.starts[1]
     assert shown(small) == [[], []]
-    assert "clients go on with the nameservers that they know" in grown.play.output
+    assert "clients keep the nameservers that they know" in grown.play.output
 
 
 def test_a_client_that_was_told_before_uses_the_new_one(grown: Growth, small: Small) -> None:
@@ -60,14 +60,14 @@ def test_a_client_that_was_told_before_uses_the_new_one(grown: Growth, small: Sm
 
 def test_the_new_pair_has_the_inventory_s_topics(grown: Growth) -> None:
     """So that it takes its share at once."""
-    assert ("ns1", "Keep topics") in grown.play.changed_tasks
+    assert ("ns1", "Apply topics") in grown.play.changed_tasks
     assert TOPIC in grown.play.output
 
 
 def test_nothing_to_add_is_refused(grown: Growth, small: Small) -> None:
     """A second run would do nothing, and says what to do instead."""
     again = small.play("scale_out", good=False)
-    assert "the inventory has nothing that does not run already" in again.said
+    assert "the inventory has nothing new" in again.said
     assert again.changed_tasks == set()
 
 
@@ -79,7 +79,7 @@ def test_what_was_cut_short_is_ended_by_the_next_run(grown: Growth, small: Small
     with small.beside("scale_out", "TASK [broker : Render configuration and unit]"):
         pass
     assert shown(small)[2] != []
-    with small.beside("scale_out", "TASK [Go on only when it is really back]"):
+    with small.beside("scale_out", "TASK [Wait until the server is ready again]"):
         pass
     small.play("scale_out")
     assert shown(small) == [[], [], []]

@@ -14,7 +14,7 @@ fi
 until sed -n '/"name":"fault"/,$p' "$marks" | grep -qF "\"who\":\"$who\""; do
     if [ "$(date +%s)" -ge "$end" ]; then
         printf '{"at_ms":%s,"name":"not_decided"}\n' "$(date +%s%3N)" >>"$marks"
-        echo "$who gave itself no order within $seconds s" >&2
+        echo "$who took no automatic action within $seconds s" >&2
         exit 1
     fi
     sleep 0.2

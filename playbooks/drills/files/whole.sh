@@ -18,5 +18,5 @@ while [ "$(date +%s)" -lt "$end" ]; do
     esac
     sleep 0.2
 done
-echo "nobody watches any more" >&2
+echo "the ledger has stopped" >&2
 exit 1

@@ -28,12 +28,12 @@
     ledger: "{{ [] if inventory_hostname == groups['nameservers'][0] else ['--ledger-host=' ~ hostvars[inventory_hostname] | bt_address_of] }}"
     freeze: "{{ drill_freeze | default([]) | map('regex_replace', '^', '--freeze=') | list }}"
 
-- name: Refuse a drill that leaves a person nothing to do
+- name: Fail if the drill needs no operator action
   ansible.builtin.fail:
-    msg: "nobody has to promote anything in {{ drill }}: run it without human, or run human.yml"
+    msg: "{{ drill }} needs no manual promotion: run it without human, or run human.yml"
   when: drill_person | bool and not drill_row.playable
 
-- name: Plan the drill, check the guards
+- name: Plan the drill and run the safety checks
   ansible.builtin.command:
     argv: "{{ [broker_program, 'drill', 'plan', drill, '--fleet', '--dir', drill_root] + drill_options }}"
   register: drill_planned
@@ -47,7 +47,7 @@
     msg: "{{ drill_planned.stderr_lines }}"
   when: ansible_check_mode
 
-- name: Fail where a guard refuses
+- name: Fail if a safety check refuses the plan
   ansible.builtin.fail:
     msg: "{{ drill_planned.stderr_lines | select('match', 'error:') | list }}"
   when: ansible_check_mode and drill_planned.rc != 0

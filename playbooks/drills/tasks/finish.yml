@@ -5,22 +5,22 @@
     - name: Heal
       ansible.builtin.include_tasks: heal.yml
 
-    - name: Wait until the pair is whole
+    - name: Wait until the pair is healthy
       ansible.builtin.include_tasks: whole.yml
   rescue:
-    - name: Say that the cluster did not recover
+    - name: Report that the cluster did not recover
       ansible.builtin.debug:
         msg: "{{ ansible_failed_task.name }}: {{ ansible_failed_result.stderr | default(ansible_failed_result.msg | default('failed'), true) }}; \
           try playbooks/drills/heal.yml"
 
-- name: Wait until sends went well for long enough, 40 s at most
+- name: Wait up to 40 s for steady sends
   ansible.builtin.shell:
     cmd: >-
       end=$(($(date +%s) + 40));
       until grep -q '"name":"quiet"' {{ drill_folder }}/marks.jsonl || [ "$(date +%s)" -ge "$end" ]; do sleep 0.2; done
   changed_when: false
 
-- name: Stop the ledger, which reads back and judges
+- name: Stop the ledger, which reads back and verifies the messages
   ansible.builtin.command:
     argv: [systemctl, stop, "{{ drill_unit }}"]
   register: drill_ended
@@ -61,7 +61,7 @@
     verdict: "{{ drill_report.content | b64decode | from_json }}"
     folder: "{{ drill_keep | default(playbook_dir ~ '/../../.drills') }}/{{ drill_folder | basename }}"
 
-- name: Leave an annotation over Grafana's dashboards
+- name: Add an annotation to the Grafana dashboards
   ansible.builtin.uri:
     url: "{{ drill_grafana | regex_replace('/$', '') }}/api/annotations"
     method: POST
@@ -76,7 +76,7 @@
   no_log: true # the token
   when: drill_grafana is defined
 
-- name: Say that Grafana refused the annotation
+- name: Report that Grafana rejected the annotation
   ansible.builtin.debug:
     msg: "no annotation: {{ drill_grafana }} answered {{ drill_annotated.status | default('nothing') }}"
   when: drill_grafana is defined and drill_annotated.status | default(0) != 200

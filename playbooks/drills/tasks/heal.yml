@@ -1,6 +1,6 @@
 ---
 # Hosts that cannot be reached are passed over: the ledger's verdict then says what the pair lacks.
-- name: Switch on the hosts that were powered off
+- name: Power on the hosts that were powered off
   ansible.builtin.command:
     cmd: "{{ drill_poweron_command }} {{ drill_host }}"
   delegate_to: localhost
@@ -10,9 +10,9 @@
   changed_when: true
   when: drill_poweron_command is defined
 
-- name: Name the hosts to switch on by hand
+- name: List the hosts to power on by hand
   ansible.builtin.debug:
-    msg: "switch on {{ drill_plan | default([]) | bt_drill_ends('poweroff') | join(', ') }} now: it is waited for {{ drill_boot | default(300) }} s"
+    msg: "power on {{ drill_plan | default([]) | bt_drill_ends('poweroff') | join(', ') }} now: the drill waits {{ drill_boot | default(300) }} s"
   when: drill_poweron_command is not defined and drill_plan | default([]) | bt_drill_ends('poweroff') | length > 0
 
 - name: Wait for the hosts that were powered off
@@ -23,7 +23,7 @@
   loop_control: {loop_var: drill_host}
   failed_when: false
 
-- name: Copy the script of faults again to the hosts that were powered off
+- name: Copy the fault script again to the hosts that were powered off
   ansible.builtin.copy:
     src: files/fault.sh
     dest: /run/broker-trio-drill.sh
@@ -42,7 +42,7 @@
   changed_when: true
   ignore_unreachable: true
 
-- name: Note the healing
+- name: Record that the faults are reverted
   ansible.builtin.shell:
     cmd: printf '{"at_ms":%s,"name":"healed"}\n' "$(date +%s%3N)" >> {{ drill_folder }}/marks.jsonl
   changed_when: true

@@ -1,5 +1,5 @@
 ---
-- name: Hold the fault, fail on more harm than planned
+- name: Hold the fault, and fail if its impact exceeds the plan
   ansible.builtin.shell:
     cmd: >-
       end=$(($(date +%s%3N) + {{ drill_person | bool | ternary(0, (drill_step.seconds * 1000) | int) }}));

@@ -1,6 +1,6 @@
 ---
 # With `human`, a person has to find out that a promotion is needed. Orders that prepare a fault are still given here.
-- name: Give the order until it is carried out
+- name: Retry the failover command until it succeeds
   ansible.builtin.command:
     argv: >-
       {{ ['/run/broker-trio-drill-order.sh', drill_folder ~ '/marks.jsonl', mark, '60', (drill_step.do == 'refused') | ternary('3', '0'), broker_program]
@@ -13,7 +13,7 @@
   changed_when: true
   when: not (drill_person | bool and drill_step.do == 'promote')
 
-- name: "Wait for the person; one more hint a minute is in {{ inventory_hostname ~ ':' ~ drill_folder ~ '/hints.txt' }}"
+- name: "Wait for the operator; one hint a minute is added to {{ inventory_hostname ~ ':' ~ drill_folder ~ '/hints.txt' }}"
   ansible.builtin.shell:
     cmd: until grep -q '"name":"served"' {{ drill_folder }}/marks.jsonl; do sleep 0.5; done
   changed_when: false

@@ -1,17 +1,17 @@
 ---
 # Root writes there, and the node exporter reads.
-- name: Create the folder of drills
+- name: Create the drill directory
   ansible.builtin.file:
     path: "{{ drill_root }}"
     state: directory
     mode: "0755"
 
-- name: Look whether a node exporter reads a folder here
+- name: Check for a node exporter textfile directory
   ansible.builtin.stat:
     path: "{{ drill_textfile | default('/var/lib/prometheus/node-exporter') }}"
   register: drill_exporter
 
-- name: Start the ledger in a unit of its own
+- name: Start the ledger in its own unit
   ansible.builtin.command:
     argv: "{{ run + drill_options + last + metrics + human_option }}"
   vars:
@@ -38,7 +38,7 @@
     human_option: "{{ ['--human'] if drill_person | bool else [] }}"
   changed_when: true
 
-- name: Wait for the ledger, or for a guard that refuses
+- name: Wait until the ledger starts or a safety check fails
   ansible.builtin.shell:
     cmd: >-
       until [ -e {{ drill_folder }}/marks.jsonl ]; do
@@ -49,7 +49,7 @@
   failed_when: false
   timeout: 120
 
-- name: Fail where a guard refused
+- name: Fail if a safety check failed
   ansible.builtin.fail:
     msg: >-
       {{ (drill_watched.stderr_lines | default([]) | select('match', 'error:') | list

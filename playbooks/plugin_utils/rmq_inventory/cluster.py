@@ -22,8 +22,8 @@ from rmq_inventory.validation import Known, mistakes, sound, unreadable
 
 KEY_CHARS_MIN = 16
 EMPTY = {
-    "nameservers": "nobody would tell clients where brokers are",
-    "brokers": "nobody would store messages",
+    "nameservers": "clients need a nameserver to find brokers",
+    "brokers": "a cluster needs a broker to store messages",
 }
 
 
@@ -58,11 +58,13 @@ def pair_problems(instances: Sequence[Instance]) -> list[str]:
         masters = sum(each["id"] == 0 for each in members)
         if not name:
             hosts = ", ".join(each["host"] for each in members)
-            problems.append(f"no broker_name on {hosts}: write one, as broker_name: broker-a")
+            problems.append(f"no broker_name on {hosts}: set one, such as broker_name: broker-a")
         elif masters != 1:
-            problems.append(f"broker {name} wants exactly one broker_id 0, has {masters} ({where})")
+            problems.append(f"broker {name} needs exactly one broker_id 0, has {masters} ({where})")
         elif len(members) > 2 or len({each["id"] for each in members}) != len(members):
-            problems.append(f"broker {name} wants one member or two with two ids, has {where}")
+            problems.append(
+                f"broker {name} needs one member, or two with different ids, has {where}"
+            )
     return problems
 
 
@@ -74,8 +76,8 @@ def shared_stores(instances: Sequence[Instance]) -> list[str]:
         for path in twice([each["data"] for each in mine]):
             who = ", ".join(each["instance"] for each in mine if each["data"] == path)
             problems.append(
-                f"{host}: {who} all have the store {path}: "
-                "broker_disks, or broker_data of each instance"
+                f"{host}: {who} share the store {path}: set broker_disks, or broker_data of each "
+                "instance"
             )
     return problems
 
@@ -86,7 +88,7 @@ def address_problems(
     """Addresses that two programs would listen on."""
     doors = nameservers_of(hostvars, groups.get("nameservers", []))
     doors += [each["address"] for each in instances]
-    return [f"address {each} is there twice" for each in twice(doors)]
+    return [f"address {each} is used twice" for each in twice(doors)]
 
 
 def key_problems(hostvars: HostVars, instances: Sequence[Instance]) -> list[str]:

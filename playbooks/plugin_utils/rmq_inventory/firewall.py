@@ -83,7 +83,7 @@ def client_networks(variables: Variables) -> list[str]:
     for entry in found:
         if network_of(entry) is None and not _is_name(entry):
             raise ValueError(
-                f"base_client_networks: {entry!r} is no network; write one as 10.30.0.0/16"
+                f"base_client_networks: {entry!r} is not a network; write one like 10.30.0.0/16"
             )
     return found
 
@@ -94,7 +94,7 @@ def operator_networks(variables: Variables) -> list[str]:
     for entry in found:
         if network_of(entry) is None:
             raise ValueError(
-                f"base_operator_networks: {entry!r} is no network; write one as 10.40.0.0/24"
+                f"base_operator_networks: {entry!r} is not a network; write one like 10.40.0.0/24"
             )
     return found
 
@@ -127,10 +127,10 @@ def unknown_names(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str
     for entry, variable in entries_of(hostvars, groups, host).items():
         if entry == own or _meant(entry, peers) or (_known(entry, peers) and is_alone):
             continue
-        what = f"means {_known(entry, peers)[0]}" if _known(entry, peers) else "is no known name"
+        what = f"means {_known(entry, peers)[0]}" if _known(entry, peers) else "does not resolve"
         yield (
-            f"{variable}: {entry!r} {what} on this host, whose firewall would keep it out; "
-            "write an IP address, as cluster_address: 10.0.0.7"
+            f"{variable}: {entry!r} {what} on this host, whose firewall would block it; write an "
+            "IP address, such as cluster_address: 10.0.0.7"
         )
 
 

@@ -36,7 +36,7 @@ def volume_problems(facts: Facts, variables: Variables, groups: Sequence[str]) -
             )
         if volume["free"] < FREE_RATIO_MIN * volume["total"]:
             free = 100.0 * volume["free"] / max(1, volume["total"])
-            problems.append(f"{path} has {free:.0f} % free, wanted are 10 %")
+            problems.append(f"{path} has {free:.0f} % free, needs 10 %")
     return problems
 
 
@@ -48,7 +48,7 @@ def clock_problems(facts: Facts, seen_at: float) -> list[str]:
     off = at_least if at_least > 0 else min(at_most, 0.0)
     if abs(off) <= CLOCK_SKEW_S:
         return []
-    return [f"the clock is {off:+.1f} s from the controller's: timedatectl set-ntp true"]
+    return [f"the clock is {off:+.1f} s off the controller's: timedatectl set-ntp true"]
 
 
 def host_problems(
@@ -58,20 +58,20 @@ def host_problems(
     problems = []
     python = tuple(int(part) for part in facts["python"].split("."))
     if python < PYTHON_MIN:
-        problems.append(f"python3 is {facts['python']}, wanted is 3.11 or newer")
+        problems.append(f"python3 is {facts['python']}, needs 3.11 or newer")
     elif bundle.get("python") and bundle["python"] != facts["python"]:
         problems.append(
             f"python3 is {facts['python']}, the bundle is for {bundle['python']}: "
             f"broker-trio bundle .bundles --python {facts['python']}"
         )
     if facts["systemd"] < SYSTEMD_MIN:
-        problems.append(f"systemd is {facts['systemd']}, wanted is {SYSTEMD_MIN} or newer")
+        problems.append(f"systemd is {facts['systemd']}, needs {SYSTEMD_MIN} or newer")
     problems += clock_problems(facts, seen_at)
     problems += [f"port {port} is taken by {who}" for port, who in sorted(facts["taken"].items())]
     if not facts["has_address"]:
         problems.append(
-            f"{address_of(variables)} is no address of this host; write one that it has, as "
-            f"cluster_address: {own_address(facts.get('peers', {}))}"
+            f"{address_of(variables)} is not an address of this host; write one that it has, such "
+            f"as cluster_address: {own_address(facts.get('peers', {}))}"
         )
     if option(variables, "base_firewall") and not facts["has_nft"]:
         problems.append("nft is missing: install nftables, or set base_firewall: false")
@@ -106,7 +106,8 @@ def problems_read(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) 
     told = " ".join(str(read.get("msg", "no answer")).split()).rstrip(".")
     python = ".".join(map(str, PYTHON_MIN))
     return [
-        f"cannot be read: {told}; wanted are ssh, a user that may become root, python3 {python} or newer"
+        f"cannot gather facts: {told}; needs ssh, a user that may become root, python3 {python} "
+        "or newer"
     ]
 
 

@@ -40,10 +40,10 @@ def restart_plan(groups: Groups, hosts: Sequence[str], tags: Sequence[str] = ("a
     if {"all", "restart_nameservers"} & set(tags):
         order += [each for each in groups.get("nameservers", []) if each in hosts]
     if order and len(groups["nameservers"]) == 1:
-        only = f"; while {order[0]}, the only nameserver, is away, nobody new finds a broker"
+        only = f"; while {order[0]}, the only nameserver, is down, new clients find no broker"
     for role in ("slave", "master"):
         order += [each for each in groups.get(f"brokers_restart_{role}", []) if each in hosts]
-    return f"plan: restart {', '.join(order)}, one at a time; a master hands over before{only}"
+    return f"plan: restart {', '.join(order)}, one at a time; a master switches over first{only}"
 
 
 # -- health ---------------------------------------------------------------------------------------

@@ -21,7 +21,7 @@ def parsed(text: str) -> Status:
 
 def advice_of(status: Status) -> str:
     """The text of the verdict, for the message of a refusal."""
-    return status.get("instruction", {}).get("text") or "nobody answered"
+    return status.get("instruction", {}).get("text") or "no server answered"
 
 
 def source_of(status: Status, pair: str, wanted: str) -> dict[str, str]:
@@ -31,8 +31,8 @@ def source_of(status: Status, pair: str, wanted: str) -> dict[str, str]:
     if wanted and wanted not in named:
         problem = f"{wanted} does not answer; answered: {', '.join(named)}"
     elif not wanted and not (rmq_pairs.is_ok(status) and slaves):
-        problem = f"{pair} is not whole: {advice_of(status)}; "
-        problem += f"-e backup_from={pair}/N copies one replica all the same"
+        problem = f"{pair} is not healthy: {advice_of(status)}; "
+        problem += f"-e backup_from={pair}/N copies one replica anyway"
     else:
         replica = wanted or slaves[0]
         return {"replica": replica, "address": named[replica]["address"], "problem": ""}

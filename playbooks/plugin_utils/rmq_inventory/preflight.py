@@ -25,13 +25,12 @@ from rmq_inventory.variables import SECRETS, Variables, option, specs
 EXAMPLE_KEY = "an example that nobody should use"
 """The secret that inventory/example had up to release 0.6, which is public."""
 PUBLIC_KEY = (
-    "broker_pair_key is the one of inventory/example, which everybody can read: write what "
-    "`head -c 32 /dev/urandom | base64` prints. The members of a pair that runs must then restart "
-    "together"
+    "broker_pair_key is the one of inventory/example, which is public: write what `head -c 32 "
+    "/dev/urandom | base64` prints. The members of a running pair must then restart together"
 )
 UNJUDGED = (
-    "broker_settings and nameserver_settings are judged by the hosts alone: Ansible's Python has no "
-    "msgspec. Use the checkout's Ansible: uv run ansible-playbook"
+    "broker_settings and nameserver_settings are validated only on the hosts: Ansible's Python "
+    "has no msgspec. Use the checkout's Ansible: uv run ansible-playbook"
 )
 
 
@@ -91,8 +90,8 @@ def cautions(hostvars: HostVars, groups: Groups) -> list[str]:
             texts += [PUBLIC_KEY] if variables.get("broker_pair_key") == EXAMPLE_KEY else []
         found += [(host, text) for text in texts]
     learners = [
-        f"broker {each['name']} wants broker_id 0 and 1, has {each['id']} on {each['host']}: a third "
-        "replica never counts, so that a synchronous pair refuses all messages"
+        f"broker {each['name']} needs broker_id 0 and 1, has {each['id']} on {each['host']}: a "
+        "third replica is never in sync, so a synchronous pair refuses all messages"
         for each in all_instances(hostvars, groups["brokers"])
         if each["id"] not in (0, 1)
     ]
@@ -105,8 +104,8 @@ def unread_keys(variables: Variables) -> list[str]:
     """Keys of broker_instances that have no effect there."""
     keys = {key for each in option(variables, "broker_instances") for key in each}
     return [
-        f"broker_instances: {key} is not read there; write {', '.join(OF_INSTANCES)}, and all else "
-        "as variables of the host"
+        f"broker_instances: {key} is ignored there; write {', '.join(OF_INSTANCES)}, and "
+        "everything else as variables of the host"
         for key in sorted(keys.difference(OF_INSTANCES))
     ]
 
@@ -119,7 +118,7 @@ def comments(variables: Variables) -> list[str]:
         if name in variables and spec["type"] in ("str", "path") and name not in SECRETS
     }
     return [
-        f"{name}: {value!r} holds a comment; in an INI file it stands on a line of its own"
+        f"{name}: {value!r} contains a comment; in an INI file a comment needs its own line"
         for name, value in texts.items()
         if isinstance(value, str) and " #" in value
     ]

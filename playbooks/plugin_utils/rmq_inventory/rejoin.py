@@ -63,13 +63,14 @@ def strangers(
 def against_rebuild(rebuild: str, leader: str, names: list[str], advice: str) -> str:
     """Why the replica `rebuild` may not be rebuilt now; empty if it may."""
     if rebuild not in names:
-        return f"{rebuild} is none of {', '.join(names)}"
+        return f"{rebuild} is not one of {', '.join(names)}"
     if not leader:
-        return f"{rebuild} is not rebuilt while no whole copy leads the pair: {advice}"
-    if leader == rebuild:
         return (
-            f"{rebuild} is the master, the copy that others are rebuilt from: switchover.yml first"
+            f"{rebuild} cannot be rebuilt while the pair has no master with a complete copy: "
+            f"{advice}"
         )
+    if leader == rebuild:
+        return f"{rebuild} is the master, the source of a rebuild: run switchover.yml first"
     return ""
 
 
@@ -87,11 +88,11 @@ def rejoin(
         lost = lost_copy(answered[leader])
     problem = against_rebuild(rebuild, leader, names, advice_of(status)) if rebuild else ""
     if not problem and strange and rebuild not in strange:
-        problem = f"{strange[0]} has an empty or new store, and the copy that counts is {lost}: "
+        problem = f"{strange[0]} has an empty or new store, and the in-sync replica is {lost}: "
         problem += f"bring that one back, or, if it is lost for good, -e rebuild={strange[0]}"
     found = {"problem": problem, "degrade": "", "answered": sorted(answered)}
-    back = f"wait until both copies of {pair} count"
+    back = f"wait until the slave of {pair} is in sync"
     if problem or not strange:
-        return {**found, "text": "start what stands still, " + back}
-    plan = f"let {leader} count alone without {lost}, copy everything from it to {rebuild}, {back}"
+        return {**found, "text": "start stopped replicas, " + back}
+    plan = f"run {leader} degraded without {lost}, copy everything from it to {rebuild}, {back}"
     return {**found, "degrade": leader, "text": plan}

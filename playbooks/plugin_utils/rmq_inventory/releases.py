@@ -133,5 +133,5 @@ def plan_line(hostvars: HostVars, hosts: Sequence[str], newest: str = "") -> str
         if rest:
             parts.append(f"{rest} on {release} already, compared")
     if newest and newest not in wanted.values():
-        parts.append(f"{newest}, the bundle's, comes by upgrade.yml")
+        parts.append(f"{newest}, the bundle's release, is installed by upgrade.yml")
     return "plan: " + "; ".join(parts)

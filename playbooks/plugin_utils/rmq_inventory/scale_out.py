@@ -102,20 +102,20 @@ def scale_problems(
     problems = []
     if missing:
         problems.append(
-            f"--limit leaves out {', '.join(missing)}: everybody must hear of who is new"
+            f"--limit leaves out {', '.join(missing)}: every host must learn of the new ones"
         )
     if not there:
         problems.append("nothing runs yet: site.yml deploys a new cluster")
     elif not new["hosts"]:
         problems.append(
-            "the inventory has nothing that does not run already: add hosts to it first; "
-            "site.yml ends a run that was cut short"
+            "the inventory has nothing new: add hosts to it first; site.yml finishes an "
+            "interrupted run"
         )
     nameservers = new["nameservers"]
     if there and has_pairs and len(nameservers) > NAMESERVERS_AT_ONCE:
         problems.append(
             f"{len(nameservers)} nameservers at once ({', '.join(nameservers)}): add them one by "
-            "one, for two more could be a majority that knows nothing of the pairs"
+            "one, because two new ones could form a majority that knows nothing of the pairs"
         )
     return problems
 
@@ -124,10 +124,10 @@ def scale_plan(hostvars: HostVars, everybody: Sequence[str], new: Added) -> str:
     """The plan: what is added, and how many hosts restart to know a new nameserver."""
     parts = [f"nameserver {host}" for host in new["nameservers"]]
     parts += [f"broker {name}" for name in new["brokers"]]
-    restarts = "nobody is restarted"
+    restarts = "nothing is restarted"
     if new["nameservers"]:
         there = len(running(hostvars, everybody))
-        restarts = f"{there} hosts restarted one at a time to hear of the nameserver"
+        restarts = f"{there} hosts restarted one at a time to learn of the nameserver"
     return f"plan: add {', '.join(parts)}; {restarts}"
 
 
@@ -136,8 +136,8 @@ def scale_said(topics: str, new: Mapping[str, Sequence[str]]) -> list[str]:
     lines = []
     if new["nameservers"]:
         lines.append(
-            "clients go on with the nameservers that they know; those that start next, or that ask "
-            "an address server, use the new one too: give them the longer list"
+            "clients keep the nameservers that they know; new clients, and those that use an "
+            "address server, can use the new one too: give them the longer list"
         )
     if new["brokers"]:
         try:
@@ -146,7 +146,7 @@ def scale_said(topics: str, new: Mapping[str, Sequence[str]]) -> list[str]:
             rows = []
         most = max((row["brokers"] for row in rows), default=0)
         fewer = sorted(row["topic"] for row in rows if row["brokers"] < most or most == 1)
-        lines.append("clients find the brokers at their next look, 30 s at most")
+        lines.append("clients find the brokers at their next route update, within 30 s")
         if fewer:
             lines.append(
                 f"not on every broker: {', '.join(fewer)}; "

@@ -50,7 +50,7 @@ def pairs_told(results: Sequence[Answer], instances: Sequence[Instance]) -> list
             continue
         row["owner"] = rmq_pairs.last_owner_of(status, name)
         row["host"] = hosts.get(row["owner"], "")
-        todo = status.get("instruction", {"text": "it follows a master of Apache RocketMQ's"})
+        todo = status.get("instruction", {"text": "it replicates an Apache RocketMQ master"})
         told.append({**row, "text": todo["text"], "next": todo.get("command", "")})
     return told
 
@@ -62,13 +62,13 @@ def pair_lines(pairs: Sequence[Row]) -> list[str]:
         who, text = each["owner"], each["text"]
         where = "%s on %s" % (who, each["host"]) if each["host"] else who
         if not who:
-            text = "nobody is known to own it; " + text
+            text = "no master is known; " + text
         elif text.startswith(who + " is the master"):  # only so as not to say it twice
             text = where + text.removeprefix(who)
         else:
             text = "%s is the master; %s" % (where, text)
         lines.append("%s: %s%s" % (each["pair"], text, each["next"] and "; next: " + each["next"]))
-    return lines or ["no pair: each broker is alone"]
+    return lines or ["no pair: all brokers are single"]
 
 
 def status_told(
@@ -123,7 +123,7 @@ def broker_row(row: Row, known: Mapping[str, Instance]) -> list[Any]:
     if row.get("refuses"):
         remark = "refuses sends: " + row["refuses"]
     elif row.get("drained"):
-        remark = "drained: takes no new messages"
+        remark = "drained: accepts no new messages"
     return [*who, row.get("role", ""), version, *numbers, remark]
 
 
@@ -132,7 +132,9 @@ def status_lines(told: Row, instances: list[Instance], nameservers: Mapping[str,
     known = {each["address"]: each for each in instances}
     shown = {row.get("address", "") for row in told["brokers"]}
     unseen = [a for a in known if a not in shown] if "" not in shown else []
-    brokers = told["brokers"] + [{"address": a, "error": "no nameserver shows it"} for a in unseen]
+    brokers = told["brokers"] + [
+        {"address": a, "error": "not registered at any nameserver"} for a in unseen
+    ]
     heads = ["host", "nameserver", ">brokers", ">topics", ""]
     lines = table(heads, [nameserver_row(row, nameservers) for row in told["nameservers"]])
     numbers = [">in/s", ">out/s", ">stored", ">disk"]

@@ -74,7 +74,7 @@ def floating_problems(hostvars: HostVars, groups: Groups) -> list[str]:
             has = (f"{each['floating'] or 'none'} on {each['host']}" for each in (first, second))
             problem = f"{', '.join(has)}; write the same for both"
         elif wanted and users.setdefault(wanted, name) != name:
-            problem = f"{wanted} is that of {users[wanted]}; give each pair its own"
+            problem = f"{wanted} is already used by {users[wanted]}; give each pair its own"
         elif wanted:
             problem = floating_problem(wanted, first["address"], second["address"])
         problems += [f"broker_address of {name}: {problem}"] if problem else []
@@ -115,7 +115,9 @@ def _limit_of(settings: Mapping[str, Any]) -> str:
     if settings["mode"] == "async":
         if str(settings.get("takeover_lag_max_messages", -1)) != "-1":
             return ""
-        return "its slave never takes over: async needs replication.takeover_lag_max_messages"
+        return (
+            "it never fails over automatically: async needs replication.takeover_lag_max_messages"
+        )
     if settings.get("alone") == "refuse":
         return "it refuses sends while a replica is missing (broker_alone: refuse)"
     return ""

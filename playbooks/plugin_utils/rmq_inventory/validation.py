@@ -72,7 +72,7 @@ def _unreadable(variables: Variables, names: Iterable[str]) -> Iterator[tuple[st
     yield from _refused(variables, names)
     without_address = list(_problem("cluster_address", functools.partial(address_of, variables)))
     if not without_address and not address_of(variables):
-        text = "no address; write the host's own, as ansible_host: 10.0.0.7"
+        text = "no address; write the host's own, such as ansible_host: 10.0.0.7"
         without_address = [("cluster_address", text)]
     yield from without_address
     yield from _problem("base_client_networks", functools.partial(client_networks, variables))
@@ -83,7 +83,7 @@ def _unreadable(variables: Variables, names: Iterable[str]) -> Iterator[tuple[st
             texts = (text for _, text in _refused(each, OF_INSTANCES))
             yield from (("broker_instances", f"broker_instances: {text}") for text in texts)
     if "cluster_name" not in variables:
-        yield "cluster_name", "cluster_name is not set; write one, as cluster_name: orders"
+        yield "cluster_name", "cluster_name is not set; set one, such as cluster_name: orders"
 
 
 def _refused(variables: Variables, names: Iterable[str]) -> Iterator[tuple[str, str]]:

@@ -88,7 +88,7 @@ def read_option(value: Any, name: str) -> Any:
     default = spec.get("default")
     if "choices" in spec and value is not None and value not in spec["choices"]:
         words = [word for word in spec["choices"] if word]
-        raise ValueError(f"{name}: {value!r} is none of {', '.join(words)}; write {words[0]}")
+        raise ValueError(f"{name}: {value!r} is not one of {', '.join(words)}; write {words[0]}")
     if value is None or (isinstance(value, str) and not value.strip()):
         if default != "" and name not in OF_NO_ROLE:
             example = json.dumps(EXAMPLES.get(name, default))
@@ -101,7 +101,7 @@ def read_option(value: Any, name: str) -> Any:
         return [READERS[spec["elements"]](each) for each in found] if "elements" in spec else found
     except ValueError as error:
         if name in SECRETS:
-            raise ValueError(f"{name}: its value is no {spec['type']}") from None
+            raise ValueError(f"{name}: its value is not a valid {spec['type']}") from None
         raise ValueError(f"{name}: {error}") from error
 
 
@@ -109,14 +109,14 @@ def read_text(value: Any) -> str:
     """Text. A number or a date reads as it was written; a boolean does not, and is refused."""
     is_one = isinstance(value, str) or not isinstance(value, Iterable)
     if value is None or isinstance(value, bool) or not is_one:
-        raise ValueError(f"{value!r} is no text; write it in quotes")
+        raise ValueError(f"{value!r} is not a string; write it in quotes")
     return str(value).strip()
 
 
 def read_items(value: Any) -> list[Any]:
     """A list, also of a single entry. Text that begins with `-` is one argument, with its commas."""
     if isinstance(value, Mapping):
-        raise ValueError(f"{value!r} is no list; write it in brackets")  # noqa: TRY004
+        raise ValueError(f"{value!r} is not a list; write it in brackets")  # noqa: TRY004
     if not isinstance(value, str):
         return list(value) if isinstance(value, Iterable) else [value]
     text = value.strip()
@@ -136,8 +136,8 @@ def read_tree(value: Any) -> dict[str, Any]:
         found = None
     if not isinstance(found, Mapping):
         raise ValueError(  # noqa: TRY004 - a wrong value, whatever its type
-            f"{value!r} is no dictionary; write it in YAML, or as JSON with '…' around all of it: "
-            """'{"store": {"retention_hours": 72}}'"""
+            f"{value!r} is not a dictionary; write it in YAML, or as JSON with '…' around all of "
+            'it: \'{"store": {"retention_hours": 72}}\''
         )
     return dict(found)
 
@@ -146,8 +146,8 @@ def read_trees(value: Any) -> list[dict[str, Any]]:
     """A list of dictionaries. Text is refused, because Ansible would split it at its commas."""
     if isinstance(value, str):
         raise ValueError(  # noqa: TRY004 - a wrong value, whatever its type
-            f"{value!r} is text, and no list of dictionaries; write one in YAML, "
-            "or in an INI file with Python's True, False and None"
+            f"{value!r} is a string, not a list of dictionaries; write one in YAML, or in an INI "
+            "file with Python's True, False and None"
         )
     return [read_tree(each) for each in read_items(value)]
 

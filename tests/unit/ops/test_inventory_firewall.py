@@ -33,7 +33,7 @@ def test_a_name_opens_the_firewall_for_its_address() -> None:
 def test_an_allow_list_that_would_lose_an_entry_is_an_error(peers: dict[str, Any]) -> None:
     """Said by preflight, and by the role if it comes to that: the cluster would cut itself off."""
     found = named({"10.0.0.1": seen("10.0.0.1"), **peers})
-    with pytest.raises(ValueError, match=r"ansible_host of a: 'a\.example\.com' .* keep it out"):
+    with pytest.raises(ValueError, match=r"ansible_host of a: 'a\.example\.com' .* block it"):
         f.allowed(*found, "ns1")
 
 

@@ -44,17 +44,17 @@ def test_a_variable_is_read_in_its_type(name: str, written: object, read: object
     ("variables", "said"),
     [
         ({"broker_port": "10911x"}, "broker_port: '10911x' is not an integer; write digits only"),
-        ({"broker_mode": "asynchronous"}, "broker_mode: 'asynchronous' is none of sync, async"),
+        ({"broker_mode": "asynchronous"}, "broker_mode: 'asynchronous' is not one of sync, async"),
         ({"base_firewall": ""}, "base_firewall is blank; write true, or delete the line"),
         ({"broker_port": None}, "broker_port is blank; write 10911, or delete the line"),
         (
             {"broker_on_root_disk": "maybe"},
             "broker_on_root_disk: 'maybe' is neither true nor false",
         ),
-        ({"broker_data": ["/srv"]}, "broker_data: ['/srv'] is no text; write it in quotes"),
+        ({"broker_data": ["/srv"]}, "broker_data: ['/srv'] is not a string; write it in quotes"),
         (
             {"broker_settings": "{store:{retention_hours:7}}"},
-            "is no dictionary; write it in YAML, or as JSON",
+            "is not a dictionary; write it in YAML, or as JSON",
         ),
         (
             {"ansible_host": "http://a"},
@@ -63,7 +63,7 @@ def test_a_variable_is_read_in_its_type(name: str, written: object, read: object
         ({"ansible_host": 1234}, "ansible_host: 1234 is a number; write the address"),
         (
             {"base_client_networks": "10.0.0.0/33"},
-            "'10.0.0.0/33' is no network; write one as 10.30",
+            "'10.0.0.0/33' is not a network; write one like 10.30",
         ),
         (
             {"allow_insecure_listen": "maybe"},
@@ -113,7 +113,7 @@ def test_roles_take_whatever_preflight_reads() -> None:
 def test_a_secret_is_not_repeated() -> None:
     """Recaps and terminals keep what a refusal says."""
     (text,) = f.blocking_problems(*cluster(a={**MINE, "broker_pair_key": ["no text, but secret"]}))
-    assert text == "a: broker_pair_key: its value is no str"
+    assert text == "a: broker_pair_key: its value is not a valid str"
 
 
 def test_a_variable_of_a_role_that_runs_elsewhere_harms_nobody() -> None:
@@ -187,20 +187,20 @@ def test_the_slave_of_a_pair_is_1() -> None:
     """The pair follows any other number as a third replica; who runs with it is only warned."""
     hostvars, groups = pair_of(0, 2)
     assert problems((hostvars, groups)) == []
-    assert any("wants broker_id 0 and 1, has 2 on a1" in text for text in f.notes(hostvars, groups))
+    assert any("needs broker_id 0 and 1, has 2 on a1" in text for text in f.notes(hostvars, groups))
 
 
 def test_a_comment_in_a_value_is_noticed() -> None:
     """Below [group:vars] of an INI file it belongs to the value."""
     hostvars, groups = cluster(a={**MINE, "cluster_name": "orders  # ours"})
-    assert any("'orders  # ours' holds a comment" in text for text in f.notes(hostvars, groups))
+    assert any("'orders  # ours' contains a comment" in text for text in f.notes(hostvars, groups))
 
 
 def test_a_key_that_no_instance_has_is_noticed() -> None:
     """It would be ignored: the mode of a pair is its hosts'."""
     instances = [{"broker_name": "a", "broker_mode": "async"}]
     notes = f.notes(*cluster(a={"ansible_host": "10.0.0.3", "broker_instances": instances}))
-    assert any("broker_instances: broker_mode is not read there" in text for text in notes)
+    assert any("broker_instances: broker_mode is ignored there" in text for text in notes)
 
 
 def test_copied_playbooks_say_what_they_lack(tmp_path: Any) -> None:

@@ -94,7 +94,7 @@ def test_a_folder_without_the_package_is_refused(folder: str) -> None:
     """The text names folder and package."""
     told = run("rmq_debs", Host({}, folder=folder, packages=["grafana"]))
     assert told["failed"] is True
-    assert "holds no package grafana" in told["msg"]
+    assert "has no package grafana" in told["msg"]
 
 
 def test_apts_lock_is_waited_for() -> None:

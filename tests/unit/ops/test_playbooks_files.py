@@ -160,7 +160,7 @@ def test_a_whole_pair_and_a_silent_one_are_refused() -> None:
     """No second switch by a second run, no guess where nobody answers."""
     whole = Played({STATUS: view("ok", r1="slave", r2="owner")}, **FAILOVER)
     assert run("rmq_failover", whole)["rc"] == 3
-    assert "broker-a is whole: switchover.yml" in whole.result["msg"]
+    assert "broker-a is healthy: switchover.yml" in whole.result["msg"]
     silent = Played({STATUS: view("promote")}, **FAILOVER)
     assert "no member of broker-a answers (h:1, h:2)" in run("rmq_failover", silent)["msg"]
     assert whole.asked == silent.asked == [STATUS]

@@ -26,7 +26,7 @@ def test_a_good_inventory_has_no_problems() -> None:
 def test_two_masters_are_found() -> None:
     """A pair has exactly one first master; the text says who claims it."""
     assert problems(pair_of(0, 0)) == [
-        "broker broker-a wants exactly one broker_id 0, has 2 (0 on a0, 0 on a1)"
+        "broker broker-a needs exactly one broker_id 0, has 2 (0 on a0, 0 on a1)"
     ]
 
 
@@ -53,8 +53,8 @@ def test_every_mistake_is_said_at_once() -> None:
     )
     del hostvars["ns2"]["ansible_host"]
     assert problems((hostvars, groups)) == [
-        "ns2: no address; write the host's own, as ansible_host: 10.0.0.7",
-        "address 10.0.0.3:10911 is there twice",
+        "ns2: no address; write the host's own, such as ansible_host: 10.0.0.7",
+        "address 10.0.0.3:10911 is used twice",
         "a1: no vault_inner_secret, vault_admin_secret, vault_prometheus_secret: "
         "broker-trio secure INVENTORY",
         "auth_mode differs between hosts: set it for the group all, and allow_insecure_listen too",
@@ -88,10 +88,10 @@ def test_a_host_that_cannot_be_read_is_one_mistake_among_the_others() -> None:
         hostvars[host] |= {"host_now": now, "host_seen_at": SEEN_AT}
     one, other = f.problems_of(hostvars, groups, list(hostvars), {})
     assert one.startswith(
-        "ns1: cannot be read: The module interpreter '/usr/bin/python3' was not f"
+        "ns1: cannot gather facts: The module interpreter '/usr/bin/python3' was not f"
     )
     assert one.endswith("python3 3.11 or newer")
-    assert other.startswith("ns2: cannot be read: no answer")
+    assert other.startswith("ns2: cannot gather facts: no answer")
 
 
 FACTS = {
@@ -112,16 +112,16 @@ MINE = {"ansible_host": "10.0.0.3", "broker_name": "broker-a", "broker_id": 0}
     ("changed", "expected"),
     [
         ({}, None),
-        ({"python": "3.9"}, "python3 is 3.9, wanted is 3.11 or newer"),
+        ({"python": "3.9"}, "python3 is 3.9, needs 3.11 or newer"),
         ({"python": "3.12"}, "python3 is 3.12, the bundle is for 3.11"),
-        ({"systemd": 241}, "systemd is 241, wanted is 247 or newer"),
-        ({"clock": 910.0}, "the clock is -90.0 s from the controller's"),
-        ({"clock": 999.0}, "the clock is -1.0 s from the controller's"),
-        ({"clock": 1090.0}, "the clock is +82.0 s from the controller's"),
+        ({"systemd": 241}, "systemd is 241, needs 247 or newer"),
+        ({"clock": 910.0}, "the clock is -90.0 s off the controller's"),
+        ({"clock": 999.0}, "the clock is -1.0 s off the controller's"),
+        ({"clock": 1090.0}, "the clock is +82.0 s off the controller's"),
         ({"clock": 999.6}, None),
         ({"clock": 1008.4}, None),
         ({"taken": {"10911": "java.service"}}, "port 10911 is taken by java.service"),
-        ({"has_address": False}, "10.0.0.3 is no address of this host"),
+        ({"has_address": False}, "10.0.0.3 is not an address of this host"),
         ({"has_nft": False}, "nft is missing: install nftables, or set base_firewall: false"),
     ],
 )
@@ -183,8 +183,8 @@ def test_two_brokers_do_not_share_a_store() -> None:
     """One `broker_data` for a host with several brokers is a mistake, found before a start."""
     shared = {"broker_name": "broker-a", "broker_id": 0, "brokers_per_host": 2, "broker_data": "/d"}
     assert problems(cluster(a0=shared)) == [
-        "a0: broker-a-1, broker-a-2-1 all have the store /d: "
-        "broker_disks, or broker_data of each instance"
+        "a0: broker-a-1, broker-a-2-1 share the store /d: "
+        "set broker_disks, or broker_data of each instance"
     ]
 
 

@@ -68,7 +68,7 @@ def test_what_takes_messages_out_of_reach_fails_with_their_number(
     played = Played(answers, **{**TOPIC, **params}, check_mode=check)
     result = run("rmq_topic", played)
     assert (result["failed"], result["rc"], result["answer"]) == (True, 3, loss)
-    assert "refused by a guard, nothing was done: error: 7 messages" in result["msg"]
+    assert "refused by a safety check, nothing was done: error: 7 messages" in result["msg"]
     assert played.asked[-1] == words
 
 
@@ -122,7 +122,9 @@ def test_a_failed_command_ends_in_its_own_words() -> None:
     result = run("rmq_topic", Played(answers, **TOPIC, state="present"))
     assert result["failed"]
     assert result["rc"] == 4
-    assert "reached nobody, nothing was done: error: no nameserver answered" in result["msg"]
+    assert (
+        "no server was reachable, nothing was done: error: no nameserver answered" in result["msg"]
+    )
 
 
 PAIR = {

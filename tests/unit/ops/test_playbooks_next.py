@@ -11,7 +11,7 @@ TRIED = {  # what is printed: the test that does it, and the words in which it d
         "fleet/test_change.py", "test_failover_loses_nothing_and_rejoin_saves_the_divergent_tail",
         'manual.play("rejoin", pair="broker-a")',
     ),
-    "next: take its hosts out of the inventory, then site.yml": (
+    "next: remove its hosts from the inventory, then run site.yml": (
         "fleet/test_decommission.py", "test_killed_while_it_stops_the_next_run_ends_it",
         'small.left_out |= NEW\n    small.play("site")',
     ),

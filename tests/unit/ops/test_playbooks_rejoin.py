@@ -35,7 +35,7 @@ def todo(*replicas: dict[str, Any], rebuild: str = "", **stores: bool) -> dict[s
 
 TWO, ONE = [MASTER, OLD], [MASTER]
 LEADING = replica(1, "owner", MASTER, TWO)
-BACK = "start what stands still, wait until both copies of broker-a count"
+BACK = "start stopped replicas, wait until the slave of broker-a is in sync"
 
 
 def test_whoever_comes_back_with_its_store_degrades_nobody() -> None:
@@ -59,14 +59,14 @@ def test_a_lost_copy_is_named_before_anything_is_done(others: dict[str, bool]) -
     replicas = (LEADING,) if others else (LEADING, replica(2, "learner", NEW, TWO))
     refused = todo(*replicas, **others)
     assert refused["problem"] == (
-        "broker-a/2 has an empty or new store, and the copy that counts is bbbbbbbb: bring that "
+        "broker-a/2 has an empty or new store, and the in-sync replica is bbbbbbbb: bring that "
         "one back, or, if it is lost for good, -e rebuild=broker-a/2"
     )
     assert refused["degrade"] == ""
     told = todo(*replicas, rebuild="broker-a/2", **others)
     assert (told["problem"], told["degrade"]) == ("", "broker-a/1")
     assert told["text"].startswith(
-        "let broker-a/1 count alone without bbbbbbbb, copy everything from it to broker-a/2, wait"
+        "run broker-a/1 degraded without bbbbbbbb, copy everything from it to broker-a/2, wait"
     )
 
 
@@ -93,7 +93,10 @@ def test_nothing_is_rebuilt_from_a_copy_that_is_not_whole() -> None:
         (),
     ):
         found = todo(*other, replica(2, "new", NEW, []), rebuild="broker-a/2", a1=False)
-        told = "broker-a/2 is not rebuilt while no whole copy leads the pair: as it says"
+        told = (
+            "broker-a/2 cannot be rebuilt while the pair has no master with a complete copy: "
+            "as it says"
+        )
         assert (found["problem"], found["degrade"]) == (told, "")
 
 
@@ -101,7 +104,7 @@ def test_the_master_is_not_rebuilt() -> None:
     """It is what others are rebuilt from."""
     assert "broker-a/1 is the master" in todo(LEADING, rebuild="broker-a/1")["problem"]
     assert todo(LEADING, rebuild="broker-b/1")["problem"] == (
-        "broker-b/1 is none of broker-a/1, broker-a/2"
+        "broker-b/1 is not one of broker-a/1, broker-a/2"
     )
 
 

@@ -110,7 +110,8 @@ def test_the_plan_is_one_line() -> None:
         "1 on 0.2.0-y already, compared"
     )
     assert f.plan_line(hosts, ["c"], "0.3.0-z") == (
-        "plan: 1 on 0.2.0-y already, compared; 0.3.0-z, the bundle's, comes by upgrade.yml"
+        "plan: 1 on 0.2.0-y already, compared; "
+        "0.3.0-z, the bundle's release, is installed by upgrade.yml"
     )
 
 

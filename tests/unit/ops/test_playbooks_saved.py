@@ -194,4 +194,4 @@ def test_an_interrupted_restore_is_done_again(tmp_path: Path) -> None:
 def test_a_backup_without_a_manifest_is_none(tmp_path: Path) -> None:
     """The manifest is written last."""
     result = restore(tmp_path, tmp_path / "fresh")
-    assert "holds no finished backup" in result["msg"]
+    assert "contains no complete backup" in result["msg"]

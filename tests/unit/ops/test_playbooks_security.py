@@ -111,10 +111,10 @@ def test_a_release_without_accounts_needs_an_open_cluster() -> None:
         ({"vault_inner_secret": "canary" * 3}, "rotate.yml -e what=inner"),
         ({"broker_pair_key": "canary" * 3}, "rotate.yml -e what=pair"),
         ({"tls_mode": "permissive"}, "set allow_insecure_listen: true until both"),
-        ({"accounts": "shop:canary"}, "accounts: its value is no list"),
+        ({"accounts": "shop:canary"}, "accounts: its value is not a valid list"),
         ({"accounts": [{"name": "shop", "secret": "canary"}]}, "group all: accounts: "),
         ({"tls_plaintext_from": ["10.30/16"]}, "plaintext_from"),
-        ({"base_operator_networks": ["office"]}, "'office' is no network"),
+        ({"base_operator_networks": ["office"]}, "'office' is not a network"),
         ({"tls_key": "a.key"}, "go together"),
         ({**OWN, "tls_key": "-----BEGIN canary"}, "write paths"),
     ],
@@ -229,11 +229,11 @@ def test_enforcing_is_refused_with_those_whom_it_would_lock_out() -> None:
     assert lockouts(cluster, {"gaps": [gap | {"last_ms": NOW * 1000}]}, ["[fd00::1]:5"] * 2) == [
         "auth_mode: enforcing: 'shop' from h would be refused Pub on 'Topic:t' (cause: right)",
         "tls_mode: enforcing: a client from fd00::1 uses no TLS, and is not in tls_plaintext_from",
-        "-e enforce_anyway=true changes the mode all the same",
+        "-e enforce_anyway=true changes the mode anyway",
     ]
     young = {"programs": [{"address": "a:1", "since_ms": (NOW - 3600) * 1000}]}
     assert "for 1.0 h of 24 h" in lockouts(cluster, young, [])[0]
-    assert "cannot be asked" in lockouts(cluster, {"problems": {"a:1": "no answer"}}, [])[0]
+    assert "cannot be queried" in lockouts(cluster, {"problems": {"a:1": "no answer"}}, [])[0]
     assert "uses TLS" in lockouts(Running("permissive", **both("disabled")), {}, ["10.3.0.1:5"])[0]
     assert lockouts(Running(), young, ["10.3.0.1:5"]) == []
 
@@ -248,7 +248,7 @@ def test_programs_without_accounts_are_not_taken_for_tls_clients() -> None:
 def test_a_rotation_needs_every_program_and_room_for_the_new_key() -> None:
     cluster = Running()
     assert cluster.rotation("inner") == cluster.rotation("pair") == ""
-    assert "say what" in cluster.rotation("")
+    assert "name what" in cluster.rotation("")
     assert "--next-ca" in cluster.rotation("ca")
     assert "secure the cluster first" in Running("disabled", **both("disabled")).rotation("pair")
     cluster.program["pair"] = ["11111111", "22222222"]
@@ -258,7 +258,7 @@ def test_a_rotation_needs_every_program_and_room_for_the_new_key() -> None:
     cluster.facts["security"]["inner"][1] = "22222222"
     assert "was interrupted" in cluster.rotation("inner")
     cluster.facts["units"] = {}
-    assert "broker-a-1 does not run" in cluster.rotation("inner")
+    assert "broker-a-1 is not running" in cluster.rotation("inner")
     cluster.hosts = ["ns1", "ns2", "a0"]
     assert "leaves out a1" in cluster.rotation("inner")
 

@@ -46,13 +46,13 @@ def test_a_pair_is_a_line_with_its_owner_and_its_host() -> None:
     )
     headless = pair("broker-a/2 holds everything", "fenced", "slave", command="broker-trio x -n y")
     assert line(headless) == (
-        "broker-a: nobody is known to own it; broker-a/2 holds everything; next: broker-trio x -n y"
+        "broker-a: no master is known; broker-a/2 holds everything; next: broker-trio x -n y"
     )
     mute = {"pair_name": "broker-a", **silent("nobody\n answers")}
-    assert line(mute) == "broker-a: nobody is known to own it; nobody answers"
+    assert line(mute) == "broker-a: no master is known; nobody answers"
     apache = {"pair_name": "broker-a", **said(classic={}, plans={})}
-    assert "it follows a master of Apache RocketMQ's" in line(apache)
-    assert f.pair_lines([]) == ["no pair: each broker is alone"]
+    assert "it replicates an Apache RocketMQ master" in line(apache)
+    assert f.pair_lines([]) == ["no pair: all brokers are single"]
 
 
 def test_in_a_partition_the_owner_is_who_has_the_lease() -> None:
@@ -107,8 +107,8 @@ def test_people_get_tables_and_lines() -> None:
         "a0    broker-a/1  10.0.0.2:10911  slave                                       timed out",
         "      strange     10.0.0.9:1      master  V5"
         + 34 * " "
-        + "drained: takes no new messages",
-        "b0    broker-b/1  10.0.0.5:10911" + 46 * " " + "no nameserver shows it",
+        + "drained: accepts no new messages",
+        "b0    broker-b/1  10.0.0.5:10911" + 46 * " " + "not registered at any nameserver",
         "",
         "broker-a: broker-a/2 on a1 is the master, and its slave is in sync",
         "silent: a0",

@@ -61,7 +61,7 @@ def test_a_pair_is_added_without_restarting_anybody() -> None:
     b1 = host("10.0.0.5", broker_name="broker-b", broker_id=1)
     problems, plan = scale(cluster(("b0", b0), ("b1", b1)), ["ns1"])
     assert problems == []
-    assert plan == "plan: add broker broker-b; nobody is restarted"
+    assert plan == "plan: add broker broker-b; nothing is restarted"
 
 
 def test_a_nameserver_is_told_to_everybody() -> None:
@@ -113,22 +113,22 @@ def test_two_nameservers_at_once_are_refused() -> None:
 def test_nothing_to_add_and_a_limit_are_named() -> None:
     """Each in the operator's words, with what to run instead."""
     (problem,), _ = scale(cluster(), ["ns1"])
-    assert problem.startswith("the inventory has nothing that does not run already")
+    assert problem.startswith("the inventory has nothing new")
     bare = {"ns1": host("10.0.0.1"), "a": host("10.0.0.2", broker_name="a", broker_id=0)}
     (problem,), _ = scale(bare, ["ns1"])
     assert problem == "nothing runs yet: site.yml deploys a new cluster"
     more = cluster(("ns2", host("10.0.0.9")))
     problems, _ = scale(more, ["ns1", "ns2"], run=["ns2"])
-    assert problems == ["--limit leaves out a0, a1, ns1: everybody must hear of who is new"]
+    assert problems == ["--limit leaves out a0, a1, ns1: every host must learn of the new ones"]
 
 
 def test_topics_that_a_new_pair_lacks_are_named() -> None:
     """Those that fewer brokers have than others; clients need no restart."""
     topics = '{"topics": [{"topic": "orders", "brokers": 1}, {"topic": "bills", "brokers": 2}]}'
     said = f.scale_said(topics, {"nameservers": [], "brokers": ["broker-b"]})
-    assert said[0] == "clients find the brokers at their next look, 30 s at most"
+    assert said[0] == "clients find the brokers at their next route update, within 30 s"
     assert said[1].startswith("not on every broker: orders; broker-trio topic create NAME")
-    assert "clients go on" in f.scale_said("", {"nameservers": ["ns2"], "brokers": []})[0]
+    assert "clients keep" in f.scale_said("", {"nameservers": ["ns2"], "brokers": []})[0]
 
 
 def test_a_restart_says_its_order() -> None:
@@ -140,11 +140,11 @@ def test_a_restart_says_its_order() -> None:
     }
     plan = f.restart_plan(groups, ["a0", "a1", "ns1"])
     assert plan == (
-        "plan: restart ns1, a1, a0, one at a time; a master hands over before; "
-        "while ns1, the only nameserver, is away, nobody new finds a broker"
+        "plan: restart ns1, a1, a0, one at a time; a master switches over first; "
+        "while ns1, the only nameserver, is down, new clients find no broker"
     )
     several = f.restart_plan(groups | {"nameservers": ["ns1", "ns2"]}, ["ns1"])
-    assert several == "plan: restart ns1, one at a time; a master hands over before"
+    assert several == "plan: restart ns1, one at a time; a master switches over first"
     assert f.restart_plan(groups, ["a1"]).startswith("plan: restart a1, one at a time")
     tagged = f.restart_plan(groups, ["ns1", "a1"], ["restart_brokers"])
     assert tagged.startswith("plan: restart a1, one at a time")
@@ -550,8 +550,8 @@ def test_one_run_at_a_time_changes_a_cluster(book: str, begins: Callable[..., An
     else:
         with pytest.raises(Exited) as told:
             begins(book)
-        text = f"another run changes this cluster: process {os.getpid()}, site.yml"
-        assert told.value.args == (3, f"{text}; wait for its end")
+        text = f"another run is changing this cluster: process {os.getpid()}, site.yml"
+        assert told.value.args == (3, f"{text}; wait until it finishes")
     assert not begins(book, check=True).locks
     other = begins(book, inventory="yours")
     unlock(first)

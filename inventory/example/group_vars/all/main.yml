@@ -9,20 +9,20 @@ ansible_user: operator
 #   - {name: shop, secret: "{{ vault_shop_secret }}", allow: [{topic: orders, actions: [Pub]}]}
 #   - {name: billing, secret: "{{ vault_billing_secret }}", allow: [{topic: orders, actions: [Sub]}, {group: billing, actions: [Sub]}]}
 
-# Networks of clients. The hosts' firewall opens the ports to them and to the inventory's hosts only.
+# Client networks. The hosts' firewall opens the ports to them and to the inventory's hosts only.
 base_client_networks: [10.30.0.0/16]
-# Networks from which Prometheus and Alertmanager may be opened; they have no login.
+# Networks that may reach Prometheus and Alertmanager; they have no login.
 base_operator_networks: []
 
-# The secret by which the members of a pair know each other; `broker-trio secure` writes it into vault.yml.
+# The secret with which the replicas of a pair authenticate; `broker-trio secure` writes it into vault.yml.
 broker_pair_key: "{{ vault_broker_pair_key }}"
 
-# A pair replaces a lost master, and goes on without a lost slave, by itself. With manual it waits for failover.yml.
+# Automatic failover: a pair replaces a lost master, or runs degraded without its slave. With manual, run failover.yml.
 broker_takeover: auto
 
-# Folder of a broker's store: a volume of its own, mounted before the first deployment.
+# Data directory of a broker: a dedicated volume, mounted before the first deployment.
 # broker_data: /srv/broker-trio
-# Further settings of the brokers, by section:
+# Other broker settings, by section:
 broker_settings:
   store:
     retention_hours: 72

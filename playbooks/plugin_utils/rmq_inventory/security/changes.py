@@ -34,7 +34,7 @@ from rmq_inventory.variables import Variables, option
 NOTED_HOURS_MIN = 24
 NAMED_MAX = 20
 ROTATED = {"inner": "vault_inner_secret", "pair": "broker_pair_key"}
-OVERRULE = "-e enforce_anyway=true changes the mode all the same"
+OVERRULE = "-e enforce_anyway=true changes the mode anyway"
 
 
 def running(variables: Variables) -> dict[str, Facts]:
@@ -91,8 +91,8 @@ def _problems(variables: Variables, release: str) -> Iterator[str]:
                 yield f"the run with {kind}_mode: permissive was not finished: run it again first"
     for what in unrotated(variables):
         yield (
-            f"its programs use another secret than {ROTATED[what]}: put that back, "
-            f"or change it in a secured cluster with rotate.yml -e what={what}"
+            f"its servers use another secret than {ROTATED[what]}: put that back, or change it in "
+            f"a secured cluster with rotate.yml -e what={what}"
         )
 
 
@@ -181,9 +181,9 @@ def _locked(question: Facts, data: Facts, variables: Variables, now: float) -> I
     for each in data.get("programs", []):
         hours = (now - each["since_ms"] / 1000) / 3600
         if hours < NOTED_HOURS_MIN:
-            yield f"{each['address']} has seen clients for {hours:.1f} h of {NOTED_HOURS_MIN} h"
+            yield f"{each['address']} has observed clients for {hours:.1f} h of {NOTED_HOURS_MIN} h"
     for address, text in data["problems"].items():
-        yield f"{address} cannot be asked: {text}"
+        yield f"{address} cannot be queried: {text}"
 
 
 def _may_use_plaintext(host: str, variables: Variables) -> bool:

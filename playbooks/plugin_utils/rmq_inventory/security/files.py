@@ -123,7 +123,7 @@ def tls_problems(
     try:
         return list(_certificate_problems(variables, texts, checked_names(hostvars, groups)))
     except (ValueError, TypeError) as error:
-        return [f"no certificate can be made of {', '.join(paths.values())}: {error}"]
+        return [f"no certificate can be issued from {', '.join(paths.values())}: {error}"]
 
 
 def _certificate_problems(
@@ -142,8 +142,8 @@ def _certificate_problems(
         both_ways = [(pem, "".join(there["ca"])), ("".join(there["certificate"]), texts["trust"])]
         if not all(leads_to(chain, trust) for chain, trust in both_ways if chain and trust):
             yield (
-                "its CA would change in one step, which cuts off programs and clients: "
-                "put the CA in use back, and see docs/operating/security.md"
+                "its CA would change in one step, which cuts off servers and clients: put the CA "
+                "in use back, and see docs/operating/security.md"
             )
 
 

@@ -46,7 +46,7 @@ def rotation_problems(
 ) -> list[str]:
     """Why a rotation cannot begin."""
     if what not in ("inner", "pair", "ca"):
-        return ["say what to rotate: -e what=inner, -e what=pair or -e what=ca"]
+        return ["name what to rotate: -e what=inner, -e what=pair or -e what=ca"]
     programs = hosts_of(groups, PROGRAMS)
     if left_out := [host for host in programs if host not in hosts]:
         return [f"--limit leaves out {', '.join(left_out)}: a rotation needs every host"]
@@ -62,7 +62,7 @@ def _problems(variables: Variables, what: str) -> Iterator[str]:
         return
     for name in _addresses(variables):
         if name not in programs:
-            yield f"{name} does not run, and would miss the rotation: start it"
+            yield f"{name} is not running, and would miss the rotation: start it"
         elif any(programs[name][each] != mode(variables, each) for each in KINDS):
             yield f"{name} has other modes than the inventory: run site.yml first"
         elif what in ROTATED:
@@ -74,7 +74,7 @@ def _problems(variables: Variables, what: str) -> Iterator[str]:
     if what != "ca":
         return
     if option(variables, "tls_certificate") or option(variables, "tls_trust"):
-        yield "certificates of your own are changed by site.yml: see docs/operating/security.md"
+        yield "your own certificates are changed by site.yml: see docs/operating/security.md"
     elif not Path(ca_folder(variables), "next/ca.pem").exists():
         yield f"no next CA in {ca_folder(variables)}/next/: {secure_command(variables)} --next-ca"
 

@@ -1,5 +1,5 @@
 ---
-- name: Check that this host can take the role
+- name: Check the host's prerequisites
   ansible.builtin.import_tasks: preflight.yml
   tags: [alertmanager_preflight, alertmanager_install, alertmanager_configure, alertmanager_service, alertmanager_verify]
 
@@ -11,7 +11,7 @@
   ansible.builtin.import_tasks: configure.yml
   tags: [alertmanager_configure]
 
-- name: Start it
+- name: Start the service
   ansible.builtin.import_tasks: service.yml
   tags: [alertmanager_service]
 

@@ -1,11 +1,11 @@
 ---
-- name: Refuse a port that somebody else has, and a folder without packages
+- name: Fail if the port is in use or the package directory is empty
   ansible.builtin.assert:
     that:
       - host_now.facts is defined
       - alertmanager_taken in ['', 'prometheus-alertmanager.service']
       - alertmanager_debs | length == 0 or query('ansible.builtin.fileglob', alertmanager_debs ~ '/*.deb') | length > 0
     fail_msg: >-
-      run monitoring.yml, not the role alone; port {{ alertmanager_port }} must be free (it is
-      {{ alertmanager_taken | default('unknown', true) }}'s); alertmanager_debs ({{ alertmanager_debs }}), where set, must hold .deb files
+      run monitoring.yml, not the role alone; port {{ alertmanager_port }} must be free (used by
+      {{ alertmanager_taken | default('unknown', true) }}); alertmanager_debs ({{ alertmanager_debs }}), if set, must hold .deb files
     quiet: true

@@ -1,5 +1,5 @@
 ---
-- name: Restart it where its arguments changed
+- name: Restart the service if its arguments changed
   rmq_files:
     apply:
       - name: alertmanager
@@ -10,7 +10,7 @@
         holds: systemctl is-active --quiet prometheus-alertmanager.service
 
 # A SIGHUP that comes earlier ends the program.
-- name: Wait until it answers
+- name: Wait until the service responds
   ansible.builtin.uri:
     url: "http://{{ my_address | bt_join_address(alertmanager_port) }}/-/ready"
   register: alertmanager_answer

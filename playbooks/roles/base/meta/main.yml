@@ -2,7 +2,7 @@
 galaxy_info:
   role_name: base
   author: broker_trio
-  description: User, folders, kernel settings and firewall of a host.
+  description: User, directories, kernel settings and firewall of a host.
   license: Apache-2.0
   min_ansible_version: "2.19"
   platforms:

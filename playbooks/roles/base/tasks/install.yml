@@ -1,5 +1,5 @@
 ---
-- name: Create the user and the folders
+- name: Create the user and the directories
   rmq_files:
     user: {name: "{{ base_user }}", home: /var/lib/broker-trio}
     folders:

@@ -1,9 +1,9 @@
 ---
-- name: Check that this host can take the role
+- name: Check the host's prerequisites
   ansible.builtin.import_tasks: preflight.yml
   tags: [base_preflight, base_install, base_configure, base_service, base_verify]
 
-- name: Create the user and the folders
+- name: Create the user and the directories
   ansible.builtin.import_tasks: install.yml
   tags: [base_install]
 
@@ -11,7 +11,7 @@
   ansible.builtin.import_tasks: configure.yml
   tags: [base_configure]
 
-- name: Bring kernel settings and firewall into effect
+- name: Apply kernel settings and firewall
   ansible.builtin.import_tasks: service.yml
   tags: [base_service]
 

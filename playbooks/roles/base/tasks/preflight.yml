@@ -1,6 +1,6 @@
 ---
-- name: Refuse a host that preflight has not seen
+- name: Fail if preflight has not run on this host
   ansible.builtin.assert:
     that: host_now.facts is defined
-    fail_msg: "run a playbook, not the role alone: preflight.yml reads the host first"
+    fail_msg: "run a playbook, not the role alone: preflight.yml gathers the host's facts first"
     quiet: true

@@ -1,24 +1,24 @@
 ---
-- name: Bring kernel settings and firewall into effect
+- name: Apply kernel settings and firewall
   rmq_files:
     apply: "{{ base_sysctl_apply + (base_firewall_apply if base_firewall | bool else []) }}"
   register: base_effect
 
-- name: Remove the firewall where it is switched off
+- name: Remove the firewall if it is disabled
   when: not base_firewall | bool
   block:
-    - name: Look for its unit
+    - name: Check for the firewall unit
       ansible.builtin.stat:
         path: /etc/systemd/system/broker-trio-firewall.service
       register: base_left
 
-    - name: Stop it, which takes its table out of the kernel
+    - name: Stop the firewall unit, which removes its nftables table
       ansible.builtin.systemd_service:
         name: broker-trio-firewall.service
         state: stopped
         enabled: false
       when: base_left.stat.exists
 
-    - name: Remove its files
+    - name: Remove the firewall's files
       rmq_gone:
         paths: "{{ base_firewall_files | map(attribute='path') | list + base_firewall_traces }}"

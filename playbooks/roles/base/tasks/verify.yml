@@ -1,5 +1,5 @@
 ---
-- name: Verify that the kernel guards every port of ours
+- name: Verify that the firewall covers every cluster port
   ansible.builtin.command:
     argv: [nft, list, table, inet, broker_trio]
   register: base_table

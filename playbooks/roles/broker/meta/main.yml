@@ -2,7 +2,7 @@
 galaxy_info:
   role_name: broker
   author: broker_trio
-  description: One broker process, alone or a member of a pair.
+  description: One broker process, single or a replica of a pair.
   license: Apache-2.0
   min_ansible_version: "2.19"
   platforms:

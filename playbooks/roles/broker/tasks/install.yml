@@ -1,5 +1,5 @@
 ---
-- name: Keep the pair's key where no other user reads it
+- name: Write the pair's key with restricted permissions
   rmq_files:
     files:
       - path: "{{ broker_key_file }}"

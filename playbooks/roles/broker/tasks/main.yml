@@ -1,5 +1,5 @@
 ---
-- name: Check that this host can take the role
+- name: Check the host's prerequisites
   ansible.builtin.import_tasks: preflight.yml
   tags: [broker_preflight, broker_install, broker_configure, broker_service, broker_verify]
 
@@ -11,10 +11,10 @@
   ansible.builtin.import_tasks: configure.yml
   tags: [broker_configure]
 
-- name: Start it
+- name: Start the service
   ansible.builtin.import_tasks: service.yml
   tags: [broker_service]
 
-- name: Verify that it answers
+- name: Verify that the server responds
   ansible.builtin.import_tasks: verify.yml
   tags: [broker_verify]

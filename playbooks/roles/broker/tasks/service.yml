@@ -1,5 +1,5 @@
 ---
-- name: Start the broker where it does not run
+- name: Start the broker if it is not running
   rmq_service:
     unit: "{{ broker_each.unit }}"
     stamp: "/run/broker-trio/{{ broker_each.instance }}/started"
@@ -10,12 +10,12 @@
   loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
   register: broker_services
 
-- name: Find brokers that run with older files
+- name: Find brokers that run with outdated files
   ansible.builtin.set_fact:
     broker_stale: "{{ broker_services.results | selectattr('stale') | map(attribute='broker_each.instance') | list }}"
 
 # It starts with its broker, so this finds only one that was stopped by hand.
-- name: Start the program of the floating address
+- name: Start the floating address service
   ansible.builtin.systemd_service:
     name: "broker-trio-address@{{ broker_floating }}.service"
     state: started

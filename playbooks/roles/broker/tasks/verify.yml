@@ -1,5 +1,5 @@
 ---
-- name: Verify that what was started answers
+- name: Verify that the started server responds
   ansible.builtin.uri:
     url: "http://{{ broker_each.http }}/livez"
   loop: "{{ my_broker_instances }}"

@@ -2,7 +2,7 @@
 galaxy_info:
   role_name: grafana
   author: broker_trio
-  description: Data source and dashboards for a Grafana, by files.
+  description: Provisioned data source and dashboards for Grafana.
   license: Apache-2.0
   min_ansible_version: "2.19"
   platforms:

@@ -13,7 +13,7 @@
       register: grafana_found
       check_mode: false
 
-    - name: Remove these dashboards
+    - name: Remove obsolete dashboards
       ansible.builtin.file:
         path: "{{ grafana_dashboards }}/{{ gone }}"
         state: absent

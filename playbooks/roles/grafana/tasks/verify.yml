@@ -1,5 +1,5 @@
 ---
-- name: Wait until it answers
+- name: Wait until the service responds
   ansible.builtin.uri:
     url: "http://127.0.0.1:{{ grafana_port }}/api/health"
   register: grafana_answer

@@ -2,7 +2,7 @@
 galaxy_info:
   role_name: nameserver
   author: broker_trio
-  description: One nameserver, a route table and a witness of pairs.
+  description: One nameserver, which stores routes and epoch records.
   license: Apache-2.0
   min_ansible_version: "2.19"
   platforms:

@@ -1,5 +1,5 @@
 ---
-- name: Create its folder, install its unit
+- name: Create the data directory and install the unit
   rmq_files:
     folders:
       - {path: "{{ nameserver_data }}", owner: "{{ nameserver_user }}", group: "{{ nameserver_user }}", mode: "0750"}

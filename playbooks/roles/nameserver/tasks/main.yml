@@ -1,9 +1,9 @@
 ---
-- name: Check that this host can take the role
+- name: Check the host's prerequisites
   ansible.builtin.import_tasks: preflight.yml
   tags: [nameserver_preflight, nameserver_install, nameserver_configure, nameserver_service, nameserver_verify]
 
-- name: Create its folder
+- name: Create the data directory
   ansible.builtin.import_tasks: install.yml
   tags: [nameserver_install]
 
@@ -11,10 +11,10 @@
   ansible.builtin.import_tasks: configure.yml
   tags: [nameserver_configure]
 
-- name: Start it
+- name: Start the service
   ansible.builtin.import_tasks: service.yml
   tags: [nameserver_service]
 
-- name: Verify that it answers
+- name: Verify that the server responds
   ansible.builtin.import_tasks: verify.yml
   tags: [nameserver_verify]

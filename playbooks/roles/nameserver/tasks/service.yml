@@ -1,5 +1,5 @@
 ---
-- name: Start the nameserver where it does not run
+- name: Start the nameserver if it is not running
   rmq_service:
     unit: "{{ nameserver_unit }}"
     stamp: /run/broker-trio/nameserver/started
@@ -8,6 +8,6 @@
     hashes: "{{ nameserver_hashes if ansible_check_mode else {} }}"
   register: nameserver_service
 
-- name: Find out whether it runs with older files
+- name: Check whether the nameserver runs with outdated files
   ansible.builtin.set_fact:
     nameserver_stale: "{{ nameserver_service.stale }}"

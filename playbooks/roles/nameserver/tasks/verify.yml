@@ -1,5 +1,5 @@
 ---
-- name: Verify that what was started answers
+- name: Verify that the started server responds
   ansible.builtin.uri:
     url: "http://{{ my_nameserver.http }}/livez"
   register: nameserver_lives

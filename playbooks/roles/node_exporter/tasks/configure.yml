@@ -1,5 +1,5 @@
 ---
-- name: Write its arguments
+- name: Write the node exporter's arguments
   rmq_files:
     files:
       - path: /etc/default/prometheus-node-exporter

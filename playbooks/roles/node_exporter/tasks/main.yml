@@ -1,5 +1,5 @@
 ---
-- name: Check that this host can take the role
+- name: Check the host's prerequisites
   ansible.builtin.import_tasks: preflight.yml
   tags: [node_exporter_preflight, node_exporter_install, node_exporter_configure, node_exporter_service, node_exporter_verify]
 
@@ -11,7 +11,7 @@
   ansible.builtin.import_tasks: configure.yml
   tags: [node_exporter_configure]
 
-- name: Start it
+- name: Start the service
   ansible.builtin.import_tasks: service.yml
   tags: [node_exporter_service]
 

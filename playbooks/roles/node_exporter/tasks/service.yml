@@ -1,5 +1,5 @@
 ---
-- name: Restart it where its arguments changed
+- name: Restart the service if its arguments changed
   rmq_files:
     apply:
       - name: node_exporter

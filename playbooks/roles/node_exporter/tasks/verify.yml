@@ -1,5 +1,5 @@
 ---
-- name: Ask for its metrics
+- name: Fetch the node exporter's metrics
   ansible.builtin.uri:
     url: "http://{{ my_address | bt_join_address(node_exporter_port) }}/metrics"
   register: node_exporter_page

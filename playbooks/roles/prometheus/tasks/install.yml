@@ -9,7 +9,7 @@
     directory_mode: "0755"
   when: prometheus_debs | length > 0 and not ansible_check_mode
 
-- name: Install it where it is missing
+- name: Install the package if it is missing
   rmq_debs:
     packages: [prometheus]
     folder: "{{ prometheus_folder if prometheus_debs | length > 0 else '' }}"

@@ -1,5 +1,5 @@
 ---
-- name: Check that this host can take the role
+- name: Check the host's prerequisites
   ansible.builtin.import_tasks: preflight.yml
   tags: [prometheus_preflight, prometheus_install, prometheus_configure, prometheus_service, prometheus_verify]
 
@@ -11,7 +11,7 @@
   ansible.builtin.import_tasks: configure.yml
   tags: [prometheus_configure]
 
-- name: Start it
+- name: Start the service
   ansible.builtin.import_tasks: service.yml
   tags: [prometheus_service]
 

@@ -1,11 +1,11 @@
 ---
-- name: Refuse a port that somebody else has, and a folder without packages
+- name: Fail if the port is in use or the package directory is empty
   ansible.builtin.assert:
     that:
       - host_now.facts is defined
       - prometheus_taken in ['', 'prometheus.service']
       - prometheus_debs | length == 0 or query('ansible.builtin.fileglob', prometheus_debs ~ '/*.deb') | length > 0
     fail_msg: >-
-      run monitoring.yml, not the role alone; port {{ prometheus_port }} must be free (it is
-      {{ prometheus_taken | default('unknown', true) }}'s); prometheus_debs ({{ prometheus_debs }}), where set, must hold .deb files
+      run monitoring.yml, not the role alone; port {{ prometheus_port }} must be free (used by
+      {{ prometheus_taken | default('unknown', true) }}); prometheus_debs ({{ prometheus_debs }}), if set, must hold .deb files
     quiet: true

@@ -1,5 +1,5 @@
 ---
-- name: Restart it where its arguments changed
+- name: Restart the service if its arguments changed
   rmq_files:
     apply:
       - name: prometheus
@@ -10,7 +10,7 @@
         holds: systemctl is-active --quiet prometheus.service
 
 # A SIGHUP that comes earlier ends the program.
-- name: Wait until it answers
+- name: Wait until the service responds
   ansible.builtin.uri:
     url: "http://{{ my_address | bt_join_address(prometheus_port) }}/-/ready"
   register: prometheus_answer
@@ -27,7 +27,7 @@
         run: [systemctl reload prometheus.service]
 
 # Prometheus follows its targets at once, and would fail with https before it has loaded the CA.
-- name: Write the targets that have TLS
+- name: Write the targets that use TLS
   rmq_files:
     files: "{{ prometheus_files | selectattr('path', 'in', prometheus_late) }}"
   when: prometheus_late | length > 0

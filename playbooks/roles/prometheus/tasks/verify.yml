@@ -1,5 +1,5 @@
 ---
-- name: Wait until it has loaded the rules
+- name: Wait until Prometheus has loaded the rules
   ansible.builtin.uri:
     url: "http://{{ my_address | bt_join_address(prometheus_port) }}/metrics"
     return_content: true

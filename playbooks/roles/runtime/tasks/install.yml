@@ -2,14 +2,14 @@
 - name: Copy the bundle and install the release
   when: wanted_release not in host_now.facts.releases
   block:
-    - name: Create the folders of releases
+    - name: Create the release directories
       rmq_files:
         folders:
           - {path: "{{ runtime_root }}"}
           - {path: "{{ runtime_tar | dirname }}"}
 
     # Where the controller has the bundle of another release.
-    - name: Fetch the bundle from a host that keeps it
+    - name: Fetch the bundle from a host that has it
       ansible.builtin.fetch:
         src: "{{ runtime_tar }}"
         dest: "{{ runtime_fetched }}"

@@ -7,14 +7,14 @@
   ansible.builtin.import_tasks: install.yml
   tags: [runtime_install]
 
-- name: Put the program on the path
+- name: Put the command on the path
   ansible.builtin.import_tasks: configure.yml
   tags: [runtime_configure]
 
-- name: Switch to the release where nothing runs yet
+- name: Activate the release if nothing is running yet
   ansible.builtin.import_tasks: service.yml
   tags: [runtime_service]
 
-- name: Verify that the release answers
+- name: Verify the installed release
   ansible.builtin.import_tasks: verify.yml
   tags: [runtime_verify]

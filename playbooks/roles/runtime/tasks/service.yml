@@ -1,5 +1,5 @@
 ---
-- name: Switch to the release where nothing of ours runs
+- name: Activate the release if no server is running
   rmq_release:
     release: "{{ wanted_release }}"
     root: "{{ runtime_root }}"

@@ -1,5 +1,5 @@
 ---
-- name: Verify that the release answers with its version
+- name: Verify the version of the installed release
   ansible.builtin.command:
     argv: ["{{ runtime_root }}/{{ wanted_release }}/bin/broker-trio", --version]
   register: runtime_version
