@@ -119,7 +119,9 @@ def test_a_second_run_changes_nothing_and_says_what_is_survived(pair: Fleet) -> 
     """The address on the pair's own master is no obstacle."""
     again = pair.play("site")
     assert again.changed_tasks == set()
-    assert "Not: a replica's dead process while a nameserver is down" in again.output
+    assert (
+        "It does not survive: a replica's dead process while a nameserver is down" in again.output
+    )
 
 
 def test_preflight_and_the_program_refuse_an_address_with_the_reason(pair: Fleet) -> None:

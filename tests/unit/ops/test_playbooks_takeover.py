@@ -74,9 +74,11 @@ def test_preflight_says_what_a_pair_survives() -> None:
 
     assert "broker-a" not in said(pair())
     hostvars, groups = pair(broker_takeover="auto")
-    assert "Not: a replica's dead process while a nameserver is down" in said((hostvars, groups))
+    assert "It does not survive: a replica's dead process while a nameserver is down" in said(
+        (hostvars, groups)
+    )
     beside = hostvars, groups | {"nameservers": ["a0"]}
-    assert "Not: the loss of 10.0.0.3 with 1 of 1 nameservers" in said(beside)
+    assert "It does not survive: the loss of 10.0.0.3 with 1 of 1 nameservers" in said(beside)
     assert "never fails over" in said(pair(broker_takeover="auto", broker_mode="async"))
     assert "refuses sends" in said(pair(broker_takeover="auto", broker_alone="refuse"))
     assert "auto for a1 too" in said(on_one_host(broker_takeover="auto"))
