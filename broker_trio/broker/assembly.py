@@ -304,7 +304,10 @@ class BrokerParts:
         self.requests += (pairing,)
         self.transactions.is_master = lambda: pairing.replica.owns
         self.transactions.requests.acks = pairing.replication.acks
-        pairing.replica.on_change.append(self.transactions.role_changed)
+        self.transactions.is_standby = True
+        pairing.replica.on_change.append(
+            lambda: self.transactions.role_changed(leads=pairing.replica.machine.leads)
+        )
         pairing.join(self.admission, self.send, self.retry, self.registrar, self.pull, self.held)
         self.runtime.replica = pairing.service
         self.timers.owns = lambda: pairing.replica.owns

@@ -4,7 +4,7 @@ import pytest
 
 from broker_trio.broker.transactions import history
 from broker_trio.broker.transactions.records import GIVEN_UP, HALVES
-from broker_trio.broker.transactions.table import OpenTransactions
+from broker_trio.broker.transactions.table import ClosedOffsets, OpenTransactions
 from broker_trio.broker.transactions.writer import TransactionWriter
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.scenarios.catalogue import run
@@ -15,7 +15,7 @@ def trusts_op_records_alone(patch):
     fate_of = history.fate_of
 
     def without_commits(offset, found, is_closed):
-        if not isinstance(getattr(is_closed, "__self__", None), history.ClosedOffsets):
+        if not isinstance(getattr(is_closed, "__self__", None), ClosedOffsets):
             return fate_of(offset, found, is_closed)
         return fate_of(offset, [one for one in found if one.topic in {HALVES, GIVEN_UP}], is_closed)
 

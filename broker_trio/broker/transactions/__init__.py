@@ -2,7 +2,8 @@
 
 service.py    runs the other parts while this broker is the master, and holds back retention
 requests.py   decisions and resumptions; checks.py: asks producers, and gives up
-writer.py     appends every change; history.py: reads the state back from the commit log
+writer.py     appends every change; history.py: reads single transactions from the commit log
+loader.py     reads all open ones from there, and keeps up with the log on a slave
 table.py      the open transactions in memory; records.py: the stored forms, which are Apache's
 metrics.py    counters and samples; listing.py: the list for tools
 """

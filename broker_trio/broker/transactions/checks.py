@@ -12,12 +12,13 @@ import structlog
 import trio
 
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.consume.sessions import Sessions
+from broker_trio.broker.consume.sessions import Channel, Sessions
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.transactions import records
 from broker_trio.broker.transactions.history import TransactionHistory
 from broker_trio.broker.transactions.table import OpenTransaction
 from broker_trio.broker.transactions.writer import TransactionWriter
+from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.hosts import encode_host
@@ -99,6 +100,7 @@ class TransactionChecks:
             renews = one.immune_s is not None and self._rounds % RENEW_ROUNDS == 0
             if table.is_open(one) and (is_due or renews):
                 try:
+                    await self._writer.verify(one)
                     half = await self._history.half_at(one.physical_offset)
                     if table.is_open(one):  # the decision may have come during the read
                         self._check(one, half, given_up, is_due=is_due)
@@ -119,9 +121,7 @@ class TransactionChecks:
     ) -> None:
         writer = self._writer
         if half is None:
-            log.error("transaction.unreadable", id=one.key.uniq_key, position=one.physical_offset)
-            writer.close(one)
-            writer.stats.given_up += 1
+            writer.lose(one)
         elif not is_due:
             with self._store.retention.reserve():
                 writer.renew(half, one.checks)
@@ -138,15 +138,33 @@ class TransactionChecks:
             writer.stats.checks[self._ask(one, half)] += 1
 
     def _ask(self, one: OpenTransaction, half: MessageExt) -> str:
-        """Ask one producer of the group, another one each time, and return the result's label."""
+        """Ask one producer of the group, and return the result's label.
+
+        Only the sender may know that its transaction is still running, so it is asked for as long
+        as it answers. Otherwise the producers take turns.
+        """
         channels = [
             channel  # any account may name the group, and a check shows the message
             for channel in self._sessions.producer_channels(one.key.group)
             if channel.caller is None or channel.caller.may(on_topic(PUB, one.key.topic))
         ]
         command = check_command(half, one, self._broker_name)
-        first = one.key.body_crc + one.checks
+        sender = _sender_among(channels, half.born_host)
+        first = one.key.body_crc + one.checks if sender is None else sender + one.unanswered
+        one.unanswered += 1
         for turn in range(first, first + len(channels)):
             if channels[turn % len(channels)].session.send_oneway(command):
                 return "sent"
         return "no_producer"
+
+
+def _sender_among(channels: list[Channel], born_host: str) -> int | None:
+    """Return the index of the sender's connection, or else of the only one from its host.
+
+    The port changes when a producer reconnects, or follows a switchover.
+    """
+    addresses = [channel.session.peer_address for channel in channels]
+    if born_host in addresses:
+        return addresses.index(born_host)
+    hosts, host = list(map(host_of, addresses)), host_of(born_host)
+    return hosts.index(host) if hosts.count(host) == 1 else None

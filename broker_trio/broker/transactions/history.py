@@ -14,8 +14,10 @@ import trio
 
 from broker_trio.broker.transactions import records
 from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS, OpenFrom
+from broker_trio.broker.transactions.table import ClosedOffsets
 from broker_trio.model.message import PROPERTY_REAL_QID, MessageExt, SysFlag
 from broker_trio.store.index.query import OFFSET_MAX
+from broker_trio.store.log.reader import GetResult
 from broker_trio.store.store import Store
 from broker_trio.wire.records.record import decode_record
 
@@ -59,30 +61,6 @@ def fate_of(
         elif fate is TransactionFate.GIVEN_UP:
             fate = TransactionFate.OPEN  # it was resumed
     return fate
-
-
-@final
-class ClosedOffsets:
-    """A set of queue offsets that takes one byte for each from `begin` to `end`."""
-
-    def __init__(self, begin: int, end: int) -> None:
-        self._begin, self._flags = begin, bytearray(max(0, end - begin))
-        self._outside: set[int] = set()
-
-    def add(self, offset: int) -> None:
-        if 0 <= offset - self._begin < len(self._flags):
-            self._flags[offset - self._begin] = 1
-        else:
-            self._outside.add(offset)
-
-    def has(self, offset: int) -> bool:
-        at = offset - self._begin
-        return bool(self._flags[at]) if 0 <= at < len(self._flags) else offset in self._outside
-
-    def missing_before(self, offset: int) -> int | None:
-        """Return the highest offset from `begin` on and below `offset` that is not in the set."""
-        at = self._flags.rfind(0, 0, offset - self._begin)
-        return None if at < 0 else self._begin + at
 
 
 @final
@@ -132,9 +110,17 @@ class TransactionHistory:
                     return copy
         return None
 
+    async def page(self, topic: str, queue_offset: int, count_max: int) -> GetResult:
+        """Read records of a system topic. If they are in memory, this is no checkpoint."""
+        reader = self._store.reader
+        try:
+            return reader.get_nowait(topic, 0, queue_offset, count_max=count_max)
+        except trio.WouldBlock:
+            return await reader.get(topic, 0, queue_offset, count_max=count_max)
+
     async def queued(self, topic: str, queue_offset: int) -> MessageExt | None:
         """Return a record of a system topic by its queue offset, or None."""
-        found = await self._store.reader.get(topic, 0, queue_offset, count_max=1)
+        found = await self.page(topic, queue_offset, 1)
         message = decode_record(found.records[0]) if found.records else None
         return message if message is not None and message.queue_offset == queue_offset else None
 
@@ -146,11 +132,12 @@ class TransactionHistory:
         store.index.catch_up()  # on a full disk this raises, where a query would miss records
         begin_ms = half.store_timestamp_ms if _key_record(half).is_original else 0
         found = {_key_record(half)}
-        for topic in (HALVES, GIVEN_UP, key.topic):
+        given_up = (GIVEN_UP,) if store.queues.max_offset(GIVEN_UP, 0) else ()
+        for topic in (HALVES, *given_up, key.topic):
             offsets = await store.index.query(
                 topic, key.uniq_key, RECORDS_MAX, begin_ms, OFFSET_MAX, steps_max=OFFSET_MAX
             )
-            for offset in offsets:
+            for offset in (one for one in offsets if one != half.physical_offset):
                 data = await store.reader.record_at(offset)
                 message = None if data is None else decode_record(data)
                 if message is None or message.topic != topic or records.key_of(message) != key:
@@ -192,13 +179,15 @@ class TransactionHistory:
             max(stated.ops, queues.min_offset(OPS, 0)),
         )
 
-    async def closed(self, begin: OpenFrom, halves_end: int) -> ClosedOffsets:
-        """Return the offsets that the op records from `begin` on close."""
-        closed, at = ClosedOffsets(begin.halves, halves_end), begin.ops
-        while at < self._store.queues.max_offset(OPS, 0):
-            found = await self._store.reader.get(OPS, 0, at, count_max=OPS_AT_ONCE)
-            for data in found.records:
-                for offset in records.closed_by(decode_record(data)):
+    async def closed(self, begin: OpenFrom, end: OpenFrom) -> ClosedOffsets:
+        """Return the offsets that the op records from `begin` to `end` close."""
+        closed, at = ClosedOffsets(begin.halves, end.halves), begin.ops
+        while at < end.ops:
+            await trio.lowlevel.checkpoint()
+            found = await self.page(OPS, at, min(OPS_AT_ONCE, end.ops - at))
+            for op in map(decode_record, found.records):
+                closed.has_apache_ops |= records.open_from_of(op) is None
+                for offset in records.closed_by(op):
                     closed.add(offset)
             at = max(at + 1, found.next_begin_offset)
         return closed

@@ -54,7 +54,10 @@ class TransactionList:
             found += islice((one for one in table if group in (None, one.key.group)), OPEN_MAX + 1)
         else:
             end = min(end, header.before)
-        rows = [self._row(one, given_up=False) for one in found[:OPEN_MAX]]
+        for one in found:
+            await self._writer.verify(one)
+        shown = filter(self._writer.table.is_open, found[:OPEN_MAX])
+        rows = [self._row(one, given_up=False) for one in shown]
         begin = max(low, end - READ_MAX)
         for offset in reversed(range(begin, end)):
             half = await self._history.queued(GIVEN_UP, offset)

@@ -115,6 +115,9 @@ class TransactionRequests:
     def _end(self, request: Request, header: EndTransactionRequestHeader) -> Response | Parked:
         self._check_role()
         if header.commit_or_rollback == SysFlag.TRANSACTION_NOT:
+            asked = self._writer.table.by_offset.get(header.tran_state_table_offset)
+            if asked is not None and asked.key.uniq_key in (header.msg_id, header.transaction_id):
+                asked.unanswered = 0
             return Response()
         if header.commit_or_rollback not in FATES:
             text = f"commitOrRollback is {header.commit_or_rollback}, allowed are 0, 8 and 12"
@@ -217,7 +220,10 @@ class TransactionRequests:
 
     async def _reopen(self, half: MessageExt) -> TransactionFate:
         """Open a transaction again if it was given up, and return its state."""
-        if records.key_of(half) in self._writer.table.by_key:
+        key = records.key_of(half)
+        if (one := self._writer.table.by_key.get(key)) is not None:
+            await self._writer.verify(one)
+        if key in self._writer.table.by_key:
             return TransactionFate.OPEN
         await self._history.visible()
         fate = await self._history.fate(half)

@@ -2,8 +2,9 @@
 
     becomes the master ─▶ loads the table ─▶ decisions, checks, op records ─▶ a slave: forgets
 
-The commit log is the only source of the table, so a restart and a takeover are the same case. New
-half messages are accepted during the load, and decisions wait for its end.
+The commit log is the only source of the table, so a restart and a failover are the same case. New
+half messages are accepted during the load, and decisions wait for its end. The slave of a pair
+loads all the time, and a master keeps its table while it changes its own epoch record.
 
 Progress is also published as the offsets of group CID_RMQ_SYS_TRANS. Apache's broker goes on from
 them, and retention stops at them, on a slave too.
@@ -20,10 +21,10 @@ from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.topics import BrokerTopics
-from broker_trio.broker.transactions import records
 from broker_trio.broker.transactions.checks import TransactionChecks
-from broker_trio.broker.transactions.history import TransactionFate, TransactionHistory
+from broker_trio.broker.transactions.history import TransactionHistory
 from broker_trio.broker.transactions.listing import TransactionList
+from broker_trio.broker.transactions.loader import TransactionLoader
 from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS, OpenFrom
 from broker_trio.broker.transactions.requests import TransactionRequests
 from broker_trio.broker.transactions.table import OpenTransaction
@@ -47,7 +48,7 @@ log = structlog.get_logger()
 
 @final
 class BrokerTransactions:
-    """Connects the parts. A replica sets `is_master`, and calls `role_changed`."""
+    """Connects the parts. A replica sets `is_master` and `is_standby`, and calls `role_changed`."""
 
     kind = "transaction"
 
@@ -71,15 +72,19 @@ class BrokerTransactions:
         self.listing = TransactionList(store, self.writer, clock, config.broker_name, host)
         self.checks = TransactionChecks(store, admission, self.writer, sessions, clock, config)
         self.is_master: Callable[[], bool] = lambda: True
-        self._history = TransactionHistory(store)
+        self.is_standby = False  # as a slave it may become the master at any moment
+        self._history, self._loader = TransactionHistory(store), TransactionLoader(store)
         self._term, self._changed = trio.CancelScope(), trio.Event()
         self._held_from = 0
         self._problem = ""
         topics.on_change.append(self._forget_deleted)
 
-    def role_changed(self) -> None:
-        """Stop at once if this broker is no longer the master, or begin if it has become one."""
-        if not self.is_master():
+    def role_changed(self, *, leads: bool = False) -> None:
+        """Stop at once if this broker is no longer the master, or begin if it has become one.
+
+        While it `leads`, no other broker changes the log, even if it may not write for a moment.
+        """
+        if not self.is_master() and not leads:
             self._term.cancel()
             self.writer.forget()
         self._changed.set()
@@ -97,6 +102,7 @@ class BrokerTransactions:
                 with trio.CancelScope() as self._term:
                     await self._lead()
             self.requests.turn_away()
+            await self._stand_by()
             await self._move_hold()
             with trio.move_on_after(TICK_S):
                 await self._changed.wait()
@@ -112,36 +118,48 @@ class BrokerTransactions:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.requests.run)
             nursery.start_soon(self.checks.run)
+            nursery.start_soon(self._verify_all)
             while True:
                 await trio.sleep(TICK_S)
                 if self._store.queues.next_offset(HALVES, 0):
                     await self._publish()
                     await self._move_hold()
 
+    async def _stand_by(self) -> None:
+        """Read what has arrived from the master. On a full disk the queues may be incomplete."""
+        end = self._store.queues.max_offset(HALVES, 0)
+        if self.is_standby and end and self._store.log.refusal is None:
+            try:
+                await self._loader.read(end, self._published())
+            except OSError as error:
+                self._report(error)
+
     async def _load(self) -> None:
-        """Fill the table from the newest half message to the oldest. Raises `OSError`."""
+        """Give the writer its table. Raises `OSError`."""
         self.writer.forget()
-        history, table, unmarked = self._history, self.writer.table, self.writer.unmarked
-        end = self._store.queues.next_offset(HALVES, 0)
+        loader, end = self._loader, self._store.queues.next_offset(HALVES, 0)
         if end:
-            await history.visible()
-            begin = await history.open_from(self._published())
-            closed = await history.closed(begin, end)
-            offset = closed.missing_before(end)
-            while offset is not None:
-                half = await history.queued(HALVES, offset)
-                if half is None or not records.is_half(half):
-                    log.error("transaction.unreadable", queue_offset=offset)
-                    self.writer.stats.given_up += 1
-                    unmarked.append(offset)
-                elif await history.fate(half, closed.has) is TransactionFate.OPEN:
-                    table.add_older(OpenTransaction.of(half, begin.ops))
-                else:
-                    unmarked.append(offset)
-                offset = closed.missing_before(offset)
+            await self._history.visible()
+            await loader.read(end, self._published())
             await trio.lowlevel.checkpoint_if_cancelled()
-            log.info("transaction.loaded", undecided=len(table.by_key), closed=len(unmarked))
-        self.writer.is_loaded = True
+            undecided, closed = len(loader.table.by_key), len(loader.unreadable)
+            log.info("transaction.loaded", undecided=undecided, closed=closed)
+        else:
+            loader.clear()  # the half messages that it has read were cut off
+        self.writer.adopt(loader.table, loader.unreadable)
+        loader.clear()
+
+    async def _verify_all(self) -> None:
+        """Verify the loaded transactions, newest first, because those may lack their op record."""
+        loaded = list(self.writer.table.by_offset.values())
+        while loaded:
+            await trio.lowlevel.checkpoint()
+            try:
+                await self.writer.verify(loaded[-1])
+                loaded.pop()
+            except OSError as error:
+                self._report(error)
+                await trio.sleep(TICK_S)
 
     # -- progress ---------------------------------------------------------------------------------
 
@@ -203,11 +221,11 @@ class BrokerTransactions:
     # -- for the register of pending work ---------------------------------------------------------
 
     def counts(self) -> list[PendingCount]:
-        """Without the table, every half message from the first open one on counts."""
+        """Without the master's table, every half message that is not known as closed counts."""
         queues, count = self._store.queues, len(self.writer.table.by_key)
         if not self.writer.is_loaded:
             begin = max(self._published().halves, queues.min_offset(HALVES, 0))
-            count = max(0, queues.next_offset(HALVES, 0) - begin)
+            count = self._loader.count_max(begin, queues.next_offset(HALVES, 0))
         return [PendingCount(self.kind, count, TRANSACTIONS_SINCE)]
 
     def _open_for(self, topic: str) -> list[OpenTransaction]:

@@ -1,6 +1,8 @@
-"""Keeps the open transactions of a master in memory. Does no I/O."""
+"""Keeps the open transactions in memory. Does no I/O."""
 
+import re
 from collections import OrderedDict
+from collections.abc import Iterator
 from typing import Final, final
 
 import msgspec
@@ -18,6 +20,31 @@ from broker_trio.store.store import Draft
 DRAFT_BYTES_MAX: Final = 32 << 20  # the commits of further messages read the commit log
 
 
+@final
+class ClosedOffsets:
+    """A set of queue offsets that takes one byte for each from `begin` to `end`."""
+
+    def __init__(self, begin: int, end: int) -> None:
+        self._begin, self._flags = begin, bytearray(max(0, end - begin))
+        self.outside: set[int] = set()
+        self.has_apache_ops = False
+
+    def add(self, offset: int) -> None:
+        if 0 <= offset - self._begin < len(self._flags):
+            self._flags[offset - self._begin] = 1
+        else:
+            self.outside.add(offset)
+
+    def has(self, offset: int) -> bool:
+        at = offset - self._begin
+        return bool(self._flags[at]) if 0 <= at < len(self._flags) else offset in self.outside
+
+    def missing(self) -> Iterator[range]:
+        """Yield the runs of offsets from `begin` to `end` that are not in the set."""
+        for run in re.finditer(b"\0+", self._flags):
+            yield range(self._begin + run.start(), self._begin + run.end())
+
+
 class OpenTransaction(msgspec.Struct, gc=False, eq=False):
     """An undecided transaction. Its offsets are those of its newest half message or copy."""
 
@@ -30,9 +57,13 @@ class OpenTransaction(msgspec.Struct, gc=False, eq=False):
     draft: Draft | None = None  # the message for its own queue, kept until the first check
     checks: int = 0
     earlier: list[int] | None = None  # the queue offsets of its other half messages
+    unverified: ClosedOffsets | None = None  # the op records with which it was loaded: loader.py
+    unanswered: int = 0  # checks since a producer last said that it does not know yet
 
     @classmethod
-    def of(cls, half: MessageExt, ops_from: int) -> "OpenTransaction":
+    def of(
+        cls, half: MessageExt, ops_from: int, unverified: ClosedOffsets | None = None
+    ) -> "OpenTransaction":
         """Describe a stored half message. A copy knows its begin only by the producer's clock."""
         checks = checks_of(half)
         return cls(
@@ -43,6 +74,7 @@ class OpenTransaction(msgspec.Struct, gc=False, eq=False):
             half.store_timestamp_ms if checks is None else half.born_timestamp_ms,
             number(half.properties.get(PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS)),
             checks=checks or 0,
+            unverified=unverified,
         )
 
     def queue_offsets(self) -> list[int]:
@@ -72,23 +104,22 @@ class OpenTransactions:
         if known is not new:
             del self.by_offset[known.queue_offset]
             self._drop_draft(known)
-            _note_earlier(known, known.queue_offset)
+            known.earlier = known.queue_offsets()
             known.queue_offset, known.physical_offset = new.queue_offset, new.physical_offset
-            known.ops_from = new.ops_from
+            known.ops_from, known.unverified = new.ops_from, None
         elif new.draft is not None:
             self._draft_bytes += len(new.draft.body) + len(new.draft.properties)
             if self._draft_bytes > DRAFT_BYTES_MAX:
                 self._drop_draft(new)
         self.by_offset[new.queue_offset] = known
 
-    def add_older(self, old: OpenTransaction) -> None:
-        """Add a half message from the commit log that is older than all in the table."""
-        known = self.by_key.setdefault(old.key, old)
-        if known is old:
-            self.by_offset[old.queue_offset] = old
-            self.by_offset.move_to_end(old.queue_offset, last=False)
-        else:
-            _note_earlier(known, old.queue_offset)
+    def supersede(self, new: OpenTransaction) -> None:
+        """Add the queue's newest half message, and let it describe its transaction from now on."""
+        known = self.by_key.get(new.key)
+        if known is not None:
+            self.remove(known)
+            new.earlier = [*known.queue_offsets(), *(new.earlier or ())]
+        self.add(new)
 
     def remove(self, one: OpenTransaction) -> None:
         del self.by_key[one.key], self.by_offset[one.queue_offset]
@@ -103,9 +134,3 @@ class OpenTransactions:
         if one.draft is not None:
             self._draft_bytes -= len(one.draft.body) + len(one.draft.properties)
             one.draft = None
-
-
-def _note_earlier(one: OpenTransaction, queue_offset: int) -> None:
-    if one.earlier is None:
-        one.earlier = []
-    one.earlier.append(queue_offset)

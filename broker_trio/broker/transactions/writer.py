@@ -17,6 +17,7 @@ from broker_trio.broker.produce.diversion import real_place
 from broker_trio.broker.produce.properties import checked
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.broker.transactions import records
+from broker_trio.broker.transactions.history import TransactionFate, TransactionHistory
 from broker_trio.broker.transactions.metrics import TransactionStats
 from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS, OpenFrom, TransactionKey
 from broker_trio.broker.transactions.table import OpenTransaction, OpenTransactions
@@ -65,6 +66,7 @@ class TransactionWriter:
     ) -> None:
         self._store, self._admission, self._topics = store, admission, topics
         self._clock, self._config, self._host = clock, config, host
+        self._history = TransactionHistory(store)
         self.stats = TransactionStats()
         self.table = OpenTransactions()
         self.unmarked: list[int] = []  # closed half messages that no op record names yet
@@ -73,6 +75,30 @@ class TransactionWriter:
     def forget(self) -> None:
         """Drop what is in memory, because another master may change the log."""
         self.table, self.unmarked, self.is_loaded = OpenTransactions(), [], False
+
+    def adopt(self, loaded: OpenTransactions, unreadable: Sequence[int]) -> None:
+        """Take the table of the commit log, and add the half messages stored during its load."""
+        for one in self.table.by_offset.values():
+            loaded.supersede(one)
+        for offset in unreadable:
+            log.error("transaction.unreadable", queue_offset=offset)
+        self.stats.given_up += len(unreadable)
+        self.table, self.unmarked, self.is_loaded = loaded, list(unreadable), True
+
+    async def verify(self, one: OpenTransaction) -> None:
+        """Close a loaded transaction if it has ended without an op record. Raises `OSError`."""
+        closed = one.unverified
+        if closed is None:
+            return
+        half = await self._history.queued(HALVES, one.queue_offset)
+        fate = None if half is None else await self._history.fate(half, closed.has)
+        if one.unverified is None or not self.table.is_open(one):
+            return  # another task was faster, or the producer has sent the message again
+        one.unverified = None
+        if fate is None:
+            self.lose(one)
+        elif fate is not TransactionFate.OPEN:
+            self.close(one)
 
     # -- half messages ----------------------------------------------------------------------------
 
@@ -216,6 +242,12 @@ class TransactionWriter:
     def give_up(self, one: OpenTransaction, half: MessageExt) -> None:
         """Move a half message to the topic of those that are no longer checked."""
         self._deliver(records.copy_draft(half, GIVEN_UP, one.checks))
+        self.close(one)
+        self.stats.given_up += 1
+
+    def lose(self, one: OpenTransaction) -> None:
+        """Give up a transaction whose half message cannot be read."""
+        log.error("transaction.unreadable", id=one.key.uniq_key, position=one.physical_offset)
         self.close(one)
         self.stats.given_up += 1
 

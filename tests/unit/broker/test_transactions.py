@@ -8,9 +8,10 @@ import trio
 from msgspec.structs import replace
 
 from broker_trio.broker.config import TransactionsSection
-from broker_trio.broker.transactions import listing, requests, table, writer
-from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS
-from broker_trio.broker.transactions.service import CHECKS_GROUP
+from broker_trio.broker.transactions import history, listing, requests, table, writer
+from broker_trio.broker.transactions.loader import TransactionLoader
+from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS, OpenFrom
+from broker_trio.broker.transactions.service import CHECKS_GROUP, BrokerTransactions
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import Request, Response
@@ -517,3 +518,97 @@ async def test_a_sender_s_count_of_checks_does_not_count(autojump_clock, disk, b
         await trio.sleep(5)
         assert len(shop.broker.messages(GIVEN_UP)) == 1
         assert (await shop.broker.ask_later(26301, {})).code == 0
+
+
+async def answer_checks_with_unknown(shop, session, seconds):
+    """Answer as a Java producer does whose local transaction is still running."""
+    answered = len(session.sent)
+    for _ in range(seconds):
+        await trio.sleep(1)
+        for check in session.sent[answered:]:
+            assert await shop.end(check.ext, 0, fromTransactionCheck="true") == 0
+            answered += 1
+
+
+@pytest.mark.parametrize(
+    ("other_address", "reconnects"), [("10.9.9.9:6000", False), ("10.8.8.8:5000", True)]
+)
+async def test_checks_go_to_the_sender_while_it_answers(autojump_clock, other_address, reconnects):
+    """Another producer would roll back a transaction that it does not know."""
+    async with opened(transactions=replace(QUICK, checks_max=9)) as shop:
+        shop.join(other := FakeSession(other_address))
+        for number in range(20):
+            await shop.half(f"K{number}", b"%d" % number)
+        if reconnects:
+            shop.broker.parts.closed(shop.session)
+            shop.session = FakeSession("10.9.9.9:7000")
+            shop.join(shop.session)
+        await answer_checks_with_unknown(shop, shop.session, 7)
+        assert (len(shop.session.sent), len(other.sent)) == (60, 0)
+        await trio.sleep(4)
+        assert (len(shop.session.sent), len(other.sent)) == (80, 20)
+
+
+async def test_decision_does_not_wait_for_lookups_of_other_transactions(
+    autojump_clock, monkeypatch, disk
+):
+    """Each look-up in the key index takes 0.1 s here, and the oldest transaction is decided."""
+    fate = history.TransactionHistory.fate
+
+    async def slow_fate(*arguments):
+        await trio.sleep(0.1)
+        return await fate(*arguments)
+
+    async with opened(disk, TransactionsSection()) as shop:
+        halves = [await shop.half(f"K{number}") for number in range(50)]
+    monkeypatch.setattr(history.TransactionHistory, "fate", slow_fate)
+    async with opened(disk, TransactionsSection()) as shop:
+        began = trio.current_time()
+        assert (await shop.end(halves[0], COMMIT), shop.bodies()) == (0, [b"x"])
+        assert trio.current_time() - began < 1
+
+
+@pytest.mark.parametrize("first", ["decision", "check", "list"])
+async def test_commit_without_op_record_is_found_before_first_use(
+    autojump_clock, monkeypatch, disk, first
+):
+    """The background task has not reached the transaction yet."""
+
+    async def stalled(_self):
+        await trio.sleep_forever()
+
+    async with opened(disk) as shop:
+        half = await shop.half()
+        assert await shop.end(half, COMMIT) == 0
+    monkeypatch.setattr(BrokerTransactions, "_verify_all", stalled)
+    async with opened(disk) as shop:
+        await trio.sleep(0.5)
+        assert shop.samples()["rocketmq_half_messages", "T"] == 1
+        if first == "decision":
+            assert await shop.end(half, ROLLBACK) == 604
+        elif first == "check":
+            await trio.sleep(2)
+        else:
+            assert b'"K"' not in (await shop.broker.ask_later(26301, {})).body
+        await trio.sleep(1)
+        assert [op.body for op in shop.broker.messages(OPS)] == [b"0,"]
+        assert (shop.bodies(), shop.session.sent) == ([b"x"], [])
+
+
+@pytest.mark.parametrize("seed", range(4))
+async def test_loading_in_passes_finds_the_masters_open_transactions(autojump_clock, seed):
+    """Sends are repeated, checked, decided and given up between the passes of a slave."""
+    rng, halves = random.Random(seed), []
+    async with opened() as shop:
+        store, master = shop.broker.store, shop.broker.parts.transactions
+        loader = TransactionLoader(store)
+        for _ in range(60):
+            halves.append(await shop.half(f"K{rng.randrange(25)}"))
+            if rng.random() < 0.6:
+                await shop.end(rng.choice(halves[-8:]), rng.choice((COMMIT, ROLLBACK)))
+            await trio.sleep(rng.choice((0, 0, 0.7)))
+            if rng.random() < 0.4:
+                master.mark()
+                wanted = {one.key: one.queue_offset for one in master.writer.table.by_key.values()}
+                await loader.read(store.queues.max_offset(HALVES, 0), OpenFrom(0, 0))
+                assert {one.key: at for at, one in loader.table.by_offset.items()} == wanted
