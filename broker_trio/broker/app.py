@@ -188,7 +188,13 @@ class BrokerApp:
         self._not_ready = "reading topics, groups and offsets"
         await self.access.start(nursery)
         tables = Tables(
-            parts.topics, parts.groups, parts.offsets, parts.schedule, store, parts.timers
+            parts.topics,
+            parts.groups,
+            parts.offsets,
+            parts.schedule,
+            store,
+            parts.timers,
+            parts.locks,
         )
         if self._config.replication.is_on:
             await self._open_pair(parts, tables)
@@ -236,7 +242,7 @@ class BrokerApp:
             stats=parts.stats,
         )
         parts.join(pairing)
-        parts.pass_on(self._clock, self.access.client(), self._entropy, self.pair_keys)
+        parts.pass_on(self._clock, self.access.client, self._entropy, self.pair_keys)
 
     async def _listen(
         self,

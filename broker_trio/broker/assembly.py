@@ -7,7 +7,7 @@
 Each row uses those above it. A part gets the parts that it needs, never the whole `BrokerParts`.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, Protocol, final
 
@@ -36,7 +36,9 @@ from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.metrics.message_ages import Ages
 from broker_trio.broker.pair.pairing import Pairing
 from broker_trio.broker.pair.stream.keys import PairKeys
+from broker_trio.broker.passing.consumers import ConsumerForwarder
 from broker_trio.broker.passing.detour import Detour
+from broker_trio.broker.passing.held import HOLD_S
 from broker_trio.broker.passing.lingering import Lingering
 from broker_trio.broker.passing.link import PassLink
 from broker_trio.broker.passing.receiver import PassReceiver
@@ -61,6 +63,7 @@ from broker_trio.broker.timers.samples import timer_runtime
 from broker_trio.broker.timers.service import TimerService
 from broker_trio.broker.transactions.service import BrokerTransactions
 from broker_trio.model.addresses import neighbour
+from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import decode_host
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.remoting.client import RemotingClient
@@ -97,6 +100,7 @@ class BrokerParts:
         self.pairing: Pairing | None = None
         self.classic: Classic | None = None
         self.detour: Detour | None = None
+        self._forwarder: ConsumerForwarder | None = None
         self.lingering: Lingering | None = None
         self._learnt: list[LearntForms[Any, Any]] = []
         self._passing: tuple[Service, ...] = ()
@@ -203,7 +207,7 @@ class BrokerParts:
             settings=self.settings,
             lag=self.loop_lag,
         )
-        offsets = OffsetRequests(
+        offsets = self._offset_requests = OffsetRequests(
             self.offsets, topics, groups, store, memory_bytes=config.pull.young_queue_bytes
         )
         return (self.send, pull, retry, offsets, self.sessions, self.locks, Query(store))
@@ -315,22 +319,39 @@ class BrokerParts:
         self.recalls.acks = pairing.replication.acks
 
     def pass_on(
-        self, clock: Clock, client: RemotingClient, entropy: Entropy, keys: PairKeys
+        self, clock: Clock, client: Callable[[], RemotingClient], entropy: Entropy, keys: PairKeys
     ) -> None:
-        """After `join`: hold or pass on the sends that a replica with automatic takeover gets."""
+        """After `join`: forward consumers' requests, and sends too under automatic failover."""
+        assert self.pairing is not None
         pairing, name = self.pairing, self.identity.broker_name
-        if pairing is None or pairing.autopilot is None:
-            return
         replica, acks, autopilot = pairing.replica, pairing.replication.acks, pairing.autopilot
-        link = PassLink(client, replica.settings.peer, keys, name)
-        detour = self.detour = Detour(replica, acks, self.admission, autopilot.memory, link, clock)
+
+        def receive(
+            code: RequestCode, routes: Iterable[Route[Any]], is_open: Callable[[], bool]
+        ) -> SendReplay:
+            if self.access is not None and self.access.gate is not None:
+                routes = map(self.access.gate.passed_on, routes)
+            replay = SendReplay(Dispatcher(routes), self.send, self.store)
+            self.requests += (PassReceiver(code, replay, is_open, keys, name, entropy),)
+            self._passing += (replay.run,)
+            return replay
+
+        peer, code = replica.settings.peer, RequestCode.PAIR_PASS_CONSUMERS
+        link = PassLink(client(), peer, keys, name, code, HOLD_S)
+        forwarder = self._forwarder = ConsumerForwarder(
+            replica, pairing.service, self.offsets, self.locks, link, clock
+        )
+        routes = self._routes(self._offset_requests, self.locks)
+        replay = receive(code, routes, lambda: replica.machine.leads)
+        self._passing += (partial(forwarder.run, replay),)
+        if autopilot is None:
+            return
+        links = PassLink(client(), peer, keys, name), PassLink(client(), peer, keys, name)
+        detour = self.detour = Detour(replica, acks, self.admission, autopilot.memory, links, clock)
         routes = self._routes(self.send, self.retry, self.recalls, self.transactions.requests)
-        if self.access is not None and self.access.gate is not None:
-            routes = map(self.access.gate.passed_on, routes)
-        replay = SendReplay(Dispatcher(routes), self.send, self.store)
-        self.lingering = Lingering(detour, autopilot, self.stats, clock)
-        self.requests += (PassReceiver(replay, detour.stores_directly, keys, name, entropy),)
-        self._passing = (replay.run, partial(detour.run, replay), self.lingering.run)
+        replay = receive(RequestCode.PAIR_PASS, routes, detour.stores_directly)
+        self.lingering = Lingering(detour, forwarder, autopilot, self.stats, clock)
+        self._passing += (partial(detour.run, replay), self.lingering.run)
 
     def services(self) -> tuple[Service, ...]:
         """The background tasks, except the registrar, which starts once the broker listens."""
@@ -364,7 +385,8 @@ class BrokerParts:
 
     def dispatcher(self) -> Dispatcher:
         """All routes of the broker."""
-        routes, gate = self._routes(*self.requests), None
+        routes: Iterable[Route[Any]] = map(self.announcer.watched, self._routes(*self.requests))
+        gate = None
         if self.access is not None:
             routes, gate = self.access.guarded(routes), self.access.gate
         bursts = Bursts(self.send, gate, self.transactions.requests.take_commits, self._limits)
@@ -383,7 +405,9 @@ class BrokerParts:
             routes = map(replica.service.guarded, routes)
         if self.detour is not None:
             routes = map(self.detour.guarded, routes)
-        return map(self.announcer.watched, routes)
+        if self._forwarder is not None:
+            routes = map(self._forwarder.guarded, routes)
+        return routes
 
 
 def _queue_count(queues: list[ConsumeQueue]) -> int:

@@ -23,7 +23,7 @@ import hashlib
 import hmac
 from enum import IntEnum
 from struct import Struct
-from typing import Any, Final, NamedTuple, TypeVar, final
+from typing import Annotated, Any, Final, NamedTuple, TypeVar, final
 from zlib import crc32
 
 import msgspec
@@ -52,6 +52,8 @@ Buffer = bytes | bytearray | memoryview
 Epoch = tuple[int, str]
 EpochLine = tuple[int, str, int]
 """(counter, owner, start)"""
+HandedLock = tuple[str, str, str, int, str, Annotated[float, msgspec.Meta(ge=0)]]
+"""(group, topic, broker name, queue id, client id, seconds since its last renewal)"""
 
 
 class FrameKind(IntEnum):
@@ -168,6 +170,7 @@ class Metadata(_Body, frozen=True):
 
     The `last` part of a full table replaces the receiver's table. `log_end`: the end of the
     sender's log when it read the table. `epoch`: the one in which a slave's offsets were committed.
+    `locks`: queue locks, in a slave's part of the offsets, since older masters refuse other tables.
     """
 
     table: str
@@ -178,6 +181,7 @@ class Metadata(_Body, frozen=True):
     last: bool
     log_end: int
     epoch: Epoch = (0, "")
+    locks: tuple[HandedLock, ...] = ()
 
 
 Message = (

@@ -6,6 +6,7 @@ from typing import Final
 from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.passing.receiver import FORWARDED
 from broker_trio.model.access.config import AuthSection
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import encode_host
@@ -36,6 +37,7 @@ IN_PAIRS: Final = (
     RequestCode.PAIR_STATUS,
     RequestCode.PAIR_ORDER,
     RequestCode.PAIR_PASS,
+    RequestCode.PAIR_PASS_CONSUMERS,
 )
 """Requests that a broker answers where it is in a pair; the table here is of one that is not."""
 
@@ -199,8 +201,7 @@ def row(code: RequestCode, tables: dict[str, Dispatcher]) -> str:
     if code in IN_PAIRS:
         who.insert(0, "broker of a pair")
         support = "full"
-        passes = code == RequestCode.PAIR_PASS
-        notes = ["ours: forwarded sends" if passes else "ours: failover"]
+        notes = [FORWARDED.get(code, "ours: failover")]
     if code in TO_CLIENTS:
         who.append("to clients")
         support = "full" if support == "refused" else support

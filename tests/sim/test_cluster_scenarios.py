@@ -51,6 +51,7 @@ SEEDS = {
     "access_rotation": 1,
     "access_partition": 1,
     "pair_traces": 1,
+    "pair_planned": 2,
     "pair_auto_faults": 1,
     "pair_auto_courses": 1,
     "pair_auto_variants": 1,

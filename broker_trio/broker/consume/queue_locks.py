@@ -4,9 +4,11 @@
 
 A lock ends when it is released or has not been renewed for 60 s. A client renews every 20 s and
 trusts its lock for 30 s, so two clients never both rely on one. Locks are kept in memory only:
-after a restart a queue may have two consumers for up to 30 s, as in RocketMQ 5.3.
+after a restart a queue may have two consumers for up to 30 s, as in RocketMQ 5.3. The same
+holds after a failover. At a switchover the former master hands its locks to the new one.
 """
 
+from collections.abc import Iterable
 from typing import Any, Final, NamedTuple, final
 
 from broker_trio.model import names
@@ -20,6 +22,7 @@ from broker_trio.wire.bodies.lock import (
     decode_lock_request,
     encode_lock_result,
 )
+from broker_trio.wire.replication import HandedLock
 
 LOCK_S: Final = 60.0
 LOCKS_MAX: Final = 100_000  # of all groups together
@@ -46,6 +49,7 @@ class Locks:
         self.locks_max = locks_max
         self.held = self.refused = 0
         self._swept, self._sweep_at = float("-inf"), SWEEP_MIN
+        self.awaits_handover = False
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
@@ -113,6 +117,30 @@ class Locks:
         """Whether the group consumes orderly now; its sends to the retry topic are dead letters."""
         now = self._clock.monotonic()
         return any(now - lock.renewed <= LOCK_S for lock in self._groups.get(group, {}).values())
+
+    def handed(self) -> list[HandedLock]:
+        """Return the locks that have not expired, for the next master."""
+        now = self._clock.monotonic()
+        return [
+            (group, queue.topic, queue.broker_name, queue.queue_id, client_id, now - renewed)
+            for group, locks in self._groups.items()
+            for queue, (client_id, renewed) in locks.items()
+            if now - renewed <= LOCK_S
+        ]
+
+    def expect_handover(self, *, expected: bool) -> None:
+        """Begin or end the time in which the former master's locks replace those of this table."""
+        self.awaits_handover = expected
+        if expected:
+            self._groups, self.held = {}, 0
+
+    def adopt(self, handed: Iterable[HandedLock]) -> None:
+        """Take the locks of an attaching slave, which are outdated except at a handover."""
+        if self.awaits_handover:
+            now = self._clock.monotonic()
+            for group, topic, broker_name, queue_id, client_id, age_s in handed:
+                queue = MessageQueue(topic, broker_name, queue_id)
+                self.try_lock(group, queue, client_id, now - age_s)
 
     def forget_expired(self, now: float) -> None:
         """Drop the expired locks, which clients that ended without unlocking leave behind."""

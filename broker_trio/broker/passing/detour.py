@@ -8,6 +8,9 @@ An ordinary send never comes here. While any send is on this detour, `Admission.
 replaced so that all later ones queue behind it. Once a hold has been in vain, sends are refused at
 once until there is a master again, so that a broken pair does not slow clients that have others.
 
+A round is answered as a whole. So requests for which the master may have to read its log travel in
+a lane of their own, where they delay no send.
+
 When a host was silent, TCP delivers sends to it long after their clients have repeated them at the
 new master. So a master that was replaced without a handover passes nothing on from the connections
 that it had until then. It closes them, and a client that still waits repeats its send on a new one.
@@ -49,8 +52,26 @@ RETRY_S: Final = 0.01
 LOOK_S: Final = 0.1  # between two looks for overdue sends, or for a master after a hold in vain
 OUTCOMES: Final = ("handled", "passed_on", "refused", "unknown", "abandoned")
 HOPELESS: Final = frozenset({PairState.FENCED, PairState.NO_LEASE})
+READ_BEFORE_ADMISSION: Final = frozenset(
+    {RequestCode.CONSUMER_SEND_MSG_BACK, RequestCode.RECALL_MESSAGE}
+)
+READING: Final = READ_BEFORE_ADMISSION | {
+    RequestCode.END_TRANSACTION,
+    RequestCode.RESUME_CHECK_HALF_MESSAGE,
+}
 
 log = structlog.get_logger()
+
+
+@final
+class _Lane:
+    """A queue of held requests, with its own connection to the master."""
+
+    def __init__(self, link: PassLink) -> None:
+        self.link, self.held = link, HeldSends()
+        self.passing: list[HeldSend] = []
+        self.is_in_vain = False
+        self.some = trio.Event()
 
 
 @final
@@ -63,24 +84,22 @@ class Detour:
         acks: Acks,
         admission: Admission,
         memory: TakeoverMemory,
-        link: PassLink,
+        links: tuple[PassLink, PassLink],
         clock: Clock,
     ) -> None:
         self._replica, self._acks, self._admission = replica, acks, admission
-        self._memory, self._link, self._clock = memory, link, clock
-        self.held = HeldSends()
+        self._memory, self._clock = memory, clock
+        self._lanes = self._sends, self._reading = _Lane(links[0]), _Lane(links[1])
         self.counts = dict.fromkeys(OUTCOMES, 0)
         self.used_at = self._deposed_at = NEVER
         self._led = replica.machine.leads
-        self._passing: list[HeldSend] = []
-        self._is_in_vain = self._is_closed = False
-        self._some = trio.Event()
+        self._is_closed = False
         acks.divert = self._take
         replica.on_change.append(self._role_changed)
 
     @property
     def waiting_count(self) -> int:
-        return len(self.held) + len(self._passing)
+        return sum(len(lane.held) + len(lane.passing) for lane in self._lanes)
 
     def stores_directly(self) -> bool:
         """Return whether a send that arrives now needs no detour."""
@@ -90,40 +109,42 @@ class Detour:
         return self._replica.may_write(self._clock.monotonic()) is None
 
     def _role_changed(self) -> None:
-        self._is_in_vain = False
         machine = self._replica.machine
         if self._led and not machine.leads and not machine.has_handed_over:
             self._deposed_at = trio.current_time()
         self._led = machine.leads
-        if self._replica.owns:
-            self._link.cut_short()
+        for lane in self._lanes:
+            lane.is_in_vain = False
+            if self._replica.owns:
+                lane.link.cut_short()
 
     # -- arriving ---------------------------------------------------------------------------------
 
     def _take(self, request: Request) -> Response | Parked:
         now = self._clock.monotonic()
+        lane = self._reading if request.command.code in READING else self._sends
         if (
-            self._is_in_vain
+            lane.is_in_vain
             or self._is_closed
             or not self._memory.peer_is_auto
             or isinstance(request.session, DistantSession)  # it has had its one hop
             or self._replica.machine.state_now(now) in HOPELESS
         ):
-            return self._refuse()
+            return self._refuse(lane)
         session = request.session
         is_old = isinstance(session, Connection) and session.opened <= self._deposed_at
         if is_old and not self._led:
             self.counts["abandoned"] += 1
             session.give_up()
-            return self._refuse()
+            return self._refuse(lane)
         try:
-            self.held.add(request)
+            lane.held.add(request)
         except Refused as refusal:
             self.counts["refused"] += 1
             return answer_to(refusal)
         self.used_at = now
         self._set_gate()
-        self._some.set()
+        lane.some.set()
         return PARKED
 
     def _set_gate(self) -> None:
@@ -138,16 +159,16 @@ class Detour:
             "earlier sends wait for the former master's response",
         )
 
-    def _refuse(self) -> Response:
+    def _refuse(self, lane: _Lane) -> Response:
         self._acks.refused_role += 1
         response = answer_to(self._refusal())
-        if self._link.problem and not self._replica.machine.leads:
-            response.remark = f"{response.remark}, and cannot forward: {self._link.problem}"
+        if lane.link.problem and not self._replica.machine.leads:
+            response.remark = f"{response.remark}, and cannot forward: {lane.link.problem}"
         return response
 
     def guarded(self, route: Route[Any]) -> Route[Any]:
         """Wrap the requests whose task asks for admission only after a read."""
-        if route.code not in {RequestCode.CONSUMER_SEND_MSG_BACK, RequestCode.RECALL_MESSAGE}:
+        if route.code not in READ_BEFORE_ADMISSION:
             return route
 
         def handle(request: Request, header: object) -> Response | Parked | Later:
@@ -173,43 +194,54 @@ class Detour:
         self, replay: SendReplay, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
         """Move held sends until cancelled. Raises `StoreFailed`."""
-        async with self._link.client:
+        async with self._sends.link.client, self._reading.link.client, trio.open_nursery() as tasks:
+            for lane in self._lanes:
+                tasks.start_soon(self._run_lane, lane, replay)
             task_status.started()
-            while True:
-                await self._some.wait()
-                async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self._expire)
-                    while self.held or self._is_in_vain:
-                        await self._move(replay)
-                    self._some = trio.Event()
-                    nursery.cancel_scope.cancel()
 
-    async def _move(self, replay: SendReplay) -> None:
-        if self._may_write():
-            self._is_in_vain = False
-            sends = self._wanted(self.held.take_until(trio.current_time()))
-            self.counts["handled"] += len(sends)
-            self._set_gate()
-            replay.handle(one.request for one in sends)
-        elif not self._replica.machine.leads and await self._link.is_open():
-            self._is_in_vain = False
-            await self._pass_round()
+    async def _run_lane(self, lane: _Lane, replay: SendReplay) -> None:
+        while True:
+            await lane.some.wait()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._expire, lane)
+                while lane.held or lane.is_in_vain:
+                    await self._move(lane, replay)
+                lane.some = trio.Event()
+                nursery.cancel_scope.cancel()
+
+    async def _move(self, lane: _Lane, replay: SendReplay) -> None:
+        if self._may_write() and not any(one.passing for one in self._lanes):
+            self._handle_all(replay)
+        elif not self._replica.machine.leads and await lane.link.is_open():
+            lane.is_in_vain = False
+            await self._pass_round(lane)
         else:
-            await trio.sleep(LOOK_S if self._is_in_vain else RETRY_S)
+            await trio.sleep(LOOK_S if lane.is_in_vain else RETRY_S)
+
+    def _handle_all(self, replay: SendReplay) -> None:
+        """Empty both lanes in one step, because admission stays closed while either has any."""
+        requests: list[Request] = []
+        for lane in self._lanes:
+            lane.is_in_vain = False
+            wanted = self._wanted(lane.held.take_until(trio.current_time()))
+            requests += (one.request for one in wanted)
+        self.counts["handled"] += len(requests)
+        self._set_gate()
+        replay.handle(sorted(requests, key=lambda request: request.received))
 
     def _wanted(self, sends: list[HeldSend]) -> list[HeldSend]:
         wanted = [one for one in sends if not one.is_abandoned]
         self.counts["abandoned"] += len(sends) - len(wanted)
         return wanted
 
-    async def _pass_round(self) -> None:
-        sends = self._passing = self._wanted(self.held.take_round())
-        answers = await self._link.carry([one.frame for one in sends])
+    async def _pass_round(self, lane: _Lane) -> None:
+        sends = lane.passing = self._wanted(lane.held.take_round())
+        answers = await lane.link.carry([one.frame for one in sends])
         if answers is RoundFailure.NOT_STORED:
-            self.held.put_back(sends)
+            lane.held.put_back(sends)
         elif answers is RoundFailure.UNKNOWN:
             # No response code means "perhaps stored", but every client reads a closed line so.
-            log.warning("pair.pass_unanswered", sends=len(sends), problem=self._link.problem)
+            log.warning("pair.pass_unanswered", sends=len(sends), problem=lane.link.problem)
             self.counts["unknown"] += len(sends)
             for one in sends:
                 one.request.session.give_up()
@@ -218,19 +250,19 @@ class Detour:
             for one, answer in zip(sends, answers, strict=True):
                 ext = {**answer.ext, PASSED_ON: "true"}
                 one.request.answer(Response(answer.code, answer.remark, ext))
-        self._passing = []
+        lane.passing = []
         self._set_gate()
 
-    async def _expire(self) -> None:
+    async def _expire(self, lane: _Lane) -> None:
         while True:
             await trio.sleep(LOOK_S)
-            overdue = self.held.take_until(trio.current_time() - HOLD_S)
-            if overdue and not self._is_in_vain:
-                self._is_in_vain = True
+            overdue = lane.held.take_until(trio.current_time() - HOLD_S)
+            if overdue and not lane.is_in_vain:
+                lane.is_in_vain = True
                 log.warning("pair.held_in_vain", reason=self._refusal().remark)
             self.counts["refused"] += len(overdue)
             for one in overdue:
-                one.request.answer(self._refuse())
+                one.request.answer(self._refuse(lane))
             self._set_gate()
 
     async def close(self) -> None:

@@ -51,7 +51,7 @@ class HeldSends:
         if len(self) >= HELD_SENDS_MAX or self._bytes + len(frame) > HELD_BYTES_MAX:
             raise Refused(
                 ResponseCode.SYSTEM_BUSY,
-                f"[OVERLOAD]{len(self)} sends of {self._bytes} bytes wait for a master, "
+                f"[OVERLOAD]{len(self)} requests of {self._bytes} bytes wait for a master, "
                 f"limits {HELD_SENDS_MAX} and {HELD_BYTES_MAX}",
             )
         self._sends.append(HeldSend(request, frame))

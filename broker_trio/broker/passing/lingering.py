@@ -1,4 +1,4 @@
-"""Delays the clean stop of a replica while clients with an old route still send to it."""
+"""Delays the clean stop of a replica while clients with an old route still use it."""
 
 from typing import Final, final
 
@@ -7,6 +7,7 @@ import trio
 
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.machine import NEVER
+from broker_trio.broker.passing.consumers import ConsumerForwarder
 from broker_trio.broker.passing.detour import LOOK_S, Detour
 from broker_trio.broker.passing.held import HOLD_S
 from broker_trio.broker.takeover.autopilot import Autopilot
@@ -22,12 +23,18 @@ log = structlog.get_logger()
 
 @final
 class Lingering:
-    """Knows when a client last sent to this replica, as its master or not."""
+    """Knows when a client last sent to this replica, or committed there as at a master."""
 
     def __init__(
-        self, detour: Detour, autopilot: Autopilot, stats: BrokerStats, clock: Clock
+        self,
+        detour: Detour,
+        consumers: ConsumerForwarder,
+        autopilot: Autopilot,
+        stats: BrokerStats,
+        clock: Clock,
     ) -> None:
         self._detour, self._autopilot, self._stats, self._clock = detour, autopilot, stats, clock
+        self._consumers = consumers
         self._puts, self._put_at = 0, NEVER
         autopilot.is_passing = self._is_needed
 
@@ -46,11 +53,11 @@ class Lingering:
         now = self._clock.monotonic()
         found = self._autopilot.situation(now)
         has_master = not found.leads and not found.peer_refuses and found.owner_lost_s < HOLD_S
-        is_used = now - max(self._put_at, self._detour.used_at) < QUIET_S
+        is_used = now - max(self._put_at, self._detour.used_at, self._consumers.used_at) < QUIET_S
         return found.peer_is_auto and has_master and is_used
 
     async def wait(self) -> None:
-        """Return when nobody sends here, no master is left, or every route has been renewed."""
+        """Return when no client needs it, no master is left, or every route has been renewed."""
         self._sample()
         if self._is_needed():
             log.info("pair.passing_on", until_quiet_s=QUIET_S, at_most_s=LINGER_S_MAX)

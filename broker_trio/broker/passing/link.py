@@ -34,12 +34,22 @@ class RoundFailure(Enum):
 
 @final
 class PassLink:
-    """Sends PAIR_PASS to the other replica. `problem` says why the last round failed, if it did."""
+    """Sends rounds to the other replica. `problem` says why the last one failed, if it did."""
 
-    def __init__(self, client: RemotingClient, peer: str, keys: PairKeys, broker_name: str) -> None:
+    def __init__(
+        self,
+        client: RemotingClient,
+        peer: str,
+        keys: PairKeys,
+        broker_name: str,
+        code: RequestCode = RequestCode.PAIR_PASS,
+        round_s: float = ROUND_S,
+    ) -> None:
         """`client` must be its own: a lease that times out drops the connection that it uses."""
         self.client, self._peer, self._keys, self._name = client, peer, keys, broker_name
+        self._code, self._round_s = code, round_s
         self.problem = ""
+        self.is_supported = True  # by the peer's release, as far as its last answer shows
         self._challenge = ""
         self._trusted_until = float("-inf")
         self._scope = trio.CancelScope()
@@ -55,10 +65,10 @@ class PassLink:
 
     async def carry(self, frames: list[bytes]) -> list[Command] | RoundFailure:
         """Return the master's answer to each frame."""
-        within_s, self._grace_s = (ROUND_S, DEPOSED_S) if frames else (HOLD_S, 0.0)
+        within_s, self._grace_s = (self._round_s, DEPOSED_S) if frames else (HOLD_S, 0.0)
         self._trusted_until = float("-inf")
         command = Command(
-            RequestCode.PAIR_PASS,
+            self._code,
             ext={PROOF: proof_of(self._keys.in_use, self._name, self._challenge)},
             body=b"".join(frames),
             serialize=Serialize.CBOR,
@@ -78,6 +88,7 @@ class PassLink:
         return RoundFailure.UNKNOWN
 
     def _read(self, answer: Command, count: int) -> list[Command] | RoundFailure:
+        self.is_supported = answer.code != ResponseCode.REQUEST_CODE_NOT_SUPPORTED
         if CHALLENGE in answer.ext:
             self._challenge = str(answer.ext[CHALLENGE])
         if answer.code != ResponseCode.SUCCESS:

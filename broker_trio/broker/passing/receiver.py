@@ -1,12 +1,13 @@
-"""Receives at the master the sends that the other replica passes on: PAIR_PASS (26006).
+"""Receives at the master the requests that the other replica forwards (26006, 26007).
 
 A round is handled as a whole or refused as a whole, so that no send overtakes a refused one. Its
 sender names the clients' addresses, and must therefore prove that it has the pair's key.
+The round's answer does not wait for its one-way requests.
 """
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, final
+from typing import Any, Final, final
 
 import trio
 
@@ -21,6 +22,11 @@ from broker_trio.runtime.seams import Entropy
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.replication import is_equal
 from broker_trio.wire.sends.passed import CHALLENGE, PROOF, decode_round, proof_of
+
+FORWARDED: Final = {
+    RequestCode.PAIR_PASS: "ours: forwarded sends",
+    RequestCode.PAIR_PASS_CONSUMERS: "ours: forwarded offsets and queue locks",
+}
 
 
 @final
@@ -54,10 +60,11 @@ class DistantSession:
 
 @final
 class PassReceiver:
-    """Handles PAIR_PASS. `is_open` says whether this broker would store a send now."""
+    """Handles one code of `FORWARDED`. `is_open` says whether it would accept requests now."""
 
     def __init__(
         self,
+        code: RequestCode,
         replay: SendReplay,
         is_open: Callable[[], bool],
         keys: PairKeys,
@@ -65,11 +72,13 @@ class PassReceiver:
         entropy: Entropy,
     ) -> None:
         self._replay, self._is_open, self._keys, self._name = replay, is_open, keys, broker_name
+        self._code = code
         self._nonce = f"{entropy.getrandbits(128):032x}"
 
     def routes(self) -> tuple[Route[Any], ...]:
-        note = "ours: sends that a replica forwards to its master"
-        return (Route(RequestCode.PAIR_PASS, None, self._handle, note=note, processor="pair"),)
+        return (
+            Route(self._code, None, self._handle, note=FORWARDED[self._code], processor="pair"),
+        )
 
     def _handle(self, request: Request, _header: object) -> Response | Parked:
         self._check_proof(request)
@@ -81,8 +90,10 @@ class PassReceiver:
         senders = [DistantSession(send.remark or "") for send in sends]
         answers: dict[int, list[bytes]] = {}
 
-        def answered(index: int, send: Request, response: Response) -> None:
-            frame, command = response.frame, send.command
+        def answered(index: int, _send: object, response: Response) -> None:
+            if index in answers:
+                return
+            frame, command = response.frame, sends[index]
             answers[index] = frame(command) if frame else encode_answer(command, response)[1]
             if len(answers) == len(sends):
                 body = [part for place in sorted(answers) for part in answers[place]]
@@ -92,6 +103,9 @@ class PassReceiver:
             Request(senders[index], send, request.received, partial(answered, index))
             for index, send in enumerate(sends)
         )
+        for index, send in enumerate(sends):
+            if send.is_oneway:
+                answered(index, send, Response())
         return PARKED
 
     def _check_proof(self, request: Request) -> None:

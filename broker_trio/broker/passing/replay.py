@@ -15,7 +15,7 @@ class SendReplay:
     """Does for such sends what a connection does for those that it reads."""
 
     def __init__(self, dispatcher: Dispatcher, send: Send, store: Store) -> None:
-        """`dispatcher` has the routes of sends only, so that nothing else can be passed on."""
+        """`dispatcher` has only the routes of the requests that may be forwarded."""
         self._dispatcher, self._send, self._store = dispatcher, send, store
         self._nursery: trio.Nursery
 

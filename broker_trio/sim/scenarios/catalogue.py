@@ -20,6 +20,7 @@ from broker_trio.sim.scenarios.access import migration, partition, rotation
 from broker_trio.sim.scenarios.features import (
     filters,
     pending,
+    planned,
     replies,
     timers,
     traces,
@@ -81,6 +82,7 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "access_rotation": rotation.access_rotation,
     "access_partition": partition.access_partition,
     "pair_traces": traces.pair_traces,
+    "pair_planned": planned.pair_planned,
     "pair_auto_faults": faults.pair_auto_faults,
     "pair_auto_courses": courses.pair_auto_courses,
     "pair_auto_variants": variants.pair_auto_variants,

@@ -6,6 +6,9 @@
     SERVICE_NOT_AVAILABLE      this broker stores nothing now
 
 After the two refusals nothing was stored. An empty round asks whether sends would be accepted.
+The answer to a one-way request is SUCCESS, whatever becomes of it.
+
+PAIR_PASS_CONSUMERS (26007) carries the offset and lock requests of consumers in the same way.
 """
 
 import hmac

@@ -22,13 +22,16 @@ A slave without a master accepts commits, and sends its offsets back on attachin
 if their epoch ends at or before the common point. They count up to where that epoch ends in the
 master's log (failover rule 16). The larger offset wins, unless the group was reset or deleted
 since, which a saved counter for each key shows. The group may be new to the master.
+It also sends the queue locks that it gave as a master.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import chain
 from typing import Annotated, Any, Final, NamedTuple, Protocol, final
 
 import msgspec
 
+from broker_trio.broker.consume.queue_locks import Locks
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.topics import BrokerTopics
@@ -43,6 +46,7 @@ from broker_trio.store.replica import ReplicaLog
 from broker_trio.wire.replication import FRAME_BYTES_MAX, Metadata, encode
 
 PART_ENTRIES: Final = 500
+PART_LOCKS: Final = 200  # with the longest names they fill half a frame
 PART_BYTES_MAX: Final = FRAME_BYTES_MAX // 2
 TABLE_ENTRIES_MAX: Final = 500_000
 COLLECT_S: Final = 0.5
@@ -93,6 +97,7 @@ class Tables(NamedTuple):
     delays: Delays
     store: SyncedLog
     timers: AdoptedTimers | None = None
+    locks: Locks | None = None
 
     async def rewind(self, replica_log: ReplicaLog, physical_end: int) -> None:
         """Forget the deliveries behind the offset up to which the master's log agrees.
@@ -232,12 +237,19 @@ class Outbox:
 
 
 def contribution(tables: Tables) -> Iterator[bytes]:
-    """Return frames with the consumer offsets of an attaching slave, for the master to merge."""
+    """Return frames with the consumer offsets and locks of an attaching slave, for the master."""
     offsets, log_end = tables.offsets, tables.store.log.max_offset
     put = _copied(offsets, sorted(offsets.table))
-    return parts_of(
+    locks = () if tables.locks is None else tuple(tables.locks.handed())
+    empty = Metadata(OFFSETS, {}, [], NO_VERSION, full=False, last=True, log_end=log_end)
+    lock_parts = (
+        encode(msgspec.structs.replace(empty, locks=locks[at : at + PART_LOCKS]))
+        for at in range(0, len(locks), PART_LOCKS)
+    )
+    offset_parts = parts_of(
         OFFSETS, put, (), NO_VERSION, log_end, full=False, epoch=offsets.epoch, entry=_offset_entry
     )
+    return chain(offset_parts, lock_parts)
 
 
 @final
@@ -293,13 +305,15 @@ class TableInbox:
         return sorted([name for name in table if name not in kept] if part.full else part.delete)
 
     def merge(self, part: Metadata, end: Callable[[str, int], int]) -> None:
-        """Merge the offsets of an attaching slave.
+        """Merge the offsets and locks of an attaching slave.
 
         `end` returns the offset at which the part's epoch ends in a consume queue here.
         """
         if part.table != OFFSETS:
             raise RemoteProtocolError(f"a slave sent the table {part.table}")
         tables = self._tables
+        if tables.locks is not None:
+            tables.locks.adopt(part.locks)
         for key, entry in part.put.items():
             queues, resets = _queues(entry)
             config = tables.topics.get(check_name(key).rpartition("@")[0])

@@ -1,0 +1,204 @@
+"""Changes the master by plan under clients that behave as Java's do, and checks I38.
+
+They keep an old route for seconds, repeat no request, and send commits and unlocks one-way. Two
+members of an orderly group pass one queue to and fro, and a producer keeps transactions open.
+"""
+
+from collections import Counter, deque
+from functools import wraps
+from itertools import count
+from typing import Final, final
+
+import trio
+
+from broker_trio.model.addresses import BROKER_PORT
+from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
+from broker_trio.model.message import SysFlag
+from broker_trio.model.route import MessageQueue
+from broker_trio.remoting.bridge import through
+from broker_trio.remoting.client import RemotingClient, Unreachable
+from broker_trio.sim.checkers.verdict import PassedRun, Violation
+from broker_trio.sim.cluster.cluster import Plant, sound
+from broker_trio.sim.cluster.pair import NAME
+from broker_trio.sim.scenarios.takeover.run import MASTER, SLAVE, Play, Unattended, perform
+from broker_trio.sim.time import until
+from broker_trio.sim.world import World
+from broker_trio.wire.bodies.lock import LockRequest, decode_lock_result, encode_lock_request
+from broker_trio.wire.frames.command import Command, Ext, Serialize
+from broker_trio.wire.records.record import decode_records
+
+TOPIC, GROUP = "ordered", "orderly"
+ROUTE_S: Final = (0.5, 4.0)  # between two requests for the route
+ANSWER_S: Final = 1.0
+OPEN_COUNT: Final = 30
+SETTLED_S: Final = 20.0
+PULL_FLAGS: Final = 5  # it commits an offset, and carries its subscription
+
+
+@final
+class OrderlyLog:
+    """Checks that one member at a time consumes the queue, and each message once."""
+
+    def __init__(self) -> None:
+        self.holder = ""
+        self.bodies: list[bytes] = []
+
+    def locked(self, member: str) -> None:
+        if self.holder:
+            raise Violation("I38", f"{member} got the lock that {self.holder} holds")
+        self.holder = member
+
+    def consumed(self, offset: int, body: bytes) -> None:
+        if offset != len(self.bodies):
+            raise Violation("I38", f"offset {offset} was consumed after {len(self.bodies) - 1}")
+        self.bodies.append(body)
+
+    def check_commits(self, committed: list[bytes]) -> None:
+        found, wanted = Counter(self.bodies), Counter(committed)
+        if found != wanted:
+            raise Violation("I38", f"missing {list(wanted - found)}, extra {list(found - wanted)}")
+
+
+@final
+class OldRouteClient:
+    """Asks the replica that was the master at its last request for the route."""
+
+    def __init__(self, run: Unattended, name: str) -> None:
+        self.name, self._pair, self.rng = name, run.pair, run.pair.world.rng(name)
+        self.line = RemotingClient(through(run.network.boot(name)))
+        self._master, self._route_until = MASTER, 0.0
+
+    def renew_route(self) -> None:
+        if trio.current_time() >= self._route_until:
+            self._master = self._pair.owner() or self._master
+            self._route_until = trio.current_time() + self.rng.uniform(*ROUTE_S)
+
+    async def tell(self, code: RequestCode, ext: Ext, body: bytes = b"") -> None:
+        command = Command(code, ext=ext, body=body, language=LanguageCode.JAVA)
+        await self.line.send_oneway(f"{self._master}:{BROKER_PORT}", command)
+
+    async def ask(self, code: RequestCode, ext: Ext, body: bytes = b"", *also: int) -> Command:
+        """Raises `Violation` unless the answer comes in time, with SUCCESS or a code of `also`."""
+        command = Command(code, ext=ext, body=body, language=LanguageCode.JAVA)
+        what = f"{code.name} of {self.name} at {self._master}"
+        try:
+            with trio.fail_after(ANSWER_S):
+                answer = await self.line.call(f"{self._master}:{BROKER_PORT}", command)
+        except (Unreachable, trio.TooSlowError) as error:
+            raise Violation("I38", f"{what} has no answer in {ANSWER_S:g} s: {error}") from error
+        if answer.code not in (ResponseCode.SUCCESS, *also):
+            raise Violation("I38", f"{what} got {answer.code}: {answer.remark}")
+        return answer
+
+
+async def _consume(member: OldRouteClient, log: OrderlyLog) -> None:
+    """Lock the queue, consume for a while, commit and unlock, again and again."""
+    queue: Ext = {"consumerGroup": GROUP, "topic": TOPIC, "queueId": 0}
+    wanted = LockRequest(GROUP, member.name, [MessageQueue(TOPIC, NAME, 0)])
+    lock = encode_lock_request(wanted, Serialize.JSON)
+    while True:
+        await trio.sleep(member.rng.uniform(0.05, 0.3))
+        member.renew_route()
+        answer = await member.ask(RequestCode.LOCK_BATCH_MQ, {}, lock)
+        if not decode_lock_result(answer.body, answer.serialize):
+            continue
+        log.locked(member.name)
+        code = RequestCode.QUERY_CONSUMER_OFFSET
+        answer = await member.ask(code, queue, b"", ResponseCode.QUERY_NOT_FOUND)
+        offset = int(answer.ext.get("offset", 0))
+        for _ in range(member.rng.randint(1, 8)):
+            member.renew_route()
+            pull: Ext = {
+                **queue, "queueOffset": offset, "commitOffset": offset, "maxMsgNums": 4,
+                "sysFlag": PULL_FLAGS, "suspendTimeoutMillis": 0, "subscription": "*",
+                "subVersion": 0,
+            }  # fmt: skip
+            nothing = ResponseCode.PULL_NOT_FOUND, ResponseCode.PULL_RETRY_IMMEDIATELY
+            answer = await member.ask(RequestCode.PULL_MESSAGE, pull, b"", *nothing)
+            for message in decode_records(answer.body):
+                log.consumed(message.queue_offset, message.body)
+                offset += 1
+            await trio.sleep(0.2)
+        await member.tell(RequestCode.UPDATE_CONSUMER_OFFSET, {**queue, "commitOffset": offset})
+        log.holder = ""
+        await member.tell(RequestCode.UNLOCK_BATCH_MQ, {}, lock)
+
+
+@final
+class SteadyProducer:
+    """Opens transactions, and decides the oldest. `committed` has the bodies that must arrive."""
+
+    def __init__(self, client: OldRouteClient) -> None:
+        self._client, self._numbers = client, count()
+        self._open: deque[Ext] = deque()
+        self.committed: list[bytes] = []
+
+    async def begin(self) -> None:
+        key = f"t{next(self._numbers)}"
+        properties = f"UNIQ_KEY\x01{key}\x02TRAN_MSG\x01true\x02PGROUP\x01shop\x02"
+        values = ("shop", TOPIC, "TBW102", "1", "0", "4", "0", "0", properties)
+        header: Ext = dict(zip("abcdefghi", values, strict=True))
+        half = (await self._client.ask(RequestCode.SEND_MESSAGE_V2, header, key.encode())).ext
+        self._open.append({
+            "producerGroup": "shop", "msgId": key, "tranStateTableOffset": half["queueOffset"],
+            "commitLogOffset": int(str(half["msgId"])[-16:], 16),
+        })  # fmt: skip
+
+    async def run(self, enough: trio.Event) -> None:
+        client = self._client
+        while not enough.is_set():
+            client.renew_route()
+            half, commits = self._open.popleft(), client.rng.random() < 0.8
+            decision = SysFlag.TRANSACTION_COMMIT if commits else SysFlag.TRANSACTION_ROLLBACK
+            decide = client.tell if client.rng.random() < 0.5 else client.ask
+            await decide(RequestCode.END_TRANSACTION, {**half, "commitOrRollback": decision})
+            if commits:
+                self.committed.append(str(half["msgId"]).encode())
+            await self.begin()
+            await trio.sleep(0.2)
+
+
+async def switchovers(run: Unattended) -> None:
+    """The way back comes before or after the clients have moved."""
+    for source in (MASTER, SLAVE, MASTER):
+        run.fault("switchover", source)
+        await run.base.operator.switchover(source)
+        await run.serves(run.pair.other(source))
+        await trio.sleep(run.rng.uniform(0.2, ROUTE_S[1]))
+
+
+async def rolling_restart(run: Unattended) -> None:
+    """Each replica is stopped while it is the master."""
+    for name in (MASTER, SLAVE):
+        await run.stop(name)
+        await run.up(name)
+        await run.whole()
+        await trio.sleep(1.0)  # each replica has heard that the other is there
+
+
+def _with_clients(play: Play) -> Play:
+    @wraps(play.script)
+    async def both(run: Unattended) -> None:
+        shop, first, second = (OldRouteClient(run, name) for name in ("shop", "first", "second"))
+        producer, log, enough = SteadyProducer(shop), OrderlyLog(), trio.Event()
+        async with shop.line, first.line, second.line, trio.open_nursery() as members:
+            for _ in range(OPEN_COUNT):
+                await producer.begin()
+            members.start_soon(_consume, first, log)
+            members.start_soon(_consume, second, log)
+            async with trio.open_nursery() as producing:
+                producing.start_soon(producer.run, enough)
+                await trio.sleep(run.rng.uniform(1.0, 2.0))
+                await play.script(run)
+                enough.set()
+            await until(lambda: len(log.bodies) >= len(producer.committed), SETTLED_S)
+            members.cancel_scope.cancel()
+        log.check_commits(producer.committed)
+
+    return play._replace(script=both)
+
+
+async def pair_planned(world: World, *, plant: Plant = sound) -> PassedRun:
+    """Switchovers or a rolling restart: no request fails, and no message comes twice."""
+    plays = Play(switchovers), Play(rolling_restart)
+    return await perform(world, plant, [_with_clients(play) for play in plays])

@@ -1,0 +1,308 @@
+"""A planned change of master carries consumers' offsets and locks, and open transactions."""
+
+import json
+
+import pytest
+import trio
+
+from broker_trio.broker.consume.queue_locks import LOCK_S, Locks
+from broker_trio.broker.passing import consumers
+from broker_trio.broker.passing.lingering import QUIET_S
+from broker_trio.broker.transactions.history import TransactionHistory
+from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
+from broker_trio.sim.checkers.verdict import Violation
+from broker_trio.sim.cluster.cluster import SMALL, SYNC
+from broker_trio.sim.scenarios.catalogue import run
+from broker_trio.sim.world import World
+from broker_trio.wire.frames.command import ONEWAY, Command
+from broker_trio.wire.frames.serialize import encode
+from tests.sim.clients import until
+from tests.sim.programs import TOPIC
+from tests.sim.test_passing_on import AutoPair, OldRoute, auto_pair, send_of
+from tests.simulated import simulated
+
+QUEUE = {"consumerGroup": "g", "topic": TOPIC, "queueId": 0}
+COMMIT, ROLLBACK = 8, 12
+
+
+class ManualPair(AutoPair):
+    """Takes the same commands, with `takeover = "manual"`."""
+
+    def broker_config(self, node):
+        return super(AutoPair, self).broker_config(node)
+
+
+class Member:
+    """A member of group `g` that knows one replica, and consumes queue 0."""
+
+    def __init__(self, line: OldRoute, name: str) -> None:
+        self.line, self.language = line, LanguageCode.JAVA
+        queues = [{"topic": TOPIC, "brokerName": "pair", "queueId": 0}]
+        self.body = json.dumps({"consumerGroup": "g", "clientId": name, "mqSet": queues}).encode()
+
+    async def lock(self) -> bool | int:
+        """Return whether it has the lock, or the code of a refusal."""
+        answer = await self.line.ask(Command(RequestCode.LOCK_BATCH_MQ, body=self.body))
+        return answer.code or bool(json.loads(answer.body)["lockOKMQSet"])
+
+    async def leave_at(self, offset: int) -> None:
+        """Commit and unlock one-way, and disconnect."""
+        commit = Command(15, flag=ONEWAY, ext={**QUEUE, "commitOffset": offset})
+        unlock = Command(RequestCode.UNLOCK_BATCH_MQ, flag=ONEWAY, body=self.body)
+        await self.line.stream.send_all(encode(commit) + encode(unlock))
+        await self.line.stream.aclose()
+
+    async def pull(self, offset: int) -> int:
+        ext = {**QUEUE, "queueOffset": offset, "commitOffset": offset, "maxMsgNums": 1}
+        ext |= {"sysFlag": 5, "suspendTimeoutMillis": 0, "subscription": "*", "subVersion": 0}
+        return (await self.line.ask(Command(11, ext=ext, language=self.language))).code
+
+    async def offset(self) -> int:
+        answer = await self.line.ask(Command(RequestCode.QUERY_CONSUMER_OFFSET, ext=QUEUE))
+        return int(answer.ext["offset"])
+
+
+async def started(pair: AutoPair) -> AutoPair:
+    await pair.up(*pair.nameserver_names)
+    await pair.up("a", "b")
+    await pair.writable("a")
+    return pair
+
+
+async def with_members(world: World, kind=AutoPair) -> tuple[AutoPair, Member, Member]:
+    """Return a pair with ten messages, a member at `a` that has pulled, and one at `b`."""
+    pair = await started(kind(world, SYNC, "sync", "ab"))
+    old, new = [Member(await OldRoute.to(pair, name, f"at-{name}"), name) for name in "ab"]
+    await old.line.send(10)
+    await old.line.answers(10)
+    assert await old.pull(0) == 0
+    await trio.sleep(1)
+    return pair, old, new
+
+
+async def open_transactions(line: OldRoute, count: int) -> list[dict]:
+    """Return the fields that name each in a decision."""
+    halves = []
+    for number in range(count):
+        command = send_of(number)
+        command.ext["f"] = "4"
+        command.ext["i"] += "TRAN_MSG\x01true\x02PGROUP\x01pg\x02"
+        ext = (await line.ask(command)).ext
+        place = {"commitLogOffset": int(ext["msgId"][-16:], 16), "msgId": f"{number:032X}"}
+        halves.append({**place, "tranStateTableOffset": ext["queueOffset"], "producerGroup": "pg"})
+    return halves
+
+
+def decision(half: dict, choice: int = COMMIT, flag: int = 0) -> Command:
+    return Command(RequestCode.END_TRANSACTION, 999, flag, {**half, "commitOrRollback": choice})
+
+
+def slow_down(monkeypatch, method: str, seconds: float) -> None:
+    """Make a read of transactions take time."""
+    read = getattr(TransactionHistory, method)
+
+    async def slow(self, *arguments):
+        await trio.sleep(seconds)
+        return await read(self, *arguments)
+
+    monkeypatch.setattr(TransactionHistory, method, slow)
+
+
+# -- consumers ------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("kind", [AutoPair, ManualPair])
+@simulated(1)
+async def test_lock_and_offsets_follow_a_switchover(world: World, kind):
+    """A member with the new route gets the queue only when, and where, the other one leaves it."""
+    pair, old, new = await with_members(world, kind)
+    assert await old.lock() is True
+    end = await pair.order("a", "pause")
+    await old.pull(3)
+    await pair.order("b", "handover", end)
+    assert (await new.lock(), await new.offset()) == (False, 3)
+    assert await old.lock() is True
+    await old.pull(5)
+    await trio.sleep(0.1)
+    assert await new.offset() == 5
+    await old.leave_at(7)
+    await trio.sleep(0.1)
+    assert (await new.lock(), await new.offset()) == (True, 7)
+
+
+@simulated(2)
+async def test_former_master_answers_with_the_new_masters_lock_and_offset(world: World):
+    """Its own copy of the offsets is up to half a second old."""
+    pair, old, new = await with_members(world)
+    await pair.switch("a", "b")
+    assert (await new.lock(), await old.lock()) == (True, False)
+    await new.pull(4)
+    assert await old.offset() == 4
+
+
+@simulated(3)
+async def test_handed_lock_keeps_its_age(world: World):
+    """Otherwise each switchover would prolong the lock of a member that has died."""
+    pair, old, new = await with_members(world)
+    await old.lock()
+    pair.parts("a").locks._groups["g"] = {
+        queue: lock._replace(renewed=lock.renewed - LOCK_S + 2)
+        for queue, lock in pair.parts("a").locks._groups["g"].items()
+    }
+    await pair.switch("a", "b")
+    assert await new.lock() is False
+    await trio.sleep(2)
+    assert await new.lock() is True
+
+
+@simulated(4)
+async def test_released_lock_does_not_return_when_the_slave_attaches_again(world: World):
+    """The former master still has it in its table."""
+    pair, old, new = await with_members(world)
+    await old.lock()
+    await pair.switch("a", "b")
+    await old.leave_at(1)
+    await trio.sleep(0.2)
+    stats = pair.parts("b").pairing.replication.stats
+    attached = stats.attached
+    world.network.reset("a", "b")
+    await until(lambda: stats.attached > attached)
+    await trio.sleep(0.2)
+    assert await new.lock() is True
+
+
+@simulated(5)
+async def test_slave_that_cannot_reach_its_master_gives_no_lock(world: World):
+    """The master may have given it to another member. Offsets are still served."""
+    _, _, at_slave = await with_members(world, ManualPair)
+    world.network.cut("a", "b")
+    assert (await at_slave.lock(), await at_slave.offset()) == (14, 0)
+
+
+@simulated(6)
+async def test_slave_of_an_older_master_answers_by_itself(world: World):
+    pair, _, at_slave = await with_members(world)
+    del pair.apps["a"]._server.dispatcher.routes[RequestCode.PAIR_PASS_CONSUMERS]
+    began = trio.current_time()
+    assert (await at_slave.lock(), await at_slave.offset()) == (True, 0)
+    assert trio.current_time() - began < 0.2
+
+
+@pytest.mark.parametrize(("language", "stays"), [("JAVA", True), ("PYTHON", False)])
+@simulated(7)
+async def test_stopping_master_stays_for_a_java_consumer(world: World, language, stays):
+    """Nobody sends, and the consumer would stand still until its next route."""
+    pair, old, _ = await with_members(world)
+    old.language = LanguageCode[language]
+    await trio.sleep(QUIET_S)
+    pair.node("a").stopping.set()
+    for _ in range(2 if stays else 1):
+        await trio.sleep(0.3)
+        await old.pull(1)
+    await trio.sleep(QUIET_S - 1)
+    assert pair.node("a").running is stays
+
+
+# -- transactions ---------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("flag", [ONEWAY, 0])
+@simulated(8)
+async def test_forwarded_sends_do_not_wait_for_a_slow_decision(world: World, monkeypatch, flag):
+    pair = await auto_pair(world)
+    shop, old = await OldRoute.to(pair, "a", "shop"), await OldRoute.to(pair, "a")
+    (half,) = await open_transactions(shop, 1)
+    await pair.switch("a", "b")
+    slow_down(monkeypatch, "half_at", 4)
+    await shop.stream.send_all(encode(decision(half, flag=flag)))
+    await trio.sleep(0.1)
+    began = trio.current_time()
+    assert (await old.ask(send_of(1))).code == ResponseCode.SUCCESS
+    assert trio.current_time() - began < 0.2
+    await trio.sleep(4)
+    assert pair.parts("b").transactions.writer.stats.topics[TOPIC].commits == 1
+
+
+@simulated(9)
+async def test_slow_one_way_decision_does_not_hold_up_later_ones(world: World, monkeypatch):
+    """They would be dropped after the 2.5 s for which a request is held."""
+    pair = await auto_pair(world)
+    shop = await OldRoute.to(pair, "a")
+    halves = await open_transactions(shop, 2)
+    await pair.switch("a", "b")
+    slow_down(monkeypatch, "half_at", 3)
+    for half in halves:
+        await shop.stream.send_all(encode(decision(half, flag=ONEWAY)))
+        await trio.sleep(0.1)
+    assert pair.counts("a") == {"passed_on": 2}
+
+
+@simulated(10)
+async def test_new_master_reads_no_half_message_again(world: World, monkeypatch):
+    """It has read them as a slave. A degrade and a restore keep the table too."""
+    pair = await auto_pair(world)
+    halves = await open_transactions(await OldRoute.to(pair, "a"), 20)
+    await trio.sleep(1.5)
+    assert [one.messages for one in pair.parts("b").transactions.counts()] == [20]
+    slow_down(monkeypatch, "page", 0.1)
+    await pair.switch("a", "b")
+    writer = pair.parts("b").transactions.writer
+    await until(lambda: writer.is_loaded, 0.1)
+    table, shop = writer.table, await OldRoute.to(pair, "b", "shop")
+    assert len(table.by_key) == 20
+    await pair.end("a")
+    assert (await shop.ask(decision(halves[0]))).code == 0
+    assert pair.replica("b").min_copies == 1
+    await pair.up("a")
+    await until(lambda: pair.replica("b").min_copies == 2)
+    assert writer.table is table
+
+
+@simulated(11)
+async def test_slave_forgets_a_rollback_that_was_cut_from_its_log(world: World):
+    """An asynchronous pair has lost that decision, so the transaction is open again."""
+    pair = await started(ManualPair(world, SMALL, "async", "ab"))
+    shop = await OldRoute.to(pair, "a")
+    lost, _ = await open_transactions(shop, 2)
+    await until(lambda: len(pair.replica("b").members) == 2)
+    world.network.cut("a", "b")
+    assert (await shop.ask(decision(lost, ROLLBACK))).code == 0
+    await pair.order("b", "promote")
+    await pair.writable("b")
+    await until(lambda: len(pair.parts("a").transactions._loader.table.by_key) == 1)
+    world.network.heal("a", "b")
+    await until(lambda: pair.parts("a").pairing.replication.stats.cut_bytes)
+    await trio.sleep(1.5)
+    assert [one.messages for one in pair.parts("a").transactions.counts()] == [2]
+
+
+# -- planted bugs ---------------------------------------------------------------------------------
+
+
+def drops_locks(patch):
+    patch.setattr(Locks, "handed", lambda _self: [])
+
+
+def drops_commits(patch):
+    frame = consumers._commit_frame
+    patch.setattr(consumers, "_commit_frame", lambda _group, *rest: frame("unknown", *rest))
+
+
+def loads_transactions_slowly(patch):
+    slow_down(patch, "visible", 2)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("bug", "found"),
+    [
+        (drops_locks, "got the lock"),
+        (drops_commits, "was consumed after"),
+        (loads_transactions_slowly, "END_TRANSACTION .* has no answer"),
+    ],
+)
+def test_planted_bug_is_found(bug, found, monkeypatch):
+    """The search ends at the first seed that fails."""
+    bug(monkeypatch)
+    with pytest.raises(Violation, match=f"I38: .*{found}"):
+        _ = [run("pair_planned", seed) for seed in range(10)]
