@@ -127,6 +127,7 @@ public class Scenarios {
             case "pull": return pull(w[1], w[2], opt);
             case "evaluate": return Filters.evaluate(opt);
             case "request": return Replies.request(w[1], w[2], opt);
+            case "planned": return Planned.run(w[1], w[2], opt);
             case "traced": return traced(w[1], opt);
             case "lite": return lite(w[1], w[2], opt);
             case "query": return query(w[1], opt);
