@@ -44,7 +44,7 @@ from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime import host
-from broker_trio.runtime.network import resolve
+from broker_trio.runtime.network import is_local, resolve
 from broker_trio.runtime.pauses.garbage import explain_memory
 from broker_trio.runtime.seams import Clock, Disk, Entropy, Listener, Network, ReadFile
 from broker_trio.runtime.supervise import Service
@@ -133,7 +133,11 @@ class BrokerApp:
                 await nursery.start(service)
             await nursery.start(self._listen, parts, where)
             registering = await nursery.start(_in_scope, parts.registrar.run)
-            nursery.start_soon(register_floating, self._config, self._network, parts.registrar)
+            if parts.pairing is not None:
+                report = parts.pairing.replica.note_floating
+                nursery.start_soon(
+                    register_floating, self._config, is_local, parts.registrar, report
+                )
             if not watched:  # HTTP's imports take a third of the start, so sends come first
                 await self._open_http(nursery)
             self._not_ready = ""

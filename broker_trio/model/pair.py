@@ -285,6 +285,13 @@ class TakeoverStatus(msgspec.Struct, frozen=True, kw_only=True):
     orders: tuple[AutomaticOrder, ...] = ()
 
 
+class FloatingStatus(msgspec.Struct, frozen=True):
+    """The floating IP address of a pair, and whether the replica's host has it now."""
+
+    address: str
+    held: bool
+
+
 class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     """A replica or a witness answers PAIR_STATUS with its durable and its current state.
 
@@ -318,6 +325,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     classic: Following | None = None  # set by a slave of an Apache master, which has no records
     takeover: TakeoverStatus | None = None  # set by a replica with takeover = "auto"
     hearing: Hearing | None = None  # set by a witness
+    floating: FloatingStatus | None = None  # set by a replica with replication.floating_address
     pending: tuple[PendingCount, ...] = ()  # set by a replica
 
 

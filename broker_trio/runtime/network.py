@@ -21,6 +21,7 @@ from broker_trio.runtime.seams import Listener
 
 BACKLOG: Final = 1024  # a fleet of clients reconnects at once; the kernel caps it at somaxconn
 IP_FREEBIND: Final = 15  # of Linux; the module socket has no name for it
+NOT_LOCAL: Final = frozenset({errno.EADDRNOTAVAIL, errno.ENETUNREACH, errno.EINVAL})
 UNKNOWN_PEER: Final = "0.0.0.0:0"  # a peer that had closed before its address was read
 
 
@@ -58,6 +59,23 @@ def check_local(address: str) -> None:
             sock.bind((ip, 0))
     except OSError as error:
         raise _named(error, f"listen on {address}") from error
+
+
+def is_local(ip: str) -> bool:
+    """Whether an interface of this host has the IPv4 address. Raises `OSError`.
+
+    With `net.ipv4.ip_nonlocal_bind` any address can be bound, but the kernel finds a route only
+    from a local one. Connecting a UDP socket asks for that route and sends no packet.
+    """
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        try:
+            sock.bind((ip, 0))
+            sock.connect(sock.getsockname())
+        except OSError as error:
+            if error.errno in NOT_LOCAL:
+                return False
+            raise
+    return True
 
 
 def _peer_address(sock: trio.socket.SocketType) -> str:

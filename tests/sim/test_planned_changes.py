@@ -9,14 +9,17 @@ from broker_trio.broker.consume.queue_locks import LOCK_S, Locks
 from broker_trio.broker.passing import consumers
 from broker_trio.broker.passing.lingering import QUIET_S
 from broker_trio.broker.transactions.history import TransactionHistory
+from broker_trio.cli.doctor.pairs import floating_of
+from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
+from broker_trio.model.pair import FloatingStatus
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import ONEWAY, Command
 from broker_trio.wire.frames.serialize import encode
-from tests.sim.clients import until
+from tests.sim.clients import client, until
 from tests.sim.programs import TOPIC
 from tests.sim.test_passing_on import AutoPair, OldRoute, auto_pair, send_of
 from tests.simulated import simulated
@@ -274,6 +277,30 @@ async def test_slave_forgets_a_rollback_that_was_cut_from_its_log(world: World):
     await until(lambda: pair.parts("a").pairing.replication.stats.cut_bytes)
     await trio.sleep(1.5)
     assert [one.messages for one in pair.parts("a").transactions.counts()] == [2]
+
+
+# -- the floating IP address ----------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("holder", "level", "text"),
+    [("b", "ok", "on the master's host"), ("a", "ok", "former"), ("", "warn", "address@pair-2")],
+)
+@simulated(12)
+async def test_missing_floating_address_is_reported(world: World, holder, level, text):
+    """By the gauge, `doctor` and `pair status`. A former master that forwards may keep it."""
+    pair = await auto_pair(world)
+    await pair.switch("a", "b")
+    await (await OldRoute.to(pair, "a")).ask(send_of(0))
+    for name in "ab":
+        pair.replica(name).note_floating(FloatingStatus("10.0.0.99", name == holder))
+    async with client(pair, "operator") as mq:
+        view = await mq.admin.pairs.look("pair")
+    (finding,) = floating_of(view)
+    assert (finding.level, text in finding.text) == (level, True)
+    assert ("10.0.0.99" in verdict(view).instruction.text) is (level == "warn")
+    samples = [one for one in pair.apps["b"]._samples() if "floating" in one.name]
+    assert [one.value for one in samples] == [holder == "b"]
 
 
 # -- planted bugs ---------------------------------------------------------------------------------

@@ -4,7 +4,7 @@ Both replicas listen there all the time, so no client is refused in the moment w
 arrives. If it never arrives, routes keep the master's own address, and clients are served there.
 """
 
-import errno
+from collections.abc import Callable
 from typing import Final
 
 import structlog
@@ -13,8 +13,8 @@ import trio
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.registrar import Registrar
 from broker_trio.model.addresses import VIP_OFFSET, neighbour
+from broker_trio.model.pair import FloatingStatus
 from broker_trio.model.parse.addresses import join_address, split_address
-from broker_trio.runtime.seams import Network
 
 LOOK_EVERY_S: Final = 0.25
 EVERY_ADDRESS: Final = "0.0.0.0"  # noqa: S104 -- it is only compared
@@ -31,18 +31,20 @@ def floating_addresses(config: BrokerConfig) -> tuple[str, ...]:
     return (address, neighbour(address, VIP_OFFSET)) if config.vip_channel else (address,)
 
 
-async def register_floating(config: BrokerConfig, network: Network, registrar: Registrar) -> None:
+async def register_floating(
+    config: BrokerConfig,
+    is_local: Callable[[str], bool],
+    registrar: Registrar,
+    report: Callable[[FloatingStatus], None],
+) -> None:
     """Follow the address until cancelled. Return at once if the pair has none."""
     host, (_, port) = config.replication.floating_address, split_address(config.listen)
     while host:
         try:
-            listener = await network.listen(join_address(host, 0))  # only a local one can be bound
+            is_held = is_local(host)
         except OSError as error:
-            if error.errno == errno.EADDRNOTAVAIL:
-                registrar.float_at("")
-            else:
-                log.warning("address.unknown", problem=str(error))
+            log.warning("address.unknown", problem=str(error))
         else:
-            await listener.aclose()
-            registrar.float_at(join_address(host, port))
+            registrar.float_at(join_address(host, port) if is_held else "")
+            report(FloatingStatus(host, is_held))
         await trio.sleep(LOOK_EVERY_S)

@@ -30,6 +30,7 @@ from broker_trio.model.pair import (
     DurableState,
     Epoch,
     EpochStart,
+    FloatingStatus,
     MemberStatus,
     Record,
     ReplicationLag,
@@ -129,6 +130,7 @@ class PairReplica:
         self.refused_epoch = NO_EPOCH  # the highest epoch of such records
         self.ordered_epoch = NO_EPOCH  # that of the last record which a PAIR_ORDER asked for
         self.automation: Automation | None = None
+        self.floating: FloatingStatus | None = None
         self.wakes: trio.Event = trio.Event()
         self._progress = trio.Event()
         self.on_change: list[Callable[[], None]] = []
@@ -386,6 +388,9 @@ class PairReplica:
 
     # -- status -----------------------------------------------------------------------------------
 
+    def note_floating(self, floating: FloatingStatus) -> None:
+        self.floating = floating
+
     def status(self) -> MemberStatus:
         """Return the durable and the current state, for PAIR_STATUS."""
         machine, settings, now = self.machine, self.settings, self._clock.monotonic()
@@ -415,6 +420,7 @@ class PairReplica:
             follower=who,
             level=follower is not None and follower.level_since is not None,
             warning=self.warning,
+            floating=self.floating,
             takeover=None if self.automation is None else self.automation.status(),
         )
 

@@ -18,6 +18,8 @@ def pair_samples(pairing: Pairing, log_end: int, now: float, wall_ms: int) -> It
     yield sample("brokertrio_copies_min", role.min_copies)
     yield sample("brokertrio_copies_wanted", role.settings.copies)
     yield sample("brokertrio_role_changes_total", role.changes)
+    if role.floating is not None:
+        yield sample("brokertrio_floating_address_held", float(role.floating.held))
     waited_s = replication.acks.oldest_wait_s(now)
     yield sample("brokertrio_request_wait_seconds", waited_s, "send")
     yield from counter_samples(replication)

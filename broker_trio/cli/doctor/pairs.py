@@ -10,7 +10,7 @@ from broker_trio.cli.common.times import span_text
 from broker_trio.cli.doctor.cluster_facts import ClusterSeen
 from broker_trio.cli.doctor.findings import Finding
 from broker_trio.client.admin.pairs.statuses import NO_PAIR
-from broker_trio.client.admin.pairs.verdict import verdict
+from broker_trio.client.admin.pairs.verdict import floating_problem, verdict
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.parse.addresses import split_address
 from broker_trio.ops.survival import ADVICE, survival
@@ -25,6 +25,7 @@ def pairs(seen: ClusterSeen) -> Iterator[Finding]:
         if is_pair(view, registered):
             yield state_of(view)
             yield from takeover_of(view)
+            yield from floating_of(view)
     names = {view.broker_name for view in seen.pairs}
     for name in sorted(seen.recorded - names):
         text = (
@@ -86,6 +87,16 @@ def takeover_of(view: PairView) -> Iterator[Finding]:
         yield Finding("info", "takeover", name, found.text, ADVICE)
     else:
         yield Finding("ok", "takeover", name, found.text)
+
+
+def floating_of(view: PairView) -> Iterator[Finding]:
+    """Does the master's host have the pair's floating IP address, if it is meant to?"""
+    name, floating = view.broker_name, view.owner and view.owner.floating
+    if problem := floating_problem(view):
+        yield Finding("warn", "floating address", name, problem, advice_of(name))
+    elif floating:
+        where = "the master's host" if floating.held else "the former master's host, for a moment"
+        yield Finding("ok", "floating address", name, f"{floating.address} is on {where}")
 
 
 def advice_of(name: str) -> str:

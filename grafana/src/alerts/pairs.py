@@ -251,6 +251,36 @@ PAIRS = (
         **order_cases("degrade", "slave_gone"),
     ),
     AlertRule(
+        name="FloatingAddressMissing",
+        severity="ticket",
+        expr="brokertrio_floating_address_held == 0 and on (cluster, node_id, instance) brokertrio_master == 1",
+        wait="5m",
+        summary="The master of pair {{ $labels.node_id }} in {{ $labels.cluster }} lacks its floating IP address",
+        description="The host of {{ $labels.instance }} has been without the address for five minutes.",
+        dashboard="bt-ha",
+        meaning="The unit `broker-trio-address@` beside the master is not running, or cannot take the address. Routes name the master's own address meanwhile.",
+        affected="Clients whose route still names the floating address fail for up to 30 s. So do Java clients after the next failover.",
+        steps=[
+            PAIR,
+            "On the master's host, read the reason with `journalctl -u broker-trio-address@INSTANCE`.",
+            "If the unit is not running, start it with `systemctl start broker-trio-address@INSTANCE`.",
+            "If it refuses the address, see [Floating IP address](../failover.md#floating-ip-address).",
+        ],
+        checked_at="8m",
+        fires=[
+            {
+                f"brokertrio_floating_address_held{{{BROKER}}}": "1x4 0x40",
+                f"brokertrio_master{{{BROKER}}}": "1x45",
+            }
+        ],
+        silent={
+            f"brokertrio_floating_address_held{{{BROKER}}}": "0x45",
+            f"brokertrio_master{{{BROKER}}}": "0x45",
+            f"brokertrio_floating_address_held{{{BROKER_2}}}": "1x28 0x3 1x13",
+            f"brokertrio_master{{{BROKER_2}}}": "1x45",
+        },
+    ),
+    AlertRule(
         name="TakeoverOff",
         severity="ticket",
         expr="min by (cluster, node_id) (brokertrio_takeover_armed) == 0",

@@ -1,6 +1,5 @@
 """When a host takes, announces and drops the floating address, and which settings are refused."""
 
-import errno
 
 import pytest
 import trio
@@ -192,19 +191,14 @@ def test_the_broker_listens_there_unless_it_listens_everywhere():
 async def test_the_address_is_registered_only_while_the_host_has_it(autojump_clock, nursery):
     """Otherwise routes would lead clients to nobody, or to another machine."""
 
-    class Binding:
-        is_local = False
-
-        async def listen(self, _address):
-            if not self.is_local:
-                raise OSError(errno.EADDRNOTAVAIL, "not here")
-            return trio.open_memory_channel(0)[0]  # anything that can be closed
-
-    kit, network, seen = Kit(), Binding(), []
+    kit, local, seen, reports = Kit(), set(), [], []
     await nursery.start(kit.registrar.run)
-    nursery.start_soon(register_floating, settings(), network, kit.registrar)
-    for is_local in (False, True, False):
-        network.is_local = is_local
+    nursery.start_soon(
+        register_floating, settings(), local.__contains__, kit.registrar, reports.append
+    )
+    for addresses in ((), ("10.0.0.9",), ()):
+        local.clear()
+        local.update(addresses)
         await trio.sleep(0.5)
-        seen.append(kit.client.asked[-1][2].ext.get("floatingAddr"))
-    assert seen == [None, "10.0.0.9:10911", None]
+        seen.append((kit.client.asked[-1][2].ext.get("floatingAddr"), reports[-1].held))
+    assert seen == [(None, False), ("10.0.0.9:10911", True), (None, False)]

@@ -62,8 +62,29 @@ def verdict(view: PairView) -> PairVerdict:
     owner = view.owner
     if owner is not None:
         problem, todo = _with_owner(view, owner)
+        if missing := floating_problem(view):
+            todo = todo._replace(text=f"{todo.text}; {missing}")
         return PairVerdict(label(owner), problem, todo)
     return PairVerdict("", NO_OWNER, _without_owner(view))
+
+
+def floating_problem(view: PairView) -> str:
+    """Return why the floating IP address would not cover a failover now, or "".
+
+    The pair is healthy without it, since routes then name the master's own address. After a
+    switchover the former master keeps it for as long as it forwards requests.
+    """
+    owner = view.owner
+    if owner is None or owner.floating is None or owner.floating.held:
+        return ""
+    for one in view.replicas.values():
+        if one.floating and one.floating.held and one.takeover and one.takeover.passing:
+            return ""
+    unit = f"broker-trio-address@{owner.broker_name}-{owner.replica_id}"
+    return (
+        f"the master's host lacks the floating IP address {owner.floating.address} "
+        f"(run there: systemctl status {unit})"
+    )
 
 
 # -- one replica owns the pair with a lease ------------------------------------------------------
