@@ -108,6 +108,16 @@ groups:
           playbook: "ansible-playbook -i inventory/mine playbooks/rejoin.yml -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/PairWentOnAlone
+      - alert: FloatingAddressMissing
+        expr: "brokertrio_floating_address_held == 0 and on (cluster, node_id, instance) brokertrio_master == 1"
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The master of pair {{ $labels.node_id }} in {{ $labels.cluster }} lacks its floating IP address"
+          description: "The host of {{ $labels.instance }} has been without the address for five minutes."
+          next: "broker-trio pair status {{ $labels.node_id }}"
+          dashboard: bt-ha
+          runbook_url: https://runbooks.example/FloatingAddressMissing
       - alert: TakeoverOff
         expr: "min by (cluster, node_id) (brokertrio_takeover_armed) == 0"
         for: 1h

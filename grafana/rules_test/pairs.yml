@@ -208,6 +208,26 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"PairWentOnAlone\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: []
+  - name: "FloatingAddressMissing fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_floating_address_held{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x4 0x40"}
+      - {series: "brokertrio_master{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x45"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"FloatingAddressMissing\",alertstate=\"firing\"})"
+        eval_time: 8m
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
+  - name: "FloatingAddressMissing is silent"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_floating_address_held{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0x45"}
+      - {series: "brokertrio_master{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0x45"}
+      - {series: "brokertrio_floating_address_held{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x28 0x3 1x13"}
+      - {series: "brokertrio_master{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x45"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"FloatingAddressMissing\",alertstate=\"firing\"})"
+        eval_time: 8m
+        exp_samples: []
   - name: "TakeoverOff fires"
     interval: 15s
     input_series:

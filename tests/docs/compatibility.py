@@ -139,6 +139,11 @@ CHOICES: Final = (
         "it is refused with 1: after a lost tail of the log, offsets name other messages",
     ),
     (
+        "a producer group has several members",
+        "they take turns at checks",
+        "the sender is asked while it responds, because only it may know that its work still runs",
+    ),
+    (
         "a producer's clock is wrong",
         "the first check of its transactions comes by that clock",
         "it comes by the broker's, so that no running transaction is checked early",
