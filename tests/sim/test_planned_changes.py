@@ -206,6 +206,16 @@ async def test_stopping_master_stays_for_a_java_consumer(world: World, language,
     assert pair.node("a").running is stays
 
 
+@simulated(13)
+async def test_stopping_master_hands_over_although_a_status_is_late(world: World):
+    """Otherwise its slave would have to fail over, and sends would fail meanwhile."""
+    pair = await auto_pair(world)
+    world.network.stall("a", "b", 1.4)
+    await trio.sleep(1.1)
+    await pair.stop("a")
+    assert [one.cause for one in pair.replica("b").status().takeover.orders][:1] == ["master_stops"]
+
+
 # -- transactions ---------------------------------------------------------------------------------
 
 

@@ -39,6 +39,7 @@ from broker_trio.remoting.client import RemotingClient, Sign
 from broker_trio.runtime.seams import Clock, Disk, Network
 
 ORDERS_KEPT: Final = 8
+SLAVE_STATUS_S: Final = 2.0  # a stopping master waits so long for the status of a slave in sync
 WANTS: Final[dict[AutomaticVerb, Want]] = {
     "takeover": "promote",
     "degrade": "degrade",
@@ -242,6 +243,9 @@ class Autopilot:
     async def leave(self) -> None:
         """T8: hand over before a clean stop, and let the master learn that its slave leaves."""
         self.is_stopping = True
+        with trio.move_on_after(SLAVE_STATUS_S):
+            while self._lacks_slave_status(self._clock.monotonic()):  # noqa: ASYNC110 -- only at a stop
+                await trio.sleep(URGENT_S)
         now, replication = self._clock.monotonic(), self._replication
         found = self.situation(now)
         if rules.against_any_order(found) or found.peer is None or self._peer_left is not None:
@@ -250,6 +254,20 @@ class Autopilot:
             await hand_over(self._replica, replication.acks, self._log, self._client, now)
         if not self._machine.leads:
             await trio.sleep(2 * BEAT_S)
+
+    def _lacks_slave_status(self, now: float) -> bool:
+        """Return whether only a late status keeps this master from handing over.
+
+        On a busy host that would turn a clean stop into a failover.
+        """
+        if not self._machine.leads or not self._replication.followers.look(
+            self._log.max_offset, now
+        ):
+            return False
+        peer = self._survey.peer(now).status
+        if peer is None or peer.takeover is None:
+            return peer is None
+        return self._peer_left is not None and not peer.takeover.stopping
 
     # -- what the lease and the status ask --------------------------------------------------------
 
