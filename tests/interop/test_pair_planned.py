@@ -43,7 +43,7 @@ def test_planned_changes_fail_no_send_and_repeat_no_message(pair, driver, topic,
         assert old.running, "it stays while clients have the old route"
         java("route")
         wait_for(lambda: not old.running, "the end of the former master")
-        old.start()
+        old.restart()
         pair.wait_whole(new)
         java("route")
 

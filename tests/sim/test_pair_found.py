@@ -105,14 +105,18 @@ async def test_a_slave_may_come_back_without_what_it_never_had_on_disk(world: Wo
     producer = SimProducer(pair, "p", "t", pause_s=0.0)
     producer.go(60)
     await producer.done()
-    pair.node("b1").disk.hang()
-    producer.go(30)
-    await producer.done()
-    before = pair.apps["b1"].parts.store.log.max_offset
-    pair.kill("b1", power=True)
-    await pair.up("b1")
-    assert pair.apps["b1"].parts.store.log.max_offset < before
-    await pair.whole()
+    for _ in range(5):  # a power loss may happen to keep the whole tail
+        pair.node("b1").disk.hang()
+        producer.go(30)
+        await producer.done()
+        before = pair.apps["b1"].parts.store.log.max_offset
+        pair.kill("b1", power=True)
+        await pair.up("b1")
+        lost = before - pair.apps["b1"].parts.store.recovered.truncated_to
+        await pair.whole()
+        if lost:
+            break
+    assert lost > 0
 
 
 @simulated(1)

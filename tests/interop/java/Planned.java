@@ -63,7 +63,10 @@ public class Planned {
 
     static Object begin(String topic) throws Exception {
         Message message = new Message(topic + "-paid", "paid".getBytes());
-        return OPEN.add(new Open(message, checked(producer.sendMessageInTransaction(message, null))));
+        // The result of sendMessageInTransaction lacks the offset by which a later decision names its message.
+        MessageAccessor.putProperty(message, MessageConst.PROPERTY_TRANSACTION_PREPARED, "true");
+        MessageAccessor.putProperty(message, MessageConst.PROPERTY_PRODUCER_GROUP, producer.getProducerGroup());
+        return OPEN.add(new Open(message, checked(producer.send(message))));
     }
 
     static Object commit(boolean timed) throws Exception {
