@@ -86,7 +86,7 @@ def test_only_the_groups_that_were_measured_in_full_are_replaced(tmp_path, monke
     ("kind", "options", "expected"),
     [("produce", {}, 40), ("produce", {"warmup": 5_000}, 100), ("consume", {}, 200)],
 )
-def test_processor_time_is_divided_by_the_warm_up_too(monkeypatch, kind, options, expected):
+def test_cpu_time_is_divided_by_the_warm_up_too(monkeypatch, kind, options, expected):
     seconds, done = iter([0, 1]), subprocess.CompletedProcess([], 0, '{"messages": 5000}')
     monkeypatch.setattr(peers, "cpu_s", lambda _: next(seconds))
     monkeypatch.setattr(subprocess, "run", lambda *_, **__: done)

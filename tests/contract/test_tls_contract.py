@@ -73,7 +73,7 @@ def program(world, files, **settings):
     ],
 )
 @simulated(1)
-async def test_programs_in_neighbouring_modes_reach_each_other(world, files, mode, expected):
+async def test_servers_in_neighbouring_tls_modes_connect(world, files, mode, expected):
     """A roll from one mode to the next breaks nothing, and a skipped step is named."""
     async with serving(world, files, mode=mode):
         modes = ("disabled", "permissive", "enforcing")
@@ -91,7 +91,7 @@ async def test_programs_in_neighbouring_modes_reach_each_other(world, files, mod
     ],
 )
 @simulated(2)
-async def test_everybody_checks_ca_and_name(world, files, settings, expected):
+async def test_clients_and_servers_verify_ca_and_host_name(world, files, settings, expected):
     """Users and programs say what is wrong; a permissive program goes on in plaintext."""
     async with serving(world, files, mode="permissive", **settings):
         assert expected == await outcome(user(world, files.client()))
@@ -109,7 +109,7 @@ async def test_names_stand_in_for_addresses(world, files):
 
 
 @simulated(4)
-async def test_expiry_stops_users_but_no_program(world, files):
+async def test_expired_certificate_stops_clients_but_not_servers(world, files):
     """An expired certificate is served, with an error in the log."""
     with capture_logs() as lines:
         async with serving(world, files, expired=True, client_certificates="require"):

@@ -15,7 +15,7 @@ def blocks(page, language, nameserver):
     return re.findall(rf"```{language}\n(.*?)```", text, re.DOTALL)
 
 
-def test_the_programs_send_with_the_account_that_the_commands_made(tmp_path, monkeypatch):
+def test_examples_send_with_the_account_that_the_commands_created(tmp_path, monkeypatch):
     """Each command ends as the page says."""
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     with secured(tmp_path / "broker-trio") as site:

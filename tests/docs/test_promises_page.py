@@ -101,8 +101,7 @@ def test_every_mode_and_scenario_of_a_pair_is_on_the_page() -> None:
     assert pairs <= named(PROOF.read_text())
 
 
-def test_names_that_look_like_scenarios_are_some() -> None:
-    """None was renamed away."""
+def test_scenario_names_on_the_page_exist() -> None:
     looks = set(re.findall(r"`(pair_[a-z0-9_]+)`", PROOF.read_text()))
     assert looks <= SCENARIOS.keys()
 

@@ -28,7 +28,7 @@ def shrunk(lab: Lab, bundle: Path, tmp_path_factory: pytest.TempPathFactory) -> 
     return fleet
 
 
-def test_the_other_pair_is_shown_rejoined_and_looked_at(shrunk: Fleet) -> None:
+def test_remaining_pair_is_reachable_after_a_decommission(shrunk: Fleet) -> None:
     """The decommissioned host itself is refused, as a stranger is."""
     words = ("broker-trio", "cluster", "list", "-n", shrunk.nameservers)
     assert shrunk.lab.execute("broker-a0", *words, check=False).returncode != 0

@@ -11,16 +11,16 @@ pytestmark = pytest.mark.fleet
 OTHERS = ("broker-c0", "broker-c1")
 
 
-def test_a_look_says_whom_it_would_copy(small: Small, saved: Saved) -> None:
-    """The slave; nothing is written anywhere; and that copy is what the run makes."""
+def test_backup_check_mode_names_the_source_replica(small: Small, saved: Saved) -> None:
     assert f"plan: copy broker-a/{small.members.index(small.slave()) + 1} to " in saved.look.output
     assert "would be covered, broker-a: log 0 to " in saved.look.output
     agree(saved.look, saved.play)
     assert {host for host, _ in saved.play.changed_tasks} == {small.slave()}
 
 
-def test_what_is_covered_is_said_and_nothing_stays_on_the_host(small: Small, saved: Saved) -> None:
-    """The log up to what was confirmed, small files, the pair's own words; hashes of all."""
+def test_backup_reports_its_range_and_leaves_nothing_on_the_host(
+    small: Small, saved: Saved
+) -> None:
     manifest = json.loads((saved.folder / "manifest.json").read_text())
     assert f"broker-a: log 0 to {manifest['end']} of broker-a/" in saved.play.output
     names = {each["path"] for each in manifest["files"]}
@@ -30,8 +30,7 @@ def test_what_is_covered_is_said_and_nothing_stays_on_the_host(small: Small, sav
     assert found.stdout == ""
 
 
-def test_a_part_and_a_pair_that_is_not_whole_are_refused(small: Small, saved: Saved) -> None:
-    """`--limit` without the slave's host, a slave that is down; each with what to say instead."""
+def test_backup_refuses_a_partial_limit_and_an_unhealthy_pair(small: Small, saved: Saved) -> None:
     slave, master = small.slave(), small.master()
     part = small.play("backup", "--limit", master, good=False, pair="broker-a")
     assert "is to be copied and --limit leaves out its host" in part.said

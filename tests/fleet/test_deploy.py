@@ -16,7 +16,7 @@ pytestmark = pytest.mark.fleet
 CONFIG = "/etc/broker-trio/broker-a-1.toml"
 
 
-def test_a_look_at_bare_hosts_tells_the_whole_deployment(bare: Fleet, bare_check: Play) -> None:
+def test_check_mode_on_bare_hosts_shows_the_full_deployment(bare: Fleet, bare_check: Play) -> None:
     """`--check --diff` ends well where nothing is installed, changes nothing, and names files."""
     assert bare_check.code == 0
     assert all(count > 3 for count in bare_check.changed.values())
@@ -44,8 +44,8 @@ def test_a_second_run_changes_nothing(fleet: Fleet) -> None:
     assert fleet.check().changed_tasks == set()
 
 
-def test_a_look_names_the_one_file_that_somebody_edited(fleet: Fleet) -> None:
-    """Exactly that; a run puts it back, and restarts nobody, for nothing else had run."""
+def test_check_mode_names_only_the_edited_file(fleet: Fleet) -> None:
+    """A real run restores the file and restarts nothing."""
     before = fleet.lab.execute("broker-a0", "cat", CONFIG).stdout
     fleet.lab.execute("broker-a0", "sed", "-i", "s/^log_json.*/log_json = false/", CONFIG)
     drift = fleet.check()

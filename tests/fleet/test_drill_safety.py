@@ -23,8 +23,7 @@ pytestmark = pytest.mark.fleet
 KEPT: Final = "/var/lib/broker-trio-drills"
 
 
-def test_a_look_at_kill_master_tells_the_plan_and_touches_nothing(calm: Watched) -> None:
-    """Hosts, duration, harm, revert, guards; the wrong name of the cluster is told, too."""
+def test_kill_master_check_mode_shows_the_plan_and_changes_nothing(calm: Watched) -> None:
     asked = {"pair": "broker-a", "drill_keep": str(calm.folder / "none")}
     play = calm.play("drills/kill_master", "--check", confirm=CLUSTER, **asked)
     for text in ("harm ", "revert ", "takes ", "hosts ", "the pair is in sync", "no freeze"):
@@ -171,8 +170,8 @@ def test_more_harm_than_planned_ends_a_drill(watched: Watched) -> None:
     assert left(watched) == []
 
 
-def test_heal_undoes_what_a_reboot_left(watched: Watched) -> None:
-    """A wrong key, without the notes below /run; a second run changes nothing."""
+def test_heal_reverts_a_wrong_key_after_a_reboot(watched: Watched) -> None:
+    """The notes below /run are gone by then; a second run changes nothing."""
     watched.wait_until_whole()
     slave = slave_of(watched)
     instance = f"broker-a-{1 + int(slave[-1])}"

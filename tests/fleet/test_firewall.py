@@ -48,8 +48,8 @@ def reached(fleet: Fleet, host: str, port: int, start: str = "") -> bool:
     return not run(outside, check=False).returncode
 
 
-def test_strangers_reach_no_port_and_members_reach_all(closed: Fleet) -> None:
-    """Dropped, not refused; ssh goes on, and so does the pair."""
+def test_firewall_drops_outside_hosts_and_admits_members(closed: Fleet) -> None:
+    """Packets are dropped, not refused; ssh and replication keep working."""
     for host, ports in PORTS.items():
         for port in ports:
             assert not reached(closed, host, port), (host, port)

@@ -292,8 +292,7 @@ def test_a_runbook_is_typed_on_the_host_that_is_hurt(watched: Watched, name: str
             make_whole(watched)
 
 
-def test_what_runbooks_type_beside_a_fault_is_on_hosts_too(watched: Watched) -> None:
-    """Their programs, files and ports by the names that they have there."""
+def test_runbook_commands_work_on_hosts(watched: Watched) -> None:
     typed = {one for path in RUNBOOKS for one in others(path.stem)}
     assert len(typed) > 8
     for command in sorted(typed):
@@ -305,8 +304,7 @@ def test_what_runbooks_type_beside_a_fault_is_on_hosts_too(watched: Watched) -> 
         assert "connection refused" not in text, text
 
 
-def test_doctor_asks_what_its_host_belongs_to(watched: Watched) -> None:
-    """No address is needed on a host: its files name the nameservers, its programs are asked."""
+def test_doctor_finds_the_cluster_from_the_hosts_files(watched: Watched) -> None:
     for host in (*UNITS, "ns1"):
         command = "broker-trio doctor --all --json"
         code, text = type_there(watched, host, command, {})

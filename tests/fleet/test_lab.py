@@ -81,7 +81,7 @@ def test_each_host_is_a_machine_of_its_own(lab: Lab) -> None:
     assert len(ids) == 3
 
 
-def test_what_a_host_writes_is_its_own(lab: Lab) -> None:
+def test_host_writes_are_isolated(lab: Lab) -> None:
     """An overlay a host: neither the others nor the cached base below all see it."""
     lab.ssh("broker-a0", "echo mine > /etc/only-here; rm /etc/debian_version")
     assert lab.ssh("broker-a1", "ls /etc/only-here", check=False).returncode
@@ -101,8 +101,8 @@ def test_disks_have_the_size_of_the_plan(lab: Lab) -> None:
     assert devices[0] != devices[1]
 
 
-def test_a_mount_shows_what_this_machine_has_and_takes_no_write(lab: Lab, faults: Faults) -> None:
-    """In every host, and again after it lost its power."""
+def test_mount_is_shared_read_only(lab: Lab, faults: Faults) -> None:
+    """This holds in every host, and after a power loss."""
     faults.lab.power_off("broker-a1")
     faults.lab.power_on("broker-a1")
     for name in NAMES:
@@ -161,7 +161,7 @@ def test_ansible_reaches_every_host_from_anywhere(lab: Lab) -> None:
     assert done.stdout.count("pong") == 3
 
 
-def test_the_inventory_script_tells_what_the_file_tells(lab: Lab) -> None:
+def test_inventory_script_matches_the_inventory_file(lab: Lab) -> None:
     """inventory/lab is for whichever lab is up."""
     done = subprocess.run(
         [ROOT / "inventory/lab/hosts.py", "--list"],
@@ -190,8 +190,7 @@ def test_a_cut_stops_both_ways_and_spares_the_others(lab: Lab, faults: Faults) -
     assert pings(lab, "broker-a0", "broker-a1")
 
 
-def test_a_one_way_cut_takes_what_the_host_sends(lab: Lab, faults: Faults) -> None:
-    """What is sent to it arrives, its answers do not."""
+def test_one_way_cut_drops_only_outgoing_packets(lab: Lab, faults: Faults) -> None:
     assert faults.cut("broker-a0", "broker-a1", one_way=True) == ["broker-a0 -> broker-a1"]
     counter = ("cat", "/sys/class/net/host0/statistics/rx_packets")
     for source, target, arrives in (
@@ -275,7 +274,7 @@ def test_a_killed_unit_is_gone_at_once(lab: Lab, faults: Faults) -> None:
     lab.execute("broker-a0", "systemctl", "reset-failed", "victim.service")
 
 
-def test_power_takes_what_no_fsync_covered(lab: Lab, faults: Faults) -> None:
+def test_power_loss_drops_unsynced_writes(lab: Lab, faults: Faults) -> None:
     """A synced file is there after the next boot, one that was only written is not."""
     write = f"cd {DATA_PATH}; echo kept > synced; sync synced .; echo gone > unsynced"
     lab.ssh("broker-a0", write)
@@ -298,8 +297,8 @@ def test_an_orderly_shutdown_keeps_everything(lab: Lab, faults: Faults) -> None:
     assert lab.ssh("broker-a1", "cat /root/written").stdout == "kept\n"
 
 
-def test_a_full_disk_is_full_to_what_was_left(lab: Lab, faults: Faults) -> None:
-    """Only that volume, and only until it is healed."""
+def test_fill_leaves_the_requested_free_space(lab: Lab, faults: Faults) -> None:
+    """It affects one volume, until it is healed."""
     faults.fill("broker-a0", DATA_PATH, leave=1 << 20)
     write = f"head -c 2000000 /dev/zero > {DATA_PATH}/more"
     refused = lab.ssh("broker-a0", write, check=False)
@@ -309,7 +308,7 @@ def test_a_full_disk_is_full_to_what_was_left(lab: Lab, faults: Faults) -> None:
     assert lab.ssh("broker-a0", write).returncode == 0
 
 
-def test_a_clock_is_wrong_for_what_starts_and_right_again(lab: Lab, faults: Faults) -> None:
+def test_clock_shift_applies_to_new_processes_until_healed(lab: Lab, faults: Faults) -> None:
     """ssh sessions and restarted services see the shift; the other hosts do not."""
     faults.clock("broker-a0", "+3600")
     lab.execute("broker-a0", "systemd-run", "--wait", "sh", "-c", "date +%s > /run/service-time")
@@ -358,8 +357,7 @@ def test_every_fault_is_a_command(lab: Lab, faults: Faults) -> None:
     assert "10.86.0.1/24" in command("run", "ip", "-4", "-o", "addr")
 
 
-def test_wrong_words_are_told_what_there_is(lab: Lab, faults: Faults) -> None:
-    """Names, units and sizes that cannot be."""
+def test_invalid_lab_arguments_list_the_valid_ones(lab: Lab, faults: Faults) -> None:
     with pytest.raises(LabError, match=r"no host 'broker-x'.*ns1, broker-a0, broker-a1"):
         faults.cut("broker-x")
     with pytest.raises(LabError, match="cannot be cut from itself"):
@@ -429,8 +427,7 @@ def test_hosts_go_with_the_first_process_of_their_lab() -> None:
 
 
 @pytest.mark.usefixtures("lab_can_run")
-def test_a_tied_lab_goes_with_its_program() -> None:
-    """SIGKILL to the program that booted it, and nobody cleans: nothing is left all the same."""
+def test_tied_lab_is_removed_when_its_parent_is_killed() -> None:
     name = f"tied-{os.getpid()}"
     program = (
         "from broker_trio.ops.lab.machines import Lab\n"

@@ -58,8 +58,8 @@ def self_up(watched: Watched) -> list[dict[str, str]]:
     return [one["metric"] for one in watched.query("up == 1")]
 
 
-def test_a_look_names_the_rule_file_that_somebody_edited(watched: Watched) -> None:
-    """And a run puts it back, and Prometheus reads it anew."""
+def test_check_mode_names_an_edited_rule_file(watched: Watched) -> None:
+    """A real run restores the file, and Prometheus reloads it."""
     rules = "/etc/prometheus/broker-trio/rules/brokers.yml"
     watched.lab.execute("monitor1", "sed", "-i", "s/for: 15s/for: 15d/", rules)
     drift: Play = watched.play("monitoring", "--check", "--diff")

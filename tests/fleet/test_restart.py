@@ -48,8 +48,7 @@ def test_it_stops_at_the_first_host_that_is_not_well(small: Small) -> None:
     assert small.play("health").changed_tasks == set()
 
 
-def test_what_stands_still_is_started_as_health_says(small: Small) -> None:
-    """A nameserver that is down: its unit is named, and the playbook that starts it does."""
+def test_health_advice_starts_a_stopped_nameserver(small: Small) -> None:
     small.lab.execute("ns1", "systemctl", "stop", "broker-trio-nameserver")
     sick = small.play("health", good=False)
     told = "next: site.yml, or systemctl start broker-trio-nameserver.service on ns1"
@@ -59,7 +58,7 @@ def test_what_stands_still_is_started_as_health_says(small: Small) -> None:
     small.play("health")
 
 
-def test_a_full_disk_is_not_whole(small: Small) -> None:
+def test_full_disk_fails_the_health_check(small: Small) -> None:
     """The broker answers and is registered, and refuses each send: said by both, until it ends."""
     faults, reason = Faults(small.lab), "refuses sends: the disk is full"
     faults.fill(small.master(), "/var/lib/broker-trio", leave=1 << 20)

@@ -16,16 +16,14 @@ def shown(small: Small) -> list[list[str]]:
     return [row["missing"] for row in rows]
 
 
-def test_site_names_the_verb_and_changes_nothing(grown: Growth) -> None:
-    """A nameserver that running brokers were not told of: said by preflight, with what adds it."""
+def test_site_refuses_a_new_nameserver_and_names_scale_out(grown: Growth) -> None:
     text = "ns2 is a nameserver that the running broker-a-1 does not know: scale_out.yml adds it"
     assert text in grown.refused.said
     assert grown.refused.code == 2
     assert grown.refused.changed_tasks == set()
 
 
-def test_the_plan_is_said_and_the_look_is_what_is_done(grown: Growth) -> None:
-    """It names what is added and who hears of it; a look changes nothing and says every change."""
+def test_scale_out_check_mode_matches_the_real_run(grown: Growth) -> None:
     assert "plan: add nameserver ns2, broker broker-b; 3 hosts restarted" in grown.look.output
     assert {host for host, _ in grown.look.changed_tasks} >= {"ns2", "broker-b0", "broker-b1"}
     agree(grown.look, grown.play)
@@ -37,15 +35,15 @@ def test_a_producer_notices_nothing(grown: Growth, small: Small) -> None:
     unharmed(grown.report)
 
 
-def test_everybody_shows_everybody(grown: Growth, small: Small) -> None:
+def test_every_nameserver_lists_every_pair(grown: Growth, small: Small) -> None:
     """Both nameservers know both pairs, and running brokers were restarted to register at both."""
     assert grown.starts[0] != grown.starts[1]
     assert shown(small) == [[], []]
     assert "clients keep the nameservers that they know" in grown.play.output
 
 
-def test_a_client_that_was_told_before_uses_the_new_one(grown: Growth, small: Small) -> None:
-    """Given the longer list at its start, it goes on while the old nameserver is away."""
+def test_client_with_the_longer_list_uses_the_new_nameserver(grown: Growth, small: Small) -> None:
+    """It keeps sending while the old nameserver is down."""
     with small.load("old-one-away") as ledger:
         small.lab.execute("ns1", "systemctl", "stop", "broker-trio-nameserver")
         try:
@@ -71,7 +69,7 @@ def test_nothing_to_add_is_refused(grown: Growth, small: Small) -> None:
     assert again.changed_tasks == set()
 
 
-def test_what_was_cut_short_is_ended_by_the_next_run(grown: Growth, small: Small) -> None:
+def test_interrupted_scale_out_is_finished_by_the_next_run(grown: Growth, small: Small) -> None:
     """SIGKILL when the nameserver is up and brokers do not know it, and again between restarts."""
     small.lab.add("ns3", "nameservers")
     part = small.play("scale_out", "--limit", "ns3", good=False)

@@ -186,7 +186,7 @@ def test_an_expired_certificate_is_renewed(loud: Loud) -> None:
     wait_for(lambda: not loud.run(ask, code=None).returncode, "the renewed one", 60)
 
 
-def test_no_secret_is_found_where_others_can_look(loud: Loud, tmp_path: Path) -> None:
+def test_no_secret_leaks_to_other_users(loud: Loud, tmp_path: Path) -> None:
     """Journals, processes, files that `nobody` reads, metrics, `--json`, bundle and backup."""
     planted, texts = "a planted canary", {}
     for host in (*PROGRAMS, "monitor1"):

@@ -29,7 +29,7 @@ def secrets(small: Small) -> set[bytes]:
     return {line.encode() for line in found.splitlines() if not line.startswith("-----")}
 
 
-def test_a_bundle_has_what_is_needed_and_no_secret(small: Small, tmp_path: Path) -> None:
+def test_support_bundle_is_complete_and_has_no_secret(small: Small, tmp_path: Path) -> None:
     """Logs, settings, metrics, store and pair of every host; nothing stays on the hosts."""
     first, door = small.members[0], f"ns1/http/{small.address('ns1')}-9878-metrics.txt"
     wanted = (

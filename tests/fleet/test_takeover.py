@@ -115,7 +115,7 @@ def sending(fleet: Fleet, producer: Driver, name: str, old: str) -> Iterator[dic
     figure(f"Java, floating address, {name}", seconds=told["gap"] / 1000, failed=told["failed"])
 
 
-def test_a_second_run_changes_nothing_and_says_what_is_survived(pair: Fleet) -> None:
+def test_second_run_changes_nothing_and_reports_survivable_faults(pair: Fleet) -> None:
     """The address on the pair's own master is no obstacle."""
     again = pair.play("site")
     assert again.changed_tasks == set()
@@ -124,8 +124,8 @@ def test_a_second_run_changes_nothing_and_says_what_is_survived(pair: Fleet) -> 
     )
 
 
-def test_preflight_and_the_program_refuse_an_address_with_the_reason(pair: Fleet) -> None:
-    """One of another host, and one outside of the hosts' network."""
+def test_unusable_floating_address_is_refused_with_the_reason(pair: Fleet) -> None:
+    """One address belongs to another host, and one is outside the hosts' network."""
     taken = pair.lab.plan.host("ns1").address
     for wanted, reason in (
         (taken, "is held by another machine"),
@@ -176,8 +176,8 @@ def test_a_master_without_power_is_replaced(pair: Fleet, producer: Driver) -> No
     pair.lab.execute(old, "systemctl", "is-active", unit("address", old))
 
 
-def test_the_address_expires_without_its_program(pair: Fleet) -> None:
-    """A program that stands still removes nothing, so the kernel does."""
+def test_floating_address_expires_when_its_service_stalls(pair: Fleet) -> None:
+    """The kernel removes it."""
     host, faults = pair.master(), Faults(pair.lab)
     faults.stall(host, unit("address", host))
     try:

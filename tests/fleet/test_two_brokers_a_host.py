@@ -69,7 +69,7 @@ def by_hand(fleet: Fleet, module: str, *words: str, **values: object) -> tuple[d
     return result, done.stdout
 
 
-def test_each_broker_has_its_name_its_doors_and_its_disk(crowded: Fleet) -> None:
+def test_each_broker_has_its_own_name_ports_and_disk(crowded: Fleet) -> None:
     """Four brokers of two pairs; each store on the disk that its turn gives it."""
     rows = json.loads(crowded.program("cluster", "list", "--json"))["brokers"]
     ports = {(row["broker"], row["address"].rpartition(":")[2]) for row in rows}

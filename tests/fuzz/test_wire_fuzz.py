@@ -195,7 +195,7 @@ def test_the_recursive_canary_dies():
 
 
 @pytest.mark.parametrize("name", DECODERS)
-def test_memory_follows_what_was_sent(name):
+def test_decoder_memory_is_bounded_by_input_size(name):
     """Mutants of at most 4 KiB never make a decoder hold more than a megabyte."""
     decoder, seeds = DECODERS[name]
     hunt(decoder, seeds, rounds=50, seed=2)  # caches fill before measuring

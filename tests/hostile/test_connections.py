@@ -226,7 +226,7 @@ ODD_COMMANDS = {
 
 @pytest.mark.parametrize("serialize", list(Serialize))
 @simulated(1)
-async def test_odd_but_whole_commands_are_answered(world, serialize):
+async def test_unusual_but_complete_commands_are_answered(world, serialize):
     """Whatever code, version, language and flag say: answered 0 or 3 under its own opaque."""
     async with attacked(world) as target:
         for program, opaque in itertools.product(PROGRAMS, (0, -1, 2**31 - 1, -(2**31))):
@@ -243,7 +243,7 @@ async def test_odd_but_whole_commands_are_answered(world, serialize):
 
 
 @simulated(1)
-async def test_answers_and_oneways_of_strangers_are_taken_without_a_word(world):
+async def test_unsolicited_responses_and_oneways_get_no_answer(world):
     """A response that nobody asked for, and one-way requests of every kind, get no answer; the
     next question does."""
     async with attacked(world) as target:

@@ -60,7 +60,7 @@ async def test_ten_thousand_pipelined_requests(world, program):
 
 
 @simulated(1)
-async def test_questions_with_large_answers_stop_being_read(world):
+async def test_reading_pauses_while_large_responses_are_unsent(world):
     """One read of small pulls asks for a hundred times its size: handling stops where the answers
     reach their limit, and goes on as the peer takes them; nothing is lost."""
     limits = RemotingLimits(outbound_bytes_max=256 << 10)
@@ -83,7 +83,7 @@ async def test_questions_with_large_answers_stop_being_read(world):
 
 
 @simulated(1)
-async def test_woken_pulls_are_bounded_by_what_their_peer_takes(world):
+async def test_woken_pulls_are_bounded_by_the_peers_read_rate(world):
     """A message wakes a thousand pulls of one connection that takes nothing: those past the limit
     are answered "busy" with its name and without the message."""
     limits = RemotingLimits(outbound_bytes_max=1 << 20)
@@ -105,7 +105,7 @@ async def test_woken_pulls_are_bounded_by_what_their_peer_takes(world):
 
 
 @simulated(1)
-async def test_a_total_of_untaken_answers_spares_who_takes_them(world):
+async def test_unsent_response_limit_spares_clients_that_read(world):
     """Peers that take nothing fill the limit of all; those that hold most of it go, and a client
     that reads is served as before."""
     limits = RemotingLimits(outbound_bytes_max=512 << 10, outbound_total_bytes_max=2 << 20)
@@ -328,7 +328,7 @@ BOMBS = {
 
 @pytest.mark.slow
 @simulated(1)
-async def test_bodies_that_are_short_for_what_they_say(world):
+async def test_short_bodies_with_large_counts_are_refused_cheaply(world):
     """Counted before anything is built of them: answered 1, in a few times their own memory."""
     fields = {"brokerName": "b", "brokerAddr": "a:1", "clusterName": "c", "brokerId": "0"}
     world.network.chunked = 0.0

@@ -142,7 +142,7 @@ class ForgottenCheckError(Exception):
     """What the planted handler ends with."""
 
 
-def test_the_fuzzer_finds_what_escapes():
+def test_fuzzer_finds_a_planted_unchecked_field():
     """A handler that forgets to check one field dies within the rounds of the smoke test: otherwise
     the loop above would prove nothing."""
 

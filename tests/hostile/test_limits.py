@@ -142,8 +142,7 @@ async def test_locks(world):
 
 
 @simulated(1)
-async def test_what_a_lock_may_name(world):
-    """A lock is small: each of its names has a bound, and so has a request."""
+async def test_lock_requests_have_bounded_names_and_size(world):
     too_long = {
         "client": asks.lock("g", "t", client="x" * 300),
         "broker": asks.lock("g", "t", broker="x" * 300),

@@ -88,7 +88,7 @@ async def serving(folder, mode="enforcing", **limits):
                     pass
 
 
-async def test_strangers_have_no_tasks_and_a_stop_closes_them(tmp_path):
+async def test_unauthenticated_connections_have_no_tasks_and_close_on_stop(tmp_path):
     async with serving(tmp_path) as port:
         await port.works()
         tasks = trio.lowlevel.current_statistics().tasks_living

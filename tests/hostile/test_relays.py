@@ -32,7 +32,7 @@ def running_info(serialize=Serialize.JSON, body=b""):
 
 @pytest.mark.parametrize("serialize", list(Serialize))
 @simulated(1)
-async def test_whatever_a_client_answers_reaches_its_asker_whole(world, serialize):
+async def test_relayed_client_response_reaches_the_requester_intact(world, serialize):
     """A code of our own making or the client's body; the asker's connection survives each, and
     made-up codes do not become counters without end."""
 
@@ -70,8 +70,8 @@ async def test_a_client_that_does_not_answer_costs_207(world):
 
 
 @simulated(1)
-async def test_a_question_that_grows_past_a_frame_is_refused(world):
-    """It came in ROCKETMQ and would leave in JSON, which is longer: 1, and nobody's end."""
+async def test_relayed_request_larger_than_a_frame_is_refused(world):
+    """The ROCKETMQ header grows when it is encoded as JSON; no connection is closed."""
     async with attacked(world) as target:
         client, asker = await target.peer(), await target.peer(host="tool")
         await client.ask(asks.heartbeat("hostile"))

@@ -131,7 +131,7 @@ async def test_a_huge_hello_is_refused_before_its_end(world, tmp_path):
 
 @short_and_long(4, 200, 4_000)
 @simulated(4)
-async def test_mutated_first_bytes_harm_nobody(world, tmp_path, seed, rounds):
+async def test_mutated_first_bytes_do_not_harm_the_server(world, tmp_path, seed, rounds):
     """They are mutations of a hello and of plaintext requests."""
     rng = random.Random(seed)
     async with attacked(world, tmp_path) as port:
@@ -182,7 +182,7 @@ async def test_plaintext_is_refused_before_its_body_is_read(world, tmp_path, ser
 
 
 @simulated(8)
-async def test_strangers_go_first_when_buffers_are_full(world, tmp_path):
+async def test_unauthenticated_clients_are_dropped_first_when_buffers_are_full(world, tmp_path):
     """A client that has signed in keeps its connection, although it holds more."""
     frame = encode(Command(PROBE, body=bytes(9_000)))
     async with attacked(world, tmp_path, buffered_bytes_max=10_000, idle_s=10) as port:

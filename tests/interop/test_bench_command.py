@@ -18,7 +18,7 @@ def bench(cluster: Cluster, *words: str) -> dict[str, Any]:
     return told
 
 
-def test_what_was_produced_is_consumed(cluster: Cluster, topic: str) -> None:
+def test_bench_consumes_every_produced_message(cluster: Cluster, topic: str) -> None:
     """Produce for a second, then catch up: the same number, and rates that add up."""
     sent = bench(cluster, "produce", topic, "--seconds", "1", "--warm-up", "0", "--tasks", "8")
     assert sent["errors"] == {}

@@ -203,8 +203,7 @@ def test_the_cluster_is_shown_set_and_drained(cluster: Cluster, commands: Comman
     commands.run("cluster", "undrain", cluster.broker_name)
 
 
-def test_doctor_looks_at_both_makes(cluster: Cluster, commands: Commands) -> None:
-    """Clock and disk of Apache's broker as well; the rest where the program is ours."""
+def test_doctor_checks_apache_brokers_too(cluster: Cluster, commands: Commands) -> None:
     tree = commands.json("doctor")
     assert tree["verdict"]["fail"] == 0, tree
     fine = {(f["check"], f["subject"]) for f in tree["findings"] if f["level"] == "ok"}

@@ -85,7 +85,7 @@ async def create(mq: Client, topic: str, count: int = 1, word: str = "m", **opti
         await mq.send(topic, f"{word}{number}", **options)
 
 
-async def what_is_sent_is_handled_once(program: Program, topic: str, group: str) -> None:
+async def each_message_is_handled_once(program: Program, topic: str, group: str) -> None:
     got: list[Delivered] = []
     async with program.connect() as mq:
         await create(mq, topic, 40, tag="TagA", keys=["k"], properties={"colour": "blue"})
@@ -101,9 +101,9 @@ async def what_is_sent_is_handled_once(program: Program, topic: str, group: str)
     assert (first.topic, first.attempt) == (topic, 1)
 
 
-def test_what_is_sent_is_handled_once(program: Program, topic: str, group: str) -> None:
+def test_each_message_is_handled_once(program: Program, topic: str, group: str) -> None:
     """A member that leaves has committed: the next one gets only what came after."""
-    program.run(what_is_sent_is_handled_once, topic, group)
+    program.run(each_message_is_handled_once, topic, group)
 
 
 async def failures_come_again(program: Program, topic: str, group: str) -> None:
@@ -260,7 +260,7 @@ def test_only_tags_that_were_asked_for_arrive(program: Program, topic: str, grou
     program.run(tags_are_filtered, topic, group)
 
 
-async def everybody_gets_a_broadcast(program: Program, topic: str, group: str) -> None:
+async def every_member_gets_a_broadcast(program: Program, topic: str, group: str) -> None:
     one_got: list[Delivered] = []
     two_got: list[Delivered] = []
     async with program.connect() as one, program.connect() as two:
@@ -276,9 +276,8 @@ async def everybody_gets_a_broadcast(program: Program, topic: str, group: str) -
     assert bodies(one_got) == bodies(two_got) == numbered(20)
 
 
-def test_everybody_gets_a_broadcast(program: Program, topic: str, group: str) -> None:
-    """Both have all queues."""
-    program.run(everybody_gets_a_broadcast, topic, group)
+def test_every_member_gets_a_broadcast(program: Program, topic: str, group: str) -> None:
+    program.run(every_member_gets_a_broadcast, topic, group)
 
 
 async def pulled_by_hand(program: Program, topic: str, group: str) -> None:

@@ -61,11 +61,9 @@ def places(receipts: list[Receipt]) -> list[tuple[int, int]]:
     return sorted((one.queue_id, one.queue_offset) for one in receipts)
 
 
-def test_receipts_are_what_a_java_consumer_finds(
+def test_receipts_match_the_messages_a_java_consumer_reads(
     cluster: Cluster, send: Any, driver: Driver, topic: str, group: str
 ) -> None:
-    """Ids, place, tag, keys and properties of each message; the durability as far as it is told."""
-
     async def work(mq: Client) -> list[Receipt]:
         return [
             await mq.send(topic, f"m{n}", tag="TagA", keys=[f"k{n}"], properties={"p": "grün"})
@@ -209,10 +207,9 @@ def lone(
             program.stop(kill=True)
 
 
-def test_killed_programs_come_back(
+def test_sends_resume_after_broker_and_nameserver_are_killed(
     lone: tuple[Program, Program], backend: str, topic: str, tmp_path: Path
 ) -> None:
-    """The broker killed and started again, then the nameserver killed: sends just go on."""
     nameserver, broker = lone
 
     async def main() -> None:

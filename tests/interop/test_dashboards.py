@@ -73,7 +73,7 @@ def test_no_panel_is_empty_under_any_choice(running: Monitored, path: Path) -> N
     assert len(choices) >= 1
 
 
-def test_promtool_accepts_what_programs_expose(running: Monitored) -> None:
+def test_promtool_accepts_the_exposed_metrics(running: Monitored) -> None:
     """Brokers and nameservers as they are scraped; but for RocketMQ's own names, and `ns`."""
     ours = [one["scrapeUrl"] for one in running.ask("targets")["activeTargets"]
             if one["labels"].get("node_type")]  # fmt: skip
@@ -97,7 +97,7 @@ def test_rocketmq_exporters_names_have_values(running: Monitored) -> None:
         time.sleep(1)
 
 
-def test_the_rules_evaluate_and_a_healthy_pair_pages_nobody(running: Monitored) -> None:
+def test_rules_evaluate_and_a_healthy_pair_fires_no_page(running: Monitored) -> None:
     """Every rule is healthy at run time, and nothing pages; Watchdog fires, as it always does."""
     rules = [rule for group in running.ask("rules")["groups"] for rule in group["rules"]]
     assert [rule["name"] for rule in rules if rule["health"] != "ok"] == []

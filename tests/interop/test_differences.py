@@ -114,14 +114,14 @@ def ids(case: Case) -> str:
 
 
 @pytest.mark.parametrize("case", BROKER, ids=ids)
-def test_a_broker_answers_as_apaches_does(pair: tuple[Side, Side], case: Case) -> None:
-    """Code, header fields and body, but for what is known to differ."""
+def test_broker_responses_match_apache(pair: tuple[Side, Side], case: Case) -> None:
+    """Code, header fields and body are compared, except for known differences."""
     compare(pair, case, f"broker: {case.name}")
 
 
 @pytest.mark.parametrize("case", NAMESERVER, ids=ids)
-def test_a_nameserver_answers_as_apaches_does(pair: tuple[Side, Side], case: Case) -> None:
-    """Code, header fields and body, but for what is known to differ."""
+def test_nameserver_responses_match_apache(pair: tuple[Side, Side], case: Case) -> None:
+    """Code, header fields and body are compared, except for known differences."""
     compare(pair, case, f"nameserver: {case.name}")
 
 

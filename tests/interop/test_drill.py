@@ -150,8 +150,7 @@ def test_up_does_not_play_for_the_person(home: Path, tmp_path: Path) -> None:
     ["stall-master", "lose-all-but-one", "forget-nameserver", "slave-behind", "wrong-key",
      "rolling-restart"],
 )  # fmt: skip
-def test_the_other_drills_of_a_laptop(home: Path, tmp_path: Path, name: str) -> None:
-    """Each passes, one after the other, on the same cluster."""
+def test_remaining_local_drills_pass(home: Path, tmp_path: Path, name: str) -> None:
     words = ("run", name, "--confirm", "DefaultCluster", "--keep", str(tmp_path), "--steady", "5")
     made, said = drill(home, *words)
     assert (made["verdict"], made["lost"]) == ("pass", 0), said

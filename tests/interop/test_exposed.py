@@ -83,8 +83,7 @@ def test_series_are_those_of_apache_s_broker_but_for_known_differences(
     assert gone == [], "a known difference is gone"
 
 
-def test_the_comparison_sees_what_it_is_for(both: dict[str, Exposed]) -> None:
-    """The labels whose values are few were there in all their values, on both sides."""
+def test_comparison_covers_all_values_of_enumerated_labels(both: dict[str, Exposed]) -> None:
     expected = {
         "consume_mode": {"push", "pull", "pop"},
         "message_type": {"normal", "fifo", "delay"},

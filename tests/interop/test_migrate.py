@@ -188,10 +188,10 @@ def test_a_live_cluster_moves_from_apache_to_ours_under_load(
     driver.ask(migration.cluster(ours), "send", "sync", topic, 1, body="after")
 
 
-def test_a_killed_apache_master_is_replaced_by_what_its_slave_has(
+def test_killed_apache_master_is_replaced_by_its_slave(
     migration: Migration, driver: Driver, topic: str, group: str
 ) -> None:
-    """No warning: what was not copied is said, and the rest is a beginning of its log."""
+    """The uncopied part is reported, and the rest is a prefix of the master's log."""
     apache = migration.broker("apache", "apache")
     cluster = migration.cluster(apache)
     ours = migration.broker("ours", "ours", follow=apache.address)

@@ -144,8 +144,9 @@ def facts(cluster: Cluster) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_a_command_that_looks_prints_what_is_there(printed: dict[str, Any], command: str) -> None:
-    """No exception, no stack trace, and every fact in the place where operators read it."""
+def test_read_only_mqadmin_command_prints_the_expected_facts(
+    printed: dict[str, Any], command: str
+) -> None:
     text = printed[command]
     assert not WRONG.search(text), text
     names = {name: re.escape(value) for name, value in printed.items() if name not in COMMANDS}
@@ -209,10 +210,9 @@ def test_a_reset_reaches_a_group_that_is_there(
         driver.ask(cluster, "stop", f"{group}-{cluster.name}")
 
 
-def test_a_subscription_group_is_created_with_what_was_asked(
+def test_subscription_group_is_created_with_the_requested_settings(
     cluster: Cluster, driver: Driver, group: str
 ) -> None:
-    """The broker answers with the group's settings afterwards."""
     words = f"updateSubGroup -b {cluster.broker} -g {group} -r 3 -q 2 -d true".split()
     text = driver.ask(cluster, "mqadmin", *words)
     assert f"create subscription group to {cluster.broker} success" in text

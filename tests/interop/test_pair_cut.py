@@ -76,8 +76,9 @@ def test_a_cut_between_the_two(cables: Network, pair: Pair, load: Load) -> None:
     assert logs_agree(pair, pair.a)
 
 
-def test_a_master_that_nobody_reaches(cables: Network, pair: Pair, load: Load) -> None:
-    """Its host is cut from everybody: the slave is promoted, and the old master follows it."""
+def test_isolated_master_is_replaced_and_becomes_the_slave(
+    cables: Network, pair: Pair, load: Load
+) -> None:
     cables.isolate("a")
     recovery = pair.recover(pair.b, "promote", f"{NAME}/2", "--one-copy")
     time.sleep(2.0)

@@ -73,7 +73,7 @@ def _committed(address: str, group: str, topic: str) -> int:
 
 
 @pytest.mark.parametrize("pair", [{"settings": FAR}], indirect=True)
-def test_who_is_far_behind_reads_at_the_slave_and_comes_back(
+def test_lagging_consumer_reads_from_the_slave_and_returns(
     pair: Pair, driver: Driver, topic: str, group: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """A Java consumer follows the master's hint to the slave, and back once it is near the end;

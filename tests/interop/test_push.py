@@ -94,7 +94,7 @@ def test_orderly_consumers_keep_each_queue_in_order_and_share_none(
     assert all(order == sorted(order) for order in seen.values())
 
 
-def test_a_tag_expression_lets_through_what_it_names(
+def test_tag_expression_delivers_only_the_named_tags(
     cluster: Cluster, driver: Driver, topic: str, group: str
 ) -> None:
     """Of three tags sent alike often, two are subscribed to; the third never arrives."""
@@ -107,7 +107,7 @@ def test_a_tag_expression_lets_through_what_it_names(
     assert tags == {"TagA": 11, "TagC": 11}
 
 
-def test_what_is_consumed_later_comes_again_then_goes_to_the_dead_letters(
+def test_failed_message_is_retried_then_dead_lettered(
     cluster: Cluster, driver: Driver, topic: str, group: str
 ) -> None:
     """Level 1: again after a second, counted; past one retry it lies in %DLQ% and not before."""

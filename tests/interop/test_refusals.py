@@ -19,7 +19,9 @@ def test_topics_of_the_broker_itself_take_no_message_from_clients(
         driver.ask(cluster, "send", "sync", name, 1)
 
 
-def test_java_is_told_which_limit_its_connection_passed(driver: Driver, tmp_path: Path) -> None:
+def test_java_client_learns_which_connection_limit_it_exceeded(
+    driver: Driver, tmp_path: Path
+) -> None:
     full = {"BROKER_TRIO__REMOTING__CONNECTIONS_PER_ADDRESS_MAX": "0"}
     with ExitStack() as stack:
         nameserver = start_nameserver("ours", tmp_path / "nameserver")

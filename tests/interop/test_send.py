@@ -54,9 +54,7 @@ def test_asynchronous_sends_each_call_back_with_success(
     assert bodies(any_driver.ask(cluster, "pull", group, topic)) == numbered(50)
 
 
-def test_one_way_sends_arrive_although_nobody_answers(
-    cluster: Cluster, any_driver: Driver, topic: str, group: str
-) -> None:
+def test_one_way_sends_arrive(cluster: Cluster, any_driver: Driver, topic: str, group: str) -> None:
     """A synchronous send behind them on the same connection proves that they were handled."""
     any_driver.ask(cluster, "send", "oneway", topic, 20)
     any_driver.ask(cluster, "send", "sync", topic, 1, body="last")
@@ -93,7 +91,7 @@ def test_a_mebibyte_comes_back_as_it_was(
     assert (message["stored_size"] > MIB) is bool(options), "what was stored is the compressed body"
 
 
-def test_a_body_above_the_limit_is_illegal_and_harms_nobody(
+def test_oversized_body_is_refused_and_the_connection_survives(
     cluster: Cluster, any_driver: Driver, topic: str, group: str
 ) -> None:
     """5 MiB against a limit of 4 MiB: code 13, at once; the next send on the connection works."""

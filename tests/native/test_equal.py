@@ -341,7 +341,7 @@ BODY_SIZE = st.integers(0, 9) | st.integers(FRAME_SIZE_MAX - 60, FRAME_SIZE_MAX)
     st.sampled_from((None, None, "", "remark")),
     BODY_SIZE,
 )
-def test_whole_heads(numbers, odd, ext, remark, body_size):
+def test_complete_frame_heads_match(numbers, odd, ext, remark, body_size):
     numbers[odd[0]] = odd[1]
     code, opaque, flag, language, version = numbers
     command = Command(code, opaque, flag, ext, b"", remark, language, version, Serialize.ROCKETMQ)

@@ -9,6 +9,6 @@ WORDS = st.text(st.characters(codec="utf-8"), max_size=12)
 
 
 @given(st.dictionaries(WORDS, WORDS, max_size=4))
-def test_what_is_written_is_read_back(config: dict[str, str]) -> None:
+def test_config_text_round_trips(config: dict[str, str]) -> None:
     """Every key and value survives, whatever characters it has."""
     assert parse_config(format_config(config)) == config

@@ -39,10 +39,10 @@ async def started(world: World, store: StoreConfig = SMALL, *, sent: int = 0) ->
 @pytest.mark.parametrize("store", [SMALL, SYNC], ids=["async", "sync"])
 @pytest.mark.parametrize("sent", [0, 60])
 @simulated(1)
-async def test_a_slave_has_the_whole_log_and_the_tables(
+async def test_slave_copies_the_entire_log_and_the_tables(
     world: World, store: StoreConfig, sent: int
 ) -> None:
-    """From the first byte on, over many segments, also where it came late."""
+    """This holds over many segments, and for a slave that starts late."""
     programs = await started(world, store, sent=sent)
     await programs.send(40)
     await programs.level()
@@ -312,8 +312,8 @@ async def test_a_slave_reports_to_a_master_that_only_says_that_it_lives(world: W
 
 
 @simulated(8)
-async def test_a_door_that_sends_anything_else_adds_nothing_to_the_log(world: World) -> None:
-    """Neither garbage nor half a record: the slave ends the connection and comes again."""
+async def test_garbage_from_the_master_adds_nothing_to_the_log(world: World) -> None:
+    """The slave closes the connection and reconnects."""
     mallory = Mallory(world)
     world.nodes["mallory"].start()
     programs = ClassicPrograms(world)

@@ -112,7 +112,7 @@ def test_slave_that_crashes_during_deletions_has_the_masters_queues(seed: int) -
 
 
 @simulated(2)
-async def test_slave_of_the_promoted_broker_is_told_of_deletions(world: World) -> None:
+async def test_slave_of_the_promoted_broker_learns_of_deletions(world: World) -> None:
     """It has the whole log, and cannot ask Apache's broker."""
     move = await with_deletions(world, is_late=True)
     b = move.parts("b")

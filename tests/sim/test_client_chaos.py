@@ -14,7 +14,7 @@ from .clients import TOPIC, Member, assert_in_order, client, committed, numbered
 
 
 @pytest.mark.parametrize("seed", [100, *drawn(3, pytest.mark.slow)])
-def test_nothing_acknowledged_is_lost_whatever_breaks(seed: int) -> None:
+def test_nothing_acknowledged_is_lost_under_random_faults(seed: int) -> None:
     """Brokers, nameservers and members killed, links cut, in any order: two groups get it all.
 
     One of them in order; and neither ever commits past a message that it did not handle.

@@ -196,10 +196,9 @@ async def test_consuming_goes_on_while_all_nameservers_are_down(cluster: SimClus
 
 
 @simulated(8)
-async def test_a_broker_that_takes_everything_and_answers_nothing_delays_nobody_for_long(
+async def test_silent_broker_delays_consumers_only_briefly(
     cluster: SimCluster,
 ) -> None:
-    """Told by one event a queue; leaving ends within its limits; healed, everything flows."""
     await send(cluster, ["first"])
     member, other = Member(cluster, "c1", start="first"), Member(cluster, "c2", group="other")
     await member.joined()
@@ -298,7 +297,7 @@ async def test_broadcast_members_get_everything_and_keep_their_own_place(
 
 
 @simulated(13)
-async def test_what_nobody_settles_is_given_back_when_its_time_is_over(cluster: SimCluster) -> None:
+async def test_unsettled_message_is_redelivered_after_its_timeout(cluster: SimCluster) -> None:
     """A handler that hangs: its messages come again, and its late outcome changes nothing."""
     await send(cluster, ["m0"])
     member = await Member(
@@ -404,7 +403,7 @@ async def test_cancelled_anywhere_it_leaves_nothing_and_loses_nothing(
 
 
 @simulated(17)
-async def test_a_broker_that_forgot_an_offset_is_told_again(cluster: SimCluster) -> None:
+async def test_offset_is_committed_again_after_the_broker_lost_it(cluster: SimCluster) -> None:
     """Killed before it wrote the group's offset down, it comes back with an older one."""
     await send(cluster, numbered(8))
     await trio.sleep(7)  # it writes offsets down every 5 s

@@ -43,7 +43,7 @@ async def test_nonsense_is_refused_before_the_network(world: World) -> None:
 
 
 @simulated(31)
-async def test_every_question_ends_at_its_deadline(cluster: SimCluster) -> None:
+async def test_every_request_ends_at_its_deadline(cluster: SimCluster) -> None:
     """Unknown queues, silent nameservers, a broker that answers nothing."""
     await send(cluster, numbered(4))
     async with client(cluster, "c1") as mq:
@@ -70,7 +70,7 @@ async def test_every_question_ends_at_its_deadline(cluster: SimCluster) -> None:
 
 
 @simulated(33)
-async def test_a_queue_that_the_program_made_itself_is_found_at_the_next_master(
+async def test_hand_built_queue_is_found_at_the_next_master(
     world: World,
 ) -> None:
     """Nobody asked for the topic's queues, so its route had not been kept, nor asked for again."""

@@ -13,7 +13,7 @@ from .clients import TOPIC, client, send
 
 
 @simulated(1)
-async def test_a_reply_that_comes_too_late_harms_nobody(world: World) -> None:
+async def test_late_reply_is_dropped_harmlessly(world: World) -> None:
     """The requester drops it, and the replier does not wait for a requester that has ended."""
     cluster = SimCluster(world)
     await cluster.start()

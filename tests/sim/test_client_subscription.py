@@ -44,8 +44,8 @@ async def test_each_handles_many_at_once_and_waits_for_the_slow_ones(cluster: Si
 
 
 @simulated(21)
-async def test_an_exception_of_the_program_comes_out_as_it_is(cluster: SimCluster) -> None:
-    """Never in a group of one; of a handler, only where it was asked for."""
+async def test_user_exception_propagates_unwrapped(cluster: SimCluster) -> None:
+    """A handler's exception propagates only if that was requested."""
     await send(cluster, ["m0"])
     events: list[Event] = []
     async with client(cluster, "c1", on_event=events.append) as mq:
@@ -110,10 +110,9 @@ async def test_one_client_is_one_member(cluster: SimCluster) -> None:
 
 
 @simulated(23)
-async def test_messages_that_are_never_entered_are_a_mistake_that_is_told(
+async def test_messages_that_are_never_entered_raise(
     cluster: SimCluster,
 ) -> None:
-    """Instead of a program that stands still: half a minute after nothing more could be out."""
     await send(cluster, numbered(4))
     async with client(cluster, "c1") as mq:
         async with mq.subscribe(TOPIC, group="g", start="first", concurrency=3) as sub:
@@ -126,7 +125,7 @@ async def test_messages_that_are_never_entered_are_a_mistake_that_is_told(
 
 
 @simulated(24)
-async def test_a_program_that_does_not_want_to_wait_hears_at_once_that_there_is_no_cluster(
+async def test_fail_fast_subscription_raises_without_a_cluster(
     world: World,
 ) -> None:
     """A typed error within the timeouts, and nothing left behind."""
@@ -140,8 +139,8 @@ async def test_a_program_that_does_not_want_to_wait_hears_at_once_that_there_is_
 
 
 @simulated(25, brokers=2)
-async def test_what_its_own_broker_cannot_take_back_another_one_takes(cluster: SimCluster) -> None:
-    """It is not reachable any more: the message is sent to the group's %RETRY% elsewhere."""
+async def test_send_back_falls_back_to_another_broker(cluster: SimCluster) -> None:
+    """The message goes to the group's %RETRY% topic there."""
     await send(cluster, numbered(16))
     failing = dict.fromkeys(numbered(16), 1)
     member = await Member(cluster, "c1", start="first", handle_s=2.0, fail=failing).joined()
@@ -154,7 +153,7 @@ async def test_what_its_own_broker_cannot_take_back_another_one_takes(cluster: S
 
 
 @simulated(26)
-async def test_what_brokers_ask_of_a_consumer_is_answered(cluster: SimCluster) -> None:
+async def test_consumer_answers_broker_requests(cluster: SimCluster) -> None:
     """220 sets queues elsewhere, 221 and 307 tell; a stranger's group and nonsense are refused."""
     await send(cluster, numbered(8))
     async with (

@@ -121,7 +121,7 @@ def test_acknowledged_message_that_is_gone(history: History) -> None:
     assert broken(power(history, 3.8), AcknowledgedIsReadable()) == "I1"
 
 
-def test_kill_keeps_what_the_next_start_makes_durable(history: History) -> None:
+def test_kill_keeps_data_that_the_next_start_makes_durable(history: History) -> None:
     """A kill costs nothing by itself; the power may still take it until the broker is ready."""
     del history.final[2]
     history.sent[2].durability = "memory"
@@ -153,8 +153,7 @@ def test_refused_message_that_is_stored(history: History) -> None:
     assert broken(history, RefusedIsNotStored()) == "I20"
 
 
-def test_bytes_that_nobody_sent() -> None:
-    """In a delivery or in the store; and a delivery before the send."""
+def test_checker_finds_bytes_that_were_never_sent() -> None:
     for change in (got(4, 5.0, body=b"x"), placed(4, body=b"x"), got(1, 0.5)):
         history = three()
         where: list[object] = (
@@ -192,8 +191,7 @@ def test_batch_in_pieces(history: History) -> None:
     assert broken(history, BatchesAreWhole()) == "I3"
 
 
-def test_hole_in_a_queue(history: History) -> None:
-    """Offsets are dense from the first to the last."""
+def test_checker_finds_a_gap_in_queue_offsets(history: History) -> None:
     del history.final[1]
     assert broken(history, OneOffsetOneMessage()) == "I5"
 

@@ -125,7 +125,7 @@ async def test_restarted_broker_outlives_its_old_connection(world: World) -> Non
 
 
 @simulated(4)
-async def test_restarted_nameserver_is_whole_after_one_interval(world: World) -> None:
+async def test_restarted_nameserver_has_all_routes_after_one_interval(world: World) -> None:
     """A nameserver starts with nothing but its key-value settings and learns the rest again."""
     fleet = Fleet(world)
     await trio.sleep(2 * RETRY_S)
@@ -137,7 +137,7 @@ async def test_restarted_nameserver_is_whole_after_one_interval(world: World) ->
 
 
 @simulated(5)
-async def test_clean_stop_ends_the_program(world: World) -> None:
+async def test_clean_stop_exits_the_process(world: World) -> None:
     """Asked to stop, a nameserver says goodbye to its brokers and counts nobody as lost."""
     fleet = Fleet(world)
     await trio.sleep(2 * RETRY_S)

@@ -96,7 +96,7 @@ def test_a_forced_record_is_finished_as_one() -> None:
 
 
 @simulated(1)
-async def test_a_slave_may_come_back_without_what_it_never_had_on_disk(world: World) -> None:
+async def test_slave_may_return_without_its_unflushed_tail(world: World) -> None:
     """pair_switchover, seed 11: its master took the shorter log for an old copy of the disk, and
     refused the slave for ever; but only acks of copies that count are promises."""
     # ASYNC_FLUSH, async: the slave's machine loses power with a tail that it acked unflushed.
@@ -142,7 +142,7 @@ async def test_delay_offsets_go_back_with_a_log_that_is_cut(world: World) -> Non
 
 
 @simulated(1)
-async def test_witnesses_that_keep_a_dropped_record_are_passed(world: World) -> None:
+async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -> None:
     """pair_kill, seed 2: the promoted slave dropped its proposal for the restarted master's. The
     nameservers had taken it, refused the master's record below its floor, and showed no master
     until somebody made a new record by hand: the master makes it now."""
@@ -185,8 +185,8 @@ async def test_a_fenced_slave_still_counts(world: World) -> None:
     assert pair.apps["b0"].parts.pairing.replication.stats.attached == before
 
 
-def test_a_slave_that_does_not_count_is_told() -> None:
-    """The same: a follower that is level says nothing of whether its acks count."""
+def test_slave_learns_that_it_is_not_in_sync() -> None:
+    """Having caught up does not tell a follower whether its acks count."""
     master = status(1, A, BOTH, state="owner", follower=B, slaves=IN_SYNC)
     told = verdict(seen(master, status(2, B, BOTH, state="detached"))).instruction
     assert (told.verb, told.text) == ("wait", "pair/2 is replicating but not yet in sync: detached")
@@ -223,7 +223,9 @@ async def test_a_promoted_master_knows_the_topics_of_its_log(world: World) -> No
 
 
 @simulated(1)
-async def test_a_nameserver_that_forgot_does_not_choose_between_two_owners(world: World) -> None:
+async def test_nameserver_that_lost_its_records_does_not_pick_between_two_masters(
+    world: World,
+) -> None:
     """pair_rules, seed 5: a degraded master had two of three nameservers, of which one lost its
     disk. It read the master's record and a higher one of the slave, proposed before, took the
     higher one and gave the slave a majority: a second owner, without the messages of the first."""

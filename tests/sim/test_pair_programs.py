@@ -22,7 +22,7 @@ from tests.simulated import simulated
     ],
 )
 @simulated(1)
-async def test_a_receipt_says_what_was_reached(world: World, store, mode, durability):
+async def test_receipt_reports_the_durability_reached(world: World, store, mode, durability):
     """The four modes of the promises, as a sender sees them; both logs are equal."""
     programs = await started(world, store, mode)
     receipts = await programs.send(20)

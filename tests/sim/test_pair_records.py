@@ -175,14 +175,13 @@ async def settled(rig: SendersToPair) -> tuple[str, str]:
 
 
 @pytest.mark.parametrize("seed", [2])
-def test_storms_lose_nothing_answered_and_mend(seed):
-    """Random faults and orders; whoever owns in the end has every answered message."""
+def test_fault_storms_lose_nothing_acknowledged_and_recover(seed):
     simulate(seed, lambda world: storm(world, 5))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", drawn(3))
-def test_longer_storms_lose_nothing_answered_and_mend(seed):
+def test_longer_fault_storms_lose_nothing_acknowledged_and_recover(seed):
     """The same with more faults and fewer messages, whose copying takes most of the CPU time."""
     simulate(seed, lambda world: storm(world, 25, slower=10))
 

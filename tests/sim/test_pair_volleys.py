@@ -67,8 +67,7 @@ def volleys(mode: Mode, parts: Parts) -> Callable[[World], Any]:
 
 
 @pytest.mark.parametrize("mode", [one for one in MODES if one.letter != "A"])
-def test_a_volley_waits_for_what_its_mode_promises(mode: Mode, parts: Parts) -> None:
-    """Copies, disks, or both."""
+def test_burst_waits_for_the_durability_of_its_mode(mode: Mode, parts: Parts) -> None:
     with silence():
         simulate(3, volleys(mode, parts))
 
@@ -89,7 +88,7 @@ def test_acks_cut_volleys_into_parts(parts: Parts) -> None:
     assert {outcome for outcome, _, _ in parts} == {AckOutcome.OK}
 
 
-def test_a_volley_that_waits_for_nobody_is_noticed(
+def test_checker_finds_a_burst_that_does_not_wait(
     parts: Parts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The bug that the first test is there for."""

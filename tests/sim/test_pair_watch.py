@@ -23,7 +23,7 @@ async def written(world: World, count: int) -> Pair:
 
 
 @simulated(1)
-async def test_a_slaves_log_is_a_beginning_of_its_masters_at_every_look(world: World) -> None:
+async def test_slave_log_is_always_a_prefix_of_the_master_log(world: World) -> None:
     """One bit in front of the end that differs is seen."""
     # Both logs are alike; then a bit of the slave's is not.
     pair = await written(world, 20)
@@ -54,7 +54,7 @@ async def test_only_a_client_takes_a_groups_offset_back(world: World) -> None:
 
 
 @simulated(1)
-async def test_a_broker_that_dies_is_not_looked_at(world: World) -> None:
+async def test_dying_broker_is_not_checked(world: World) -> None:
     """pair_other_disk, seed 17: the look came between the crash of a disk and the end of the
     program on it, and compared the torn file with what that program had in memory."""
     # The slave's machine loses power; its tasks have not ended yet.

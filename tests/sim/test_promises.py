@@ -139,7 +139,7 @@ class Two:
         ("cut", "m – n0", ""),  # one of three nameservers
     ],
 )
-def test_what_strikes_whom(what: str, where: str, fault: str) -> None:
+def test_faults_are_attributed_to_the_right_replica(what: str, where: str, fault: str) -> None:
     """Only the master's faults are a row's; its slave's loss is told apart."""
 
     async def scenario(world: World) -> tuple[Reached, ...]:

@@ -166,8 +166,7 @@ KINDS = {
 }  # fmt: skip
 
 
-def test_what_is_said_is_on_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A promotion after a power loss, and the old master's return: every kind of word is said."""
+def test_reported_state_is_on_disk(monkeypatch: pytest.MonkeyPatch) -> None:
     tap = Tap()
     tap.install(monkeypatch)
     run("pair_promises", 16)  # B, kill −9
@@ -179,10 +178,9 @@ def test_what_is_said_is_on_disk(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["pair_mistakes", "pair_power", "pair_switchover", "pair_rules"])
 @pytest.mark.parametrize("seed", range(4))
-def test_what_is_said_is_on_disk_whatever_happens(
+def test_reported_state_is_on_disk_under_random_faults(
     monkeypatch: pytest.MonkeyPatch, name: str, seed: int
 ) -> None:
-    """Careless orders, power losses, switchovers and the unlucky courses, in all modes."""
     tap = Tap()
     tap.install(monkeypatch)
     run(name, seed)

@@ -23,9 +23,7 @@ from tests.simulated import simulated
 @pytest.mark.parametrize("least", [1, 2])
 @pytest.mark.parametrize("config", [ASYNC, SYNC], ids=["memory", "disk"])
 @simulated(1)
-async def test_a_slave_has_what_its_master_has(
-    world: World, config: StoreConfig, least: int
-) -> None:
+async def test_slave_matches_its_master(world: World, config: StoreConfig, least: int) -> None:
     """Without a fault: every send OK, same log, same queues and keys, same confirm offset."""
     rig, master, slave = await pair(world, config, least)
     async with sending(rig):
@@ -106,7 +104,7 @@ def found(monkeypatch: pytest.MonkeyPatch, place: type, name: str, bug: object) 
 
 
 @pytest.mark.slow
-def test_planted_ack_of_what_is_only_written(monkeypatch):
+def test_checker_finds_an_ack_of_unflushed_data(monkeypatch):
     """A master that counts what a slave has in memory is found out by a power loss of both."""
 
     def held(self: Followers) -> int:

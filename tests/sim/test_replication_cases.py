@@ -59,7 +59,7 @@ async def test_a_returning_master_saves_its_tail_and_follows(world: World, confi
 
 
 @simulated(3)
-async def test_what_was_visible_of_a_tail_says_nothing_of_the_bytes_in_its_place(
+async def test_rewritten_tail_is_not_visible_by_its_old_position(
     world: World,
 ) -> None:
     """pair_power, seed 47: a slave's log was cut and grew again, power failed within the second
@@ -92,7 +92,7 @@ async def test_what_was_visible_of_a_tail_says_nothing_of_the_bytes_in_its_place
 
 
 @simulated(1)
-async def test_who_stops_follows_nobody_any_more(world: World) -> None:
+async def test_stopping_replica_stops_following(world: World) -> None:
     """What readers see was written down: a log that was cut and grew behind it would show at the
     next start what nobody confirmed."""
     rig, _, slave = await pair(world, least=1)
@@ -116,7 +116,7 @@ async def test_who_stops_follows_nobody_any_more(world: World) -> None:
 
 
 @simulated(1)
-async def test_who_is_held_still_tries_the_next_peer_neither(world: World) -> None:
+async def test_held_replica_does_not_try_the_next_peer(world: World) -> None:
     """Also in the pause behind the first of two: a record is made of a log that must not move."""
     rig = Rig(world, names="abc")
     slave = (await rig.up("b")).replication.slave
@@ -149,7 +149,7 @@ async def test_a_new_slave_begins_where_the_master_still_has_it(world: World) ->
 
 
 @simulated(3)
-async def test_catching_up_is_bounded_and_disturbs_nobody(world: World) -> None:
+async def test_catch_up_is_rate_limited_and_sends_continue(world: World) -> None:
     """A slave far behind gets its share of bandwidth; sends are answered all the while."""
     slow = Streaming(chunk_bytes=700, catch_up_bytes_per_s=20_000, level_bytes=2_000)
     rig = Rig(world, ASYNC, streaming=slow)
@@ -224,8 +224,8 @@ async def test_the_own_disk_is_late_is_10(world: World) -> None:
 
 
 @simulated(7)
-async def test_consumers_see_only_what_is_confirmed(world: World) -> None:
-    """Not by queue, not by position, not after a restart."""
+async def test_consumers_see_only_confirmed_messages(world: World) -> None:
+    """This holds for reads by queue and by position, and after a restart."""
     rig, master, _ = await pair(world)
     burst(rig, "a", 1)
     await rig.level()

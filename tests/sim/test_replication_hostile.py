@@ -133,7 +133,7 @@ def test_random_frames(seed):
     refused("protocol", attack)
 
 
-def test_a_long_frame_of_a_stranger():
+def test_long_frame_from_an_unauthenticated_peer_is_refused():
     """Its first four bytes are enough."""
 
     async def attack(line: ReplicationConnection, _: Program) -> None:
@@ -315,8 +315,7 @@ async def test_a_master_that_sends_nonsense(world: World, what):
 
 
 @simulated(1)
-async def test_a_table_that_is_none(world: World):
-    """Names with a slash, offsets below zero, other types: the connection ends, nothing changes."""
+async def test_invalid_table_closes_the_connection_and_changes_nothing(world: World):
     rig = Rig(world, SYNC)
     rig.first_record()
     program = await rig.up("a")

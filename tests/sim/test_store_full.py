@@ -99,7 +99,9 @@ async def test_a_crashed_store_opens_on_a_full_disk(power: bool, autojump_clock:
         await full_lives(disk, journal, lives=1 + k % 3, stop=k % 2 == 0)
 
 
-async def test_what_a_pair_hides_meanwhile_is_not_claimed(autojump_clock: object) -> None:
+async def test_recovery_does_not_expose_records_that_the_pair_hid_meanwhile(
+    autojump_clock: object,
+) -> None:
     """Recovery had no space for units, a replica hid them, and the rest of the recovery came
     through: marks that called them durable would leave a hole after the next crash."""
     for k in EVERYWHERE:

@@ -89,7 +89,7 @@ async def test_row_1_no_ack_after_a_failed_fsync_or_write(
         assert journal.acknowledged_count == acknowledged < len(journal.sent)
 
 
-async def test_row_2_queues_hold_what_the_log_holds(autojump_clock: object) -> None:
+async def test_row_2_queues_match_the_log(autojump_clock: object) -> None:
     """Power loss at any write: queues are exactly the log's records, whatever the marks said."""
     for k in range(150, 500, 23):
         disk, journal = SimDisk(random.Random(k)), SentJournal()
@@ -205,7 +205,7 @@ def lost_tail(store: Store, promised: int) -> bool:
     return True
 
 
-async def test_row_7_positions_beyond_the_end_are_told(autojump_clock: object) -> None:
+async def test_row_7_positions_beyond_the_end_are_reported(autojump_clock: object) -> None:
     """After a lost tail recovery says where the log ends, and a read beyond it says go back."""
     disk, journal = SimDisk(random.Random(7)), SentJournal()
     await power_cut(disk, journal, 8)
@@ -268,7 +268,7 @@ async def test_row_9_offsets_of_a_recreated_topic_go_on(autojump_clock: object) 
         assert at.queue_offset == 5
 
 
-async def test_row_10_a_bad_record_stops_nobody(autojump_clock: object) -> None:
+async def test_row_10_bad_record_blocks_neither_reads_nor_start(autojump_clock: object) -> None:
     """A rotten record is never handed out as good and blocks neither reads nor the next start."""
     disk, journal = SimDisk(random.Random(10)), SentJournal()
     await power_cut(disk, journal, 9)
@@ -314,7 +314,7 @@ async def test_row_12_dispatch_never_passes_a_record(autojump_clock: object) -> 
 
 
 @pytest.mark.parametrize("used", [0.80, 0.92])
-async def test_row_13_what_is_not_dispatched_is_not_deleted(
+async def test_row_13_undispatched_records_are_not_deleted(
     used: float, autojump_clock: object
 ) -> None:
     """With the dispatcher stalled a full disk refuses messages rather than delete unread ones."""

@@ -45,7 +45,7 @@ async def restore_refuses_no_send(run: Unattended) -> None:
     [Play(handover_waits_for_no_flusher, "C"), Play(restore_refuses_no_send)],
     ids=lambda play: play.script.__name__,
 )
-def test_what_was_found_stays_mended(play: Play) -> None:
+def test_failover_regressions_stay_fixed(play: Play) -> None:
     """Each script says what went wrong."""
     with silence():
         simulate(0, lambda world: perform(world, sound, [play]))

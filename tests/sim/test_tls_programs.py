@@ -140,7 +140,7 @@ async def test_replicas_in_neighbouring_modes_replicate(world: World, other: str
 
 
 @simulated(2)
-async def test_an_enforcing_master_tells_a_plaintext_slave_what_it_lacks(world: World):
+async def test_enforcing_master_tells_a_plaintext_slave_to_use_tls(world: World):
     """It gets no challenge."""
     pair = await in_modes(world, "enforcing", "disabled")
     slave = pair.parts("b").pairing.replication.slave

@@ -29,7 +29,7 @@ def test_every_collected_test_belongs_to_a_group(pytestconfig):
         assert [each for each in BY_HAND if not any(t.startswith(each) for t in homeless)] == []
 
 
-def test_readme_command_deselects_only_what_the_groups_take(pytestconfig):
+def test_readme_command_deselects_only_grouped_tests(pytestconfig):
     assert FAST_MARKS in pytestconfig.getini("addopts")
     assert steps.README_COMMAND in (ROOT / "README.md").read_text().splitlines()
 
@@ -96,7 +96,7 @@ def test_changed_code_goes_first_and_overdue_before_that():
     assert in_turn(code, waits, "c") == ["overdue", "changed", "old", "young"]
 
 
-def test_groups_rotate_when_nobody_commits_the_record():
+def test_groups_rotate_without_a_committed_record():
     code = dict.fromkeys("abcd", ())
     assert {in_turn(code, {}, f"commit {n}")[0] for n in range(40)} == set(code)
 
@@ -135,7 +135,7 @@ def commit(folder):
     subprocess.run(["git", *who, "commit", "-qm", "Change"], cwd=folder, check=True)
 
 
-def test_record_knows_what_changed_since_a_pass(record, tmp_path):
+def test_record_lists_changes_since_a_pass(record, tmp_path):
     record.note("a")
     (tmp_path / "code.py").touch()
     dirty = Record(record.file)

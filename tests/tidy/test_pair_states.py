@@ -50,8 +50,8 @@ def compared(text: str) -> Iterator[tuple[int, str]]:
             yield from ((node.lineno, one) for one in literals(node) if one != "state")
 
 
-def test_nobody_compares_the_text_of_a_state():
-    """Neither the product nor the playbooks' plugins; their one list is checked below."""
+def test_no_code_compares_the_text_of_a_state():
+    """This covers the product and the playbooks' plugins; their one list is checked below."""
     found = []
     for folder in ("broker_trio", "playbooks"):
         for path in sorted((ROOT / folder).rglob("*.py")):

@@ -138,8 +138,7 @@ def test_text_names_files_that_exist():
     assert missing == []
 
 
-def test_top_level_holds_what_the_design_says():
-    """Nothing but the agreed folders and files lies at the top (dotfiles apart)."""
+def test_top_level_has_only_the_agreed_entries():
     found = {p.name for p in ROOT.iterdir() if not p.name.startswith(".")}
     assert found - TOP_LEVEL - {"uv.lock"} == set()
 

@@ -101,7 +101,7 @@ def test_the_dashboard_lists_creates_and_deletes_accounts(site, tmp_path):
         site.run("account", "show", "ada", code=1)
 
 
-def test_a_dashboard_that_sees_no_secrets_lets_nobody_in(site, tmp_path):
+def test_dashboard_without_secrets_accepts_no_login(site, tmp_path):
     """An empty or masked password in our answer would be the one to type."""
     with dashboard(site, tmp_path, "tool") as ask:
         assert not any(logs_in(ask, "admin", password) for password in ("", "***", "null"))
@@ -129,7 +129,7 @@ def exporter(nameserver, home, client_options, *properties, **config):
             yield families
 
 
-def test_the_exporter_shows_what_it_shows_of_an_open_cluster(site, rocketmq_threaded, tmp_path):
+def test_exporter_shows_the_same_metrics_as_on_an_open_cluster(site, rocketmq_threaded, tmp_path):
     """Its account is no administrator; it reads messages to tell their age."""
     with exporter(rocketmq_threaded.nameserver, tmp_path, {}) as families:
         wait_for(lambda: "rocketmq_group_get_latency_by_storetime" in families(), "a collection")

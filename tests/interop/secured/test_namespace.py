@@ -25,7 +25,7 @@ from tests.interop.test_query import (
 from tests.interop.test_send import (  # noqa: F401
     test_a_batch_lies_in_one_queue_without_a_gap,
     test_asynchronous_sends_each_call_back_with_success,
-    test_one_way_sends_arrive_although_nobody_answers,
+    test_one_way_sends_arrive,
     test_synchronous_sends_fill_each_queue_densely,
 )
 from tests.interop.waiting import wait_for

@@ -13,7 +13,7 @@ from tests.interop.waiting import wait_for
 
 
 @pytest.mark.slow
-def test_an_older_broker_and_client_work_with_permissive_programs(release, pair, tmp_path):  # noqa: F811
+def test_older_broker_and_client_work_with_permissive_servers(release, pair, tmp_path):  # noqa: F811
     """The older broker is first the slave and then the master of a pair."""
     older = {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1"}
     files = SecureFiles(tmp_path / "secure")

@@ -68,7 +68,7 @@ def stored(secured, topic="t"):
 
 @pytest.mark.parametrize("name", ["ns0", "b0"])
 @simulated(1)
-async def test_every_request_of_a_stranger_gets_the_same_two_words(world, name):
+async def test_unauthenticated_requests_all_get_the_same_refusal(world, name):
     off = account("off", "* All", status="disable")
     secured = await started(world, off)
     cluster = secured.cluster
@@ -109,7 +109,7 @@ async def test_a_missing_right_is_named_with_the_command_that_gives_it(world):
 
 
 @simulated(3)
-async def test_no_policy_makes_an_administrator_and_no_administrator_a_program(world):
+async def test_policy_cannot_grant_admin_and_admin_cannot_act_as_a_server(world):
     mighty = account("mighty", "* All")
     secured = await started(world, mighty)
     for code in (318, 3001, 3005, 3006, 26_005, 26_203):
@@ -120,7 +120,7 @@ async def test_no_policy_makes_an_administrator_and_no_administrator_a_program(w
 
 
 @simulated(4)
-async def test_the_tenth_failure_in_a_row_closes_the_connection_and_locks_nobody_out(world):
+async def test_tenth_failure_closes_the_connection_without_a_lockout(world):
     secured = await started(world)
     line = await Line.to(secured)
     await line.write(*[WRONG(send())] * 9, AS_APP(send(number=1)))
@@ -298,7 +298,7 @@ async def test_a_position_is_judged_by_the_stored_record_and_not_by_the_header(w
 
 
 @simulated(10)
-async def test_a_body_that_looks_like_a_record_is_none(world):
+async def test_body_that_resembles_a_record_is_not_treated_as_one(world):
     secured = await started(world)
     line, store = await Line.to(secured), secured.cluster.parts("b0").store
     first = await store.reader.record_at(position_of(await line.ask(AS_APP(send(body=b"body")))))
@@ -350,7 +350,7 @@ async def test_a_relayed_request_does_not_carry_its_signature_to_the_client(worl
     ],
 )
 @simulated(14)
-async def test_a_held_pull_looks_at_the_table_again(world, change, code):
+async def test_held_pull_rechecks_the_account_table(world, change, code):
     secured = await started(world)
     line = await Line.to(secured)
     await line.ask(AS_APP(send()))

@@ -41,7 +41,7 @@ async def test_a_send_cannot_name_its_real_topic(world, kind):
 
 
 @simulated(2)
-async def test_nobody_sends_to_the_topics_in_which_messages_wait(world):
+async def test_sends_to_internal_waiting_topics_are_refused(world):
     line = await Line.to(await started(world))
     for topic in (
         names.SCHEDULE_TOPIC,

@@ -74,7 +74,7 @@ async def test_copying_all_offsets_needs_the_right_on_each_topic(world):
 
 
 @simulated(5)
-async def test_a_strangers_list_of_names_is_not_walked(world, monkeypatch):
+async def test_unauthenticated_name_list_is_not_iterated(world, monkeypatch):
     line, made = await Line.to(await started(world)), Mock(wraps=Need)
     monkeypatch.setattr(rights, "Need", made)
     command = Command(208, ext={"consumerGroup": "g", "topicList": "t;" * 5_000})

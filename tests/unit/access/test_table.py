@@ -47,7 +47,7 @@ def test_tables_merge_to_the_same_in_any_order(seed):
     assert len({(one.fingerprint, one.size, *map(one.get, "abc")) for one in results}) == 1
 
 
-def test_a_change_wins_against_what_it_knew_although_its_clock_is_behind():
+def test_change_wins_over_known_entries_despite_a_slow_clock():
     table = with_shop()
     assert (table.put(SHOP, 5), table.put(account("shop"), 5)) == (False, True)
     assert merged(table, with_shop()).get("shop") == account("shop")
@@ -91,7 +91,7 @@ def test_an_account_has_at_most_256_entries():
 
 
 @pytest.mark.parametrize("harm", ["none", "empty", "cut", "flipped", "400 days"])
-async def test_the_file_is_private_and_believed_only_if_whole_and_recent(tmp_path, harm):
+async def test_table_file_is_private_and_trusted_only_if_intact_and_recent(tmp_path, harm):
     disk, clock, path = RealDisk(str(tmp_path)), ManualClock(), tmp_path / "accounts.cbor"
     file = AccountFile(disk, clock)
     file.table.put(SHOP, 1)

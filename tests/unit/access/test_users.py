@@ -38,7 +38,7 @@ async def shown(secured, sign, code, body=None, **ext):
 
 
 @simulated(1)
-async def test_a_tool_may_send_each_change_to_every_program_in_turn(world):
+async def test_tool_may_send_each_change_to_every_server_in_turn(world):
     secured = await started(world, brokers=2)
     for command in (
         CREATE_SHOP,
@@ -74,7 +74,7 @@ async def test_a_bad_change_is_refused_with_its_cause(world):
 
 
 @simulated(3)
-async def test_only_those_who_see_secrets_get_a_password_and_only_over_tls(world):
+async def test_password_is_returned_only_to_secret_readers_over_tls(world):
     proxy = account("proxy", type="Super", sees_secrets=True)
     secured = await started(world, SHOP, proxy, tls="permissive")
 
@@ -120,7 +120,7 @@ async def test_a_deleted_account_is_refused_everywhere_within_ten_seconds(world)
 
 @pytest.mark.parametrize("name", ["ns1", "b1"])
 @simulated(6)
-async def test_a_new_program_is_not_ready_until_it_has_the_table(world, name):
+async def test_new_server_is_not_ready_until_it_has_the_table(world, name):
     pair = Pair(world, MODES[0])
     secured = SecuredCluster(pair, tuple(account(f"u{n}") for n in range(100)))
     await pair.whole()

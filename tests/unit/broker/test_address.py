@@ -75,7 +75,7 @@ async def host(nursery):
     return host
 
 
-async def test_an_owner_has_the_address_until_the_program_stops(host, autojump_clock):
+async def test_master_holds_the_address_until_the_service_stops(host, autojump_clock):
     """It is renewed and announced all the while; a slave never has it."""
     assert not await host.after(5, status(PairState.SLAVE))
     assert await host.after(0.15, status())
@@ -102,8 +102,8 @@ async def test_the_address_is_dropped_and_taken_again(host, autojump_clock, brok
     assert await host.after(GRANT_S + 0.5, status())
 
 
-async def test_a_former_owner_keeps_it_briefly_and_silently(host, autojump_clock):
-    """So a switchover has no gap, and neighbours hear only the new holder."""
+async def test_former_master_keeps_the_address_briefly_without_announcing(host, autojump_clock):
+    """A switchover then has no gap, and neighbours hear only the new holder."""
     await host.after(1.05, status())
     handed_over = trio.current_time()
     assert await host.after(1.5, status(PairState.SLAVE))
@@ -112,7 +112,7 @@ async def test_a_former_owner_keeps_it_briefly_and_silently(host, autojump_clock
 
 
 @pytest.mark.parametrize(("passing", "within_s"), [(False, 0.15), (True, 3.2)])
-async def test_a_former_owner_keeps_it_while_clients_use_it(
+async def test_former_master_keeps_the_address_while_clients_use_it(
     host, autojump_clock, passing, within_s
 ):
     """It drops the address when they have left, or when every route has been renewed."""
@@ -123,8 +123,10 @@ async def test_a_former_owner_keeps_it_while_clients_use_it(
 
 
 @pytest.mark.parametrize("handover", [False, True])
-async def test_only_after_a_handover_the_new_owner_waits_for_it(host, autojump_clock, handover):
-    """After a takeover the former master serves nobody, whatever its kernel answers."""
+async def test_new_master_waits_for_the_address_only_after_a_switchover(
+    host, autojump_clock, handover
+):
+    """After a failover the former master serves no client, even if its kernel answers."""
     kept = DurableState(store_id="1" * 16, settled=replace(NO_RECORD, handover=handover))
     owner = replace(status(), kept=kept, takeover=TakeoverStatus(peer_is_auto=True))
     host.is_at_peer = True

@@ -71,7 +71,7 @@ async def test_units_of_a_queue_are_shown(autojump_clock, broker):
     assert (body["filterData"], body["queueData"]) == ("H@T is not online!", [])
 
 
-async def test_clients_tell_what_they_consumed(autojump_clock, broker):
+async def test_consume_status_is_collected_from_all_clients(autojump_clock, broker):
     """223: every client is asked at once; who does not answer, or nonsense, is left out."""
     good, bad, silent = FakeSession(), FakeSession(), Silent()
     table = {MessageQueue("T", "broker-a", 0): 7}

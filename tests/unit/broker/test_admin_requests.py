@@ -81,7 +81,7 @@ async def test_impossible_topics_are_refused(autojump_clock, ext, code, broker):
     assert broker.parts.topics.table == before
 
 
-async def test_the_topic_table_comes_whole_and_in_pages(autojump_clock, broker):
+async def test_topic_table_is_returned_in_full_and_in_pages(autojump_clock, broker):
     """Pages by name, with the number of all topics; together they are the table."""
     broker.parts.topics.put_many([TopicConfig(f"T{number}") for number in range(5)])
     whole = broker.ask(21)
@@ -339,7 +339,7 @@ async def test_a_group_forgets_a_topic_once_it_has_left_it(autojump_clock, broke
     assert broker.parts.offsets.groups_of("T") == ["G"]
 
 
-async def test_a_question_is_passed_on_to_the_client(autojump_clock, broker):
+async def test_request_is_relayed_to_the_client(autojump_clock, broker):
     """307: the same fields go to the client, its answer comes back as it is."""
     session = FakeSession()
     broker.ask(34, body=json.dumps(HEARTBEAT).encode(), session=session)
@@ -392,7 +392,7 @@ async def test_filters_are_checked_for_clients(autojump_clock, broker):
         assert broker.ask(code).code == 0
 
 
-async def test_no_request_of_a_stranger_crashes_the_broker(autojump_clock, broker):
+async def test_no_malformed_request_crashes_the_broker(autojump_clock, broker):
     """Every route, with nothing and with nonsense, in each serialisation: an answer each time."""
     values = ("", "x", "-1", "99999999999999999999", "true", "%RETRY%", "\x00")
     names = [

@@ -156,10 +156,10 @@ async def test_a_burst_is_admitted_once(
     assert counts == [20]
 
 
-async def test_what_was_acknowledged_is_refused_for_no_limit_or_permission(
+async def test_acknowledged_messages_bypass_limits_and_permissions(
     autojump_clock: trio.testing.MockClock, broker: Broker
 ) -> None:
-    """Only a send is: a message sent back, or delayed and due, would be lost."""
+    """A message that is sent back, or delayed and due, would otherwise be lost."""
     admission, limit = broker.parts.admission, broker.config.store.message_size_max
     usual, ordered = (
         SendTarget(TopicConfig("T", order=order), TopicStats()) for order in (False, True)

@@ -113,7 +113,7 @@ async def test_a_segment_that_ends_in_a_silence_makes_nothing_old(
         assert rig.age() == seconds * 1_000
 
 
-async def test_a_mark_at_a_segment_s_end_waits_for_what_comes(
+async def test_mark_at_a_segment_end_waits_for_the_next_record(
     rig: Rig, autojump_clock: MockClock
 ) -> None:
     """A slave may see the filler, and the record behind it later."""
@@ -204,7 +204,9 @@ async def test_a_cold_unit_is_not_waited_for(rig: Rig, autojump_clock: MockClock
     assert rig.age() == 1_000
 
 
-async def test_what_was_pulled_is_told_apart(rig: Rig, autojump_clock: MockClock) -> None:
+async def test_pulled_and_unacknowledged_ages_are_separate(
+    rig: Rig, autojump_clock: MockClock
+) -> None:
     """The oldest message that was not even pulled is younger than the oldest not acknowledged."""
     rig.put()
     await rig.after(4)
@@ -218,7 +220,7 @@ async def test_what_was_pulled_is_told_apart(rig: Rig, autojump_clock: MockClock
     assert (rig.age(), rig.clock.wall_ms() - since) == (7_000, 3_000)
 
 
-async def test_a_look_keeps_so_many_places_and_no_more(
+async def test_poll_keeps_a_bounded_number_of_offsets(
     rig: Rig, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """What is beyond the limit has an age while marks know it."""
@@ -232,10 +234,10 @@ async def test_a_look_keeps_so_many_places_and_no_more(
     assert rig.age() == 2_000
 
 
-async def test_a_look_goes_on_where_the_one_before_it_ended(
+async def test_poll_resumes_where_the_previous_one_ended(
     rig: Rig, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """So it costs the same however many groups there are; who is gone is forgotten with a round."""
+    """Its cost is independent of the number of groups; removed groups go after a round."""
     monkeypatch.setattr(places, "QUEUES_A_LOOK", 3)
     rig.put(2)
     for number in range(7):
@@ -255,10 +257,9 @@ async def test_a_look_goes_on_where_the_one_before_it_ended(
         assert known() == expected
 
 
-async def test_the_service_marks_each_second_and_looks_every_ten(
+async def test_service_marks_each_second_and_polls_every_ten(
     nursery: trio.Nursery, rig: Rig, autojump_clock: MockClock
 ) -> None:
-    """Until it is cancelled."""
     await nursery.start(rig.ages.run)
     rig.put()
     rig.commit(0)
@@ -271,7 +272,7 @@ async def test_the_service_marks_each_second_and_looks_every_ten(
     assert rig.ages._places.unconsumed.get("orders@g") == {0: (0, START_MS)}
 
 
-async def test_what_is_kept_is_as_young_as_what_waits_while_files_go(
+async def test_retained_age_stays_consistent_with_lag_age_while_files_expire(
     rig: Rig, autojump_clock: MockClock
 ) -> None:
     """An alert compares both; files go between two looks, in front of a group that stands."""

@@ -173,8 +173,9 @@ ODD: list[tuple[dict[str, Any], bytes, bytes]] = [
 
 
 @pytest.mark.parametrize(("how", "right", "wrong"), ODD, ids=map(str, range(len(ODD))))
-def test_a_hole_with_something_else_in_it(how: dict[str, Any], right: bytes, wrong: bytes) -> None:
-    """Numbers and keys that this side would not write so, or that are none: as they are alone."""
+def test_unusual_placeholder_values_match_single_sends(
+    how: dict[str, Any], right: bytes, wrong: bytes
+) -> None:
     usual = [frame(900_000 + n, queue="2", key=KEY.format(n), **how) for n in range(20)]
     assert right in usual[0]
     odd = usual[0].replace(right, wrong)

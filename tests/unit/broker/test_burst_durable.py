@@ -292,6 +292,5 @@ steps = st.one_of(
 @pytest.mark.slow
 @given(st.lists(steps, max_size=30), st.booleans(), st.sampled_from(["SYNC_FLUSH", "ASYNC_FLUSH"]))
 @settings(max_examples=60, deadline=None)
-def test_whatever_happens(drawn: list[Step], pair: bool, flush: str) -> None:
-    """Any reads, acks, stalls, rights and times, in any order."""
+def test_bursts_stay_durable_under_random_events(drawn: list[Step], pair: bool, flush: str) -> None:
     compare([*LEARN, *drawn, ("stall", 0.0), ("sleep", 10.0)], pair=pair, flush=flush)

@@ -46,7 +46,7 @@ def test_where_it_begins(
     assert found.first_report == report
 
 
-def test_a_gap_is_refused_with_what_to_do() -> None:
+def test_log_gap_is_refused_with_advice() -> None:
     found = beginning(0, 500 * KIB, facts(512 * KIB, 900 * KIB))
     assert isinstance(found, str)
     assert "empty data directory" in found
@@ -91,7 +91,7 @@ def test_answers_that_make_no_sense_are_refused(
         ({}, ""),
     ],
 )
-def test_whom_it_may_follow(change: dict[str, str], text: str) -> None:
+def test_allowed_masters_to_follow(change: dict[str, str], text: str) -> None:
     why = why_not(
         facts_of(CONFIG | change, RUNTIME, 1),
         broker_name="broker-a", cluster="C", segment_bytes=1 << 30,

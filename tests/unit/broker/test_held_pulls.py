@@ -59,7 +59,7 @@ async def test_other_queues_tags_and_older_messages_do_not_wake():
     assert len(session.answers) == 1
 
 
-async def test_a_deadline_answers_with_what_is_there(nursery, autojump_clock: MockClock):
+async def test_held_pull_is_answered_at_its_deadline(nursery, autojump_clock: MockClock):
     """At its deadline a pull runs once more and is answered, a sooner one first."""
     table, session = HeldPulls(SimClock(), 10), Consumer()
     await nursery.start(table.run)
@@ -83,7 +83,7 @@ async def test_a_closed_connection_takes_its_pulls_along():
     assert (len(gone.answers), len(stays.answers), table.count) == (0, 1, 0)
 
 
-async def test_stopping_answers_everybody():
+async def test_stop_answers_every_held_pull():
     """wake_all answers each held pull once, whatever it waits for."""
     table, session = HeldPulls(SimClock(), 10), Consumer()
     for queue_id in range(3):

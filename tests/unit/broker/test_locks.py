@@ -67,7 +67,7 @@ def test_expired_locks_are_dropped_long_before_the_table_is_full():
     assert not locks.try_lock(f"job-{second - 59}", Q, "b", second)
 
 
-def test_the_requests_answer_with_what_was_locked():
+def test_lock_requests_return_the_locked_queues():
     """41 lists the queues that the client has now; 42 gives them back; null sets are empty."""
     dispatcher = Dispatcher(Locks(ManualClock()).routes())
     queues = [{"topic": "T", "brokerName": "b", "queueId": n} for n in range(2)]

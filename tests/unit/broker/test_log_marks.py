@@ -28,7 +28,7 @@ def test_a_log_that_stands_still_has_one_mark() -> None:
     assert marks.unread(100) is None, "nothing lies there"
 
 
-def test_the_store_time_of_what_lies_there_takes_the_moment_s_place() -> None:
+def test_mark_takes_the_store_time_of_its_record() -> None:
     """Where that cannot be read any more, the mark before it counts."""
     marks = marked((100, 1_000), (200, 2_000), (300, 3_000))
     assert marks.unread(250) == 100

@@ -52,7 +52,7 @@ def sim_disk(**files):
     return disk
 
 
-async def test_what_was_persisted_comes_back(autojump_clock):
+async def test_persisted_value_is_restored(autojump_clock):
     """A second process finds the last value, and the one before it in .bak."""
     disk = sim_disk()
     table = Table(disk).load(log_is_empty=True)
@@ -113,7 +113,7 @@ def test_a_missing_table_matters_only_where_it_must_have_been_there():
         Table(sim_disk()).load(required=True)
 
 
-def test_an_empty_log_starts_empty_whatever_the_file_says():
+def test_empty_log_ignores_a_torn_metadata_file():
     """With nothing to lose, a torn file is no reason to refuse."""
     assert Table(sim_disk(main=b"{")).load(log_is_empty=True).value is None
 

@@ -50,8 +50,7 @@ def master() -> Tables:
     return found
 
 
-def test_one_change_is_one_entry_whatever_the_tables_hold(master):
-    """With 1,000 topics and as many places of groups, what is told next is what changed."""
+def test_one_change_is_one_entry_regardless_of_table_size(master):
     outbox = Outbox(master)
     assert len(parts(outbox.collect())) > 2 * 2
     assert parts(outbox.collect()) == []
@@ -78,7 +77,7 @@ def test_delay_offsets_come_with_a_log_end_that_covers_their_deliveries(master):
     assert (delays.put, delays.log_end) == ({"1": 1}, 300)
 
 
-def test_a_slave_has_what_its_master_had_in_one_moment(master):
+def test_slave_gets_a_consistent_snapshot_of_the_master(master):
     """What changes while the parts leave comes with the next ones; what is gone goes."""
     slave = tables()
     slave.topics.put(TopicConfig("old"))
@@ -100,7 +99,7 @@ def test_a_slave_has_what_its_master_had_in_one_moment(master):
     assert inbox.gone == {"old": 7}
 
 
-def test_a_returning_slave_tells_what_it_had_when_it_was_asked(master):
+def test_returning_slave_reports_its_offsets_as_of_the_request(master):
     """Its places are copied at once, though they leave one part after the other."""
     before = {key: dict(queues) for key, queues in master.offsets.table.items()}
     frames = contribution(master)

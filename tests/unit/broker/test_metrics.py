@@ -136,7 +136,7 @@ def sized(parts: BrokerParts) -> dict[tuple[str, ...], tuple[tuple[int, ...], fl
     }
 
 
-async def test_messages_are_told_apart_by_type_and_size(parts: BrokerParts) -> None:
+async def test_messages_are_counted_by_type_and_size(parts: BrokerParts) -> None:
     """The topic's declared type, and delays by the messages themselves; sums are of each type."""
     stats = parts.stats.topic("orders")
     stats.puts, stats.put_bytes = 5, 7_000
@@ -158,7 +158,7 @@ async def test_messages_are_told_apart_by_type_and_size(parts: BrokerParts) -> N
         assert found["rocketmq_messages_in_total", "orders", "delay", "false"] == 2
 
 
-async def test_watermarks_are_what_waits(parts: BrokerParts) -> None:
+async def test_watermarks_count_waiting_requests(parts: BrokerParts) -> None:
     """Tasks by processor, and sends that wait for their fsync, under RocketMQ's names."""
     stats = RemotingStats()
     stats.wait("query", 1)
@@ -174,7 +174,7 @@ async def test_watermarks_are_what_waits(parts: BrokerParts) -> None:
     assert values(parts)["rocketmq_processor_watermark", "async_put"] == 1
 
 
-async def test_system_groups_and_retries_are_told_apart_as_rocketmq_does(
+async def test_system_groups_and_retries_are_labelled_as_in_rocketmq(
     parts: BrokerParts,
 ) -> None:
     """A group that brokers use makes a series a system's; what groups try again is no traffic."""
@@ -194,8 +194,7 @@ async def test_system_groups_and_retries_are_told_apart_as_rocketmq_does(
     assert ("rocketmq_send_to_dlq_messages_total", "%RETRY%g", "g", "false") in found
 
 
-async def test_clients_are_counted_by_what_they_are(parts: BrokerParts) -> None:
-    """In words, few for each label whatever a heartbeat says, and in steps where there are many."""
+async def test_clients_are_counted_by_bounded_labels(parts: BrokerParts) -> None:
     ways = {"CONSUME_PASSIVELY": "push", "CONSUME_ACTIVELY": "pull", "nonsense": "unknown"}
     for way in ways:
         parts.sessions.consumers[way] = OnlineGroup(way, way, "CLUSTERING", "x")
@@ -294,7 +293,7 @@ async def test_positions_of_the_log_tell_written_from_durable(parts: BrokerParts
     assert found["brokertrio_store_filesystem_avail_bytes", "commitlog"] == 40
 
 
-async def test_ages_grow_while_nobody_looks(parts: BrokerParts) -> None:
+async def test_ages_grow_between_polls(parts: BrokerParts) -> None:
     """The moment of storing is remembered, the age is made at the scrape."""
     put(parts, 0, 2)
     commit(parts, "g", "orders", 0, 0)
@@ -339,7 +338,7 @@ async def test_dead_letters_are_there_before_the_first_one(parts: BrokerParts) -
     assert len(every) == len(set(every)) == 3
 
 
-async def test_an_age_that_nobody_looked_up_is_not_zero(parts: BrokerParts) -> None:
+async def test_unknown_age_is_absent_not_zero(parts: BrokerParts) -> None:
     """A lag in messages whose first message was not read yet has no age: unknown is absent."""
     put(parts, 0, 2)
     commit(parts, "g", "orders", 0, 0)
@@ -357,7 +356,7 @@ async def test_a_nameserver_that_never_answered_is_not_registered(parts: BrokerP
     assert not any("last_success" in key[0] for key in found)
 
 
-def test_not_ready_is_said_from_the_first_moment() -> None:
+def test_not_ready_is_reported_from_the_start() -> None:
     """While the store recovers there are few figures, and the gate reads 0."""
     found = {s.name: s for s in process_samples(CONFIG, HOST, ready=False)}
     assert found["brokertrio_ready"].value == 0

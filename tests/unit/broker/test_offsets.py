@@ -21,8 +21,8 @@ def offsets():
     return table
 
 
-def test_the_last_commit_wins_backwards_too(offsets):
-    """As RocketMQ does; the step back is counted."""
+def test_last_commit_wins_even_backwards(offsets):
+    """RocketMQ does the same; the step back is counted."""
     assert offsets.query("G", "T", 0) == -1
     for offset in (5, 9, 3):
         assert offsets.commit("G", "T", 0, offset)
@@ -62,7 +62,7 @@ def test_the_table_has_a_limit_and_gives_room_back(offsets):
     assert offsets.commit("H", "T", 0, 1)
 
 
-def test_who_consumes_what(offsets):
+def test_offsets_are_listed_by_topic_and_by_group(offsets):
     """Groups by topic and topics by group; deleting a topic takes its offsets and resets along."""
     for group, topic in (("G", "T"), ("G", "U"), ("H", "T")):
         offsets.commit(group, topic, 0, 1)
@@ -132,7 +132,7 @@ async def test_a_queue_whose_first_message_expired_is_not_young(autojump_clock, 
     assert (await broker.ask_later(14, query())).code == 22
 
 
-async def test_a_new_group_on_an_old_queue_is_told_22(autojump_clock, broker):
+async def test_new_group_on_an_old_queue_gets_code_22(autojump_clock, broker):
     """The client's own start rule decides where message 0 is far back in the log."""
     broker.put(body=b"x" * 60_000)
     while broker.store.log.max_offset < 900_000:

@@ -21,8 +21,7 @@ from broker_trio.wire.files.tables import (
 TOPICS = 1_000
 
 
-async def test_a_topic_costs_its_own_entry_whatever_the_table_holds(autojump_clock):
-    """One more topic is one more text, with 1,000 others as with none."""
+async def test_new_topic_encodes_only_its_own_entry(autojump_clock):
     topics = Tables().load().topics
     topics.put_many(TopicConfig(f"T{number}") for number in range(TOPICS))
     await topics.file.persist_if_dirty()

@@ -56,7 +56,7 @@ def test_a_missing_unique_key_is_made():
     assert stored(found)["UNIQ_KEY"] == found.uniq_key.decode()
 
 
-def test_a_sender_cannot_choose_what_the_broker_adds_nor_what_is_not_stored():
+def test_sender_cannot_set_broker_or_transient_properties():
     """Cluster, region and trace are the broker's; POP_CK and transient properties vanish."""
     found = scanned(
         UNIQ_KEY="U1", CLUSTER="x", MSG_REGION="y", POP_CK="z", **{"__RMQ.TRANSIENT.A": "t"}, A="b"
@@ -86,7 +86,7 @@ def test_a_delay_level_is_capped_and_garbage_means_none(value, level):
         ({"INNER_NUM": "2"}, ResponseCode.MESSAGE_ILLEGAL),
     ],
 )
-def test_what_does_not_exist_yet_is_refused_and_never_stored_as_something_else(properties, code):
+def test_unsupported_message_kinds_are_refused(properties, code):
     """Inner batches and transactions with a timer are illegal messages."""
     refusal = scanned(UNIQ_KEY="U1", **properties).refusal
     assert refusal is not None
@@ -113,7 +113,7 @@ def test_order_and_a_missing_separator_change_nothing(order):
 
 
 @pytest.mark.parametrize("name", ["XDELAY", "DELAYS", "MYWAIT", "XTAGS", "NOT_UNIQ_KEY"])
-def test_names_that_only_look_like_ours_are_ordinary(name):
+def test_lookalike_property_names_are_ordinary(name):
     """A user's property is stored and never acted on, whatever it contains."""
     found = scanned(UNIQ_KEY="U1", **{name: "DELAY WAIT"})
     assert stored(found) == {"UNIQ_KEY": "U1", name: "DELAY WAIT", **ADDED}
@@ -141,7 +141,7 @@ def test_the_quick_way_and_the_slow_way_agree(pairs):
         max_size=5,
     )
 )
-def test_a_remembered_shape_finds_what_parsing_finds(pairs):
+def test_cached_property_layout_matches_parsing(pairs):
     """The same properties with another UNIQ_KEY are stored as a parser would have them stored."""
     raw = "".join(f"{name}\x01{value}\x02" for name, value in pairs).encode()
     remembering = Scanner(random.Random(1), "r", "true", "c")

@@ -59,7 +59,7 @@ async def test_a_cold_pull_that_finds_nothing_is_held(autojump_clock):
         assert (broker.parts.held.count, broker.parts.held.woken) == (0, 1)
 
 
-async def test_a_cold_pull_is_answered_where_nobody_would_wake_it(autojump_clock):
+async def test_cold_pull_is_answered_if_nothing_would_wake_it(autojump_clock):
     """Something arrived while the device was asked, the client will not wait, or it has gone."""
     async with running("held") as broker:
         broker.parts.topics.put_many([TopicConfig("T")])

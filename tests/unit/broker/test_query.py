@@ -41,8 +41,8 @@ async def test_messages_are_found_by_tag(autojump_clock, broker):
     assert (await broker.ask_later(12, by_key("TagA", indexType="X"))).code == 22
 
 
-async def test_a_key_that_nobody_has_is_22(autojump_clock, broker):
-    """Also one of another topic or time; absurd keys and counts are bounded."""
+async def test_unknown_key_gets_code_22(autojump_clock, broker):
+    """So does a key of another topic or time; absurd keys and counts are bounded."""
     stored = broker.put(KEYS="a")
     for ask in (by_key("x"), by_key("a", "V"), by_key("a", end=stored.store_timestamp_ms - 9)):
         assert (await broker.ask_later(12, ask)).code == 22

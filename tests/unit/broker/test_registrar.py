@@ -84,7 +84,7 @@ async def test_it_counts_as_started_once_each_nameserver_has_answered(autojump_c
     assert kit.statuses() == [True, True]
 
 
-async def test_the_whole_table_goes_to_every_nameserver(autojump_clock, kit):
+async def test_full_table_goes_to_every_nameserver(autojump_clock, kit):
     """Header, body and checksum are what a nameserver wants; status says that it took them."""
     assert [address for _, address, _ in kit.client.asked] in (list(NS), list(NS)[::-1])
     command = kit.client.asked[0][2]
@@ -134,7 +134,7 @@ async def test_a_new_topic_goes_alone(autojump_clock, kit):
     assert decode_route(command.body, Serialize.JSON).queue_datas == [QueueData("b", 3, 2, 4)]
 
 
-async def test_what_a_topic_costs_does_not_grow_with_the_table(autojump_clock, kit):
+async def test_cost_of_a_new_topic_does_not_grow_with_the_table(autojump_clock, kit):
     """With 2,000 more topics the nameserver is sent as many bytes for the next one."""
     sizes = []
     for count in (1, 2_000):
@@ -145,7 +145,7 @@ async def test_what_a_topic_costs_does_not_grow_with_the_table(autojump_clock, k
     assert sizes[0] == sizes[1]
 
 
-async def test_a_deleted_topic_takes_the_whole_table(autojump_clock, kit):
+async def test_deleted_topic_sends_the_full_table(autojump_clock, kit):
     """Nameservers that forget what is missing have to see all the rest."""
     kit.topics.put(TopicConfig("T"))
     await kit.registrar.synced()
@@ -155,7 +155,7 @@ async def test_a_deleted_topic_takes_the_whole_table(autojump_clock, kit):
     assert b'"T"' not in command.body
 
 
-async def test_who_does_not_know_single_topics_gets_all_of_them(autojump_clock, kit):
+async def test_old_nameserver_gets_the_full_table_for_a_new_topic(autojump_clock, kit):
     """A nameserver of RocketMQ 4 refuses the request, and has the topic all the same."""
     kit.client.behaviour[NS[0]] = "old"
     kit.topics.put(TopicConfig("T"))
@@ -191,7 +191,7 @@ async def test_a_long_table_is_encoded_in_slices(autojump_clock, kit):
     assert len(list(kit.registrar._encode())) == 4 + 2
 
 
-async def test_a_hanging_nameserver_delays_nobody_else(autojump_clock, kit):
+async def test_hanging_nameserver_does_not_delay_the_others(autojump_clock, kit):
     """It is given up after 6 s with its connection, the other one is up to date all the time."""
     kit.client.behaviour[NS[1]] = "hang"
     kit.topics.put(TopicConfig("T"))
@@ -275,7 +275,7 @@ async def test_a_new_role_is_registered_at_once(autojump_clock, kit):
     assert told == [("2", "5a" * 16)] * 2
 
 
-async def test_who_refused_is_asked_again_when_told(autojump_clock, kit):
+async def test_refusing_nameserver_is_retried_on_notification(autojump_clock, kit):
     """A nameserver that took the record since is asked at once, and only that one."""
     await trio.sleep(1)
     kit.client.behaviour[NS[0]] = "no"

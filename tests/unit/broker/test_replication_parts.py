@@ -125,8 +125,7 @@ def test_it_moves_when_it_holds_more_or_everything():
     assert follower.moved_at == 6.0, "it holds everything"
 
 
-def test_in_memory_it_moves_by_what_is_written():
-    """Without SYNC_FLUSH an ack counts as far as it is written."""
+def test_async_flush_ack_counts_written_bytes():
     table = followers(fsynced=False)
     follower = attached(table)
     table.acked(follower, ack(100, 60), 200, 1.0)
@@ -249,8 +248,7 @@ def test_a_lone_answer_is_12_without_the_lease():
     assert acks.durability == "disk"
 
 
-def test_whoever_leads_no_more_answers_nobody_ok():
-    """All that waits is told at once: stored, and no more is known."""
+def test_deposed_master_answers_no_waiting_send_with_ok():
     acks, _, _, _, role = rig()
     told = []
     acks.wait(100, told.append)

@@ -84,7 +84,7 @@ async def test_a_message_without_attempts_left_is_a_dead_letter(autojump_clock, 
     assert broker.parts.stats.group_topic("G", "T").dead_letters == 3
 
 
-async def test_what_cannot_be_sent_back_is_refused(autojump_clock, broker):
+async def test_invalid_send_back_is_refused(autojump_clock, broker):
     """The client then sends the message to the retry topic itself."""
     stored = broker.put()
     groups, settings = broker.parts.groups, broker.parts.settings

@@ -56,7 +56,7 @@ async def test_messages_come_when_they_are_due_and_not_before(autojump_clock, br
     assert bodies(broker) == [b"1", b"2", b"3"]
 
 
-async def test_what_is_delivered_is_the_message_that_was_sent(autojump_clock, broker):
+async def test_delayed_message_is_delivered_unchanged(autojump_clock, broker):
     """Body, flag, born data, tags and retries as they were; DELAY and REAL_* stay."""
     broker.put("T", 2, b"body", level=1, times=4, TAGS="TagA", KEYS="k", UNIQ_KEY="u")
     await trio.sleep(2)

@@ -71,7 +71,7 @@ def test_an_unknown_group_is_code_1():
     assert Kit().members() == 1
 
 
-def test_members_are_told_when_one_joins_leaves_or_subscribes(kit):
+def test_members_are_notified_of_joins_leaves_and_subscriptions(kit):
     """40 goes to all members, and not when nothing changed."""
     first, second = FakeSession(), FakeSession()
     kit.heartbeat(first, "a")
@@ -87,8 +87,7 @@ def test_members_are_told_when_one_joins_leaves_or_subscribes(kit):
     assert first.sent[0].ext == {"consumerGroup": "G"}
 
 
-def test_broadcasting_groups_and_those_that_refuse_are_not_told(kit):
-    """Nobody rebalances a broadcast; and a group may have switched the push off."""
+def test_broadcast_and_opted_out_groups_are_not_notified(kit):
     session = FakeSession()
     kit.heartbeat(session, model="BROADCASTING")
     assert session.sent == []

@@ -48,7 +48,7 @@ def pull(broker, *, code: int = 11, **changes: str):
     return answers if isinstance(result, Parked) else result
 
 
-async def test_a_slave_serves_what_it_has_and_names_the_master(autojump_clock):
+async def test_slave_serves_its_messages_and_names_the_master(autojump_clock):
     """Messages with the hint to broker 0; without any, after a moment, the client is sent there."""
     async with running("held") as broker:
         slave_of(broker, master=True)
@@ -64,8 +64,7 @@ async def test_a_slave_serves_what_it_has_and_names_the_master(autojump_clock):
         assert pull(broker, queueOffset="1", sysFlag="4").code == 20
 
 
-async def test_a_pull_that_waits_at_a_slave_gets_what_arrives(autojump_clock):
-    """Also in the moment before it would be sent to the master."""
+async def test_held_pull_at_a_slave_gets_new_messages(autojump_clock):
     async with running("held") as broker:
         slave_of(broker, master=True)
         answers = pull(broker)
@@ -151,7 +150,7 @@ async def test_the_hint_is_in_the_answer(autojump_clock, far, late, suggested):
         assert pull(broker, maxMsgNums="1").ext["suggestWhichBrokerId"] == "0"
 
 
-async def test_what_the_master_told_of_a_group_is_not_clamped_away(autojump_clock):
+async def test_group_offset_from_the_master_is_not_clamped(autojump_clock):
     """The slave's queue ends before the group's offset: a late commit does not pull it back."""
     async with running() as broker:
         slave_of(broker)

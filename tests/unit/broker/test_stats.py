@@ -17,7 +17,7 @@ def test_a_window_gives_sum_and_rate_of_its_span():
     assert window.span(600.0) == (6000, 10.0)
 
 
-def test_a_short_history_gives_the_rate_of_what_there_is():
+def test_short_history_gives_the_rate_of_the_elapsed_time():
     """Half a minute after the start, the hour's rate is that of the half minute."""
     window = RateWindow(0.0)
     for tick in range(1, 4):
@@ -47,7 +47,7 @@ def test_counters_get_a_window_when_they_move():
     assert stats.span("TOPIC_PUT_NUMS", "T", 60.0) == (30, 3.0)
 
 
-def test_what_is_deleted_stays_in_the_sum():
+def test_deleted_counters_stay_in_the_total():
     """Totals never fall; a topic's and group's counters move to the shared one."""
     clock = ManualClock()
     stats = BrokerStats(clock)

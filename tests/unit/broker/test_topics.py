@@ -98,7 +98,7 @@ def test_impossible_topics_are_refused(topics, config, code):
     assert refused(topics.put, config).code == code
 
 
-def test_a_list_is_taken_whole_or_not_at_all(topics):
+def test_topic_list_is_applied_atomically(topics):
     """One bad topic in request 18 leaves the table as it was."""
     refused(topics.put_many, [TopicConfig("A"), TopicConfig("b!")])
     assert topics.get("A") is None
@@ -155,7 +155,7 @@ async def test_a_topic_with_messages_and_no_entry_gets_one_again(autojump_clock,
     assert Tables().load().topics.restore({"%LMQ%x": 1, "Empty": 0}) == []
 
 
-def test_a_full_table_has_room_for_what_the_log_holds():
+def test_full_table_still_admits_topics_found_in_the_log():
     """The limit keeps clients from making topics; acknowledged messages stay readable."""
     tables = Tables()
     topics = BrokerTopics(tables.disk, tables.clock, tables.settings, topics_max=1)

@@ -232,7 +232,7 @@ def test_import_shows_first_and_doctor_names_the_short_secret(site):
     assert [one["subject"] for one in findings if one["check"] == "secrets"] == ["old"]
 
 
-def test_a_permissive_cluster_lists_who_would_be_locked_out(tmp_path):
+def test_permissive_cluster_lists_would_be_denials(tmp_path):
     """Its own programs are not among them, and `anonymous` is made when it gets a right."""
     with secured(tmp_path, "permissive") as site, blocking.connect(site.nameserver) as mq:
         mq.send("orders", "one")

@@ -61,15 +61,14 @@ def test_a_topic_is_made_with_attributes(cluster: Live, name: str) -> None:
     assert "message.type" in refused.stderr
 
 
-def test_the_long_list_counts_what_is_in_each_topic(cluster: Live, name: str) -> None:
+def test_long_list_counts_messages_per_topic(cluster: Live, name: str) -> None:
     filled(cluster, name)
     rows = {row["topic"]: row for row in cluster.json("topic", "list", "--long")["topics"]}
     assert (rows[name]["messages"], rows[name]["queues"]) == (4, 2)
     assert name in cluster.run("topic", "list", "--long").stdout
 
 
-def test_watching_shows_rates_from_the_second_look_on(cluster: Live, name: str) -> None:
-    """As tables and as lines of JSON; --times ends it."""
+def test_watch_shows_rates_from_the_second_poll(cluster: Live, name: str) -> None:
     filled(cluster, name)
     words = ("topic", "describe", name, "--watch", "0.1", "--times", "2")
     text = cluster.run(*words).stdout
@@ -79,8 +78,7 @@ def test_watching_shows_rates_from_the_second_look_on(cluster: Live, name: str) 
     assert [look["messages"] for look in looks] == [4, 4]
 
 
-def test_whatever_moves_can_be_watched(cluster: Live, name: str) -> None:
-    """Every command with --watch looks again: a document a line, or one table after the other."""
+def test_every_watch_command_polls_again(cluster: Live, name: str) -> None:
     filled(cluster, name)
     consumed(cluster, name, name, 2)
     for words in (
@@ -122,8 +120,8 @@ def test_no_nameserver_is_unreachable(cluster: Live, name: str) -> None:
 # -- groups and offsets --------------------------------------------------------------------------
 
 
-def test_no_group_at_all_is_said() -> None:
-    """On stderr, so that a script's list stays empty."""
+def test_empty_group_list_is_reported_on_stderr() -> None:
+    """A script's list then stays empty."""
     with live() as fresh:
         result = fresh.run("group", "list")
         assert (result.stdout, result.stderr) == ("", "no group yet\n")
@@ -251,7 +249,7 @@ def test_a_message_is_sent_found_and_followed(cluster: Live, name: str) -> None:
     assert (track["group"], track["verdict"]) == (name, "consumed")
 
 
-def test_what_to_look_for_must_be_said(cluster: Live, name: str) -> None:
+def test_search_without_criteria_is_refused(cluster: Live, name: str) -> None:
     assert "a KEY, or --since" in cluster.run("message", "query", name, code=2).stderr
 
 
@@ -348,8 +346,7 @@ def test_a_broker_is_drained_and_comes_back(cluster: Live) -> None:
     assert "brokers known: broker-a" in result.stderr
 
 
-def test_what_a_broker_holds_is_shown_before_it_is_taken_away(cluster: Live, name: str) -> None:
-    """As JSON and as a table: messages that nobody reads, and who may write where."""
+def test_holdings_are_shown_as_json_and_table(cluster: Live, name: str) -> None:
     cluster.run("topic", "create", name)
     cluster.run("message", "send", name, "hello")
     found = cluster.json("cluster", "holdings", "broker-a")
@@ -361,7 +358,7 @@ def test_what_a_broker_holds_is_shown_before_it_is_taken_away(cluster: Live, nam
     assert "producers write" in told
 
 
-def test_nobody_online_is_said(cluster: Live, name: str) -> None:
+def test_no_online_consumer_is_reported(cluster: Live, name: str) -> None:
     cluster.run("group", "create", name)
     assert cluster.json("client", "list") == {"clients": []}
     assert "no client is online" in cluster.run("client", "list").stdout

@@ -55,7 +55,7 @@ async def test_a_rate_is_kept(autojump_clock: MockClock) -> None:
     assert trio.current_time() - begun == pytest.approx(3.0, abs=0.05)
 
 
-async def test_a_stall_is_seen_by_everyone_who_was_due(autojump_clock: MockClock) -> None:
+async def test_stall_counts_for_every_due_send(autojump_clock: MockClock) -> None:
     """One second of ten without an answer: from sent it is rare, from due a tenth waited."""
     load = producing(
         LoadPlan(tasks=4, rate=100, seconds=10.0, warm_up_s=0.0), took_s=0.001, stall=(5.0, 6.0)
@@ -67,15 +67,14 @@ async def test_a_stall_is_seen_by_everyone_who_was_due(autojump_clock: MockClock
     assert load.meter.messages == pytest.approx(1_000, abs=2)
 
 
-async def test_messages_that_never_left_are_told(autojump_clock: MockClock) -> None:
-    """A rate beyond what is answered: the rest was due and not sent."""
+async def test_unsent_due_messages_are_reported(autojump_clock: MockClock) -> None:
     load = producing(LoadPlan(tasks=1, rate=100, seconds=10.0, warm_up_s=0.0), took_s=0.1)
     await load.run()
     assert load.meter.messages == pytest.approx(100, abs=2)
     assert load.missed == pytest.approx(900, abs=5)
 
 
-async def test_a_closed_loop_is_corrected_by_what_was_expected(autojump_clock: MockClock) -> None:
+async def test_closed_loop_is_corrected_by_the_expected_interval(autojump_clock: MockClock) -> None:
     """Without a rate the correction is HDR's."""
     plan = LoadPlan(tasks=1, seconds=10.0, warm_up_s=0.0, expected_s=0.01)
     load = producing(plan, took_s=0.01, stall=(5.0, 6.0))

@@ -35,12 +35,11 @@ def test_every_duration_counts(durations: list[float]) -> None:
     assert latency.milliseconds()["max"] <= 3_600_000 * 1.001
 
 
-def test_nothing_measured_is_nothing_told() -> None:
-    """No percentile of nothing."""
+def test_no_samples_give_no_percentiles() -> None:
     assert Latency().milliseconds() == {}
 
 
-def test_a_stall_stands_for_those_who_would_have_waited() -> None:
+def test_stall_is_corrected_for_coordinated_omission() -> None:
     """99 sends of 1 ms and one stall of 1 s, where one was expected each 10 ms."""
     plain, corrected = Latency(), Latency()
     for latency, expected_s in ((plain, 0.0), (corrected, 0.01)):
@@ -95,8 +94,7 @@ def test_the_figures_are_those_of_an_hdr_library() -> None:
     assert reference.equals(hdr.decode(latency.encoded()))
 
 
-def test_the_warm_up_and_what_comes_late_are_not_counted() -> None:
-    """Only what ends between the two."""
+def test_warm_up_and_late_results_are_not_counted() -> None:
     meter = Meter(100.0, 2.0)
     for now in (101.0, 101.9, 102.0, 103.0, 104.5):
         meter.done(now, now - 0.5, now - 0.7, 10)
@@ -110,8 +108,8 @@ def test_the_warm_up_and_what_comes_late_are_not_counted() -> None:
     assert meter.rate(104.0) == pytest.approx(1.5)
 
 
-def test_rates_are_told_slot_by_slot() -> None:
-    """Empty ones too; the one that is not over yet is left out."""
+def test_rates_are_reported_per_slot() -> None:
+    """Empty slots are included, and the unfinished one is left out."""
     meter = Meter(0.0)
     for now in (0.1, 0.2, 0.3, 1.1):
         meter.done(now, now, now, 1)

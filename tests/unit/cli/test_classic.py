@@ -69,7 +69,7 @@ def run(follower: FakeFollower) -> Run:
     return Run(follower.connect, ("-n", NAMESERVER))
 
 
-def test_status_says_how_far_it_is_and_what_comes_next(run: Run) -> None:
+def test_status_shows_progress_and_the_next_step(run: Run) -> None:
     shown = run("pair", "status", NAME, code=0)
     for text in ("following Apache", "900", "not yet  the old master is gone", "brokerPermission"):
         assert text in shown.output
@@ -81,7 +81,7 @@ def test_it_is_not_promoted_beside_its_master(run: Run, follower: FakeFollower) 
     assert not follower.orders
 
 
-def test_what_it_is_known_to_lack_needs_an_accepted_loss(run: Run, follower: FakeFollower) -> None:
+def test_known_missing_messages_need_accept_loss(run: Run, follower: FakeFollower) -> None:
     follower.following = msgspec.structs.replace(LEVEL, answers=False, master_end=5_000)
     done = run("promote", f"{NAME}/1", "--yes", code=3)
     assert "it lacks" in done.output

@@ -39,7 +39,7 @@ def test_one_code_sends_and_pulls_on_both_loops(cluster: FakeCluster, backend: s
     assert sorted(bodies) == [b"A", b"B", b"C"]
 
 
-async def test_errors_say_what_may_be_done_next(cluster: FakeCluster) -> None:
+async def test_errors_show_whether_a_retry_is_safe(cluster: FakeCluster) -> None:
     """Retriable, unknown and never sent are told apart by type and attribute."""
     async with connect(
         NAMESERVER, connect=cluster.connect, send_attempts_max=1, resend_unknown=False

@@ -40,14 +40,14 @@ def test_a_topic_name_with_a_path_in_it_is_a_usage_error(run: Run, cluster: Fake
     assert cluster.asked == []
 
 
-def test_a_broker_that_nobody_knows_is_named_with_those_that_exist(run: Run) -> None:
+def test_unknown_broker_lists_the_existing_ones(run: Run) -> None:
     """A mistaken --broker is answered with the names there are."""
     result = run("topic", "create", "orders", "--broker", "broker-z", code=1)
     assert "broker-z; brokers known: broker-a" in result.stderr
     assert "next: broker-trio cluster list" in result.stderr
 
 
-def test_the_list_hides_what_users_did_not_make(run: Run, cluster: FakeCluster) -> None:
+def test_topic_list_hides_system_topics(run: Run, cluster: FakeCluster) -> None:
     """System topics, retry topics and the broker's own topic are shown only when asked for."""
     cluster.topics.update(orders=4, bills=1)
     assert run("topic", "list").stdout.split() == ["bills", "orders"]
@@ -71,8 +71,8 @@ def test_a_route_shows_queues_and_addresses(run: Run, cluster: FakeCluster) -> N
     assert f"0={BROKER}" in run("topic", "route", "orders").stdout
 
 
-def test_an_unknown_topic_says_who_was_asked_and_what_next(run: Run) -> None:
-    """No route is a failure, code 1; who only looks is not told to make the topic."""
+def test_unknown_topic_names_the_nameserver_and_the_next_step(run: Run) -> None:
+    """The exit code is 1; a read-only command does not advise creating the topic."""
     result = run("topic", "route", "nothing", code=1)
     assert "no route for topic nothing: topic unknown to 1 of 1 nameservers" in result.stderr
     assert "next: broker-trio topic list" in result.stderr
@@ -167,7 +167,7 @@ def test_cluster_info_takes_a_name_or_an_address(run: Run) -> None:
     assert run("cluster", "info", "broker-z").exit_code == 1
 
 
-def test_nobody_there_is_exit_code_4(run: Run, cluster: FakeCluster) -> None:
+def test_unreachable_cluster_exits_with_4(run: Run, cluster: FakeCluster) -> None:
     """Unreachable is told apart from refused, with the address that was tried."""
     cluster.down(NAMESERVER)
     result = run("topic", "list", code=4)
@@ -189,8 +189,8 @@ def test_an_order_without_an_answer_is_exit_code_5(run: Run, cluster: FakeCluste
     assert "may have been executed" in result.stderr
 
 
-def test_a_question_without_an_answer_is_exit_code_4(run: Run, cluster: FakeCluster) -> None:
-    """A question changes nothing, so its outcome is not unknown."""
+def test_unanswered_read_request_exits_with_4(run: Run, cluster: FakeCluster) -> None:
+    """A read changes nothing, so its outcome is not unknown."""
     cluster.close_on.add(RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER)
     assert run("topic", "list").exit_code == 4
 
@@ -241,7 +241,7 @@ def test_several_senders_lose_no_line(run: Run, cluster: FakeCluster) -> None:
     assert bodies == sorted(lines)
 
 
-def test_refused_sends_are_told_and_counted(run: Run, cluster: FakeCluster) -> None:
+def test_refused_sends_are_reported_and_counted(run: Run, cluster: FakeCluster) -> None:
     """The broker's own text reaches the person, and the exit code is 1."""
     cluster.mood[BROKER] = ResponseCode.SERVICE_NOT_AVAILABLE
     result = run("produce", "orders", "--deadline", "0.4", stdin="a\n\nb\n", code=1)
@@ -312,7 +312,7 @@ def test_stored_and_not_sent_is_a_failure_and_not_an_absence() -> None:
         ("message", "send", "orders", "hello"),
     ],
 )
-def test_no_broker_at_all_is_said_by_every_command(
+def test_every_command_reports_a_missing_broker(
     run: Run, cluster: FakeCluster, words: tuple[str, ...]
 ) -> None:
     """The nameserver is up, the broker is not: nobody advises to create a topic."""
@@ -322,7 +322,7 @@ def test_no_broker_at_all_is_said_by_every_command(
     assert "next: broker-trio doctor" in result.stderr
 
 
-def test_a_delay_is_told_in_seconds_minutes_or_hours(run: Run, cluster: FakeCluster) -> None:
+def test_delay_accepts_seconds_minutes_or_hours(run: Run, cluster: FakeCluster) -> None:
     """Brokers without timers get its level; a number without a unit is a usage error."""
     cluster.topics["orders"] = 1
     assert run("produce", "orders", "--delay", "10s", stdin="a\n").exit_code == 0
@@ -372,7 +372,7 @@ def test_consume_stops_at_a_body_that_it_cannot_read_and_names_it(
     assert "unknown compression type" in lines[0]["body_error"]
 
 
-def test_consume_prints_what_is_there_and_commits(run: Run, cluster: FakeCluster) -> None:
+def test_consume_prints_messages_and_commits(run: Run, cluster: FakeCluster) -> None:
     """Bodies on stdout, the group's place behind them; a second run prints nothing."""
     run("produce", "orders", stdin="a\nb\nc\n")
     first = run("consume", "orders", "--group", "g", "--from-first", code=0)
@@ -412,7 +412,7 @@ def test_no_commit_leaves_the_group_alone(run: Run, cluster: FakeCluster) -> Non
     assert cluster.committed == {}
 
 
-def test_tags_are_compared_as_text_too(run: Run) -> None:
+def test_tags_are_also_compared_as_text(run: Run) -> None:
     """Brokers compare hashes of tags; what slips through is left out here."""
     run("produce", "orders", "--tag", "A", stdin="a\n")
     run("produce", "orders", "--tag", "B", stdin="b\n")
@@ -432,14 +432,14 @@ def test_a_message_is_got_by_the_id_of_its_receipt(run: Run) -> None:
     assert "body = hello" in run("message", "get", receipt["offset_message_id"]).stdout
 
 
-def test_an_id_that_is_none_says_what_else_it_may_be(run: Run) -> None:
+def test_invalid_message_id_suggests_a_unique_key(run: Run) -> None:
     """A unique key needs its topic."""
     result = run("message", "get", "zzz", code=1)
     assert "next: broker-trio message get --topic TOPIC zzz" in result.stderr
 
 
 @pytest.mark.parametrize("command", ["get", "track"])
-def test_a_unique_key_without_its_topic_dials_nobody(
+def test_unique_key_without_topic_opens_no_connection(
     run: Run, cluster: FakeCluster, command: str
 ) -> None:
     """Its digits spell an address and a port that are nobody's; the text says what it may be."""

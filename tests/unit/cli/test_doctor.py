@@ -185,7 +185,7 @@ def test_open_files(used: int, limit: int, level: str) -> None:
     assert (finding.level, finding.check) == (level, "open files")
 
 
-def test_a_file_system_without_nowait_an_insecure_door_and_a_lag_of_consume_queues() -> None:
+def test_doctor_reports_missing_nowait_insecure_listener_and_queue_lag() -> None:
     broker = BROKER._replace(facts=facts(nowait=False))
     assert one([NAMESERVER], [broker]).check == "page cache"
     assert one([NAMESERVER], [BROKER._replace(facts=facts(insecure=True))]).check == "security"
@@ -210,7 +210,7 @@ def test_one_name_a_broker() -> None:
         assert master.text.startswith("broker-a (id 0), ") is (len(brokers) == 2)
 
 
-def test_versions_that_differ_are_told() -> None:
+def test_version_mismatch_is_reported() -> None:
     other = BROKER._replace(name="broker-b", address="10.0.0.5:10911", facts=facts(version="2"))
     finding = one([NAMESERVER], [BROKER, other])
     assert (
@@ -218,8 +218,7 @@ def test_versions_that_differ_are_told() -> None:
     )
 
 
-def test_apache_s_programs_are_judged_by_what_they_tell() -> None:
-    """No facts, no settings of ours: the rest is checked all the same."""
+def test_apache_servers_are_checked_by_the_facts_they_report() -> None:
     apache = BROKER._replace(facts=None, runtime={**BROKER.runtime, "brokerVersionDesc": "V5_4_0"})
     assert found([NAMESERVER._replace(facts=None, clock=None)], [apache]) == []
 
@@ -227,7 +226,7 @@ def test_apache_s_programs_are_judged_by_what_they_tell() -> None:
 # -- the report ----------------------------------------------------------------------------------
 
 
-def test_fine_checks_take_one_line_and_equal_advice_is_said_once() -> None:
+def test_passed_checks_take_one_line_and_advice_is_deduplicated() -> None:
     findings = [
         Finding("ok", "disk", "a", "fine"),
         Finding("ok", "disk", "b", "fine"),
@@ -260,8 +259,7 @@ def test_a_host_that_fits_a_broker(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_host_that_does_not(tmp_path: Path) -> None:
-    """A file where the data should be, a port that is taken, an address of somebody else."""
+def test_doctor_reports_bad_data_dir_port_and_address(tmp_path: Path) -> None:
     taken = tmp_path / "file"
     taken.write_text("")
     findings = host.data_folder("b", str(taken / "data"))
@@ -281,14 +279,12 @@ def test_a_host_that_does_not(tmp_path: Path) -> None:
     assert host.advertised("b", "no-such-host.invalid:1").level == "fail"
 
 
-def test_limits_and_clock_of_this_host_are_told() -> None:
+def test_host_limits_and_clock_are_reported() -> None:
     assert host.limits().check == "open files"
     assert host.clock_is_kept().check == "clock"
 
 
-async def test_a_door_that_is_shut_says_what_the_system_says() -> None:
-    """Refused at once, silent at the deadline."""
-
+async def test_closed_port_reports_the_system_error() -> None:
     async def refuse(_address: str) -> None:
         raise OSError("all attempts failed") from ConnectionRefusedError(111, "Connection refused")
 
@@ -302,7 +298,7 @@ async def test_a_door_that_is_shut_says_what_the_system_says() -> None:
 # -- the command ---------------------------------------------------------------------------------
 
 
-def test_the_command_looks_at_a_real_cluster_and_says_what_is_wrong(tmp_path: Path) -> None:
+def test_doctor_reports_problems_of_a_real_cluster(tmp_path: Path) -> None:
     """0 with nothing but warnings, 1 with a dead nameserver, 4 where nobody answers."""
     with live(nameservers=2) as cluster:
         tree = cluster.json("doctor")

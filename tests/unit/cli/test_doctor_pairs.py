@@ -48,7 +48,7 @@ def found(run: Run) -> list[dict[str, str]]:
     return [one for one in json.loads(result.stdout)["findings"] if one["check"] == "pair"]
 
 
-def test_a_whole_pair_is_ok(run, pair: Asked) -> None:
+def test_healthy_pair_is_ok(run, pair: Asked) -> None:
     (finding,) = found(run)
     assert (finding["level"], finding["subject"], finding["advice"]) == ("ok", NAME, "")
     assert (
@@ -76,10 +76,8 @@ def both_down(pair: Asked) -> None:
         (both_down, "no master holds a lease; wait: no replica responds: 127.0.0.1:10"),
     ],
 )
-def test_a_pair_that_is_not_whole_fails(
-    run, pair: Asked, before: Callable[[Asked], None], text: str
-) -> None:
-    """With what `pair status` would tell, and the command that brings it to the same cluster."""
+def test_unhealthy_pair_fails(run, pair: Asked, before: Callable[[Asked], None], text: str) -> None:
+    """The finding has the text of `pair status`, and a command for the same cluster."""
     before(pair)
     (finding,) = found(run)
     assert (finding["level"], finding["subject"]) == ("fail", NAME)

@@ -49,8 +49,7 @@ def put(folder: Path, name: str, address: str) -> None:
     (folder / name).write_text(f'[http]\naddress = "{address}"\n')
 
 
-def test_each_program_of_the_host_is_asked(told: Path) -> None:
-    """One that serves, one that recovers: why, how far, and where its log is."""
+def test_each_server_of_the_host_is_checked(told: Path) -> None:
     with door(Readiness(ready=True)) as good, door(RECOVERS) as bad:
         put(told, "nameserver.toml", good)
         put(told, "broker-a-1.toml", f"0.0.0.0:{bad.partition(':')[2]}")
@@ -66,7 +65,7 @@ def test_each_program_of_the_host_is_asked(told: Path) -> None:
     assert broker._asdict() in json.loads(done.stdout)["findings"]
 
 
-def test_a_door_where_nobody_answers_is_a_failure(told: Path) -> None:
+def test_unanswered_http_port_is_a_failure(told: Path) -> None:
     with door(RECOVERS) as address:
         pass
     put(told, "nameserver.toml", address)
@@ -75,8 +74,7 @@ def test_a_door_where_nobody_answers_is_a_failure(told: Path) -> None:
     assert found.text == f"no response at http://{address}/readyz within 2 s"
 
 
-def test_a_program_without_a_door_is_named(told: Path) -> None:
-    """Nothing can be said of it; its unit can."""
+def test_server_without_an_http_port_is_named(told: Path) -> None:
     put(told, "broker-a-1.toml", "")
     (found,) = local_programs.of_this_host()
     assert (found.level, found.subject) == ("info", "broker-a-1")
@@ -84,8 +82,8 @@ def test_a_program_without_a_door_is_named(told: Path) -> None:
     assert found.advice == "systemctl status broker-trio-broker@broker-a-1"
 
 
-def test_a_file_that_says_nothing_of_a_door_means_the_default(told: Path) -> None:
-    """That of a nameserver is another one than a broker's."""
+def test_config_without_an_http_port_uses_the_default(told: Path) -> None:
+    """A nameserver's default differs from a broker's."""
     told.mkdir()
     for name in ("broker-a-1.toml", "nameserver.toml"):
         (told / name).write_text("[http]\nseries_max = 9" if name.startswith("b") else "")
@@ -102,10 +100,7 @@ def test_a_file_that_says_nothing_of_a_door_means_the_default(told: Path) -> Non
         (None, "Is a directory"),
     ],
 )
-def test_a_file_that_cannot_be_read_is_said_to_be_so(
-    told: Path, text: str | None, problem: str
-) -> None:
-    """Its program may have a door; what is wrong, the program itself tells."""
+def test_unreadable_config_file_is_reported(told: Path, text: str | None, problem: str) -> None:
     told.mkdir()
     path = told / "nameserver.toml"
     path.mkdir() if text is None else path.write_text(text)
@@ -115,12 +110,12 @@ def test_a_file_that_cannot_be_read_is_said_to_be_so(
     assert found.advice == f"broker-trio nameserver --config {path} --check"
 
 
-def test_nothing_is_said_where_nothing_is_installed(told: Path) -> None:
+def test_nothing_is_reported_if_nothing_is_installed(told: Path) -> None:
     assert local_programs.of_this_host() == []
     told.mkdir()
     assert local_programs.of_this_host() == []
 
 
 @pytest.mark.parametrize("body", [b"", b"[]", b"<html>", b'{"reasons": 3}'])
-def test_what_is_no_answer_of_ours_is_shown(body: bytes) -> None:
+def test_foreign_http_response_is_shown(body: bytes) -> None:
     assert local_programs.reasons_in(body) == repr(body)

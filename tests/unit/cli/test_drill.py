@@ -54,8 +54,7 @@ def test_the_list_has_every_drill_and_says_where() -> None:
         (["run", "kill-master", "--grafana", "http://127.0.0.1:1"], "must be given together"),
     ],
 )
-def test_wrong_usage_is_told(words: list[str], said: str) -> None:
-    """Exit code 2, before anything is looked at."""
+def test_wrong_usage_exits_with_2(words: list[str], said: str) -> None:
     done = invoke("drill", *words, code=2)
     assert said in done.output
 
@@ -118,8 +117,7 @@ def alert(name: str, severity: str, **labels: str) -> dict[str, Any]:
     return {"state": "firing", "labels": {"alertname": name, "severity": severity, **labels}}
 
 
-async def test_alerts_of_this_cluster_that_ask_somebody_to_act_are_a_guards_fact() -> None:
-    """Neither those of another cluster, nor what is said for information, nor our own age."""
+async def test_only_actionable_alerts_of_this_cluster_block_a_drill() -> None:
     told = [
         alert("BrokerMasterDown", "page", cluster="c1"), alert("HostDown", "ticket"),
         alert("PairDegraded", "ticket", cluster="c2"), alert("DrillProofOld", "ticket"),
@@ -154,10 +152,10 @@ class Watching:
 
 
 @pytest.mark.parametrize(("looks", "end"), [(5, "whole"), (10**9, "not_whole")])
-async def test_a_ledger_that_nobody_ends_says_whether_the_pair_is_whole(
+async def test_abandoned_ledger_reports_pair_health(
     autojump_clock: trio.testing.MockClock, looks: int, end: str
 ) -> None:
-    """The controller is dead: it is aborted, and the restoration is looked at all the same."""
+    """The controller is dead: the drill is aborted, and the recovery is still checked."""
     observer: Any = Watching(looks)
     await end_alone(155, observer)
     assert observer.names == ["aborted", "awaited", end]
@@ -185,7 +183,7 @@ class Queue:
         return PulledBatch(found, offset + len(found))
 
 
-async def test_a_look_is_a_message_or_the_cause_why_not(
+async def test_probe_returns_a_message_or_the_cause(
     nursery: trio.Nursery,
     autojump_clock: trio.testing.MockClock,
 ) -> None:
@@ -248,7 +246,7 @@ def wait_for_state(pid: int, letters: str) -> None:
 
 
 @pytest.mark.slow
-def test_what_heals_without_us_wakes_everybody_and_puts_the_key_back(
+def test_revert_script_resumes_processes_and_restores_the_key(
     tmp_path: Path, replica: "subprocess.Popen[bytes]"
 ) -> None:
     """The script that is started before the fault, run alone; twice does no harm."""
@@ -269,7 +267,7 @@ def test_what_heals_without_us_wakes_everybody_and_puts_the_key_back(
 
 
 @pytest.mark.slow
-def test_what_heals_without_us_ends_nobody_whose_key_is_right(
+def test_revert_script_does_not_stop_a_broker_with_the_right_key(
     tmp_path: Path, replica: "subprocess.Popen[bytes]"
 ) -> None:
     """It goes on where it was stopped."""
@@ -280,7 +278,6 @@ def test_what_heals_without_us_ends_nobody_whose_key_is_right(
     wait_for_state(replica.pid, "SR")
 
 
-def test_a_folder_without_an_up_is_told(tmp_path: Path) -> None:
-    """With the command that starts one."""
+def test_directory_without_a_running_cluster_is_reported(tmp_path: Path) -> None:
     with pytest.raises(Failure, match="no `broker-trio up` runs in"):
         laptop.find_home(tmp_path)

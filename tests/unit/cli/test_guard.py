@@ -91,10 +91,9 @@ def test_a_dry_run_ends_as_the_order_would(cluster: Live, name: str) -> None:
 
 
 @pytest.mark.parametrize(("answer", "code", "left"), [("y", 0, []), ("n", 3, [1]), ("", 3, [1])])
-def test_somebody_at_a_terminal_is_asked(
+def test_terminal_user_is_asked_to_confirm(
     cluster: Live, monkeypatch: pytest.MonkeyPatch, answer: str, code: int, left: list[int]
 ) -> None:
-    """After the count; only a yes does it."""
     topic = f"asked-{answer or 'nothing'}"
     filled(cluster, topic, 1, queues=1)
     monkeypatch.setattr(guard, "at_terminal", lambda: True)
@@ -126,7 +125,7 @@ def test_rocketmqs_own_way_to_write_a_time_is_understood(cluster: Live, name: st
     assert "nothing done yet: 2026-12-22 12:05:15.000 (" in cluster.run(*words, code=3).stderr
 
 
-def test_the_next_command_does_what_was_shown(cluster: Live, name: str) -> None:
+def test_suggested_command_repeats_all_options(cluster: Live, name: str) -> None:
     """Every option that was typed is in it, as it was understood."""
     filled(cluster, name, queues=1)
     consumed(cluster, name, name, 4)

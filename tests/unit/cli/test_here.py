@@ -67,8 +67,7 @@ def test_a_file_that_names_none_ends_nothing(told: Path, text: str, problem: str
     assert len(here.default_nameservers()) == 2
 
 
-def test_hosts_without_programs_of_ours_ask_their_loopback(told: Path) -> None:
-    """No folder, an empty one, a broker without nameservers."""
+def test_host_without_servers_uses_loopback(told: Path) -> None:
     for _ in range(2):
         assert here.look(told) == here.HostNameservers((), (), "")
         told.mkdir(exist_ok=True)
@@ -76,9 +75,9 @@ def test_hosts_without_programs_of_ours_ask_their_loopback(told: Path) -> None:
     assert here.look(told).addresses == ()
 
 
-def test_a_folder_that_may_not_be_read_is_said(told: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """People who are not root, on a host: the loopback is asked, and they learn why."""
-
+def test_unreadable_config_directory_is_reported(
+    told: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def refuse(self: Path) -> None:
         raise PermissionError(13, "Permission denied", str(self))
 
@@ -119,8 +118,7 @@ def test_without_any_the_usual_advice(run: Run) -> None:
     assert "those of this host's servers" in " ".join(shown.split())
 
 
-def test_nobody_is_told_to_start_a_laptops_cluster_for_a_hosts(told: Path) -> None:
-    """Neither on a deployed host, nor where other hosts were asked."""
+def test_local_cluster_advice_is_not_given_on_hosts(told: Path) -> None:
     unit = "on their hosts: systemctl status broker-trio-nameserver"
     assert here.why_these(("10.0.0.9:9876",)) == ("", unit)
     assert here.why_these(("127.0.0.1:1",)) == ("", "broker-trio up")

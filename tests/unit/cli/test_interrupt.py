@@ -65,8 +65,8 @@ def test_ctrl_c_ends_with_a_sum(words: tuple[str, ...], code: int, text: str) ->
         (("cluster", "list", "--watch", "60"), 0),
     ],
 )
-def test_ctrl_c_ends_what_nobody_reads(words: tuple[str, ...], code: int) -> None:
-    """As `… 2>&1 | tee log` does, whose `tee` is gone first: the exit code is the usual one."""
+def test_ctrl_c_works_with_a_closed_output_pipe(words: tuple[str, ...], code: int) -> None:
+    """In `… 2>&1 | tee log`, `tee` is gone first: the exit code is the usual one."""
     with live() as cluster:
         cluster.run("topic", "create", "orders")
         cluster.run("produce", "orders", stdin="hello\n")

@@ -42,7 +42,7 @@ def bare(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("bare")
-def test_all_that_is_missing_is_said_at_once_with_its_packages() -> None:
+def test_missing_requirements_are_listed_with_their_packages() -> None:
     with pytest.raises(LabError) as refused:
         needs.check()
     for lack in ("root: this is user 1000", "systemd-nspawn (package systemd-container)", "nft "):
@@ -53,7 +53,7 @@ def test_all_that_is_missing_is_said_at_once_with_its_packages() -> None:
     )
 
 
-def test_the_kernels_limit_is_said_before_a_host_fails_to_boot(
+def test_inotify_limit_is_reported_before_a_host_fails_to_boot(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """What others have taken of 128 inotify instances counts; nine are enough for a host."""
@@ -115,7 +115,7 @@ def test_up_refuses_and_leaves_nothing(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_mount_of_what_is_not_there_is_refused(
+def test_mount_of_a_missing_path_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(needs, "missing", lambda _: [])
@@ -138,7 +138,7 @@ def test_a_host_that_is_not_seen_for_a_moment_is_not_dead(
 
 
 @pytest.mark.usefixtures("bare")
-def test_needs_is_for_programs_too() -> None:
+def test_needs_has_json_output() -> None:
     done = lab("needs", "--json")
     told = json.loads(done.output)
     assert (done.exit_code, "debootstrap" in told["packages"]) == (1, True)
@@ -214,8 +214,7 @@ def test_the_list_of_one_lab_is_that_of_its_name(labs: Callable[..., None]) -> N
     assert [row[0] for row in rows("--lab", "lab")] == ["HOST", "ns1"]
 
 
-def test_programs_get_each_host_with_its_lab(labs: Callable[..., None]) -> None:
-    """As many hosts as are up, and on stdout nothing else."""
+def test_json_lists_each_host_with_its_lab(labs: Callable[..., None]) -> None:
     labs("demo", "lab", dead=("half",))
     done = lab("list", "--json")
     told = json.loads(done.stdout)
@@ -227,8 +226,8 @@ def test_programs_get_each_host_with_its_lab(labs: Callable[..., None]) -> None:
     assert "next: broker-trio lab down --lab half" in done.stderr
 
 
-def test_no_lab_at_all_is_said(labs: Callable[..., None]) -> None:
-    """And what a killed `up` left."""
+def test_missing_lab_is_reported(labs: Callable[..., None]) -> None:
+    """So are the leftovers of a killed `up`."""
     for dead in ((), ("half",)):
         labs(dead=dead)
         done = lab("list")
@@ -247,14 +246,14 @@ def test_no_lab_at_all_is_said(labs: Callable[..., None]) -> None:
         (["--lab", "lab"], "demo", "export BROKER_TRIO_LAB=lab"),
     ],
 )
-def test_up_ends_with_what_makes_later_commands_mean_this_lab(
+def test_up_prints_how_to_select_this_lab(
     words: list[str],
     variable: str,
     line: str,
     labs: Callable[..., None],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Only where they would mean another one."""
+    """It does so only if later commands would use another one."""
     labs("demo", "lab")
     monkeypatch.setattr(command.Lab, "up", lambda *_, **__: None)
     done = lab("up", "-n", "1", *words, BROKER_TRIO_LAB=variable)

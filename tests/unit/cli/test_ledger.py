@@ -164,10 +164,10 @@ def test_a_gap_is_a_recovery_time_only_after_a_fault() -> None:
 @pytest.mark.parametrize(
     ("seconds", "told"), [(1.0, ""), (2.0, "  rate not reached: 50/s of 100/s")]
 )
-def test_a_rate_that_was_not_reached_is_told(
+def test_missed_rate_is_reported(
     capsys: pytest.CaptureFixture[str], seconds: float, told: str
 ) -> None:
-    """And nothing where it was; causes follow, the most frequent one first."""
+    """The causes follow, the most frequent one first."""
     tally = WritingTally(
         attempts=100, ok=97, fail=3, causes=Counter({"a": 1, "b": 2}), seconds=seconds
     )
@@ -178,7 +178,7 @@ def test_a_rate_that_was_not_reached_is_told(
     assert lines == ([told] if told else []) + causes
 
 
-def test_turns_for_the_worse_are_told_once() -> None:
+def test_outages_are_reported_once() -> None:
     """A line when acknowledgements stop, and one when they are back."""
     turns = OutageWatch(1.0)
     assert turns.look(0.5, 0.0, 0.0, "") is None

@@ -47,7 +47,7 @@ def test_the_line_replaces_itself_and_is_gone_at_the_end(terminal: Terminal) -> 
     assert terminal.getvalue().endswith("\x1b[2K")
 
 
-def test_what_shows_nothing_prints_nothing(terminal: Terminal) -> None:
+def test_quick_work_prints_no_progress(terminal: Terminal) -> None:
     """Work that is done before the first look leaves no blank line."""
     with redirect_stderr(terminal), moving_line():
         pass
@@ -55,10 +55,9 @@ def test_what_shows_nothing_prints_nothing(terminal: Terminal) -> None:
 
 
 @pytest.mark.parametrize("kind", ["a pipe", "dumb"])
-def test_where_nothing_can_move_only_turns_are_told(
+def test_without_a_cursor_only_changes_are_printed(
     terminal: Terminal, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
-    """A log of a drill, a terminal without a cursor."""
     if kind == "dumb":
         monkeypatch.setenv("TERM", "dumb")
     else:
@@ -69,8 +68,7 @@ def test_where_nothing_can_move_only_turns_are_told(
     assert terminal.getvalue() == "a broker is back\n"
 
 
-def test_a_bar_counts_what_is_done(terminal: Terminal) -> None:
-    """Of the total, with the time that is left."""
+def test_progress_bar_counts_finished_work(terminal: Terminal) -> None:
     with redirect_stderr(terminal), progress(4, "sent back", as_json=False) as advance:
         for _ in range(3):
             advance()
@@ -81,10 +79,9 @@ def test_a_bar_counts_what_is_done(terminal: Terminal) -> None:
 
 
 @pytest.mark.parametrize("as_json", [True, False])
-def test_no_bar_for_programs(
+def test_no_progress_bar_with_json_or_a_file(
     terminal: Terminal, monkeypatch: pytest.MonkeyPatch, as_json: bool
 ) -> None:
-    """With --json, or where stderr is a file."""
     if not as_json:
         monkeypatch.setattr(terminal, "isatty", lambda: False)
     with redirect_stderr(terminal), progress(4, "sent back", as_json=as_json) as advance:

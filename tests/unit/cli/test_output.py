@@ -30,7 +30,7 @@ def drawn(width: int, rows: list[tuple[object, ...]], monkeypatch: pytest.Monkey
 
 
 @pytest.mark.parametrize("width", [80, 120])
-def test_ids_stay_whole_and_bodies_are_cut(width: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ids_are_never_cut_but_bodies_are(width: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """One line a message, as wide as the terminal at most."""
     lines = drawn(width, [(1, ID, "TagA", "x" * 200), (12, ID, "TagB", "short")], monkeypatch)
     assert len(lines) == 3
@@ -60,7 +60,7 @@ def test_numbers_stand_to_the_right_gaps_and_styled_ones_too(
     ]
 
 
-def test_nothing_is_said_in_words(capsys: pytest.CaptureFixture[str]) -> None:
+def test_empty_result_is_reported_in_words(capsys: pytest.CaptureFixture[str]) -> None:
     print_table("", COLUMNS, [], empty="no message")
     assert capsys.readouterr().out == "no message\n"
 
@@ -87,7 +87,7 @@ def test_sizes_have_a_unit(size: int, text: str) -> None:
     assert bytes_text(size) == text
 
 
-def test_rates_need_two_looks() -> None:
+def test_rates_need_two_polls() -> None:
     """None at the first look and for what was not there; else the change a second."""
     moved = Moved()
     moved.look(10.0, {"a": 5})

@@ -153,8 +153,7 @@ def run(pair: FakePair, monkeypatch: pytest.MonkeyPatch):
     return Run(pair.connect, ("-n", ";".join(NAMESERVERS), "--timeout", "60"))
 
 
-def test_status_shows_everybody_and_what_to_do(run, pair: FakePair):
-    """A table of replicas and nameservers, and one instruction."""
+def test_status_shows_replicas_nameservers_and_advice(run, pair: FakePair):
     result = run("pair", "status", NAME, code=0)
     assert "ok: broker-a/1 is the master, and its slave is in sync" in result.stdout
     behind = [line.split() for line in result.stdout.splitlines()]
@@ -195,8 +194,8 @@ def test_promote_prints_its_plan_asks_and_watches(run, pair: FakePair):
     assert pair.orders == ["promote", "degrade"]
 
 
-def test_what_is_not_in_force_in_time_exits_with_5(run, pair: FakePair):
-    """The order was given: the same command again continues."""
+def test_command_not_in_effect_in_time_exits_with_5(run, pair: FakePair):
+    """The command was sent: running it again continues it."""
     pair.down.add(ADDRESSES[A])
     pair.slow = True
     result = run("promote", "broker-a/2", "--yes", "--wait", "0.2", code=5)
@@ -242,8 +241,7 @@ def test_fence_and_rejoin(run, pair: FakePair):
     assert not pair.machines[A].state.fenced
 
 
-def test_nobody_there_exits_with_4(run, pair: FakePair):
-    """No status of the replica that is named, and why."""
+def test_unreachable_replica_exits_with_4(run, pair: FakePair):
     pair.down |= {*NAMESERVERS, *ADDRESSES.values()}
     assert run("pair", "status", NAME).exit_code == 4
     result = run("promote", ADDRESSES[B], "--name", NAME, "--replica", ADDRESSES[B], "--yes")
@@ -251,7 +249,7 @@ def test_nobody_there_exits_with_4(run, pair: FakePair):
     assert "Connection refused" in result.stderr
 
 
-def test_json_asks_nobody(run, pair: FakePair):
+def test_json_never_prompts(run, pair: FakePair):
     """Without --yes or --dry-run a program's call is a usage error."""
     assert run("fence", "broker-a/1", "--json").exit_code == 2
     assert run("fence", "127.0.0.1:10911").exit_code == 2

@@ -98,7 +98,7 @@ def test_a_dry_run_shows_the_plan_and_orders_nothing(run, pair: FakePair, order:
 
 
 @pytest.mark.parametrize("order", ORDERS, ids=NAMES)
-def test_the_plan_comes_before_the_question(run, pair: FakePair, order: Order):
+def test_plan_is_shown_before_the_prompt(run, pair: FakePair, order: Order):
     """A no changes nothing; a yes does it."""
     order.before(pair)
     no = run(*order.words, stdin="n\n", code=1)
@@ -109,8 +109,7 @@ def test_the_plan_comes_before_the_question(run, pair: FakePair, order: Order):
 
 
 @pytest.mark.parametrize("answer", ["n\n", ""], ids=["no", "nobody there"])
-def test_who_does_not_say_yes_is_told_the_command_that_does_it(run, pair: FakePair, answer: str):
-    """With everything that was typed; scripts have nobody who could answer."""
+def test_unconfirmed_command_prints_the_confirming_command(run, pair: FakePair, answer: str):
     master_down(pair)
     asked = ";".join(ADDRESSES.values())
     words = f"promote broker-a/2 --one-copy --replica {asked}"
@@ -160,7 +159,7 @@ def test_degrade_is_the_master_s(run, pair: FakePair):
     assert "refused  it is the master" in result.stdout
 
 
-def test_a_fence_says_what_it_stops_and_how_it_ends(run, pair: FakePair):
+def test_fence_explains_its_effect_and_how_to_lift_it(run, pair: FakePair):
     """The master's is a stop of writes; status and a refused promotion know the way back."""
     shown = run("fence", "broker-a/1", "--dry-run").stdout
     assert "broker-a accepts no sends until another replica is promoted" in shown

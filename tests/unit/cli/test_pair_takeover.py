@@ -46,7 +46,7 @@ def findings(run):
     return {one["level"]: one["text"] for one in found if one["check"] == "takeover"}
 
 
-def test_status_says_what_each_replica_would_do_and_has_done(run):
+def test_status_shows_planned_and_past_automatic_actions(run):
     shown = run("pair", "status", NAME).stdout
     assert "takeover: auto\n  broker-a/1 would run degraded, but no send waits" in shown
     assert "broker-a/2 would take over, but the master is healthy" in shown
@@ -96,6 +96,6 @@ def test_a_pause_needs_a_time_that_ends(run, span):
         ("abx", ["a replica's and a nameserver's host"]),
     ],
 )
-def test_what_a_pair_on_the_hosts_a_and_b_does_not_survive(nameservers, fatal):
+def test_faults_that_a_two_host_pair_does_not_survive(nameservers, fatal):
     found = survival(["a", "b"], list(nameservers)).does_not
     assert all(words in fault for words, fault in zip(fatal, found, strict=True))

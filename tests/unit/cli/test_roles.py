@@ -73,7 +73,7 @@ def test_a_data_folder_that_cannot_be_made_is_one_line(
     assert result.stderr == text
 
 
-def test_a_word_that_is_not_allowed_is_told_with_those_that_are(tmp_path: Path) -> None:
+def test_invalid_choice_lists_the_valid_ones(tmp_path: Path) -> None:
     config = tmp_path / "config.toml"
     config.write_text("[store]\nflush_disk_type = 'SYNC'\n")
     result = invoke("broker", "--config", str(config), "--check")

@@ -54,7 +54,7 @@ def cluster(whole: Live, monkeypatch: pytest.MonkeyPatch) -> Live:
         ("dlq", "list"),
     ],
 )
-def test_a_look_names_who_did_not_answer(cluster: Live, words: tuple[str, ...]) -> None:
+def test_listing_names_the_silent_broker(cluster: Live, words: tuple[str, ...]) -> None:
     """Otherwise a missing row reads as `nothing there`."""
     result = cluster.run(*words)
     assert "no response from broker-b" in result.stdout + result.stderr

@@ -189,7 +189,7 @@ def test_many_runs_are_summed_up() -> None:
     assert invoke("sim", "nothing", "--seeds", "2").exit_code == 2
 
 
-def test_a_failed_run_is_told_in_a_line() -> None:
+def test_failed_run_is_reported_in_one_line() -> None:
     """The innermost error and where it was raised, however deep its group."""
     group = ExceptionGroup("outer", [ExceptionGroup("inner", [ValueError("lost")])])
     assert what_failed(group) == "ValueError: lost"
@@ -220,8 +220,8 @@ def test_many_runs_end_in_time(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.slow
-def test_processes_of_a_pool_end_with_who_started_them() -> None:
-    """Also where that was killed: they share a pipe with us, which ends with the last of them."""
+def test_pool_processes_exit_with_their_parent() -> None:
+    """This holds if the parent is killed: their shared pipe closes with the last of them."""
     command = [sys.executable, "-m", "broker_trio", "sim", "delays", "--seeds", "1000"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as running:
         children = Path(f"/proc/{running.pid}/task/{running.pid}/children")

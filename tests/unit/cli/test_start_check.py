@@ -35,7 +35,9 @@ def checked(folder: Path, role: str, text: str, code: int) -> str:
     [("nameserver", *case) for case in OF_BOTH]
     + [("broker", *case) for case in OF_BOTH + OF_BROKERS],
 )
-def test_check_refuses_what_a_start_would(tmp_path: Path, role: str, text: str, cause: str) -> None:
+def test_check_refuses_the_same_settings_as_a_start(
+    tmp_path: Path, role: str, text: str, cause: str
+) -> None:
     error, advice = checked(tmp_path, role, text, 1).splitlines()
     assert cause in error
     assert advice.endswith(f"broker-trio {role} --config {tmp_path}/c.toml --check")

@@ -37,7 +37,7 @@ def text_of(output: Output) -> io.TextIOWrapper:
     return io.TextIOWrapper(io.BufferedWriter(output), "latin-1", "backslashreplace")
 
 
-def test_a_reader_that_left_stops_nobody(pipe: tuple[int, int]) -> None:
+def test_closed_reader_does_not_stop_a_server(pipe: tuple[int, int]) -> None:
     """The text is dropped, and that is no failure; a command that only prints ends."""
     output = Output(pipe[1], "standard output")
     os.close(pipe[0])
@@ -58,7 +58,7 @@ def test_a_full_disk_is_remembered() -> None:
         assert output.failure.strerror == "No space left on device"
 
 
-def test_a_reader_who_stands_still_holds_up_no_server(pipe: tuple[int, int]) -> None:
+def test_stalled_reader_does_not_block_a_server(pipe: tuple[int, int]) -> None:
     """After a moment the text is dropped, further text at once; when he reads, it goes on."""
     output = Output(pipe[1], "standard output")
     output.patience_s = 0.05
@@ -87,8 +87,8 @@ def test_a_terminal_that_stands_still_holds_up_no_server() -> None:
     os.close(theirs)
 
 
-def test_a_reader_who_stands_still_is_waited_for_until_ctrl_c(pipe: tuple[int, int]) -> None:
-    """Also where the loop of a command holds KeyboardInterrupt back until an await."""
+def test_stalled_reader_is_awaited_until_ctrl_c(pipe: tuple[int, int]) -> None:
+    """This holds even if a command's loop defers KeyboardInterrupt until an await."""
     output = Output(pipe[1], "standard output")
     output.write(b"." * PIPE_BYTES)
 
@@ -124,8 +124,7 @@ def test_a_path_may_be_any_bytes(tmp_path: Path) -> None:
     assert (result.exit_code, "No such file" in result.stderr) == (1, True)
 
 
-def test_what_the_system_refuses_is_one_line(tmp_path: Path) -> None:
-    """The file, the cause and exit code 1."""
+def test_os_error_is_one_line_with_exit_code_1(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     words = ["up", "--dir", str(tmp_path / "file")]
     result = invoke(*words)

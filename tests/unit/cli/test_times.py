@@ -17,7 +17,7 @@ def test_a_rate_is_read(text: str, per_s: float) -> None:
 
 
 @pytest.mark.parametrize("text", ["0", "fast", "-1", "10/week"])
-def test_what_is_no_rate_is_refused(text: str) -> None:
+def test_invalid_rate_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="not a rate above 0"):
         parse_rate(text)
 
@@ -33,7 +33,7 @@ def test_a_span_has_two_units(seconds: float, text: str) -> None:
     assert span_text(seconds) == text
 
 
-def test_ages_and_times_are_empty_for_what_never_was() -> None:
+def test_ages_and_times_are_empty_when_unset() -> None:
     assert (age_text(0, NOW), time_text(-1)) == ("", "")
     assert age_text(NOW - 3_000, NOW) == "3 s ago"
     assert age_text(NOW + 5_000, NOW) == "in 5 s"

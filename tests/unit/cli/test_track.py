@@ -42,7 +42,7 @@ def test_track_shows_the_way_to_each_group(cluster: Live) -> None:
     assert shown.index("sent") < shown.index("failed") < shown.index("filtered out")
 
 
-def test_track_says_what_is_not_there(cluster: Live) -> None:
+def test_track_reports_missing_parts(cluster: Live) -> None:
     """A recalled timer has only a trace, and an untraced message only verdicts."""
     with blocking.connect(cluster.nameservers, message_traces=True) as mq:
         receipt = mq.send("later", "x", delay=1_000)

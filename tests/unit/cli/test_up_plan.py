@@ -160,7 +160,7 @@ def test_a_temporary_folder_goes_with_its_terminal(number: signal.Signals) -> No
         signal.signal(signal.SIGHUP, before)
 
 
-def test_a_taken_port_is_told_with_its_holder() -> None:
+def test_taken_port_is_reported_with_its_holder() -> None:
     """We listen on the port ourselves, so the holder is this process."""
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
@@ -194,7 +194,7 @@ def test_dir_and_ephemeral_exclude_each_other(tmp_path: Path) -> None:
     assert invoke("up", "--ephemeral", "--dir", str(tmp_path)).exit_code == 2
 
 
-def test_a_process_of_somebody_else_stays_nameless(tmp_path: Path) -> None:
+def test_process_of_another_user_stays_unnamed(tmp_path: Path) -> None:
     """/proc shows the socket and not whose it is: that is said, not guessed."""
     (tmp_path / "net").mkdir()
     head = "sl local_address rem_address st tx:rx tr:when retrnsmt uid timeout inode\n"
@@ -205,7 +205,7 @@ def test_a_process_of_somebody_else_stays_nameless(tmp_path: Path) -> None:
     assert ports.holder_of(9877, tmp_path) is None
 
 
-def test_a_free_block_leaves_out_what_is_taken() -> None:
+def test_free_block_skips_taken_ports() -> None:
     """Blocks that were given away are not given again, though nobody listens yet."""
     first = ports.free_block((0, 2), set(), random.Random(1))
     second = ports.free_block((0, 2), {first, first + 2}, random.Random(1))

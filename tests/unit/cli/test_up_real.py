@@ -138,8 +138,7 @@ def test_ctrl_c_does_not_wait_for_a_dead_one_to_start_again(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_nobody_need_read_what_it_says(tmp_path: Path, number: signal.Signals) -> None:
-    """Its reader is gone, or its terminal: it ends as ever, and a temporary folder goes."""
+def test_up_stops_cleanly_without_a_reader(tmp_path: Path, number: signal.Signals) -> None:
     options = ["--ephemeral", "--single", "--nameserver-port", "0", "--broker-port", "0", "--json"]
     with subprocess.Popen(
         [*COMMAND, "up", *options],
@@ -193,7 +192,7 @@ def test_a_second_up_in_the_same_folder_is_refused(tmp_path: Path) -> None:
         assert up.process.poll() is None
 
 
-def test_importing_the_command_line_imports_no_program() -> None:
+def test_importing_the_command_line_imports_no_server() -> None:
     """Completion and --help cost what Click costs: no Trio, no Rich, no msgspec."""
     program = "import broker_trio.cli.main, sys; print(*sys.modules)"
     loaded = subprocess.run(

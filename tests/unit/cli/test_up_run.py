@@ -66,7 +66,7 @@ async def test_ctrl_c_does_not_wait_for_a_dead_one_to_start_again(
     assert trio.current_time() - began < A_DAY_S
 
 
-async def test_children_are_stopped_also_where_nobody_watches_them_any_more(tmp_path: Path) -> None:
+async def test_children_are_stopped_after_their_watchers_are_cancelled(tmp_path: Path) -> None:
     """After an error of ours their watchers are cancelled first: that is no reason to wait."""
     plan = plan_of(tmp_path, single=True)
     fleet = Fleet(plan, {}, lambda *_: None, lambda *_: None, restart_after_s=0)

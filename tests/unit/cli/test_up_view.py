@@ -81,7 +81,7 @@ def test_the_lag_of_a_pair_counts_once() -> None:
     assert totals.lag == 2
 
 
-def test_rates_are_what_moved_between_two_looks() -> None:
+def test_rates_are_the_change_between_two_polls() -> None:
     """Totals and time before and after make the live line; a restarted counter is no minus."""
     before, now = Totals(100, 50, 0, 1), Totals(300, 40, 7, 2)
     text = " ".join(rates_text(before, now, 2.0).split())
@@ -130,10 +130,9 @@ def test_events_are_lines_of_json(
     assert end.failed
 
 
-def test_the_screen_says_what_runs_where_and_what_next(
+def test_screen_shows_addresses_and_next_steps(
     child: Callable[..., Child], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Addresses, metrics, folders, the promise that is made, and commands to try."""
     UpScreen(live=False).ready([child("nameserver"), child("broker")], {})
     text = capsys.readouterr().out
     for expected in (
@@ -210,7 +209,7 @@ def status_of(state: str, owner: str, members: tuple[str, ...], me: str) -> Memb
     )
 
 
-def test_a_pair_is_whole_when_its_master_writes_and_its_slave_counts(
+def test_pair_is_healthy_when_master_writes_and_slave_is_in_sync(
     child: Callable[..., Child], capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Whatever is missing is named; roles come from what replicas say, not from their numbers."""
@@ -249,10 +248,9 @@ def test_a_pair_is_whole_when_its_master_writes_and_its_slave_counts(
     assert memory_text([child("nameserver"), first]).endswith(" MB")
 
 
-def test_a_replica_that_died_is_said_to_come_back(
+def test_dead_replica_is_announced_to_restart(
     child: Callable[..., Child], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """It is no end: when it starts again, and what to do meanwhile, also before all was ready."""
     dead = child(exit_code=-9, peer="x:1")
     dead.plan.log.write_text("")
     view = UpScreen(live=False, option=" -n 127.0.0.1:1")
@@ -300,7 +298,7 @@ def test_child_that_cannot_start_is_reported_in_one_line(
     assert expected == capsys.readouterr().err
 
 
-def test_a_log_that_is_not_there_is_said(child: Callable[..., Child]) -> None:
+def test_missing_log_is_reported(child: Callable[..., Child]) -> None:
     """No second error hides the first."""
     (line,) = child("broker").log_tail()
     assert line.startswith("its log cannot be read")
@@ -318,6 +316,6 @@ def test_a_log_that_is_not_there_is_said(child: Callable[..., Child]) -> None:
         (b"[]", "not ready, and its response cannot be read"),
     ],
 )
-def test_a_long_recovery_is_told_with_its_share(body: bytes, expected: str) -> None:
+def test_long_recovery_shows_its_progress(body: bytes, expected: str) -> None:
     """What /readyz says stands on one line; what is no such answer is said to be none."""
     assert waiting_text(body) == expected

@@ -186,7 +186,7 @@ def test_options_show_no_secret():
     assert OLD not in f"{options} {asdict(options)}"
 
 
-async def test_apply_reports_differences_and_then_none(cluster):
+async def test_apply_reports_differences_once(cluster):
     """A dry run changes nothing, and a lost nameserver is named."""
     await cluster.kill_nameserver(0)
     shop = SHOP | {"secret": NEW, "allow": [{"topic": "bills", "actions": ["pub"]}]}

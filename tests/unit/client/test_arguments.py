@@ -117,7 +117,7 @@ def test_a_wrong_option_is_named(said: str, named: dict[str, Any]) -> None:
         connect("ns1", **named)
 
 
-def test_what_can_be_understood_is() -> None:
+def test_lenient_arguments_are_accepted() -> None:
     """Delays as people write them; one key without a list around it."""
     same = ("5m", "5 minutes", 300, 300.0, timedelta(minutes=5), DelayLevel.M5)
     assert [level_of(delay) for delay in same] == [9] * 6
@@ -125,8 +125,7 @@ def test_what_can_be_understood_is() -> None:
         level_of("11m")
 
 
-async def test_a_whole_number_may_be_written_as_4e6(net: FakeNet) -> None:
-    """Sizes often are, and calculated numbers come so."""
+async def test_integer_may_be_written_as_4e6(net: FakeNet) -> None:
     async with connect(net.nameservers, connect=net.connect, batch_bytes_max=4e6) as mq:  # type: ignore[arg-type]
         limits = Limits(size=4e6)  # type: ignore[arg-type]
         options = mq.subscribe("t", group="g", concurrency=8.0, prefetch=limits).options  # type: ignore[arg-type]

@@ -209,8 +209,7 @@ def test_ctrl_c_while_a_call_starts_cancels_it(monkeypatch):
         assert ended.acquire(timeout=5)
 
 
-def test_an_interrupted_send_holds_nobody_up():
-    """It ends there and then, not after its ten seconds in the background."""
+def test_interrupted_send_ends_at_once():
     with blocking.connect("127.0.0.1:1") as mq:
         with interrupted():
             mq.send("t", "x")
@@ -224,7 +223,7 @@ def run_alone(program: str) -> str:
     return subprocess.check_output(command, text=True, timeout=30)
 
 
-def test_a_program_may_end_without_closing():
+def test_process_may_exit_without_closing():
     """It is closed at its end, and nothing hangs."""
     program = """
 from broker_trio.client import blocking

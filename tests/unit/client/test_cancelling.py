@@ -81,7 +81,7 @@ def one_closes(net: FakeNet) -> None:
     ("name", "spoil"),
     [*((name, sound) for name in METHODS), ("send", one_closes), ("send_batch", one_closes)],
 )
-def test_a_whole_life_cancelled_anywhere_leaves_nothing(
+def test_cancellation_at_any_point_leaks_nothing(
     name: str, spoil: Callable[[FakeNet], None], backend: str
 ):
     """From entering to leaving: no open connection, no running task."""
@@ -104,7 +104,7 @@ async def test_the_client_works_on_after_a_cancelled_call(name: str, autojump_cl
     assert at >= 3
 
 
-async def test_cancelling_with_silent_peers_needs_nobody(autojump_clock: object):
+async def test_cancellation_does_not_wait_for_silent_peers(autojump_clock: object):
     """A broker that never answers cannot keep a cancelled program from ending."""
     net = cluster()
     net.mood = dict.fromkeys(net.brokers.values(), SILENT)
@@ -120,7 +120,7 @@ async def test_cancelling_with_silent_peers_needs_nobody(autojump_clock: object)
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-def test_a_cancelled_program_still_says_good_bye(backend: str):
+def test_cancelled_client_still_unregisters(backend: str):
     """SIGTERM becomes a cancellation in most programs: brokers hear of it all the same."""
 
     async def main() -> None:

@@ -66,8 +66,7 @@ def test_addresses(given: str, expected: tuple[str, ...]):
         ("::1:9876", "an IPv6 address is written in brackets"),
     ],
 )
-def test_addresses_that_are_none(given: str, said: str):
-    """Told at once, with the text that is wrong."""
+def test_invalid_addresses_are_refused(given: str, said: str):
     with pytest.raises(InvalidArgument, match=said):
         connect(given)
 
@@ -96,7 +95,7 @@ def test_a_client_may_be_closed_by_another_task_than_started_it(net: FakeNet, ba
     assert [body for _, _, body, _ in net.stored] == [b"one"]
 
 
-def test_a_client_that_nobody_closes_says_good_bye_when_trio_ends(net: FakeNet):
+def test_unclosed_client_unregisters_when_trio_ends(net: FakeNet):
     """Its connections are closed."""
 
     async def main() -> None:
@@ -126,8 +125,8 @@ def test_senseless_options_are_refused(wrong: dict):
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-def test_an_exception_of_the_program_comes_out_as_it_is(net: FakeNet, backend: str):
-    """Never inside a group: `except NoRoute` around the block works."""
+def test_user_exception_propagates_unwrapped(net: FakeNet, backend: str):
+    """`except NoRoute` around the block works."""
 
     async def main() -> None:
         net.topics.pop("TBW102", None)
@@ -191,8 +190,7 @@ async def test_heartbeats_come_at_every_interval(net: FakeNet, autojump_clock: o
         assert len(net.beats) == first + 4
 
 
-async def test_a_broker_that_forgot_us_is_told_at_once(net: FakeNet, autojump_clock: object):
-    """Its connection closed; the next beat does not wait for the interval, and events tell it."""
+async def test_heartbeat_is_sent_at_once_after_a_disconnect(net: FakeNet, autojump_clock: object):
     events: list[Event] = []
     async with net.client(on_event=events.append) as mq:
         await mq.send("t", b"x")
@@ -234,7 +232,7 @@ async def test_a_broker_that_is_taken_away_is_left_alone(net: FakeNet, autojump_
         assert [event for event in events if isinstance(event, HeartbeatFailed)] == []
 
 
-async def test_consumers_are_told_to_every_replica_and_taken_back(net: FakeNet):
+async def test_consumers_register_and_unregister_at_every_replica(net: FakeNet):
     """`beat` waits for the answers; `remove` unregisters the group."""
     async with net.client() as mq:
         await mq.session.routes.get("t")
@@ -294,7 +292,7 @@ async def test_events_reach_every_listener_and_end_with_the_client(net: FakeNet)
     assert RouteChanged("t") in [event async for event in listener]
 
 
-async def test_a_slow_listener_loses_the_oldest_and_is_told(autojump_clock: object):
+async def test_slow_listener_loses_the_oldest_events_and_is_notified(autojump_clock: object):
     """Bounded: 3 are kept, 2 are reported missing, and nobody waits for a listener."""
     events = Events(3)
     listener = events.listen()

@@ -14,8 +14,7 @@ def written(caplog: pytest.LogCaptureFixture) -> list[str]:
     return [record.getMessage() for record in caplog.records]
 
 
-def test_what_repeats_is_written_once_a_minute(caplog: pytest.LogCaptureFixture) -> None:
-    """With how often it happened; another cause is another kind."""
+def test_repeated_event_is_logged_once_a_minute(caplog: pytest.LogCaptureFixture) -> None:
     log = ConsumerLog("billing")
     for now in range(int(AGAIN_S) + 1):
         log.event(PullFailed("billing", QUEUE, "refused"), now)
@@ -32,7 +31,7 @@ def test_what_repeats_is_written_once_a_minute(caplog: pytest.LogCaptureFixture)
         (ReturnFailed("g", "orders", "id\r\nof others", "x"), "message id  of others back"),
     ],
 )
-def test_what_others_wrote_stays_in_its_line(
+def test_foreign_text_stays_on_its_log_line(
     caplog: pytest.LogCaptureFixture, event: Event, line: str
 ) -> None:
     """A message id and a remark may be any text."""
@@ -41,8 +40,7 @@ def test_what_others_wrote_stays_in_its_line(
     assert line in told
 
 
-def test_what_is_no_trouble_is_left_to_events(caplog: pytest.LogCaptureFixture) -> None:
-    """A message that was rejected on purpose is one."""
+def test_deliberate_reject_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
     ConsumerLog("g").event(MessageFailed("g", "orders", "U", 1, True, None), 0)
     assert written(caplog) == []
 

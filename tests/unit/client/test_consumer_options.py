@@ -105,7 +105,7 @@ def test_filters_are_parsed_once(expression: str) -> None:
 @pytest.mark.parametrize(
     "expression", ["a > 5", "a<5", "TAGS = 'x'", "a IS NOT NULL", "x in (1)", "a between 1 and 2"]
 )
-def test_sql_is_told_apart_from_tags(expression: str) -> None:
+def test_sql_is_distinguished_from_tags(expression: str) -> None:
     """Taken for a tag it would match nothing, silently and for ever."""
     with pytest.raises(InvalidArgument, match="reads like SQL: write filter=sql"):
         TagFilter.parse(expression)
@@ -114,7 +114,7 @@ def test_sql_is_told_apart_from_tags(expression: str) -> None:
     assert TagFilter.parse("k=v || not paid || in-time").tags == {"k=v", "not paid", "in-time"}
 
 
-def test_tags_that_share_a_hash_are_told_apart() -> None:
+def test_tags_with_the_same_hash_are_distinguished() -> None:
     """`AaAa` and `BBBB` are one number to a broker."""
     found = [
         MessageExt(topic="t", queue_id=0, queue_offset=0, physical_offset=0, properties=properties)
@@ -145,7 +145,7 @@ async def test_subscribing_needs_an_entered_client() -> None:
         ({"zzz": 1}, "there are: "),
     ],
 )
-def test_an_option_of_another_name_is_told_with_ours(named: dict[str, Any], text: str) -> None:
+def test_misnamed_option_suggests_the_right_name(named: dict[str, Any], text: str) -> None:
     """Java says tags, we say filter; a misspelt name is told with the nearest."""
     with pytest.raises(TypeError, match=re.escape(text)):
         check_names(named)

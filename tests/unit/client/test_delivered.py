@@ -46,8 +46,7 @@ class Desk:
         return Delivered(ProcessQueue(QUEUE, 0), held, self.settle)
 
 
-async def test_what_a_program_sees_of_a_retried_message() -> None:
-    """Its own topic and id, the attempt counted with those that only this process knows of."""
+async def test_retried_message_shows_its_original_topic_id_and_attempt() -> None:
     stored = record(
         b'{"n":1}', RETRY_TOPIC="orders", UNIQ_KEY="U", TAGS="A", KEYS="a b", __SHARDINGKEY="k"
     )
@@ -112,7 +111,7 @@ async def test_a_message_is_entered_once() -> None:
     assert len(desk.outcomes) == 1
 
 
-async def test_what_is_said_after_the_block_is_a_mistake_that_is_told() -> None:
+async def test_reject_after_ack_raises() -> None:
     """The message is acknowledged by then: to ignore a `reject` would lose it."""
     message = Desk().message()
     async with message:

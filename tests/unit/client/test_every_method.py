@@ -154,8 +154,8 @@ async def test_a_subscription_outlives_answers_that_are_none(
                     assert message.body == b"after"
 
 
-async def test_a_silent_cluster_is_told_as_what_it_is(rocketmq: RocketMQ) -> None:
-    """A typed error that is retriable, or says that the outcome is unknown."""
+async def test_silent_cluster_raises_a_typed_error(rocketmq: RocketMQ) -> None:
+    """The error is retriable, or says that the outcome is unknown."""
     async with rocketmq.connect(user="admin", send_timeout_s=3.0) as mq:
         await Scene(rocketmq, mq).prepared()
         with rocketmq.partition(), pytest.raises(ClientError) as raised:

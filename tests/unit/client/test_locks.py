@@ -8,8 +8,8 @@ A0, A1, B0 = (
 )
 
 
-def test_trust_ends_30_s_after_the_question_left() -> None:
-    """Not after its answer came: the broker counted from before that."""
+def test_lock_expires_30_s_after_the_request_was_sent() -> None:
+    """The broker started counting before its response arrived."""
     table = LockTable()
     table.granted([A0], asked=100.0)
     assert table.holds(A0, 129.9)

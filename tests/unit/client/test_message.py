@@ -26,8 +26,7 @@ from broker_trio.wire.records.properties import parse_properties
 
 
 @pytest.mark.parametrize("level", DelayLevel)
-def test_each_level_is_said_in_three_ways(level: DelayLevel):
-    """By its name, in seconds and as a timedelta: the same level."""
+def test_delay_level_has_three_spellings(level: DelayLevel):
     seconds = DELAY_LEVELS_S[level - 1]
     assert [level_of(level), level_of(seconds), level_of(timedelta(seconds=seconds))] == [level] * 3
     unit = {"S": 1, "M": 60, "H": 3_600}[level.name[0]]
@@ -52,8 +51,8 @@ def test_any_other_delay_is_refused_with_the_list(delay: float):
         ("RMQ_SYS_TRANS_HALF_TOPIC", "belongs to the brokers"),
     ],
 )
-def test_topics_that_nobody_may_send_to(topic: str, said: str):
-    """A ValueError too, so that callers need not know the family."""
+def test_sends_to_reserved_topics_are_refused(topic: str, said: str):
+    """The error is also a ValueError, so that callers need not know the family."""
     with pytest.raises(InvalidName, match=said) as caught:
         check_sendable(topic)
     assert isinstance(caught.value, ValueError)

@@ -26,7 +26,7 @@ def taken(held: ProcessQueue, now: float = 0.0) -> int | None:
     return None if found is None else found.message.queue_offset
 
 
-def test_the_smallest_unresolved_offset_is_what_may_be_committed() -> None:
+def test_commit_offset_is_the_smallest_unresolved_one() -> None:
     """Later messages that are done wait for the earlier one that is not."""
     held = filled(3, 4, 5)
     assert [taken(held) for _ in range(4)] == [3, 4, 5, None]
@@ -40,7 +40,7 @@ def test_the_smallest_unresolved_offset_is_what_may_be_committed() -> None:
     assert (len(held), held.size, held.resolved) == (0, 0, 3)
 
 
-def test_what_was_filtered_away_counts_as_resolved() -> None:
+def test_filtered_messages_count_as_resolved() -> None:
     """An answer without messages for us moves the commit offset on."""
     held = ProcessQueue(QUEUE, 3)
     assert held.arrived([], 40) == 0
@@ -84,7 +84,7 @@ def test_an_ordered_queue_hands_out_one_at_a_time() -> None:
 
 
 @pytest.mark.parametrize("put", [True, False])
-def test_outcomes_of_what_is_not_handed_out_are_ignored(put: bool) -> None:
+def test_outcomes_of_expired_deliveries_are_ignored(put: bool) -> None:
     """A handler that comes back after its time was over changes nothing."""
     held = filled(3)
     assert (held.put_back(3, 0.0) if put else held.give_back(3)) in (False, None)

@@ -39,15 +39,16 @@ def test_five_queues_of_three_members(strategy: Strategy, expected: list[list[in
     count=st.integers(0, 40),
     members=st.sets(st.text("abc019.@#", min_size=1, max_size=8), min_size=1, max_size=12),
 )
-def test_every_queue_has_one_owner(strategy: Strategy, count: int, members: set[str]) -> None:
-    """Whatever the numbers, and in whatever order the lists came."""
+def test_every_queue_has_exactly_one_consumer(
+    strategy: Strategy, count: int, members: set[str]
+) -> None:
     shares = [share_of(strategy, me, reversed(queues(count)), members) for me in members]
     assert sorted(queue for share in shares for queue in share) == queues(count)
     if strategy is not rendezvous:
         assert max(map(len, shares)) - min(map(len, shares)) <= 1
 
 
-def test_rendezvous_moves_only_the_queues_of_who_left() -> None:
+def test_rendezvous_moves_only_the_queues_of_the_leaver() -> None:
     """Nobody else loses a queue, and the shares are not absurdly uneven."""
     members = [f"10.0.0.{number}@{number}" for number in range(5)]
     before = {me: share_of(rendezvous, me, queues(100), members) for me in members}
@@ -61,13 +62,13 @@ def test_a_member_that_no_broker_lists_gets_nothing() -> None:
     assert share_of(average, "me", queues(3), ["other"]) == []
 
 
-def test_fixed_shares_are_what_the_configuration_says() -> None:
+def test_fixed_shares_follow_the_configuration() -> None:
     """Queues that do not exist are left out, members that are not named get none."""
     strategy = fixed({"c1": queues(9)})
     assert ids(share_of(strategy, "c1", queues(2), ["c1", "c2"])) == [0, 1]
     assert share_of(strategy, "c2", queues(2), ["c1", "c2"]) == []
 
 
-def test_a_change_names_what_comes_and_what_goes() -> None:
-    """Sorted, so that all members work through it in the same order."""
+def test_change_lists_added_and_removed_queues_sorted() -> None:
+    """All members then work through it in the same order."""
     assert change(queues(3), queues(4)[2:]) == (queues(4)[3:], queues(2))

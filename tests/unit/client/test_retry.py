@@ -37,7 +37,7 @@ def test_a_suspected_broker_is_passed_over_until_its_window_ends():
     assert next_queue(QUEUES, 0, faults, (), 11.0).broker_name == "a"
 
 
-def test_with_everybody_suspected_the_one_trusted_soonest_is_asked():
+def test_soonest_trusted_broker_is_used_when_all_are_suspected():
     """Sending goes on: avoiding a broker is a preference, not a refusal."""
     faults = windows(b=1.0, a=1.2, c=1.1)
     assert {next_queue(QUEUES, turn, faults, (), 1.5).broker_name for turn in range(6)} == {"b"}
@@ -70,7 +70,7 @@ def test_failures_of_sends_under_way_together_count_once():
     assert faults.failed("a", 1.0) == 2.0
 
 
-def test_after_a_window_one_send_looks_and_the_others_wait():
+def test_one_send_probes_a_broker_after_its_window():
     """The first one chosen moves the window on, so that the next goes elsewhere."""
     faults = windows(a=0.0)
     assert next_queue(QUEUES, 0, faults, (), 1.0).broker_name == "a"

@@ -7,7 +7,7 @@ from broker_trio.model.message import MessageExt
 from broker_trio.wire.records.properties import parse_properties
 
 
-def test_a_message_given_back_is_waited_for_whatever_its_producer_wanted():
+def test_send_back_always_waits_for_the_store():
     """The offset moves on the answer, so the answer must mean that the copy is kept."""
     member = SimpleNamespace(options=SimpleNamespace(retries_max=None))
     properties = {"WAIT": "false", "A": "b"}

@@ -42,7 +42,7 @@ async def test_nameservers_that_are_down_are_passed_over(net: FakeNet):
     assert net.times("ns0:9876", ROUTE) == 0
 
 
-async def test_a_topic_is_unknown_only_when_nobody_knows_it(net: FakeNet):
+async def test_topic_is_unknown_only_if_no_nameserver_knows_it(net: FakeNet):
     """A nameserver that has just started knows nothing yet."""
     net.knows = {"ns0:9876": set(), "ns1:9876": set()}
     async with net.client() as mq:
@@ -57,7 +57,7 @@ async def test_a_topic_is_unknown_only_when_nobody_knows_it(net: FakeNet):
         assert not caught.value.certain
 
 
-async def test_a_kept_route_goes_on_while_nobody_answers(net: FakeNet):
+async def test_cached_route_is_used_while_no_nameserver_answers(net: FakeNet):
     """Refreshing gives what is kept; both changes are told once."""
     events: list[Event] = []
     async with net.client(on_event=events.append, nameserver_timeout_s=0.5) as mq:
@@ -125,7 +125,7 @@ async def test_a_nameserver_that_shows_no_master_is_not_believed_alone(net: Fake
         assert [data for data in route.route.broker_datas if data.master] == []
 
 
-async def test_routes_are_polled_and_watchers_told(net: FakeNet, autojump_clock: object):
+async def test_routes_are_polled_and_watchers_notified(net: FakeNet, autojump_clock: object):
     """Each 30 seconds, each time beginning with the next nameserver; only changes are told."""
     seen: list[TopicRouteData] = []
     events: list[Event] = []
@@ -209,8 +209,7 @@ async def test_silent_nameservers_cost_one_timeout_each(net: FakeNet, autojump_c
         assert anyio.current_time() - began == pytest.approx(4.0)
 
 
-async def test_a_topic_that_nobody_may_read(net: FakeNet, autojump_clock: object):
-    """Told at once, by pullers and subscriptions, from a route that was asked for just now."""
+async def test_unreadable_topic_is_reported_at_once(net: FakeNet, autojump_clock: object):
     net.perm = {("t", "b0"): 2, ("t", "b1"): 2}
     async with net.client() as mq:
         began = anyio.current_time()

@@ -61,8 +61,7 @@ def test_a_receipt_says_where_and_how_durably(net: FakeNet, backend: str):
     assert net.open == set()
 
 
-async def test_what_an_apache_broker_does_not_tell_is_not_made_up(net: FakeNet):
-    """No field, no durability; JSON, found out by one question that it closes the connection on."""
+async def test_durability_is_not_invented_for_apache_brokers(net: FakeNet):
     net.apache = {*net.brokers.values(), *net.nameservers}
     async with net.client() as mq:
         receipts = [await mq.send("t", b"x") for _ in range(4)]
@@ -184,9 +183,7 @@ async def test_the_deadline_holds_with_every_nameserver_silent(
     assert caught.value.retriable
 
 
-async def test_a_send_that_nobody_answered_is_repeated_only_if_allowed(
-    net: FakeNet, autojump_clock: object
-):
+async def test_unanswered_send_is_repeated_only_if_allowed(net: FakeNet, autojump_clock: object):
     """resend_unknown=False: one attempt, an error that says unknown, and the caller decides."""
     net.mood = dict.fromkeys(net.brokers.values(), CLOSING)
     async with net.client(resend_unknown=False) as mq:
@@ -200,9 +197,7 @@ async def test_a_send_that_nobody_answered_is_repeated_only_if_allowed(
         assert sum(net.times(where, SEND) for where in net.brokers.values()) == 4
 
 
-async def test_an_unknown_attempt_makes_the_whole_send_unknown(
-    net: FakeNet, autojump_clock: object
-):
+async def test_unknown_attempt_makes_the_send_unknown(net: FakeNet, autojump_clock: object):
     """One broker took it and fell silent, the other refuses: nobody may call that not stored."""
     net.mood = {"b0:10911": CLOSING, "b1:10911": ResponseCode.SYSTEM_BUSY}
     async with net.client(send_attempts_max=2) as mq:
@@ -255,7 +250,7 @@ async def test_a_master_without_a_lease_has_the_route_asked_again(net: FakeNet):
 
 
 @pytest.mark.parametrize("send", ["send", "send_oneway", "send_batch"])
-async def test_no_permission_is_told_at_once(net: FakeNet, autojump_clock: object, send: str):
+async def test_no_permission_is_raised_at_once(net: FakeNet, autojump_clock: object, send: str):
     """The route says that nobody may write: one question, no broker asked, no time lost."""
     net.perm = {("t", "b0"): 4, ("t", "b1"): 4}
     async with net.client() as mq:
@@ -274,9 +269,7 @@ async def test_no_permission_is_told_at_once(net: FakeNet, autojump_clock: objec
         await getattr(mq, send)("t", b"x" if send != "send_batch" else [b"x"])
 
 
-async def test_a_permission_taken_away_later_is_told_after_one_refusal(
-    net: FakeNet, autojump_clock: object
-):
+async def test_revoked_permission_is_raised_after_one_refusal(net: FakeNet, autojump_clock: object):
     """The kept route is old: the broker refuses, the new route says why; also of a named queue."""
     for queue in (None, MessageQueue("t", "b0", 0)):
         net.perm.clear()
@@ -330,8 +323,7 @@ async def test_a_new_topic_is_made_by_its_first_message(net: FakeNet):
             await mq.send("newer", b"x")
 
 
-async def test_bad_arguments_are_told_before_anything_is_asked(net: FakeNet):
-    """No nameserver and no broker hears of them."""
+async def test_bad_arguments_raise_before_any_request(net: FakeNet):
     async with net.client(body_bytes_max=10) as mq:
         for wrong in (
             mq.send("a b", b"x"),
@@ -518,10 +510,8 @@ async def test_the_deadline_decides_how_long_a_failover_may_take(
         await mq.send("t", b"x", timeout_s=refused_s + 0.5)
 
 
-async def test_a_topic_that_stays_unknown_is_told_at_the_deadline(
-    net: FakeNet, autojump_clock: object
-):
-    """Its own error, once, and no later; with one attempt it is told at once."""
+async def test_unknown_topic_raises_at_the_deadline(net: FakeNet, autojump_clock: object):
+    """With one attempt it raises at once."""
     del net.topics["TBW102"]
     for options, seconds in (({}, 10.0), ({"send_attempts_max": 1}, 0.0)):
         began = anyio.current_time()

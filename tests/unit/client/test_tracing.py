@@ -66,7 +66,7 @@ async def test_a_handler_runs_inside_the_trace_of_its_message(rocketmq: RocketMQ
     assert set(seen) == {0xABC, 0}
 
 
-def test_without_opentelemetry_there_is_none(monkeypatch: pytest.MonkeyPatch):
+def test_tracing_is_off_without_opentelemetry(monkeypatch: pytest.MonkeyPatch):
     """The package does not depend on it."""
 
     def missing(name: str) -> None:

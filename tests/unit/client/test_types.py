@@ -63,7 +63,7 @@ def mypy(folder: Path, file: Path) -> list[int]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("check", [pyright, mypy])
-def test_a_users_program_is_typed(check, tmp_path: Path):
+def test_user_code_is_type_checked(check, tmp_path: Path):
     """No error in the sample; one for each mistake of a wrong program."""
     pytest.importorskip("basedpyright", reason="uv sync --group lint")
     assert check(tmp_path, SAMPLE) == []

@@ -57,7 +57,7 @@ def test_uids_are_fixed_and_unique() -> None:
 
 
 @pytest.mark.parametrize("alert", ALERTS, ids=lambda a: a.name)
-def test_an_alert_asks_what_is_exposed_and_has_a_runbook(alert: Any) -> None:
+def test_alert_uses_exposed_metrics_and_has_a_runbook(alert: Any) -> None:
     """The rule's names and labels are known, and its runbook has the five headings."""
     assert not_allowed(alert.name, expression_problems(alert.expr)) == []
     assert alert.severity in {"page", "ticket", "info"}
@@ -148,7 +148,7 @@ def test_every_page_was_seen_firing_with_its_current_expression() -> None:
 
 
 @pytest.mark.parametrize("rule", [*RECORDING, *EXPORTED], ids=lambda r: r.name)
-def test_a_recording_rule_asks_what_is_exposed(rule: Any) -> None:
+def test_recording_rule_uses_exposed_metrics(rule: Any) -> None:
     """Its names and labels are known."""
     assert expression_problems(rule.expr) == []
 
@@ -188,7 +188,7 @@ BROKEN: list[tuple[Callable[[dict[str, Any]], Any], str]] = [
 
 
 @pytest.mark.parametrize(("spoil", "says"), BROKEN, ids=[says for _, says in BROKEN])
-def test_lint_finds_what_is_planted(spoil: Callable[[dict[str, Any]], Any], says: str) -> None:
+def test_lint_finds_planted_problems(spoil: Callable[[dict[str, Any]], Any], says: str) -> None:
     """A lint that finds nothing proves nothing."""
     spoilt = board(ROOT / "grafana/dashboards/bt-broker.json")
     spoil(spoilt)
@@ -210,8 +210,7 @@ def test_lint_lets_a_counter_pass_where_its_growth_or_its_labels_are_read(expr: 
     assert query_problems(expr) == []
 
 
-def test_what_lint_is_told_to_allow_is_still_there() -> None:
-    """A reason outlives no problem."""
+def test_lint_exemptions_are_still_needed() -> None:
     found = {f"{one.name}: {text}" for one in ALERTS for text in expression_problems(one.expr)}
     for path in BOARDS:
         uid, panels = path.stem, board(path)["panels"]

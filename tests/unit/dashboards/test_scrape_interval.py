@@ -100,7 +100,7 @@ def alert_named(name: str) -> AlertRule:
 
 @pytest.mark.parametrize("interval", [INTERVAL, A_MINUTE])
 @pytest.mark.parametrize("values", ["0x4 1x20", "0x4 1 stale"], ids=["goes on", "stops"])
-def test_one_refused_send_pages_nobody(interval: str, values: str, tmp_path: Path) -> None:
+def test_one_refused_send_fires_no_page(interval: str, values: str, tmp_path: Path) -> None:
     """A rolling restart refuses a few, and the broker that counted them may stop right after."""
     series = [(f'brokertrio_replication_sends_refused_total{{{BROKER},reason="no_slave"}}', values)]
     answers = ever_fired(alert_named("SendsRefusedNoSlave"), "12m", expected=False)

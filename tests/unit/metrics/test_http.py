@@ -42,7 +42,7 @@ def dechunked(body: bytes) -> bytes:
 
 
 @pytest.mark.slow
-async def test_the_door_answers_on_a_free_port_and_stops_when_cancelled() -> None:
+async def test_listener_answers_on_a_free_port_and_stops_when_cancelled() -> None:
     """Port 0 is reported as bound; the three paths answer; cancelled, the port is free again."""
     state = [Readiness(False, ("recovering the store",), {"recovery": 0.25})]
     async with trio.open_nursery() as nursery:

@@ -142,7 +142,7 @@ async def test_a_client_that_does_not_read_holds_up_no_stop(
 @pytest.mark.parametrize(
     "sent", [b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n", b"GET /metr", b"POST / HTTP/1.1\r\n"]
 )
-async def test_half_a_request_and_an_answer_that_nobody_takes_end(
+async def test_partial_requests_and_unread_responses_time_out(
     sent: bytes, autojump_clock: MockClock
 ) -> None:
     """Their places are free again, and meanwhile too many clients are refused."""
@@ -157,8 +157,7 @@ async def test_half_a_request_and_an_answer_that_nobody_takes_end(
         assert await Scraper(host).scrape() == len(PAGE)
 
 
-async def test_whatever_a_client_says_the_door_stays_open(autojump_clock: MockClock) -> None:
-    """Random bytes, upgrades, other versions, clients that leave in the middle."""
+async def test_listener_survives_arbitrary_client_input(autojump_clock: MockClock) -> None:
     entropy = random.Random(1)
     words = [
         b"GET", b"PRI", b"POST", b" ", b"/metrics", b"*", b"HTTP/1.1", b"HTTP/2.0", b"\r\n",

@@ -24,7 +24,7 @@ def stored(body: bytes, sys_flag: int) -> MessageExt:
 
 
 @pytest.mark.parametrize("kind", [0, SysFlag.COMPRESSION_ZLIB])
-def test_a_body_is_what_its_producer_gave(kind: int) -> None:
+def test_body_is_decompressed_to_the_original(kind: int) -> None:
     """zlib by either flag; what the log holds stays at hand for whoever stores it again."""
     packed = zlib.compress(TEXT)
     message = stored(packed, SysFlag.COMPRESSED | kind)

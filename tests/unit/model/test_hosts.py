@@ -40,8 +40,7 @@ def test_ipv6():
         "1.2.3.4:99999999999",
     ],
 )
-def test_what_is_no_address_is_our_mistake(address):
-    """A name, a missing or odd port: LocalProtocolError, since only we encode hosts."""
+def test_invalid_host_raises_local_protocol_error(address):
     with pytest.raises(LocalProtocolError, match="ip:port"):
         encode_host(address)
 
@@ -49,8 +48,7 @@ def test_what_is_no_address_is_our_mistake(address):
 @pytest.mark.parametrize(
     "text", ["", "7F", "G" * 32, "7F" * 17, " 7F" * 10 + "7F", "é" * 32, "7F" * 28 + "00"]
 )
-def test_what_is_no_message_id_is_the_peer_s_mistake(text):
-    """Wrong length, no hex digits, white space: RemoteProtocolError."""
+def test_invalid_message_id_raises_remote_protocol_error(text):
     with pytest.raises(RemoteProtocolError):
         decode_message_id(text)
 

@@ -45,7 +45,7 @@ def test_addresses_are_read(written, expected):
         ("ns1 9876", "'9876' is not a host"),
     ],
 )
-def test_what_is_no_address_is_refused_with_its_reason(written, reason):
+def test_invalid_address_is_refused_with_its_reason(written, reason):
     """The message says which part cannot be, so that nobody compares it letter by letter."""
     with pytest.raises(ValueError, match=reason):
         read_addresses(written, 9_876)
@@ -70,8 +70,8 @@ def test_a_duration_is_read(written, seconds):
 
 
 @pytest.mark.parametrize("written", ["", "10", "5x", "m", "-5m", "5m!"])
-def test_what_is_no_duration_is_refused(written):
-    """A number without its unit too: it may be seconds or minutes."""
+def test_invalid_duration_is_refused(written):
+    """So is a number without a unit: it may be seconds or minutes."""
     with pytest.raises(ValueError, match="is not a duration; write"):
         read_duration(written)
 
@@ -111,7 +111,7 @@ def test_seconds_since_1970_are_read():
     "written",
     ["", "soon", "10", "12345", "10x", "-5m", "2026-13-01", "20261322000000", "123456789012"],
 )
-def test_what_is_no_time_is_refused(written):
+def test_invalid_time_is_refused(written):
     """Read as milliseconds, 14 digits would be the year 2612."""
     with pytest.raises(ValueError, match="is not a time"):
         read_time(written, NOW)
@@ -126,8 +126,7 @@ def test_a_size_is_read(written, size):
 
 
 @pytest.mark.parametrize("written", ["", "0.3", "10x", "-1", "many"])
-def test_what_is_no_size_is_refused(written):
-    """Half a byte too."""
+def test_invalid_size_is_refused(written):
     with pytest.raises(ValueError, match="is not a size; write"):
         read_size(written)
 
@@ -148,7 +147,7 @@ def test_lists_are_split():
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_a_text_file_is_read_whatever_editor_saved_it(encoding):
+def test_text_file_is_read_in_any_common_encoding(encoding):
     """A byte order mark, UTF-16 with its mark, and the line ends of Windows."""
     assert decode_text("größe\r\nzwei".encode(encoding)) == "größe\nzwei"
 
@@ -168,7 +167,7 @@ def test_a_file_of_another_encoding_is_refused_by_its_cause(data, reason):
         decode_text(data)
 
 
-def test_whole_numbers_are_read():
+def test_integers_are_parsed():
     """INI files have text where YAML has numbers; half a port is none."""
     assert [read_integer(written) for written in (9_876, " 9876 ", 9876.0)] == [9_876] * 3
     for written in ("9876x", "", 1.5, True):

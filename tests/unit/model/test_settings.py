@@ -102,7 +102,7 @@ def test_each_mistake_is_named_with_its_place(
     assert str(caught.value).startswith("1 mistake in")
 
 
-def test_all_mistakes_are_told_at_once() -> None:
+def test_all_mistakes_are_reported_at_once() -> None:
     """Unknown names, wrong types and missing values of one file come in one error."""
     with pytest.raises(ConfigError) as caught:
         load(Config, "[store]\nrot = '/x'\nsync = 'perhaps'\n", {})

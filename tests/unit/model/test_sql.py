@@ -67,7 +67,7 @@ def test_a_mistake_is_named_in_a_short_text(text: str, cause: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["n > 1 + 5", "n = 3 LIKE 'x'", "n = 3) AND FALSE"])
-def test_only_our_client_refuses_what_brokers_ignore(text: str) -> None:
+def test_only_our_client_refuses_sql_that_brokers_ignore(text: str) -> None:
     """A subscription that Apache's broker accepts has to go on working here."""
     assert compile_sql(text).matches(ROW)
     with pytest.raises(InvalidArgument, match="would ignore"):

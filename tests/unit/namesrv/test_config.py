@@ -32,7 +32,7 @@ def test_loopback_needs_no_switch(address: str) -> None:
     assert check(NameserverConfig(listen=address)) == []
 
 
-def test_every_mistake_is_told_at_once() -> None:
+def test_every_mistake_is_reported_at_once() -> None:
     """Two broken rules give two sentences in one refusal."""
     text = 'listen = "10.0.0.7:9876"\n[routes]\nscan_interval_s = 0\n'
     with pytest.raises(ConfigError) as caught:

@@ -61,7 +61,7 @@ def test_route_flavour_follows_the_client(
     assert b'"brokerAddrs":' + key in body
 
 
-def test_route_is_what_java_clients_expect(server: Nameserver) -> None:
+def test_route_has_the_form_java_clients_expect(server: Nameserver) -> None:
     """The standard form has exactly the members of the protocol, nothing that is null."""
     server.register(ext={"__ZONE_NAME": "z1"})
     assert json.loads(server.ask(ROUTE, {"topic": "T1"}).body) == {
@@ -98,7 +98,7 @@ def test_unknown_topic_is_17_and_counted(server: Nameserver) -> None:
     assert stats.route_duration.total == pytest.approx(0.004)
 
 
-def test_who_asks_for_an_unknown_topic_is_told_sparingly(server: Nameserver) -> None:
+def test_unknown_topic_requests_are_logged_sparingly(server: Nameserver) -> None:
     """One line in ten seconds, with who and what, and how many others there were since."""
     server.register()
     with capture_logs() as logs:
@@ -234,7 +234,7 @@ def test_mapping_that_is_no_mapping_is_refused(server: Nameserver) -> None:
     assert server.app.table.brokers == {}
 
 
-def test_unregister_answers_success_for_anybody(server: Nameserver) -> None:
+def test_unregister_succeeds_for_unknown_brokers_too(server: Nameserver) -> None:
     """104 of a registered broker takes it away; of an unknown one it changes nothing; both 0."""
     server.register()
     fields = {key: value for key, value in register_ext().items() if key != "haServerAddr"}

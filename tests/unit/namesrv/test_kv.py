@@ -52,8 +52,7 @@ async def test_emptied_namespace_stays() -> None:
     assert (values.namespace("n"), values.namespace("m")) == ({}, None)
 
 
-async def test_deleting_what_is_not_there_writes_nothing() -> None:
-    """An absent key costs no write."""
+async def test_deleting_an_absent_key_writes_nothing() -> None:
     disk = MemoryDisk()
     await loaded(disk).delete("n", "k")
     assert disk.replaced == 0
@@ -123,7 +122,7 @@ async def test_changes_at_the_same_time_are_all_kept(autojump_clock: object) -> 
     assert len(loaded(disk).namespace("n") or {}) == 5
 
 
-async def test_cancelled_change_is_whole(autojump_clock: object) -> None:
+async def test_cancelled_change_is_atomic(autojump_clock: object) -> None:
     """A change whose asker leaves during the write is on disk and visible, never only one."""
     disk = SlowDisk()
     values = loaded(disk)

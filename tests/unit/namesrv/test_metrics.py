@@ -55,7 +55,7 @@ def test_requests_turned_away_are_no_connections(server: Nameserver) -> None:
     assert shown["brokertrio_connections_refused_total", "connections"] == 0
 
 
-def test_a_witness_that_forgot_says_so(server: Nameserver) -> None:
+def test_nameserver_without_its_record_file_reports_it(server: Nameserver) -> None:
     """A nameserver without its record file is on the page as one, and shows no epochs."""
     server.app.witnessing.witness.state = None
     shown = samples(server)

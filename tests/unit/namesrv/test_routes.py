@@ -36,7 +36,7 @@ def test_first_registration_stores_cluster_address_and_topics(table: RouteTable)
     assert table.topics.names() == ["T1", "TBW102"]
 
 
-def test_slave_is_told_its_master(table: RouteTable) -> None:
+def test_slave_learns_its_master(table: RouteTable) -> None:
     """A slave gets masterAddr and haServerAddr of the live master; its topics do not count."""
     table.register(registration(), now=0.0)
     result = table.register(registration("A", "B", addr=SLAVE, broker_id=1, session=2), now=0.0)
@@ -45,8 +45,7 @@ def test_slave_is_told_its_master(table: RouteTable) -> None:
     assert table.brokers["broker-a"].broker_addrs == {0: MASTER, 1: SLAVE}
 
 
-def test_slave_without_a_master_is_told_nobody(table: RouteTable) -> None:
-    """Before its master has registered a slave gets no address."""
+def test_slave_without_a_master_gets_no_address(table: RouteTable) -> None:
     result = table.register(registration(addr=SLAVE, broker_id=1), now=0.0)
     assert (result.result, result.master_addr, result.ha_server_addr) == ("new", None, None)
 
@@ -89,7 +88,7 @@ def test_ignored_claimant_that_was_a_slave_loses_its_old_id(table: RouteTable) -
     table.check_invariants()
 
 
-def test_single_topic_before_the_whole_table_is_refused(table: RouteTable) -> None:
+def test_single_topic_before_the_full_table_is_refused(table: RouteTable) -> None:
     """A table of one topic from an unknown id is refused with code 1 and leaves no trace."""
     with pytest.raises(Refused, match="register broker failed") as caught:
         table.register(registration("T1"), now=0.0)

@@ -40,7 +40,7 @@ async def test_others_are_served_while_a_long_registration_is_read(
     assert route_of(server, TOPICS[0]) == 0
 
 
-async def test_who_leaves_after_a_long_registration_is_gone(server: Nameserver) -> None:
+async def test_unregister_after_a_long_registration_wins(server: Nameserver) -> None:
     """A 104 behind a long 103 on one connection counts after it, also where it is begun first."""
     registering = server.start(REGISTER, register_ext(), register_body(*TOPICS))
     leaving = server.start(RequestCode.UNREGISTER_BROKER, register_ext())
@@ -83,7 +83,7 @@ async def test_each_part_has_its_own_slices(nursery: trio.Nursery) -> None:
     assert steps >= 2 * len(TOPICS) // PART
 
 
-def test_what_an_operator_deletes_meanwhile_comes_back() -> None:
+def test_topic_deleted_during_a_registration_comes_back() -> None:
     """A registration that was read before a change counts after it, with all of its topics."""
     table = Nameserver().app.table
     new = registration("A", "B", "C")
@@ -102,7 +102,7 @@ def test_a_wipe_has_slices_of_so_many_topics() -> None:
     assert {queue.perm for topic in TOPICS for queue in table.topics.queues_of(topic)} == {4}
 
 
-def test_what_is_told_during_a_wipe_is_wiped_too() -> None:
+def test_topic_registered_during_a_wipe_is_wiped_too() -> None:
     """The operator's order holds for all topics when it is answered."""
     table = Nameserver().app.table
     table.register(registration(*TOPICS), 0.0)

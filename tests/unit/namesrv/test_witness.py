@@ -120,8 +120,7 @@ def test_it_learns_again_after_the_wait_and_from_enough():
     assert witness.confirms("x", Epoch(2, A))
 
 
-async def test_an_operator_adopts_only_what_was_forgotten():
-    """26005 fills an empty witness; one that knows refuses it."""
+async def test_adopt_fills_only_an_empty_nameserver():
     server = nameserver(new=False)
     body = bodies.encode(bodies.Adoption(records={"broker-a": record(1)}))
     await server.ask_later(RequestCode.PAIR_ADOPT, None, body)
@@ -130,7 +129,7 @@ async def test_an_operator_adopts_only_what_was_forgotten():
     assert refused.code == ResponseCode.ILLEGAL_OPERATION
 
 
-async def test_only_the_owner_on_record_is_shown_as_master():
+async def test_only_the_recorded_master_is_shown_as_master():
     """Rule 13: another store may not register as master, and one that was master is dropped."""
     server = nameserver()
     table = server.app.table
@@ -162,8 +161,7 @@ async def test_only_the_owner_on_record_is_shown_as_master():
         {"members": (A, "x")},
     ],
 )
-def test_a_record_that_makes_no_sense_is_refused_whole(change):
-    """What nobody can have made ends in an error, whatever its epoch."""
+def test_invalid_epoch_record_is_refused(change):
     wrong = msgspec.structs.replace(record(1), **change)
     body = bodies.encode(bodies.Telling(broker_name="broker-a", record=wrong))
     with pytest.raises(RemoteProtocolError, match="malformed"):

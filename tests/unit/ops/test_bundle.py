@@ -55,8 +55,7 @@ def test_equal_wheels_are_equal_bundles() -> None:
         assert json.load(inside)["digest"] == manifest.digest
 
 
-def test_what_must_be_built_is_no_wheel() -> None:
-    """A source archive never gets to a host."""
+def test_source_archive_is_not_bundled() -> None:
     with pytest.raises(ConfigError, match=r"cbor2-6\.1\.0\.tar\.gz is not a wheel"):
         wheel_of("cbor2-6.1.0.tar.gz", b"")
 

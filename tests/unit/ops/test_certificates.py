@@ -43,7 +43,7 @@ def test_a_certificate_is_refused_for_another_name(tmp_path: Path) -> None:
         shake(tmp_path, CA.issue(NAMES), CA.certificate, "10.20.0.22")
 
 
-def test_two_authorities_of_one_name_are_told_apart(tmp_path: Path) -> None:
+def test_two_cas_of_one_name_are_distinguished(tmp_path: Path) -> None:
     other = Authority.make("orders CA")
     both = CA.certificate + other.certificate
     for key in (CA.key, other.key):

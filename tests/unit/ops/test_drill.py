@@ -122,10 +122,7 @@ def test_a_drill_that_was_cut_short_breaks_no_goal_that_it_did_not_come_to() -> 
     [("not_promoted", "the other took over"), ("not_refused", "the guard refuses"),
      ("not_whole", "whole again"), ("", "recovery (RTO)")],
 )  # fmt: skip
-def test_what_was_tried_in_vain_fails_though_the_drill_was_aborted_then(
-    tried: str, check: str
-) -> None:
-    """A promotion that never came, a guard that let it pass, a goal whose time was over."""
+def test_failed_attempt_fails_an_aborted_drill(tried: str, check: str) -> None:
     made = Made(
         outage=(FAULT_S, 1e9), run=run_of("slave_behind" if "ref" in tried else "kill_master")
     )
@@ -141,15 +138,15 @@ def test_what_was_tried_in_vain_fails_though_the_drill_was_aborted_then(
     assert outcome.verdict == "fail"
 
 
-def test_whole_in_the_middle_is_not_whole_at_the_end() -> None:
-    """A rolling restart waits for it twice; only the last word counts."""
+def test_only_the_final_health_check_counts() -> None:
+    """A rolling restart waits for a healthy pair twice."""
     made = Made()
     made.marks = [mark for mark in made.marks if mark.name != "whole"]
     made.marks.insert(3, DrillMark(at_ms=wall(24), name="whole"))
     assert check_of(made.outcome(), "whole again").ok is False
 
 
-def test_a_pair_that_was_never_whole_again_fails_it() -> None:
+def test_pair_that_never_recovers_fails_the_drill() -> None:
     """Restoration must be proved, and the reason says what was missing."""
     made = Made()
     made.marks = [mark for mark in made.marks if mark.name != "whole"]
@@ -159,7 +156,7 @@ def test_a_pair_that_was_never_whole_again_fails_it() -> None:
     assert "broker-a/1 is learner" in " ".join(outcome.reasons)
 
 
-def test_an_old_master_that_owns_again_fails_a_failover_drill() -> None:
+def test_old_master_regaining_its_role_fails_a_failover_drill() -> None:
     """The other one must have taken over."""
     made = Made()
     made.samples = [
@@ -183,8 +180,8 @@ def test_a_drill_that_allows_no_error_fails_by_one() -> None:
     assert check_of(outcome, "sends not acknowledged").ok is False
 
 
-def test_two_owners_at_once_fail_it() -> None:
-    """Two replicas that say so for longer than a breath, both with a lease."""
+def test_two_masters_at_once_fail_the_drill() -> None:
+    """Both replicas claim the role for more than a moment, each with a lease."""
     made = Made()
     late = [
         StatusSample(at_ms=wall(30 + t / 4), who=ONE, state="owner", epoch=1, lease_ms=50, end=1)
@@ -204,8 +201,8 @@ def test_epochs_that_begin_elsewhere_in_the_two_stores_fail_it() -> None:
     assert made.outcome().verdict == "fail"
 
 
-def test_a_replica_that_never_told_of_the_newest_epoch_proves_nothing_of_writers() -> None:
-    """As an old master that did not return: what lies in its log is not known."""
+def test_replica_without_the_newest_epoch_proves_nothing_about_writers() -> None:
+    """The log of an old master that did not return is unknown."""
     made = Made()
     made.samples[-3] = changed(made.samples[-3], epochs=[(1, 0)])
     assert epochs_overlap(made.run, made.samples) is None
@@ -273,7 +270,7 @@ def test_a_person_is_timed_and_has_no_goal_but_to_bring_it_back() -> None:
     assert 'rto_seconds{cluster="c",pair="broker-a",drill="kill_master"} 3.2' in text
 
 
-def test_only_what_came_after_the_last_failure_is_the_steady_state() -> None:
+def test_steady_state_starts_after_the_last_failure() -> None:
     """On a fleet the game master begins anew where a send failed, until it was steady."""
     made = Made(outage=(12.0, 13.0))
     made.run = run_of("disk_full")
@@ -413,8 +410,7 @@ def whole_now(replicas: dict[str, MemberStatus] | None = None, **changes: Status
     return why_not_whole(run_of(), now | changes, well | (replicas or {}), wall(43))
 
 
-def test_whole_means_two_copies_that_every_nameserver_shows() -> None:
-    """And what is missing is said."""
+def test_healthy_means_two_copies_that_every_nameserver_shows() -> None:
     assert whole_now() == ""
     nameserver = StatusSample(at_ms=wall(44), who=NAMESERVER, state="up", shows="")
     assert "does not show" in whole_now(**{NAMESERVER: nameserver})
@@ -436,8 +432,7 @@ def test_an_act_is_a_new_record_of_the_pair() -> None:
     assert acted(run_of(), before, {ONE: one_at(25), TWO: two_at(24)})
 
 
-def test_harm_is_beyond_the_plan_where_somebody_else_is_silent_for_long() -> None:
-    """Who is hit may be; a breath of silence is none."""
+def test_long_silence_of_an_unaffected_server_exceeds_the_plan() -> None:
     run = run_of()
     heard = {ONE: wall(0), TWO: wall(30), NAMESERVER: wall(30)}
     assert KILL is not None
@@ -503,7 +498,7 @@ def test_axes_end_at_round_numbers() -> None:
     assert (tick_of(45), tick_of(600), tick_of(86_400)) == (5, 60, 600)
 
 
-def test_markdown_says_what_the_document_says() -> None:
+def test_markdown_matches_the_report() -> None:
     """The verdict is the title; a bar in a text does not break a table."""
     made = Made(run=run_of("slave_behind", cluster="c|1"))
     outcome = made.outcome()
@@ -512,8 +507,7 @@ def test_markdown_says_what_the_document_says() -> None:
     assert "| BROKEN | the guard refuses | refused |" in text
 
 
-def test_alerts_are_told_with_their_seconds() -> None:
-    """In the page and in Markdown; where a Prometheus was asked and none fired, that is said."""
+def test_alerts_are_reported_with_their_seconds() -> None:
     made = Made()
     fired = Alert(at_ms=wall(FAULT_S + 7.5), name="BrokerMasterDown", severity="page", firing=True)
     folder = made.folder()._replace(alerts=[fired])
@@ -544,8 +538,7 @@ def test_an_annotation_covers_the_drill_and_says_how_it_ended() -> None:
     assert told["tags"] == ["drill", "broker-trio", "c1"]
 
 
-def test_the_last_run_is_compared_by_what_matters() -> None:
-    """Slower is worse, other settings are other; small differences are none."""
+def test_comparison_with_the_last_run_ignores_small_differences() -> None:
     last, now = document_of(Made()), document_of(Made(outage=(FAULT_S, PROMOTED_S + 4)))
     now["run"]["versions"] = {ONE: "2"}
     trends = {change.name: change.trend for change in compare(last, now)}

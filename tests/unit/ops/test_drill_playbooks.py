@@ -61,8 +61,8 @@ def test_every_kind_of_step_has_its_tasks() -> None:
         assert f"\n{verb})\n" in script, verb
 
 
-def test_faults_go_to_whom_is_master_today() -> None:
-    """Not to whom the inventory called so on the first day."""
+def test_faults_hit_the_current_master() -> None:
+    """The inventory names only the initial master."""
     kill = steps_of("kill_master")[0]
     (target,) = kill["targets"]
     assert (target["host"], target["who"]) == ("a1", "broker-a/2")
@@ -128,7 +128,7 @@ def test_ledger_is_kept_on_a_host_that_the_fault_spares(
     assert f.drill_ledger_host(drill, pair, HOSTVARS | moved, GROUPS) == expected
 
 
-def test_a_person_cannot_tell_from_the_output_who_is_hit() -> None:
+def test_human_drill_output_hides_the_affected_host() -> None:
     """Every host is visited, in the order of their names; one of them is hit, really."""
     targets = steps_of("kill_master", human=True)[0]["targets"]
     assert [target["host"] for target in targets] == ["a0", "a1", "b0", "ns1", "ns2", "ns3"]
@@ -137,8 +137,8 @@ def test_a_person_cannot_tell_from_the_output_who_is_hit() -> None:
     assert all(said == ["nothing"] for said in words.values())
 
 
-def test_what_is_drawn_for_a_person_leaves_something_to_do() -> None:
-    """And needs nobody to give power back."""
+def test_human_drill_needs_an_operator_action() -> None:
+    """It never needs a host to be powered on by hand."""
     draw, unknown = tree(FOLDER / "human.yml")
     (task,) = draw["tasks"]
     drawn = re.findall(r"'(\w+)'", task["ansible.builtin.set_fact"]["drill_drawn"])
@@ -151,7 +151,7 @@ def test_what_is_drawn_for_a_person_leaves_something_to_do() -> None:
     assert unknown["vars"]["human"] is True
 
 
-def test_nothing_is_touched_before_the_play_ends_that_only_looks() -> None:
+def test_drill_check_mode_changes_nothing() -> None:
     """What comes before `end_play` changes nothing, and runs in check mode."""
     for task in tree(FOLDER / "tasks/begin.yml"):
         if "ansible.builtin.command" in task:
@@ -191,7 +191,7 @@ def host(tmp_path: Path) -> Callable[..., "subprocess.CompletedProcess[str]"]:
     return run
 
 
-def test_what_outlives_a_reboot_is_healed_after_one(
+def test_lasting_fault_is_reverted_after_a_reboot(
     host: Callable[..., "subprocess.CompletedProcess[str]"], tmp_path: Path
 ) -> None:
     """The notes below /run are gone then; a pair's key is put back all the same, once."""
@@ -217,7 +217,7 @@ def test_a_volume_that_healing_needs_is_not_frozen(
     assert done.stderr.startswith(f"{volume} cannot be frozen")
 
 
-def test_systemd_does_not_end_who_is_stalled(
+def test_watchdog_does_not_kill_a_stalled_unit(
     host: Callable[..., "subprocess.CompletedProcess[str]"], tmp_path: Path
 ) -> None:
     """A unit's watchdog counts from its start, whatever a drop-in says now: it rests meanwhile."""

@@ -92,7 +92,7 @@ def test_a_pair_that_refuses_to_go_on_alone_is_timed_from_the_healing() -> None:
     assert found == [("takeover", None, 60), (None, None, 30)]
 
 
-def test_each_report_says_who_decided_when_and_why() -> None:
+def test_report_names_the_deciding_replica_time_and_reason() -> None:
     """The replica's order is T2."""
     made = automatic("kill_master", TAKEOVER)
     outcome, why = made.outcome(), "the master did not respond"

@@ -55,7 +55,7 @@ def test_a_monitor_may_have_a_name_that_hosts_do_not_know(monkeypatch: pytest.Mo
     assert "10.0.0.9" in f.allowed(hostvars, groups, "ns1")["v4"]
 
 
-def test_addresses_that_nobody_else_can_have_are_left_out() -> None:
+def test_host_local_addresses_are_left_out() -> None:
     """A host's own name may mean all that it has, and nftables takes no address with a zone."""
     found = named({"a.example.com": {"addresses": ["10.0.0.7", "fe80::7%eth0"], "sources": []}})
     assert f.allowed(*found, "ns1") == {"v4": ["10.0.0.1", "10.0.0.2", "10.0.0.7"], "v6": []}
@@ -105,7 +105,7 @@ def test_a_name_that_is_a_loopback_at_home_is_refused() -> None:
     assert texts[0].endswith("write cluster_address: 10.0.0.7")
 
 
-def test_a_host_looks_names_up() -> None:
+def test_host_resolves_names() -> None:
     """An IP address is its own; one that nobody knows has none."""
     rmq_host = plugin("library/rmq_host.py")
     home = {"addresses": ["127.0.0.1"], "sources": ["127.0.0.1"]}

@@ -58,7 +58,7 @@ def test_copied_playbooks_use_the_installed_package(copied: Path, tmp_path: Path
     assert found(copied, package) == str(package / PARSE / "__init__.py")
 
 
-def test_copied_playbooks_say_what_is_missing(copied: Path, tmp_path: Path) -> None:
+def test_copied_playbooks_report_the_missing_package(copied: Path, tmp_path: Path) -> None:
     """A package that is too old is as good as none, unless a checkout is there."""
     said = found(copied)
     assert said.startswith("ImportError: these playbooks read inventories with the Python package")

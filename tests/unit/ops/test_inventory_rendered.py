@@ -81,7 +81,7 @@ def written(hosts: Rendered) -> dict[str, Any]:
     }
 
 
-def test_an_inventory_of_text_deploys_what_one_of_types_does(tmp_path: Path) -> None:
+def test_string_inventory_deploys_the_same_as_a_typed_one(tmp_path: Path) -> None:
     """Each boolean, number, list and dictionary of all roles, as INI files and `-e` give it."""
     (tmp_path / "typed.json").write_text(json.dumps({"all": {"vars": TYPED}}))
     (tmp_path / "hosts").write_text(HOSTS)

@@ -32,7 +32,7 @@ def read(path: Path, data: bytes) -> InventoryData:
         TEXT.replace("\n", "\r\n").encode("utf-8-sig"),
     ],
 )
-def test_an_ini_file_is_read_whatever_editor_saved_it(data: bytes, tmp_path: Path) -> None:
+def test_ini_file_is_read_in_any_common_encoding(data: bytes, tmp_path: Path) -> None:
     """Ansible's own reader makes a host, or a refusal without a cause, of a byte order mark."""
     found = read(tmp_path / "hosts.ini", data)
     assert list(found.hosts) == ["ns1"]

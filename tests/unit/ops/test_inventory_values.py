@@ -77,7 +77,7 @@ def test_a_variable_is_read_in_its_type(name: str, written: object, read: object
         ),
     ],
 )
-def test_what_cannot_be_read_is_refused_before_a_host_is_asked(
+def test_unparsable_value_is_refused_before_contacting_hosts(
     variables: dict[str, Any], said: str
 ) -> None:
     """One line with the host, the variable, the value and an example; no other mistake follows."""
@@ -95,7 +95,7 @@ WRITTEN = (
 )  # fmt: skip
 
 
-def test_roles_take_whatever_preflight_reads() -> None:
+def test_roles_accept_every_value_that_preflight_accepts() -> None:
     """Ansible validates each variable as its role begins: by then half a cluster is deployed."""
     read, refused = 0, []
     for name, spec in variables.specs().items():
@@ -116,8 +116,7 @@ def test_a_secret_is_not_repeated() -> None:
     assert text == "a: broker_pair_key: its value is not a valid str"
 
 
-def test_a_variable_of_a_role_that_runs_elsewhere_harms_nobody() -> None:
-    """Whoever leaves a line blank for later is deployed as ever."""
+def test_variable_of_an_unused_role_is_ignored() -> None:
     hostvars, groups = cluster(a=MINE)
     for variables_of in hostvars.values():
         variables_of |= {"alertmanager_page": None, "prometheus_port": "", "my_own": None}
@@ -126,8 +125,8 @@ def test_a_variable_of_a_role_that_runs_elsewhere_harms_nobody() -> None:
     assert f.first_day_problems(hostvars, groups) == []
 
 
-def test_what_a_program_would_refuse_is_refused_without_hosts() -> None:
-    """By the check that the program itself begins with, single values and rules between them."""
+def test_invalid_server_settings_are_refused_without_hosts() -> None:
+    """Preflight runs the server's own check of single values and of the rules between them."""
     store = {"retention_hours": "lots"}
     (text,) = problems(cluster(a={**MINE, "broker_settings": {"store": store}}))
     assert text.startswith("a: broker_settings: [store] retention_hours: ")
@@ -139,8 +138,8 @@ def test_what_a_program_would_refuse_is_refused_without_hosts() -> None:
     ]
 
 
-def test_a_mistake_of_many_hosts_is_said_once() -> None:
-    """With the group whose hosts they are, as one typo in group_vars has it."""
+def test_mistake_shared_by_many_hosts_is_reported_once() -> None:
+    """The report names their group, because the cause is one typo in group_vars."""
     hostvars, groups = pair_of(0, 1)
     for host in hostvars:
         hostvars[host]["broker_mod"] = "sync"
@@ -203,7 +202,7 @@ def test_a_key_that_no_instance_has_is_noticed() -> None:
     assert any("broker_instances: broker_mode is ignored there" in text for text in notes)
 
 
-def test_copied_playbooks_say_what_they_lack(tmp_path: Any) -> None:
+def test_copied_playbooks_report_missing_alert_rules(tmp_path: Any) -> None:
     """Alert rules stand beside them in a checkout; without them no alert would ever fire."""
     groups = {"monitors": ["m1"]}
     assert f.missing_parts(str(ROOT / "playbooks"), groups) == []

@@ -36,8 +36,7 @@ def test_an_acknowledged_message_that_is_not_there_is_lost() -> None:
     assert (report.rpo_messages, report.rpo_s) == (2, 3.0)
 
 
-def test_a_hole_in_the_middle_is_a_loss() -> None:
-    """A queue that was read to its end and does not have it."""
+def test_gap_in_the_middle_is_a_loss() -> None:
     drill = sound()
     del drill.found[2]
     report = drill.report()
@@ -81,7 +80,7 @@ def test_a_message_that_the_client_sent_twice_may_be_there_twice() -> None:
     assert broken(drill.report()) == {"duplicated": 1}
 
 
-def test_a_message_that_nobody_sent_is_a_phantom() -> None:
+def test_message_that_was_never_sent_is_a_phantom() -> None:
     """Its writer's ledger was given, and knows no such number."""
     drill = sound()
     drill.lies(99, 0, 4)
@@ -228,8 +227,8 @@ def test_a_fault_is_a_fault_even_where_not_everything_was_read() -> None:
     assert drill.report().verdict == "fail"
 
 
-def test_a_queue_that_nobody_read_proves_nothing() -> None:
-    """As after a reading while one broker was not in the route."""
+def test_unread_queue_proves_nothing() -> None:
+    """This happens if a broker was missing from the route during the read."""
     drill = sound()
     drill.found = [f for f in drill.found if isinstance(f, FoundMessage) and f.queue == 0]
     del drill.queues[1]
@@ -237,7 +236,7 @@ def test_a_queue_that_nobody_read_proves_nothing() -> None:
     assert (report.verdict, report.not_judged.count) == ("inconclusive", 4)
 
 
-def test_what_retention_took_is_not_judged() -> None:
+def test_expired_messages_are_not_judged() -> None:
     """A message older than its queue's first one may have been there."""
     drill = sound()
     del drill.found[0]
@@ -246,7 +245,7 @@ def test_what_retention_took_is_not_judged() -> None:
     assert (report.verdict, broken(report)) == ("inconclusive", {})
 
 
-def test_what_was_acknowledged_after_the_reading_began_is_not_judged() -> None:
+def test_messages_acknowledged_after_the_read_began_are_not_judged() -> None:
     """Reading too early is no loss; but a queue that became shorter is."""
     drill = sound()
     drill.attempt(9, at=2_000.0)

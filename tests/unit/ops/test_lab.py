@@ -85,7 +85,7 @@ def test_plans_that_cannot_be_are_refused() -> None:
         make_plan("../lab", HostCounts(spares=1))
 
 
-def test_sizes_are_read_and_told() -> None:
+def test_sizes_are_parsed_and_formatted() -> None:
     assert [parse_size(text) for text in ("2G", "512M", "4GiB", "77")] == [
         2 << 30, 512 << 20, 4 << 30, 77,
     ]  # fmt: skip
@@ -129,7 +129,7 @@ def test_a_cut_is_both_ways_one_way_or_from_all() -> None:
         cut("broker-a0")
 
 
-def test_cuts_are_told_by_name_once() -> None:
+def test_cuts_are_listed_once_by_name() -> None:
     cut = network.ways(PLAN, "broker-a0", ("ns1",), one_way=False, controller=False)
     one_way = network.ways(PLAN, "broker-a1", (), one_way=True, controller=True)
     assert network.name_ways(PLAN, [*cut, *one_way]) == [
@@ -140,7 +140,7 @@ def test_cuts_are_told_by_name_once() -> None:
     ]
 
 
-def test_what_the_kernel_lists_is_read_back() -> None:
+def test_kernel_listing_is_parsed() -> None:
     listing = """{"nftables": [{"metainfo": {}}, {"set": {"name": "cuts", "elem":
         [{"concat": ["10.86.0.12", "10.86.0.11"]}, {"concat": ["10.86.0.11", "10.86.0.12"]}]}}]}"""
     assert network.cuts_in(listing) == [
@@ -195,8 +195,7 @@ def test_the_base_is_named_by_all_that_is_in_it() -> None:
     assert debootstrap_command("/cache/base", "URL")[-1] == "URL"
 
 
-def test_a_group_weighs_as_many_processes_as_it_is_told(tmp_path: Path) -> None:
-    """In either version of control groups, up to its limit; what has no processor files is left."""
+def test_group_weight_matches_the_given_process_count(tmp_path: Path) -> None:
     (tmp_path / "cpu.shares").write_text("1024")
     weigh(tmp_path, 8)
     assert (tmp_path / "cpu.shares").read_text() == "8192"

@@ -152,7 +152,7 @@ async def test_a_file_of_something_else_is_never_written_to(tmp_path: Path) -> N
     assert path.read_text() == "remember the milk"
 
 
-async def test_damage_in_the_middle_is_told_to_the_judge(tmp_path: Path) -> None:
+async def test_damage_in_the_middle_is_reported_to_the_judge(tmp_path: Path) -> None:
     """What stands before it is kept, and the flaw is named."""
     data = bytearray(WHOLE)
     data[-20] ^= 1
@@ -168,8 +168,7 @@ async def test_damage_in_the_middle_is_told_to_the_judge(tmp_path: Path) -> None
     assert evidence.notes[0].startswith("t.cbor: its last ")
 
 
-def test_a_body_says_whose_it_is() -> None:
-    """Whatever its size; its key says the same."""
+def test_body_identifies_its_writer() -> None:
     for size in (64, 65, 256, 4096):
         body = body_of(W1, 42, size)
         assert len(body) == size

@@ -129,8 +129,7 @@ async def test_an_undecodable_record_is_damage_and_its_neighbours_are_read(
     assert found.queues["broker-a", 0].holes == 0
 
 
-async def test_offsets_without_a_message_are_holes(autojump_clock: MockClock) -> None:
-    """Both where the broker passes over them and where it gives nothing at all."""
+async def test_offsets_without_a_message_are_gaps(autojump_clock: MockClock) -> None:
     queues = Queues(50)
     del queues.stored[0][20]
     queues.stuck = {(0, 32)}

@@ -29,7 +29,7 @@ async def test_compressed_bodies_are_read_as_they_were_sent(rocketmq_simulated: 
     assert [one.body for one in batch.messages] == [BODY]
 
 
-def test_a_body_that_nobody_can_unpack_is_judged_as_it_is_stored() -> None:
+def test_undecodable_body_is_judged_as_stored() -> None:
     """Another program's message does not end the reading."""
     strange = MessageExt(
         topic="t",

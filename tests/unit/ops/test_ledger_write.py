@@ -117,7 +117,7 @@ async def test_no_more_is_in_flight_than_there_are_tasks(autojump_clock: MockClo
     assert (most, writer.tally.attempts) == (7, 50)
 
 
-async def test_a_stop_waits_for_what_is_in_flight(autojump_clock: MockClock) -> None:
+async def test_stop_waits_for_sends_in_flight(autojump_clock: MockClock) -> None:
     """No attempt stays without its outcome, and the ledger says why it ended."""
     disk = disk_of()
     await write(disk, slow(0.4), WritingPlan(topic="orders", rate=50, tasks=8), stop_after=1.0)
@@ -127,7 +127,7 @@ async def test_a_stop_waits_for_what_is_in_flight(autojump_clock: MockClock) -> 
     assert found.ended.why == "SIGTERM"
 
 
-async def test_whoever_is_killed_leaves_attempts_of_unknown_outcome(
+async def test_killed_writer_leaves_attempts_of_unknown_outcome(
     autojump_clock: MockClock,
 ) -> None:
     """The files up to the kill are read, and the judge counts what was in flight as unknown."""
@@ -154,7 +154,7 @@ async def test_after_a_power_cut_the_ledger_is_short_and_never_wrong(
     assert sorted(found.attempts) == list(range(1, len(found.attempts) + 1))
 
 
-async def test_what_cannot_be_put_on_record_is_not_sent(autojump_clock: MockClock) -> None:
+async def test_unrecordable_attempt_is_not_sent(autojump_clock: MockClock) -> None:
     """A full disk ends the run by its error."""
     sent = 0
 

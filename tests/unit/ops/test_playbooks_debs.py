@@ -46,7 +46,7 @@ def folder(tmp_path: Path) -> str:
     return str(tmp_path)
 
 
-def test_what_is_missing_comes_from_the_hosts_sources() -> None:
+def test_missing_packages_come_from_the_hosts_sources() -> None:
     """The lists are read first; only what is missing is named."""
     host = Host({"node": "1"}, packages=["node", "prometheus"])
     assert run("rmq_debs", host)["changed"] is True
@@ -55,8 +55,8 @@ def test_what_is_missing_comes_from_the_hosts_sources() -> None:
     assert "node" not in host.asked[1]
 
 
-def test_what_is_there_is_left_alone() -> None:
-    """No question to any source, so that a host without a network is well."""
+def test_installed_packages_are_left_alone() -> None:
+    """No source is contacted, so a host without a network works."""
     host = Host({"prometheus": "1"})
     assert run("rmq_debs", host)["changed"] is False
     assert host.asked == []
@@ -72,8 +72,8 @@ def test_check_mode_tells_and_installs_nothing() -> None:
     assert host.asked == []
 
 
-def test_a_folder_gives_what_is_missing_and_what_is_newer(folder: str) -> None:
-    """Its dependencies, too, and no other source is asked; a second run changes nothing."""
+def test_directory_provides_missing_and_newer_packages(folder: str) -> None:
+    """It provides their dependencies too; a second run changes nothing."""
     host = Host({"prometheus": "1", "libjs": "1"}, folder=folder)
     assert run("rmq_debs", host)["wanted"] == ["prometheus"]
     (command,) = host.asked

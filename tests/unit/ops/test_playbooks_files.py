@@ -41,8 +41,7 @@ def folder(path: Path) -> dict[str, str]:
     return {"path": str(path), "owner": USER, "group": GROUP, "mode": "0750"}
 
 
-def test_what_is_missing_is_made_and_then_nothing_changes(tmp_path: Path) -> None:
-    """Folder, content and mode; the second run says changed=false."""
+def test_missing_files_are_created_idempotently(tmp_path: Path) -> None:
     wanted = {"folders": [folder(tmp_path / "a")], "files": [one(tmp_path / "a/b", "text\n")]}
     first = bring(**wanted)
     assert first["paths"] == [f"{tmp_path}/a/", f"{tmp_path}/a/b"]
@@ -66,7 +65,7 @@ def test_check_mode_tells_each_difference_and_writes_nothing(tmp_path: Path) -> 
     assert (tmp_path / "b").read_text() == "old\n"
 
 
-def test_what_the_program_refuses_does_not_replace_the_old_file(tmp_path: Path) -> None:
+def test_invalid_file_does_not_replace_the_old_one(tmp_path: Path) -> None:
     """`validate` sees the new file; nothing unfinished is left."""
     (tmp_path / "b").write_text("old\n")
     refused = bring(files=[one(tmp_path / "b", "new\n", validate="grep -q old %s")])
@@ -75,7 +74,7 @@ def test_what_the_program_refuses_does_not_replace_the_old_file(tmp_path: Path) 
     assert [(p.name, p.read_text()) for p in tmp_path.iterdir()] == [("b", "old\n")]
 
 
-def test_a_file_is_judged_under_its_own_name_and_what_a_killed_run_left_is_taken_away(
+def test_file_is_validated_under_its_name_and_leftovers_are_removed(
     tmp_path: Path,
 ) -> None:
     """Units are known by their suffix; the folder of the new file is gone afterwards."""
@@ -89,7 +88,7 @@ def test_a_file_is_judged_under_its_own_name_and_what_a_killed_run_left_is_taken
     assert [(p.name, p.read_text()) for p in tmp_path.iterdir()] == [("x.service", "new\n")]
 
 
-def test_what_was_interrupted_before_it_took_effect_is_made_good(tmp_path: Path) -> None:
+def test_interrupted_apply_is_repeated(tmp_path: Path) -> None:
     """A command runs until it has run with the files as they are, and when its effect is gone."""
     effect = tmp_path / "effect"
     apply = {
@@ -156,8 +155,7 @@ def test_a_failover_that_was_done_is_found_done() -> None:
     assert (result["changed"], result["verdict"]) == (False, "already")
 
 
-def test_a_whole_pair_and_a_silent_one_are_refused() -> None:
-    """No second switch by a second run, no guess where nobody answers."""
+def test_failover_refuses_a_healthy_or_silent_pair() -> None:
     whole = Played({STATUS: view("ok", r1="slave", r2="owner")}, **FAILOVER)
     assert run("rmq_failover", whole)["rc"] == 3
     assert "broker-a is healthy: switchover.yml" in whole.result["msg"]

@@ -39,8 +39,8 @@ class Host:
                 guard.terminate()
 
 
-def test_a_table_that_somebody_flushed_is_loaded_again(tmp_path: Path) -> None:
-    """Within one look, and the figure for the alert is written."""
+def test_flushed_table_is_reloaded(tmp_path: Path) -> None:
+    """It takes one check, which also writes the metric for the alert."""
     host = Host(tmp_path)
     host.rules.write_text("table inet broker_trio {}\n")
     with host.guarded():
@@ -51,8 +51,8 @@ def test_a_table_that_somebody_flushed_is_loaded_again(tmp_path: Path) -> None:
     assert FIGURE in host.page.read_text()
 
 
-def test_a_table_that_cannot_be_loaded_is_not_told_as_seen(tmp_path: Path) -> None:
-    """So that the alert fires."""
+def test_unloadable_table_is_not_reported_as_seen(tmp_path: Path) -> None:
+    """The alert then fires."""
     host = Host(tmp_path)
     with host.guarded():
         wait_until(lambda: host.asked.exists() and host.asked.stat().st_size > 5, "looks", 10)

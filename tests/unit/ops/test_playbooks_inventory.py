@@ -45,8 +45,7 @@ def test_one_mistake_does_not_hide_another() -> None:
     assert len(problems((hostvars, groups))) == 2
 
 
-def test_every_mistake_is_said_at_once() -> None:
-    """One run of preflight tells all of them, in the operator's words."""
+def test_every_mistake_is_reported_at_once() -> None:
     hostvars, groups = pair_of(0, 1)
     hostvars["a1"].update(
         ansible_host="10.0.0.3", broker_pair_key="short", broker_mod="sync", allow_insecure_listen=0
@@ -65,8 +64,7 @@ def test_every_mistake_is_said_at_once() -> None:
     ]
 
 
-def test_keys_that_no_program_reads_are_found_before_anything_changes() -> None:
-    """Of both programs, at any depth, with the nearest that there is."""
+def test_unknown_setting_keys_are_found_before_any_change() -> None:
     hostvars, groups = pair_of(0, 1)
     hostvars["a1"]["broker_settings"] = {
         "store": {"retention_hour": 3, "flush_disk_type": "SYNC_FLUSH"}, "log_json": {"a": 1},
@@ -125,7 +123,7 @@ MINE = {"ansible_host": "10.0.0.3", "broker_name": "broker-a", "broker_id": 0}
         ({"has_nft": False}, "nft is missing: install nftables, or set base_firewall: false"),
     ],
 )
-def test_what_a_host_shows_is_named(changed: dict[str, Any], expected: str | None) -> None:
+def test_host_problems_are_reported(changed: dict[str, Any], expected: str | None) -> None:
     """Each mistake is one line with the value, the limit and what to do."""
     found = hosts.host_problems(
         {**FACTS, **changed}, MINE, ["brokers"], {"python": "3.11"}, SEEN_AT
@@ -188,7 +186,7 @@ def test_two_brokers_do_not_share_a_store() -> None:
     ]
 
 
-def test_a_cluster_is_new_only_where_all_hosts_were_seen_and_nobody_has_anything() -> None:
+def test_cluster_is_new_only_if_all_hosts_were_seen_empty() -> None:
     """Records are adopted as empty on the very first day only."""
     bare = {"host_now": {"facts": {"witness": False, "stores": []}}}
     assert f.is_new({"a": bare, "b": bare}, ["a", "b"])

@@ -61,7 +61,7 @@ def lint(part: str) -> tuple[str, int, str, float]:
     return part, done.returncode, done.stdout + done.stderr, time.monotonic() - began
 
 
-def test_the_parts_are_the_whole_tree() -> None:
+def test_lint_parts_cover_the_entire_tree() -> None:
     """Whoever adds a folder adds it to a part, or it would never be linted."""
     there = {path for path in PLAYBOOKS.iterdir() if path.name not in IGNORED}
     named = {path for part in PARTS for path in paths_of(PARTS[part])}

@@ -46,8 +46,9 @@ def same(told: dict[str, Any], real: dict[str, Any], where: str) -> list[str]:
 
 
 @pytest.mark.parametrize("name", MODULES)
-def test_a_page_says_what_the_module_takes(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Options with types, defaults and choices; both modes; an example; what comes back."""
+def test_module_documentation_matches_its_arguments(
+    name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     module = plugin(f"library/{name}.py")
     spec, page = spec_of(module, monkeypatch), yaml.safe_load(module.DOCUMENTATION)
     assert page["module"] == name

@@ -58,10 +58,10 @@ def test_check_mode_asks_and_changes_nothing() -> None:
         ({"state": "absent"}, "topic delete orders"),
     ],
 )
-def test_what_takes_messages_out_of_reach_fails_with_their_number(
+def test_change_that_strands_messages_fails_with_their_number(
     params: dict[str, Any], words: str, check: bool
 ) -> None:
-    """The guard's exit code and count are handed on, by a look as by a run."""
+    """The exit code and the count are passed on, also in check mode."""
     loss = {"topic": "orders", "loss": {"messages": 7}, "done": False}
     words += " --dry-run" * check
     answers = {**topic_at(16), words: (3, json.dumps(loss), "error: 7 messages in 6 queues …")}
@@ -147,13 +147,11 @@ PAIR = {
         ),
     ],
 )
-def test_verbs_become_commands(changes: dict[str, Any], expected: str) -> None:
-    """One implementation: the command line's."""
+def test_pair_module_runs_the_command_line(changes: dict[str, Any], expected: str) -> None:
     assert " ".join(plugin("library/rmq_pair.py").words_of({**PAIR, **changes})) == expected
 
 
-def test_check_mode_of_a_verb_is_its_dry_run() -> None:
-    """The plan is made and nothing done."""
+def test_pair_module_check_mode_is_a_dry_run() -> None:
     words = "switchover broker-a/1 broker-a/2 --timeout 5 --wait 30"
     answer = (0, '{"verdict": "planned", "plan": {"loss": "nothing"}}', "")
     played = Played({f"{words} --dry-run": answer}, **PAIR, verb="switchover", check_mode=True)
@@ -161,7 +159,7 @@ def test_check_mode_of_a_verb_is_its_dry_run() -> None:
     assert played.asked == [f"{words} --dry-run"]
 
 
-def test_what_a_unit_noted_is_compared_with_what_is_on_disk(tmp_path: Path) -> None:
+def test_unit_stamp_is_compared_with_the_files_on_disk(tmp_path: Path) -> None:
     """Release and hashes of its files; an edit shows, and an edit that was undone does not."""
     service = plugin("library/rmq_service.py")
     config, stamp = tmp_path / "broker.toml", tmp_path / "started"
@@ -182,7 +180,7 @@ class Syncing(Played):
         return self.answers.get(self.asked[-1], (0, "", ""))
 
 
-def test_what_is_installed_is_on_the_disk_before_it_is_said(
+def test_release_is_synced_before_it_is_reported_installed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A host that loses its power then has all of it, or installs it again."""
@@ -235,8 +233,8 @@ def test_a_release_is_shown_only_when_it_is_there_completely(tmp_path: Path) -> 
     assert shown == ["2", "1"]
 
 
-def test_a_failover_takes_who_follows_else_who_leads() -> None:
-    """An old owner that is cut off says that it owns, and has no lease."""
+def test_failover_prefers_the_slave_to_the_master() -> None:
+    """An old master that is cut off still claims the role, but has no lease."""
     choose = plugin("library/rmq_failover.py").choose
 
     def chosen(*states: str, wanted: str = "") -> tuple[str, str]:

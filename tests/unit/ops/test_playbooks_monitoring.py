@@ -67,7 +67,7 @@ def test_systemd_reads_the_drop_in_with_debians_unit(tmp_path: Path) -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_who_is_added_is_monitored_when_it_serves() -> None:
+def test_added_broker_is_monitored_once_it_serves() -> None:
     """Else no alert could fire for it until the next `site.yml`."""
     books = [each.get("ansible.builtin.import_playbook") for each in tree(SCALE_OUT)]
     assert books.index("brokers.yml") < books.index("monitoring.yml")

@@ -16,7 +16,7 @@ TRIED = {  # what is printed: the test that does it, and the words in which it d
         'small.left_out |= NEW\n    small.play("site")',
     ),
     "next: site.yml, or ": (
-        "fleet/test_restart.py", "test_what_stands_still_is_started_as_health_says",
+        "fleet/test_restart.py", "test_health_advice_starts_a_stopped_nameserver",
         'small.play("site")',
     ),
     "ca.pem to every client, then rotate.yml": (

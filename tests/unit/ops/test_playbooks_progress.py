@@ -68,8 +68,7 @@ def run(monkeypatch: pytest.MonkeyPatch) -> Run:
     return Run()
 
 
-def test_a_part_that_everybody_skips_is_silent(run: Run) -> None:
-    """Its play, too, also where it would wait; the next play is named."""
+def test_part_skipped_by_all_hosts_is_silent(run: Run) -> None:
     run.play("Preflight")
     run.begins("Read every host", "rmq_host", when="preflight_passed is not defined")
     run.skips()
@@ -81,8 +80,7 @@ def test_a_part_that_everybody_skips_is_silent(run: Run) -> None:
     assert run.screen.lines == ["PLAY [Brokers]", "TASK [Refuse]"]
 
 
-def test_what_takes_long_is_named_before_it_ends(run: Run) -> None:
-    """A task that nothing can skip, and one that waits; one that may be skipped with its result."""
+def test_slow_task_is_named_before_it_ends(run: Run) -> None:
     run.play("Restart")
     run.begins("Stop unless that is safe", "rmq_state")
     assert run.screen.lines == ["PLAY [Restart]", "TASK [Stop unless that is safe]"]
@@ -100,8 +98,7 @@ def test_what_takes_long_is_named_before_it_ends(run: Run) -> None:
         assert run.screen.lines[shown:] == ["TASK [Maybe]", "changed: [a0]"]
 
 
-def test_what_is_said_in_lines_is_shown_in_lines(run: Run) -> None:
-    """A table, a line a pair; nothing else loses its JSON."""
+def test_list_of_texts_is_shown_as_lines(run: Run) -> None:
     run.play("Status")
     run.begins("Show it", "ansible.builtin.debug")
     run.callback.v2_runner_on_ok(run.result(msg=["host  broker", "", "a0    broker-a/1"]))
@@ -121,8 +118,8 @@ def test_a_refusal_with_many_reasons_has_a_line_for_each(run: Run) -> None:
     assert "exception" not in refused.result
 
 
-def test_a_warning_of_what_is_said_in_lines_is_shown(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As Ansible's own output does it: a template may warn of what it was given."""
+def test_warning_of_a_list_message_is_shown(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Ansible's own output does the same: a template may warn about its input."""
     run = Run()
     run.screen._warning = run.screen.lines.append  # type: ignore[attr-defined]
     run.play("Status")
@@ -132,7 +129,7 @@ def test_a_warning_of_what_is_said_in_lines_is_shown(monkeypatch: pytest.MonkeyP
     assert run.screen.lines[2:] == ["a host twice", "ok: [a0]\n    a0"]
 
 
-def test_a_play_without_hosts_says_so(run: Run) -> None:
+def test_play_without_hosts_is_reported(run: Run) -> None:
     """It is why Ansible warned of its group."""
     run.play("Change running brokers one at a time")
     run.callback.v2_playbook_on_no_hosts_matched()

@@ -38,8 +38,7 @@ LEADING = replica(1, "owner", MASTER, TWO)
 BACK = "start stopped replicas, wait until the slave of broker-a is in sync"
 
 
-def test_whoever_comes_back_with_its_store_degrades_nobody() -> None:
-    """Answering or not yet started: its copy may count, so nothing but a start is due."""
+def test_rejoin_with_the_old_store_does_not_degrade() -> None:
     for replicas in (
         (LEADING, replica(2, "slave", OLD, TWO)),
         (LEADING,),
@@ -70,7 +69,7 @@ def test_a_lost_copy_is_named_before_anything_is_done(others: dict[str, bool]) -
     )
 
 
-def test_two_stores_under_the_same_path_are_told_apart() -> None:
+def test_two_stores_under_the_same_path_are_distinguished() -> None:
     """Each member is compared with its own host's folders."""
     assert todo(LEADING, rebuild="broker-a/2", a1=False)["degrade"] == "broker-a/1"
     assert todo(LEADING, rebuild="broker-a/2", a0=False)["degrade"] == ""
@@ -83,8 +82,7 @@ def test_a_copy_that_counts_is_not_thrown_away() -> None:
         assert (found["problem"], found["degrade"]) == ("", "")
 
 
-def test_nothing_is_rebuilt_from_a_copy_that_is_not_whole() -> None:
-    """No lease, barred, within another command, or silent: refused, in the pair's own words."""
+def test_rebuild_needs_a_healthy_source() -> None:
     proposal = {"epoch": [4, MASTER], "members": [MASTER, NEW]}
     for other in (
         (replica(1, "owner, no lease", MASTER, TWO),),

@@ -38,8 +38,7 @@ def wanted(host: dict[str, Any], **more: str | bool) -> str:
     return str(templar.template(trust_as_template("{{ wanted_release }}")))
 
 
-def test_only_an_upgrade_changes_what_runs() -> None:
-    """After a rollback, and beside a newer bundle; who is new gets what the others run."""
+def test_only_an_upgrade_changes_the_running_release() -> None:
     runs, new = read("1-a", UNIT), read("")
     assert wanted(runs, cluster_release="2-b") == "1-a"
     assert wanted(new, cluster_release="2-b") == "2-b"
@@ -52,8 +51,8 @@ def test_only_an_upgrade_changes_what_runs() -> None:
     assert others == ["upgrade.yml"]
 
 
-def test_what_most_hosts_run_is_the_clusters_release() -> None:
-    """Those that have programs of ours; a release that was only installed is none."""
+def test_majority_of_hosts_decides_the_cluster_release() -> None:
+    """Only hosts that run a server count."""
     hosts = cluster(a=read("1-a", UNIT), b=read("2-b", UNIT), c=read("2-b", UNIT), d=read("9-z"))
     assert f.common_release(hosts, list(hosts), []) == "2-b"
     assert f.common_release(hosts, ["d"], []) == ""

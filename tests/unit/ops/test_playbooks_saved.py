@@ -62,7 +62,7 @@ def restore(folder: Path, data: Path, **more: Any) -> Any:
         return run("rmq_restore", Played({}, **{**params, **more}))
 
 
-def test_what_is_restored_is_what_was_confirmed(tmp_path: Path) -> None:
+def test_restore_contains_exactly_the_confirmed_log(tmp_path: Path) -> None:
     """Segments as they were up to the confirmed offset, zeros behind it; no identity, no queues."""
     data, folder, fresh = store(tmp_path / "data"), tmp_path / "backup", tmp_path / "fresh"
     fresh.mkdir()

@@ -215,7 +215,7 @@ def lockouts(cluster: Running, gaps: dict[str, Any], addresses: list[str]) -> li
     return list(f.lockouts(results, cluster.a0, NOW))
 
 
-def test_enforcing_is_refused_with_those_whom_it_would_lock_out() -> None:
+def test_enforcing_is_refused_with_the_clients_it_would_lock_out() -> None:
     cluster = Running("permissive", tls_plaintext_from=["10.30.4.0/24"])
     gap = {
         "user": "shop",
@@ -238,14 +238,14 @@ def test_enforcing_is_refused_with_those_whom_it_would_lock_out() -> None:
     assert lockouts(Running(), young, ["10.3.0.1:5"]) == []
 
 
-def test_programs_without_accounts_are_not_taken_for_tls_clients() -> None:
+def test_servers_without_accounts_are_not_taken_for_tls_clients() -> None:
     cluster = Running("permissive", **both("disabled"))
     cluster.hosts, cluster.program["auth"] = ["a0"], "disabled"
     said = lockouts(cluster, {}, ["10.0.0.4:5", "10.3.0.1:5"])
     assert said[:-1] == ["tls_mode: disabled: a client from 10.3.0.1 uses TLS"]
 
 
-def test_a_rotation_needs_every_program_and_room_for_the_new_key() -> None:
+def test_rotation_needs_every_server_and_room_for_the_new_key() -> None:
     cluster = Running()
     assert cluster.rotation("inner") == cluster.rotation("pair") == ""
     assert "name what" in cluster.rotation("")
@@ -280,7 +280,7 @@ def test_hosts_accept_each_other_throughout_a_repeated_rotation(
     assert left == [("new", 0o640)] * 2
 
 
-def test_a_step_does_not_end_while_a_program_is_silent_or_signs_with_the_old_secret() -> None:
+def test_rotation_step_waits_for_silent_or_outdated_servers() -> None:
     report = {"programs": [{"address": NS[0], "known": {"inner": ["old", "new"]}}], "problems": {}}
     answers = {f"account gaps --also={NS[0]} --also={NS[1]}": (0, json.dumps(report), "")}
     known = {address: {"inner": ["new", "old"]} for address in NS}
@@ -289,7 +289,7 @@ def test_a_step_does_not_end_while_a_program_is_silent_or_signs_with_the_old_sec
     assert f"{NS[1]}: no report" in said
 
 
-def test_a_run_names_programs_at_which_a_deleted_account_still_works() -> None:
+def test_run_names_servers_where_a_deleted_account_still_works() -> None:
     deleted = {"account": "shop", "change": "deleted", "what": []}
     data = {"changes": [deleted], "others": [], "behind": ["a:1"]}
     lines = plugin("library/rmq_accounts.py").lines_of(data)

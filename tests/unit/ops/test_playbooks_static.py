@@ -56,7 +56,7 @@ def test_a_role_is_its_five_stages(role: str) -> None:
     assert {p.stem for p in folder.iterdir()} == {*STAGES, "main"}
 
 
-def test_the_table_of_tags_is_what_roles_have() -> None:
+def test_table_of_tags_matches_the_roles() -> None:
     """The page for operators names each role and stage, and no other."""
     text = (ROOT / "docs/operating/playbooks.md").read_text()
     rows = re.findall(r"^\| `(\w+)_preflight` \|(.*)\|$", text, re.MULTILINE)
@@ -125,7 +125,7 @@ def test_secrets_are_hidden() -> None:
 ALL_HOSTS_HAVE_SETTINGS = {"nameservers.yml", "brokers.yml", "scale_out.yml", "rotate_step.yml"}
 
 
-def test_a_command_for_a_whole_play_names_its_host() -> None:
+def test_run_once_command_names_its_host() -> None:
     """Ansible would take the first host, which may have no settings to sign in with."""
     wrong = [
         f"{path.name}: {task['name']}"
@@ -198,7 +198,7 @@ def test_every_limit_has_its_reason() -> None:
     assert {"backlogs", "swapped"} <= set(re.findall(r"\w+", reasons))
 
 
-def test_programs_log_json_and_get_secrets_from_files() -> None:
+def test_servers_log_json_and_read_secrets_from_files() -> None:
     """The journal gets JSON; a pair's key is in no unit, setting or environment."""
     hosts = Rendered(ROOT / "inventory/example")
     each = hosts.brokers("broker-a0")[0]
@@ -238,7 +238,7 @@ CHANGES = re.compile(
 @pytest.mark.parametrize(
     "verb", ["switchover", "failover", "rejoin", "hosts", "scale_out", "topics"]
 )
-def test_a_plan_is_said_before_the_first_change(verb: str) -> None:
+def test_plan_is_shown_before_the_first_change(verb: str) -> None:
     """One line that begins with `plan: `; site, upgrade and rollback say that of hosts.yml."""
     names = []
     for play in tree(PLAYBOOKS / f"{verb}.yml"):

@@ -35,8 +35,7 @@ def line(answer: dict[str, str]) -> str:
     return str(found)
 
 
-def test_a_pair_is_a_line_with_its_owner_and_its_host() -> None:
-    """Whole, alone, without anybody who may write, and without an answer."""
+def test_pair_line_shows_the_master_and_its_host() -> None:
     whole = pair("broker-a/2 is the master, and its slave is in sync", "slave", "owner")
     assert line(whole) == "broker-a: broker-a/2 on a1 is the master, and its slave is in sync"
     alone = pair("degraded, and no slave is attached: start the other broker", "owner, paused")
@@ -55,8 +54,7 @@ def test_a_pair_is_a_line_with_its_owner_and_its_host() -> None:
     assert f.pair_lines([]) == ["no pair: all brokers are single"]
 
 
-def test_in_a_partition_the_owner_is_who_has_the_lease() -> None:
-    """The old one still says that it owns; only where nobody leads it is named."""
+def test_in_a_partition_the_lease_holder_is_shown_as_master() -> None:
     text = "broker-a/1 is cut off"
     for states in (("owner", "owner, no lease"), ("owner, paused", "owner, no lease")):
         assert "broker-a/1 on a0 is the master" in line(pair(text, *states))
@@ -115,8 +113,7 @@ def test_people_get_tables_and_lines() -> None:
     ]
 
 
-def test_programs_get_everything_and_silence_is_an_error() -> None:
-    """The rows as the program tells them; where it told none, one row that says why."""
+def test_json_status_is_complete_and_silence_is_an_error() -> None:
     told = f.status_told(NAMESERVERS, BROKERS, {"results": []}, INSTANCES, [])
     assert told["brokers"] == json.loads(BROKERS["stdout"])["brokers"]
     assert json.loads(json.dumps(told)) == told
@@ -128,8 +125,7 @@ def test_programs_get_everything_and_silence_is_an_error() -> None:
     assert lines[-1] == "silent: nobody"
 
 
-def test_what_hands_pairs_over_ends_with_their_owners() -> None:
-    """The last play of a restart, an upgrade and a rollback."""
+def test_playbooks_that_switch_masters_end_by_showing_them() -> None:
     for verb in ("restart", "upgrade", "rollback"):
         last = tree(PLAYBOOKS / f"{verb}.yml")[-1]
         assert last["ansible.builtin.import_playbook"] == "owners.yml"

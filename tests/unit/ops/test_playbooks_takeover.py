@@ -66,7 +66,7 @@ def test_a_wrong_floating_address_is_reported_once(found: Found, text: str) -> N
     assert text in problem
 
 
-def test_preflight_says_what_a_pair_survives() -> None:
+def test_preflight_reports_survivable_faults() -> None:
     """That depends on the nameservers' hosts and on the pair's settings."""
 
     def said(found: Found) -> str:

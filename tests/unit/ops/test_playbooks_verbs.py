@@ -55,8 +55,7 @@ def scale(
     return problems, f.scale_plan(hostvars, everybody, new)
 
 
-def test_a_pair_is_added_without_restarting_anybody() -> None:
-    """The plan is one line; who is new is whoever has no unit on its host."""
+def test_pair_is_added_without_a_restart() -> None:
     b0 = host("10.0.0.4", broker_name="broker-b", broker_id=0)
     b1 = host("10.0.0.5", broker_name="broker-b", broker_id=1)
     problems, plan = scale(cluster(("b0", b0), ("b1", b1)), ["ns1"])
@@ -64,8 +63,8 @@ def test_a_pair_is_added_without_restarting_anybody() -> None:
     assert plan == "plan: add broker broker-b; nothing is restarted"
 
 
-def test_a_nameserver_is_told_to_everybody() -> None:
-    """Those that run are restarted one by one, and the plan says so before."""
+def test_new_nameserver_restarts_all_running_servers() -> None:
+    """They restart one by one, and the plan announces it."""
     problems, plan = scale(cluster(("ns2", host("10.0.0.9"))), ["ns1", "ns2"])
     assert problems == []
     assert "add nameserver ns2; 3 hosts restarted one at a time" in plan
@@ -216,15 +215,13 @@ def test_a_record_of_the_lost_is_known_by_its_nameservers() -> None:
     assert not f.recorded("")
 
 
-def test_what_decommission_noted_is_read(tmp_path: Path) -> None:
-    """By instance."""
+def test_decommission_markers_are_read(tmp_path: Path) -> None:
     (tmp_path / "broker-b-1.draining").write_text("1000\n")
     (tmp_path / "broker-b-1.toml").touch()
     assert plugin("library/rmq_host.py").notes(".draining", tmp_path) == {"broker-b-1": "1000"}
 
 
-def test_what_brokers_were_told_is_read_from_their_files(tmp_path: Path) -> None:
-    """And who began with another file than is there now."""
+def test_configured_nameservers_are_read_from_broker_files(tmp_path: Path) -> None:
     module = plugin("library/rmq_host.py")
     config = tmp_path / "broker-a-1.toml"
     config.write_text('broker_name = "broker-a"\nnameservers = ["h:1", "i:2"]\n')
@@ -244,8 +241,7 @@ SERVING = {
 }  # fmt: skip
 
 
-def test_a_look_warns_of_what_a_run_would_wait_for() -> None:
-    """Nobody changed anything that could make it true; the run itself ends with the advice."""
+def test_check_mode_warns_instead_of_waiting() -> None:
     row = f'{{"nameservers": [{{"nameserver": "{NS[0]}", "missing": ["no broker-a-0 at h:1"]}}]}}'
     for check in (True, False):
         played = Played({"cluster nameservers": (0, row, "")}, **SERVING, check_mode=check)
@@ -276,8 +272,7 @@ def test_a_broker_that_refuses_sends_does_not_serve() -> None:
     assert run("rmq_state", played)["missing"] == ["h:1 refuses sends: the disk is full: /srv/a"]
 
 
-def test_a_silent_nameserver_is_told_without_the_advice_for_laptops() -> None:
-    """What the program advises is for whoever typed it."""
+def test_silent_nameserver_is_reported_without_local_cluster_advice() -> None:
     said = "error: n: refused\n next: broker-trio up, or -n HOST:PORT"
     wanted = {**SERVING, "kind": "broker", "address": "h:1"}
     played = PerNameserver({f"cluster list @{NS[0]}": (4, "", said)}, **wanted)
@@ -310,7 +305,7 @@ def drained(first: str, second: str, **params: Any) -> PerNameserver:
     return PerNameserver(answers, **{**wanted, **params})
 
 
-def test_only_nameservers_that_differ_are_told() -> None:
+def test_only_nameservers_that_differ_are_changed() -> None:
     """One shows it writable, the other does not any more."""
     played = drained("rwi", "ri")
     result = run("rmq_write_perm", played)
@@ -362,7 +357,7 @@ HELD = {
 }
 
 
-def test_what_speaks_against_it_is_said_line_by_line() -> None:
+def test_holdings_are_reported_line_by_line() -> None:
     """Topics that may be lost are named one by one; a delay cannot be abandoned."""
     reasons = plugin("library/rmq_holdings.py").reasons_of
     assert reasons(HELD, []) == [
@@ -413,8 +408,8 @@ def test_of_a_mounted_folder_the_contents_go(
 
 
 @pytest.mark.parametrize("path", ["/", "/etc", "/var/..", "relative/path"])
-def test_the_root_and_what_is_shallow_is_never_removed(path: str) -> None:
-    """Whatever an inventory says. Should the guard break, the fake keeps it from this machine."""
+def test_root_and_top_level_paths_are_never_removed(path: str) -> None:
+    """If the check breaks, the fake protects this machine."""
     assert run("rmq_gone", Played({}, paths=[path]), found=lambda _: [])["failed"]
 
 
@@ -450,8 +445,7 @@ def test_secrets_are_replaced_by_name_and_by_value(text: str, expected: str) -> 
     assert support.redacted(text, ["s3cr3t-of-pair"]) == expected
 
 
-def test_what_is_no_secret_can_be_read() -> None:
-    """Units and settings as the roles write them: a helper wants to see how they are hardened."""
+def test_redaction_keeps_non_secret_settings() -> None:
     texts = [path.read_text() for path in (PLAYBOOKS / "roles").glob("*/templates/*")]
     assert any("PrivateTmp=yes" in text for text in texts)
     assert any("LoadCredential=pair-key:" in text for text in texts)
@@ -560,7 +554,7 @@ def test_one_run_at_a_time_changes_a_cluster(book: str, begins: Callable[..., An
         assert (not each.locks) == (book in READING)
 
 
-def test_nobody_to_look_at_is_no_success(tmp_path: Path) -> None:
+def test_empty_inventory_fails(tmp_path: Path) -> None:
     """A lab that is not up, a wrong file: Ansible would skip everything and end with 0."""
     empty = tmp_path / "hosts.yml"
     empty.write_text("all: {children: {nameservers: {}, brokers: {}}}\n")
@@ -602,8 +596,8 @@ def test_modules_here_are_loaded_by_their_own_names() -> None:
     "verb",
     ["scale_out", "decommission", "backup", "restore", "destroy", "restart", "status", "health"],
 )
-def test_every_play_of_a_verb_has_a_tag(verb: str) -> None:
-    """So that a part of it can be run; what asks and refuses always runs."""
+def test_every_play_has_a_tag(verb: str) -> None:
+    """Parts can then be run alone; the checks always run."""
     plays = [play for play in tree(PLAYBOOKS / f"{verb}.yml") if "hosts" in play]
     assert [play["name"] for play in plays if not play.get("tags")] == []
     own = {tag for play in plays for tag in play["tags"]} - {"always"}

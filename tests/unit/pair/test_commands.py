@@ -113,7 +113,7 @@ async def test_a_dead_slave_is_named_with_its_command(autojump_clock, found):
     assert found.b.state == "owner"
 
 
-async def test_too_few_nameservers_refuse_what_one_copy_needs(autojump_clock, found):
+async def test_too_few_nameservers_refuse_promote_and_degrade(autojump_clock, found):
     """promote and degrade need a majority; --fenced is for exactly this, and only then."""
     risk = Risk("me", "a is off", 0)
     view = await seen(found)
@@ -200,8 +200,7 @@ async def test_nameservers_that_forgot_are_named(autojump_clock, found):
     assert verdict(await seen(found)).instruction.verb == "adopt"
 
 
-def test_orders_cross_the_wire_whole():
-    """An order comes out as it went in."""
+def test_commands_round_trip_on_the_wire():
     order = bodies.Order(
         broker_name=NAME, verb="force", above=7, risk=Risk("me", "why", 5), unleased=True
     )

@@ -45,7 +45,7 @@ async def test_both_sides_say_how_far_a_slave_is_behind(world: World) -> None:
 
 
 @simulated(32)
-async def test_the_lag_is_in_the_status_of_whole_programs(world: World) -> None:
+async def test_lag_is_in_the_status_of_running_brokers(world: World) -> None:
     """What `pair status` prints comes from here."""
     programs = await started(world, SMALL, "sync")
     await programs.send(5)

@@ -113,7 +113,7 @@ ROWS = [
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.state)
-def test_what_a_state_may_do(row: Row):
+def test_permissions_of_each_state(row: Row):
     """The columns of the table, at the present epoch."""
     replica, now = row.replica, 0.5
     epoch = replica.state.promised
@@ -123,8 +123,7 @@ def test_what_a_state_may_do(row: Row):
     assert replica.may_ack(epoch) is row.acks
 
 
-def test_a_lease_counts_from_the_question_and_needs_a_majority():
-    """Two of three, or the other member; to the moment; strangers count for nothing."""
+def test_lease_starts_at_the_request_and_needs_a_majority():
     found = machine(A)
     found.must_renew = False
     found.witness_confirmed("n1", E1, 1.0, 3.0)
@@ -139,7 +138,7 @@ def test_a_lease_counts_from_the_question_and_needs_a_majority():
     assert found.may_write(9.9) is None
 
 
-def test_only_what_is_on_disk_gives_rights():
+def test_only_durable_state_gives_rights():
     """Between a decision and its fsync nothing is told, confirmed or written."""
     found = machine(B)
     found.propose(Wish("promote"), log_end=5)
@@ -163,7 +162,7 @@ def test_only_what_is_on_disk_gives_rights():
         ("force", PAIR, (A,), 1, True, True),
     ],
 )
-def test_what_a_record_says(want, settled, members, least, wait, own_floor):
+def test_record_fields_follow_from_the_command(want, settled, members, least, wait, own_floor):
     """Members, copies, floor and wait follow from the command and the settled record."""
     found = owner(settled)
     wish = Wish(want, above=8, follower=B, risk=Risk("me", "why", 0))
@@ -212,14 +211,13 @@ def test_a_lost_tail_is_another_store(early, clean, cache, same):
     assert (found.settled, found.promised) == (PAIR, E1)
 
 
-def test_bytes_from_before_the_pair_are_nobody_elses():
-    """A log that was there first has an epoch of its own; an empty one has no line."""
+def test_log_from_before_the_pair_has_its_own_epoch():
     found = at_start(None, C, cache="x", log_end=5, early=False, clean=True)
     assert found.epochs == (EpochStart(Epoch(0, C), 0),)
     assert at_start(None, C, cache="x", log_end=0, early=False, clean=True).epochs == ()
 
 
-def test_epoch_lists_hold_what_has_bytes():
+def test_epoch_lists_keep_only_epochs_with_bytes():
     """Lines without bytes go, cut ones too, and the list is bounded."""
     lines = with_line(with_line((), EpochStart(E1, 0)), EpochStart(Epoch(2, A), 50))
     assert with_line(lines, EpochStart(Epoch(3, B), 50)) == (

@@ -101,7 +101,7 @@ async def cut_under_a_group(world: World) -> tuple[int, int, Program, Program]:
 
 
 @simulated(5)
-async def test_no_offset_skips_what_came_in_the_place_of_cut_messages(world: World) -> None:
+async def test_no_offset_skips_messages_that_replaced_truncated_ones(world: World) -> None:
     """The group goes on at or before the place where the logs parted."""
     common_end, _, new, _ = await cut_under_a_group(world)
     assert new.offsets.query("G", "orders", 0) <= common_end

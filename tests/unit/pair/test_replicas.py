@@ -185,8 +185,8 @@ async def test_a_handover_that_the_master_outran_changes_nothing(nursery, autoju
     assert owners == {found.a.replica.store_id}
 
 
-async def test_a_restarted_owner_takes_a_new_epoch(autojump_clock, found):
-    """Rule 8, with nobody's help; and the slave follows it there."""
+async def test_restarted_master_takes_a_new_epoch(autojump_clock, found):
+    """This is rule 8; the slave follows it into that epoch."""
     before = found.a.replica.settled
     found.a.kill()
     await trio.sleep(1)
@@ -244,7 +244,7 @@ async def test_accepted_loss_is_recorded_and_waits(autojump_clock, found):
     )  # fmt: skip
 
 
-async def test_fenced_hosts_need_no_witness(autojump_clock, found):
+async def test_fenced_hosts_need_no_nameserver(autojump_clock, found):
     """--fenced: without any nameserver the replica writes, until its next normal record."""
     found.a.kill()
     found.cluster.down |= {f"ns{n}:9876" for n in range(3)}
@@ -285,7 +285,7 @@ async def test_a_damaged_state_file_stops_the_start():
         load_state(node.disk)
 
 
-async def test_a_witness_that_lost_its_file_learns_again(autojump_clock, found):
+async def test_nameserver_that_lost_its_file_relearns_the_records(autojump_clock, found):
     """It is silent for a lease, then knows what the others know; the pair does not notice."""
     witness = found.witnesses[0]
     witness.scope.cancel()

@@ -22,7 +22,7 @@ async def asked_again(net: FakeNet, client: RemotingClient) -> Serialize:
     return await client.serialize_of(BROKER)
 
 
-async def test_what_is_spoken_is_found_out_once_a_connection():
+async def test_peer_dialect_is_detected_once_per_connection():
     """An operator may put another make in a broker's place, either way."""
     net = FakeNet()
     async with RemotingClient(net.connect) as client:
@@ -68,7 +68,7 @@ async def test_a_silent_connection_is_given_up(autojump_clock: object):
     assert net.opened == 2
 
 
-async def test_a_slow_question_does_not_cost_the_others_their_connection(autojump_clock: object):
+async def test_slow_request_does_not_close_a_live_connection(autojump_clock: object):
     """One answer came meanwhile, so the peer is alive: only the one question is given up."""
     net = FakeNet()
     async with RemotingClient(net.connect) as client, anyio.create_task_group() as group:
@@ -101,9 +101,7 @@ async def test_a_peer_whose_language_is_not_known_yet_was_not_asked(autojump_clo
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
 @pytest.mark.parametrize("address", ["127.0.0.1:1", "localhost:1"])
-def test_a_refused_connection_is_told_in_the_system_s_words(backend: str, address: str) -> None:
-    """Not in those of the library: whoever reads it looks for the cause."""
-
+def test_refused_connection_reports_the_system_error(backend: str, address: str) -> None:
     async def main() -> str:
         async with RemotingClient() as client:
             with pytest.raises(Unreachable) as caught:

@@ -340,7 +340,7 @@ async def test_connections_are_limited_in_all_and_for_each_address(bench):
     assert (await fourth.next()).opaque == 4
 
 
-async def test_a_closed_connection_is_told_once_and_counted_out(peer, bench):
+async def test_closed_connection_is_reported_once_and_counted_out(peer, bench):
     """on_close gets each session; gauges return to zero with parked requests and half frames."""
     await peer.send(Command(RequestCode.PULL_MESSAGE, opaque=1), ask(2))
     await peer.next()

@@ -53,7 +53,7 @@ def test_abstract_sockets_are_understood() -> None:
         assert received(sock) == [b"READY=1"]
 
 
-def test_nobody_listening_is_no_error(tmp_path: Path, systemd: socket.socket) -> None:
+def test_missing_notify_socket_is_no_error(tmp_path: Path, systemd: socket.socket) -> None:
     """Without the variable nothing is sent; a socket that is gone or full is not our failure."""
     Notifier({}).ready()
     Notifier({"NOTIFY_SOCKET": str(tmp_path / "gone")}).ready()

@@ -54,7 +54,7 @@ async def test_silence_ends_in_a_turn(pipe, monkeypatch):
     assert not wait()
 
 
-async def test_a_turn_comes_even_if_nobody_wants_one(pipe, monkeypatch):
+async def test_loop_iteration_happens_without_waiters(pipe, monkeypatch):
     wait = await busy(pipe)
     monkeypatch.setattr(shortcut, "TURN_S", 0.002)
     await trio.lowlevel.checkpoint()

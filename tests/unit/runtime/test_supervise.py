@@ -55,7 +55,7 @@ async def test_stages_stop_in_reverse(autojump_clock: MockClock, nursery: trio.N
     assert notes[3:] == ["-registrar", "-listener", "-store", "end"]
 
 
-async def test_a_failing_start_stops_what_runs(autojump_clock: MockClock) -> None:
+async def test_failing_start_stops_running_services(autojump_clock: MockClock) -> None:
     """A service that raises before it serves ends the others, and its error comes out."""
     notes: list[str] = []
 
@@ -103,8 +103,7 @@ async def test_a_signal_ends_the_role_cleanly(tmp_path: Path) -> None:
         assert [sock.recv(100), sock.recv(100)] == [b"READY=1", b"STOPPING=1"]
 
 
-def test_the_collector_leaves_alone_what_the_start_made(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Frozen once, when the program is ready and has all that it keeps."""
+def test_startup_objects_are_frozen_once(monkeypatch: pytest.MonkeyPatch) -> None:
     events: list[str] = []
     monkeypatch.setattr(gc, "freeze", lambda: events.append("frozen"))
 

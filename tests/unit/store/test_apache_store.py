@@ -104,7 +104,7 @@ async def test_first_start_may_be_interrupted_anywhere(autojump_clock, power):
     assert 20 < operation < 990
 
 
-async def test_topic_that_we_deleted_and_apache_created_again_is_whole(autojump_clock, disk):
+async def test_topic_deleted_here_and_recreated_by_apache_is_complete(autojump_clock, disk):
     """Our marks say that it goes on at offset 3; Apache's broker began at 0."""
     async with running(disk, SYNC, stop=True) as store:
         for _ in range(3):

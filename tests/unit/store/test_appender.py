@@ -54,8 +54,7 @@ class Rig:
         return entries
 
 
-def test_the_record_says_what_was_sent_and_where_it_is() -> None:
-    """Offsets, times and hosts are in the stored record as `Appended` reports them."""
+def test_stored_record_matches_the_append_result() -> None:
     rig = Rig()
     rig.appender.append(draft("a" * 32))
     rig.clock.advance(1)

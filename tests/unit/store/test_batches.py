@@ -32,7 +32,7 @@ def derived(rig):
 
 @given(st.lists(STEP, max_size=12))
 @example([(0, 0, 0), (0, 3, 0), (0, 3, 1), (0, 2, 10_000), (0, 0, 0)])
-def test_whatever_is_confirmed_packed_batches_equal_their_entries(steps):
+def test_packed_batches_equal_their_entries_at_any_confirm_offset(steps):
     def states(*, unpacks):
         rig, told, found = Rig(ROOMY), [], []
         rig.dispatcher.arrivals.append(told.extend)

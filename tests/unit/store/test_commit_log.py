@@ -100,7 +100,7 @@ def test_a_full_disk_refuses_and_recovers(disk: SimDisk) -> None:
     assert log.read_nowait(before, 300) == b"y" * 300
 
 
-def test_no_space_for_the_next_segment_leaves_this_one_whole(disk: SimDisk) -> None:
+def test_no_space_for_the_next_segment_leaves_this_one_intact(disk: SimDisk) -> None:
     """A roll that finds no space writes no filler: the same append works once there is space."""
     log = opened(disk, reserve_bytes=SEGMENT)
     put(log, b"x" * (SEGMENT - 100))
@@ -219,8 +219,7 @@ async def test_reads_end_at_the_log_and_at_the_segment(log: CommitLog) -> None:
     assert log.read_nowait(0, 10) == b"" == await log.read(0, 10)
 
 
-async def test_a_cold_read_says_so(log: CommitLog, disk: SimDisk) -> None:
-    """What is not in the page cache is WouldBlock, and the waiting read has it."""
+async def test_cold_read_raises_would_block(log: CommitLog, disk: SimDisk) -> None:
     put(log, b"x" * 100)
     log.write_out()
     disk.cold = 1.0

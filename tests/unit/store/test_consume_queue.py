@@ -95,7 +95,7 @@ def test_put_again_is_ignored(disk: SimDisk) -> None:
     assert all_units(queue) == [Unit(100 * k, 100, k) for k in range(5)]
 
 
-def test_hole_is_never_appended(disk: SimDisk) -> None:
+def test_gap_is_never_appended(disk: SimDisk) -> None:
     """A put above the end raises while messages can be read, and leaves the queue as it was."""
     queue = filled(disk, 5)
     with pytest.raises(StoreCorrupt, match="next is message 5, got 7"):
@@ -112,7 +112,7 @@ def test_begins_in_the_middle_with_pre_blanks(disk: SimDisk) -> None:
     assert decode_unit(data[3 * UNIT_BYTES :]) == Unit(1100, 100, 11)
 
 
-def test_expired_queue_goes_on_above_a_hole(disk: SimDisk) -> None:
+def test_expired_queue_continues_above_a_gap(disk: SimDisk) -> None:
     """Where nothing can be read a hole is no shift: the queue begins anew at its offset."""
     queue = filled(disk, 5)
     queue.correct_min(10_000)
@@ -154,7 +154,7 @@ def test_recover_finds_the_true_end(disk: SimDisk, last_missing: int) -> None:
     assert queue.physical_end == 100 * queue.max_offset
 
 
-def test_recover_drops_what_may_not_be_on_disk(disk: SimDisk) -> None:
+def test_recover_drops_units_that_may_not_be_on_disk(disk: SimDisk) -> None:
     """Units of records at or after the durable mark are cut off: they are written again."""
     filled(disk, 11)
     queue = reopened(disk, durable=900)
@@ -170,7 +170,7 @@ def test_recover_after_pre_blanks(disk: SimDisk) -> None:
 
 
 @pytest.mark.parametrize("damage", ["gap", "short", "empty"])
-def test_load_repairs_what_a_crash_left(disk: SimDisk, damage: str) -> None:
+def test_load_repairs_crash_damage(disk: SimDisk, damage: str) -> None:
     """A missing, short or empty file ends the run of units; the log brings the rest again."""
     filled(disk, 3 * UNITS)
     second = f"{FOLDER}/{UNITS * UNIT_BYTES:020d}"
@@ -206,7 +206,7 @@ def test_load_refuses_longer_files(disk: SimDisk) -> None:
     ("mark", "fits"),
     [((0, 13, 1300), True), ((0, 8, 800), False), ((0, 17, 1700), False), ((3, 16, 0), True)],
 )
-def test_adopts_only_what_the_files_can_hold(
+def test_marks_are_adopted_only_if_the_files_agree(
     disk: SimDisk, mark: tuple[int, int, int], fits: bool
 ) -> None:
     """Marks of a clean stop are taken without opening a file, if the newest file agrees."""
@@ -217,7 +217,7 @@ def test_adopts_only_what_the_files_can_hold(
     assert (queue.max_offset == mark[1]) == fits
 
 
-async def test_expire_drops_whole_files_but_the_last(disk: SimDisk) -> None:
+async def test_expire_drops_entire_files_except_the_last(disk: SimDisk) -> None:
     """Files without a living record go; the last one stays and keeps the position."""
     queue = filled(disk, 2 * UNITS + 3)
     assert await queue.expire(100 * (UNITS + 1)) == 1

@@ -17,7 +17,7 @@ def appended(rig: Rig, count: int) -> list[int]:
     return ends
 
 
-def test_only_whole_confirmed_records_are_seen() -> None:
+def test_only_complete_confirmed_records_are_visible() -> None:
     """A record is visible once its last byte is confirmed, and not a byte earlier."""
     rig = Rig()
     ends = appended(rig, 5)
@@ -30,7 +30,7 @@ def test_only_whole_confirmed_records_are_seen() -> None:
     assert rig.stats.dispatched_count == 5
 
 
-def test_arrivals_are_told_once_a_batch() -> None:
+def test_listeners_are_notified_once_per_batch() -> None:
     """Listeners get each dispatched entry once, in log order, when readers can see it."""
     rig = Rig()
     told: list[list[int]] = []

@@ -91,8 +91,7 @@ async def test_nothing_dirty_costs_no_fsync(rig: Rig) -> None:
     assert rig.stats.flushes == 1
 
 
-async def test_what_is_durable_is_told_at_once(rig: Rig) -> None:
-    """Nobody waits for what is on disk already."""
+async def test_durable_position_returns_at_once(rig: Rig) -> None:
     end = rig.put(100)
     await rig.flusher.flush()
     rig.wait_for("a", end)

@@ -264,7 +264,7 @@ async def test_survives_a_crash_at_any_operation(operation: int, power: bool) ->
     assert files(disk) == await scratch(entries)
 
 
-async def test_a_crash_costs_what_was_not_flushed(index: Index, disk: SimDisk) -> None:
+async def test_crash_loses_only_unflushed_index_entries(index: Index, disk: SimDisk) -> None:
     """The newest file is kept (Apache destroys it): dispatch begins where the last flush was."""
     entries = log_of(60)
     index.put_all(entries[:50])
@@ -336,7 +336,7 @@ async def test_foreign_files(index: Index, disk: SimDisk, clean: bool) -> None:
     assert files(disk) == await scratch(entries)
 
 
-async def test_somebody_wrote_since(index: Index, disk: SimDisk) -> None:
+async def test_foreign_write_voids_the_journal(index: Index, disk: SimDisk) -> None:
     """A file with more items than the journal knows voids the journal."""
     entries = log_of(10)
     index.put_all(entries)

@@ -113,8 +113,8 @@ def test_dispatch_again_changes_nothing(disk: SimDisk) -> None:
     assert queues.ignored_count == 15
 
 
-def test_hole_raises(disk: SimDisk) -> None:
-    """A record that is missing between two is never papered over (#354, #467, #7355)."""
+def test_gap_raises(disk: SimDisk) -> None:
+    """A record that is missing between two others is never skipped."""
     queues, log = ConsumeQueues(disk, TINY), Log()
     log.many(9, "A")
     queues.put_all(log.entries[:4])
@@ -122,7 +122,7 @@ def test_hole_raises(disk: SimDisk) -> None:
         queues.put_all(log.entries[5:])
 
 
-def test_write_out_touches_only_what_changed(disk: SimDisk) -> None:
+def test_write_out_touches_only_changed_queues(disk: SimDisk) -> None:
     """One write per queue that got something since the last one."""
     queues, log = ConsumeQueues(disk, TINY), Log()
     queues.put_all(log.many(12))

@@ -140,7 +140,7 @@ async def test_bounds(rig: Rig, offset: int, expected: tuple[object, ...]) -> No
     assert summary(await rig.reader.get("T", 0, offset, count_max=32)) == expected
 
 
-def test_reads_what_is_only_staged(rig: Rig) -> None:
+def test_staged_message_is_readable(rig: Rig) -> None:
     """A message can be read before it, or its unit, is written anywhere."""
     rig.append(b"a")
     rig.append(b"b", topic="other")
@@ -363,7 +363,7 @@ def vouched_by_nobody(byte: int, sys_flag: int) -> bool:
     return 16 <= byte < 20 or 36 <= byte < 84 + more
 
 
-def test_what_was_written_just_now_is_trusted() -> None:
+def test_freshly_written_bytes_skip_the_checksum() -> None:
     """The newest bytes that this process wrote cost no checksum; older ones and others' do."""
     rig = Rig()
     at = rig.append()

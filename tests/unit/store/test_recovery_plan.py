@@ -78,7 +78,7 @@ def test_without_anything_all_is_read() -> None:
         ({}, 6000, ROTTEN, NOW, record(7000, NOW), "nothing says what was on disk"),
     ],
 )
-def test_only_what_was_never_durable_is_cut(
+def test_only_a_tail_that_was_never_durable_is_cut(
     known: dict[str, object],
     end: int,
     stop: Damage,

@@ -127,7 +127,7 @@ async def test_a_place_that_is_none_of_this_log_hides_no_half_record(data, disk,
         assert (await store.reader.record_at(begin) is None) == (where == "middle")
 
 
-async def test_keys_lead_to_what_is_seen_however_much_is_hidden():
+async def test_key_lookup_finds_visible_records_behind_hidden_ones():
     """The index knows hidden records; the newest ones that may be read are found behind them."""
     async with running(SimDisk(random.Random(2)), ASYNC) as store:
         places = [store.appender.append(draft("one key")).physical_offset for _ in range(200)]
@@ -139,7 +139,7 @@ async def test_keys_lead_to_what_is_seen_however_much_is_hidden():
         assert [*found, None] == seen
 
 
-async def test_a_full_disk_hides_too(disk):
+async def test_records_are_hidden_on_a_full_disk_too(disk):
     """Not a byte is written for it: a replica killed with a tail that nobody confirmed starts, and
     is read, and what is confirmed later is seen. A crash leaves all as it was."""
     data, journal = await written()
@@ -232,7 +232,7 @@ async def test_a_full_disk_refuses_and_appends_nothing(data, disk):
         assert store.log.max_offset == 0
 
 
-async def test_checksums_of_two_logs_agree_on_what_is_equal(data):
+async def test_checksums_of_equal_log_ranges_agree(data):
     """The last 64 KiB, or what there is from a place on; one other byte shows."""
     seen = []
 

@@ -106,7 +106,7 @@ async def test_each_flaw_ends_the_chain(break_at: int, data: bytes, flaw: Flaw) 
     assert later.physical_offset == end + ONE
 
 
-async def test_a_record_larger_than_a_chunk_is_read_whole() -> None:
+async def test_record_larger_than_a_chunk_is_read_completely() -> None:
     """Records of any size are followed, however they lie to the chunks."""
     log = Log(1, size=8 << 20)
     end = log.write(0, record(0, body=700_000))
@@ -161,7 +161,7 @@ def test_a_lost_sector_in_the_properties_is_seen() -> None:
     assert is_torn(info, bytes(cut), 0)
 
 
-async def test_tears_are_looked_for_only_in_doubt() -> None:
+async def test_torn_writes_are_searched_only_beyond_the_durable_mark() -> None:
     """What is known to have been on disk is taken as it is, zeros and all."""
     log = Log()
     log.write(0, record(0, properties=b"KEYS\x01a\0"))

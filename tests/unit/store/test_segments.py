@@ -37,8 +37,7 @@ def test_loads_in_order_and_finds(disk: SimDisk) -> None:
     assert [one.base for one in found if one] == [4096, 4096, 8192, 12288]
 
 
-def test_a_gap_keeps_what_follows_apart(disk: SimDisk) -> None:
-    """Behind a missing file nothing is part of the log, and the place is named."""
+def test_segments_after_a_gap_are_not_part_of_the_log(disk: SimDisk) -> None:
     make(disk, [0, 8192, 12288])
     segments = loaded(disk)
     assert [segment.base for segment in segments.all] == [0]

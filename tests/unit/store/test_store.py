@@ -110,7 +110,9 @@ async def test_a_store_that_is_in_use_is_not_opened(disk: SimDisk) -> None:
 
 
 @pytest.mark.parametrize(("config", "visible"), [(ASYNC, True), (SYNC, False)])
-async def test_readers_see_what_is_confirmed(disk: SimDisk, config: object, visible: bool) -> None:
+async def test_readers_see_only_confirmed_messages(
+    disk: SimDisk, config: object, visible: bool
+) -> None:
     """ASYNC_FLUSH shows a message once it is written, SYNC_FLUSH once it is on disk."""
     async with running(disk, config) as store:
         seen: list[Entry] = []
@@ -227,7 +229,7 @@ async def test_a_missing_segment_is_corrupt(disk: SimDisk, victim: int) -> None:
 # -- marks and other makers -----------------------------------------------------------------------
 
 
-async def test_marks_follow_what_is_on_disk(disk: SimDisk) -> None:
+async def test_marks_follow_the_durable_state(disk: SimDisk) -> None:
     """After a checkpoint the marks name the end of all files, Apache's file the newest times."""
     journal = await filled(disk, stop=False)
     marks, checkpoint, last = load_watermarks(disk), load_checkpoint(disk), journal.sent[-1].at
@@ -357,7 +359,7 @@ async def test_a_log_that_apache_cut_and_grew_again(disk: SimDisk) -> None:
     assert (recovered.truncated_to, recovered.scanned_from) == (end, 0)
 
 
-async def test_recovery_tells_how_far_it_is(disk: SimDisk) -> None:
+async def test_recovery_reports_its_progress(disk: SimDisk) -> None:
     """While a long log is scanned the progress moves, and appends are refused."""
     config = msgspec.structs.replace(
         SYNC, commit_log_segment_bytes=8 << 20, message_size_max=1 << 20

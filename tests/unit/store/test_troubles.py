@@ -7,8 +7,8 @@ from broker_trio.store.stats import StoreStats
 from broker_trio.store.troubles import QUIET_S, Troubles
 
 
-async def test_a_trouble_is_told_twice() -> None:
-    """However many messages it costs, with breaks shorter than a minute."""
+async def test_trouble_is_logged_at_its_start_and_end() -> None:
+    """Breaks shorter than a minute do not end it."""
     stats = StoreStats()
     with capture_logs() as logs:
         async with trio.open_nursery() as nursery:

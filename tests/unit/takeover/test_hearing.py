@@ -20,7 +20,7 @@ WELL = Vitals(lease_ms=250)
         ([("asked", 1), ("asked", 2), ("closed", 1)], 4_000, -1),
     ],
 )
-def test_the_last_question_counts(
+def test_latest_request_counts(
     events: list[tuple[str, int]], asked_ms: int, closed_ms: int
 ) -> None:
     """Events on numbered connections come a second apart, and the report after five."""
@@ -34,8 +34,8 @@ def test_the_last_question_counts(
     assert Hearing(6_000, {}) == heard.report("other", 5.0)
 
 
-def test_the_owner_that_asked_longest_ago_is_dropped() -> None:
-    """Each new disk is another owner."""
+def test_least_recently_heard_master_is_dropped() -> None:
+    """Each new disk counts as another master."""
     heard = HeardOwners(0.0)
     for now, owner in enumerate([*range(OWNERS_MAX), 0, OWNERS_MAX]):
         heard.asked("pair", str(owner), WELL, 1, now)

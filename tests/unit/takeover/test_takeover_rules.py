@@ -136,8 +136,10 @@ def test_when_a_master_goes_on_alone(change: dict[str, Any], expected: str) -> N
 
 
 @pytest.mark.parametrize(("change", "expected"), ANNOUNCE)
-def test_when_an_owner_sends_its_proposal(change: dict[str, Any], expected: str) -> None:
-    """T6: not while the other replica may be the master."""
+def test_master_proposes_only_if_the_peer_cannot_be_master(
+    change: dict[str, Any], expected: str
+) -> None:
+    """This is rule T6."""
     check(
         expected, rules.against_announcing(MASTER._replace(state=state(A, BOTH, ALONE), **change))
     )
@@ -153,7 +155,7 @@ def test_a_takeover_is_sent_only_while_its_reasons_hold() -> None:
     )
 
 
-def test_an_outranked_owner_renews_its_record() -> None:
+def test_outranked_master_renews_its_record() -> None:
     """T6: else the other replica could never follow it."""
     assert rules.intent(MASTER._replace(outranked_s=1.0)) == ("renew", "unfinished_order", "")
 
@@ -173,8 +175,10 @@ def test_an_outranked_owner_renews_its_record() -> None:
         (replace(MISSES, forgot=True), True, None),
     ],
 )
-def test_whom_a_nameserver_hears(status: MemberStatus, refuses: bool, expected: object) -> None:
-    """T2, and the closed connection of T3."""
+def test_nameserver_hears_only_connected_masters(
+    status: MemberStatus, refuses: bool, expected: object
+) -> None:
+    """This covers T2, and the closed connection of T3."""
     assert expected is rules.hears(status, SLAVE._replace(peer_refuses=refuses))
 
 

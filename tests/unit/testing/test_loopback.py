@@ -17,7 +17,7 @@ from broker_trio.testing.simulated import open_simulated, run_in_virtual_time
 
 
 @pytest.mark.skipif(not SHARED_BIND, reason="only Linux keeps a port for us")
-def test_a_reserved_port_is_nobody_elses() -> None:
+def test_reserved_port_cannot_be_taken() -> None:
     """Between two lives of a broker no other program of the machine can get its port."""
     card = Loopback()
     try:

@@ -18,7 +18,7 @@ from broker_trio.testing.rocketmq import RocketMQ
 from tests.unit.testing.talk import bodies, talk_to
 
 
-async def test_what_is_sent_over_loopback_is_stored_and_read(rocketmq: RocketMQ) -> None:
+async def test_message_sent_over_loopback_is_stored_and_read(rocketmq: RocketMQ) -> None:
     """A client sends and reads by the real protocol, and the test sees what is stored."""
     async with talk_to(rocketmq.nameservers) as talk:
         assert await talk.send("orders", b"one", b"two", b"three") == [0, 0, 0]
@@ -27,7 +27,7 @@ async def test_what_is_sent_over_loopback_is_stored_and_read(rocketmq: RocketMQ)
     assert rocketmq.messages("nobody-sent-here") == []
 
 
-async def test_addresses_are_real_and_told_to_clients(rocketmq: RocketMQ) -> None:
+async def test_addresses_are_real_and_advertised_to_clients(rocketmq: RocketMQ) -> None:
     """`url` leads to the nameserver, whose routes lead to `address`."""
     assert rocketmq.url == f"rocketmq://{rocketmq.nameserver}"
     async with talk_to([rocketmq.nameserver]) as talk:
@@ -62,7 +62,7 @@ async def test_a_topic_is_known_when_create_topic_returns(rocketmq: RocketMQ) ->
 
 
 @pytest.mark.rocketmq(auto_create=False)
-async def test_topics_that_nobody_created_are_refused(rocketmq: RocketMQ) -> None:
+async def test_uncreated_topics_are_refused(rocketmq: RocketMQ) -> None:
     """`auto_create=False` is how most brokers run in production."""
     async with talk_to(rocketmq.nameservers) as talk:
         with pytest.raises(Exception, match="orders"):
@@ -85,7 +85,7 @@ async def test_killed_means_gone_at_once(rocketmq: RocketMQ) -> None:
 
 
 @pytest.mark.parametrize("storage", ["memory", "folder"])
-async def test_what_was_stored_is_there_after_a_restart(tmp_path: Path, storage: str) -> None:
+async def test_stored_messages_survive_a_restart(tmp_path: Path, storage: str) -> None:
     """kill -9 loses nothing that was acknowledged, and the address stays."""
     folder = tmp_path if storage == "folder" else None
     async with open_embedded(Options(folder=folder)) as rocketmq:
@@ -110,7 +110,7 @@ async def test_a_store_in_a_folder_can_be_opened_again(tmp_path: Path) -> None:
         assert bodies(rocketmq, "orders") == [b"kept"]
 
 
-async def test_power_loss_spares_what_was_flushed() -> None:
+async def test_power_loss_spares_flushed_messages() -> None:
     """SYNC_FLUSH acknowledges after the fsync: no seed of the disk may lose the message."""
     async with open_embedded(Options(sync_flush=True)) as rocketmq:
         for number in range(5):
@@ -219,7 +219,7 @@ async def test_a_slow_broker_answers_later(rocketmq: RocketMQ) -> None:
             rocketmq.slow(-1)
 
 
-async def test_duplicates_are_what_a_resent_message_leaves(rocketmq: RocketMQ) -> None:
+async def test_duplicate_stores_the_next_send_twice(rocketmq: RocketMQ) -> None:
     """The next send is stored twice, its receipt names the second copy, the one after it is not."""
     await rocketmq.create_topic("orders")
     async with talk_to(rocketmq.nameservers) as talk:

@@ -135,7 +135,7 @@ async def test_simulated(rocketmq_simulated):
         ),
     ],
 )
-def test_a_test_that_two_plugins_run_says_which_and_what_to_do(
+def test_conflict_of_two_async_plugins_is_explained(
     pytester: pytest.Pytester, settings: str, mark: str, said: str
 ) -> None:
     """pytest-asyncio marks each test in its auto mode."""
@@ -194,10 +194,9 @@ async def test_real_clock(rocketmq_simulated):
         ((), "*nothing runs this test on Trio*set trio_mode = true*@pytest.mark.trio*"),
     ],
 )
-def test_what_is_missing_to_run_it_is_named(
+def test_missing_trio_plugin_or_setting_is_named(
     pytester: pytest.Pytester, options: tuple[str, ...], text: str
 ) -> None:
-    """Without pytest-trio the package is named, with it the setting."""
     found = run(pytester, "async def test_it(rocketmq): pass", *options)
     found.assert_outcomes(errors=1)
     found.stdout.fnmatch_lines([text])

@@ -81,7 +81,7 @@ def test_power_and_folders(tmp_path: Path) -> None:
         assert (tmp_path / "broker-a" / "commitlog").exists() or not rocketmq.messages("x")
 
 
-def test_a_broker_that_dies_by_itself_is_told() -> None:
+def test_broker_crash_is_raised() -> None:
     """Whatever ends the loop is raised at the next call, or at the end."""
     with pytest.raises(BaseExceptionGroup) as caught, open_threaded() as rocketmq:  # noqa: PT012
         rocketmq._loop.call(lambda: fail_fsyncs(rocketmq._rocketmq))

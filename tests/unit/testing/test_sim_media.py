@@ -39,7 +39,7 @@ def test_flushed_bytes_stay() -> None:
     assert len(found) > 3
 
 
-def test_a_flush_covers_only_what_was_written_before_it() -> None:
+def test_flush_covers_only_earlier_writes() -> None:
     """A write that came while the flush was under way is not durable with it."""
     inode = written((0, b"first"))
     began = inode.number

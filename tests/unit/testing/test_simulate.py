@@ -157,7 +157,7 @@ def test_the_scheduler_is_put_back() -> None:
     assert (flag, state) == (scheduler._ALLOW_DETERMINISTIC_SCHEDULING, scheduler._r.getstate())
 
 
-def test_a_failure_tells_its_seed_and_what_happened() -> None:
+def test_failure_reports_its_seed_and_last_events() -> None:
     """The scenario's own error comes out, with seed, virtual time and the last events."""
 
     async def scenario(world: World) -> None:

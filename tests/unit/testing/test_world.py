@@ -19,7 +19,7 @@ async def append_forever(node: Node) -> None:
 
 
 @simulated(1)
-async def test_a_dying_program_cannot_say_goodbye(world: World) -> None:
+async def test_killed_process_cannot_reach_disk_or_network(world: World) -> None:
     """A killed program's finally blocks run, and reach neither its disk nor its network."""
     tried: list[str] = []
 
@@ -52,7 +52,7 @@ async def test_a_dying_program_cannot_say_goodbye(world: World) -> None:
 
 
 @simulated(1)
-async def test_a_restart_keeps_what_survived(world: World) -> None:
+async def test_restart_keeps_flushed_data(world: World) -> None:
     """A program started again after a power loss finds a prefix that covers all it flushed."""
     node = world.node("a", append_forever)
     node.start()
@@ -65,7 +65,7 @@ async def test_a_restart_keeps_what_survived(world: World) -> None:
 
 
 @simulated(1)
-async def test_an_armed_operation_ends_the_whole_process(world: World) -> None:
+async def test_armed_operation_kills_the_entire_process(world: World) -> None:
     """Power off at the k-th disk operation kills the node's network and tasks as well."""
     node = world.node("a", append_forever)
     node.start()

@@ -65,7 +65,7 @@ async def test_disabled_closes_on_a_handshake(world, files):
 
 
 @simulated(3)
-async def test_enforcing_gives_plaintext_only_what_load_balancers_need(world, files):
+async def test_enforcing_serves_only_health_checks_over_plaintext(world, files):
     """Other pages name their address with https."""
     async with pages(world, files, "enforcing") as get:
         assert (await get("http", "/livez"))[0] == 200
@@ -110,6 +110,6 @@ async def test_half_a_handshake_is_closed_after_10_s(world, files):
 
 
 @pytest.mark.parametrize("header", ["", "Basic", "Basic a", "Basic é", "Basic /w==", "Bearer YTpi"])
-def test_a_broken_header_names_nobody(header):
+def test_malformed_header_is_anonymous(header):
     """It is treated as a request without one."""
     assert basic_account(header) == ("", "")

@@ -55,7 +55,7 @@ def test_a_batch_has_a_limit():
         decode_batch(item * 4, items_max=3)
 
 
-def test_too_long_properties_cannot_be_said():
+def test_too_long_properties_are_refused():
     """32767 property bytes fit, one more does not."""
     encode_batch([BatchItem(0, b"", b"p" * 32767)])
     with pytest.raises(LocalProtocolError):

@@ -27,7 +27,7 @@ HEAD = """{
 """
 
 
-def test_consumer_offsets_look_like_apache_s() -> None:
+def test_consumer_offsets_match_apache_format() -> None:
     """Integer keys are bare and share a line; empty tables are `{}`."""
     table = {"T@G": {0: 12, 1: 7}, "%RETRY%G@G": {0: 0}, "E@G": {}}
     text = HEAD + (
@@ -42,14 +42,14 @@ def test_consumer_offsets_look_like_apache_s() -> None:
     assert (loaded.data_version, loaded.offset_table) == (VERSION, table)
 
 
-def test_delay_offsets_look_like_apache_s() -> None:
+def test_delay_offsets_match_apache_format() -> None:
     """Levels are bare integer keys."""
     text = HEAD + '\t"offsetTable":{1:100,2:20\n\t}\n}'
     assert encode_delay_offsets_file(VERSION, {1: 100, 2: 20}) == text.encode()
     assert decode_delay_offsets_file(text.encode()).offset_table == {1: 100, 2: 20}
 
 
-def test_topics_look_like_apache_s() -> None:
+def test_topics_match_apache_format() -> None:
     """A member a line, tabs, alphabetical order."""
     table = {"T": TopicConfig("T", attributes={"message.type": "FIFO"})}
     text = HEAD + (

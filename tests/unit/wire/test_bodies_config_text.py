@@ -22,7 +22,7 @@ from broker_trio.wire.files.java_properties import LINES_MAX, format_config, par
         ("a=é".encode(), {"a": "é"}),
     ],
 )
-def test_reads_what_java_reads(text: bytes, config: dict[str, str]) -> None:
+def test_parses_like_java_properties(text: bytes, config: dict[str, str]) -> None:
     """Comments, separators, continuations and escapes mean what they mean in Java."""
     assert parse_config(text) == config
 
@@ -33,7 +33,7 @@ def test_writes_one_sorted_line_a_key() -> None:
 
 
 @pytest.mark.parametrize("data", [b"\xff=1", b"\n" * (LINES_MAX + 1)])
-def test_what_is_no_text_is_refused(data: bytes) -> None:
+def test_invalid_text_is_refused(data: bytes) -> None:
     """Neither other encodings nor endless texts are taken."""
     with pytest.raises(RemoteProtocolError):
         parse_config(data)

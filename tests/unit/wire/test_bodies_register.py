@@ -88,7 +88,7 @@ TABLE = b'"T1":{"topicName":"T1"},"T2":{"topicName":"T2","perm":4}'
         (b'"T0":{"$ref":"$.topicConfigSerializeWrapper.topicConfigTable.T2"},' + TABLE, b""),
     ],
 )
-def test_parts_say_what_the_whole_says(table: bytes, more: bytes) -> None:
+def test_chunked_body_equals_the_complete_body(table: bytes, more: bytes) -> None:
     """Cut into parts or not, each topic is read by the one tolerant reader."""
     versions = b'"dataVersion":{"counter":"3"},"topicQueueMappingInfoMap":{"S":{"epoch":1}}'
     text = b'{"topicConfigSerializeWrapper":{%b,"topicConfigTable":{%b}}%b}'
@@ -190,7 +190,7 @@ def test_compressed_with_and_without_mapping() -> None:
     assert old.topic_config_serialize_wrapper.topic_config_table == {"T1": T1}
 
 
-def test_compressed_round_trip_loses_what_apache_s_loses() -> None:
+def test_compressed_round_trip_drops_the_same_fields_as_apache() -> None:
     """`order`, `topicSysFlag` and the mapping's version have no place in the compressed form."""
     topics = {"T1": T1, "T2": TopicConfig("T2", 1, 2, 4, "MULTI_TAG", topic_sys_flag=1, order=True)}
     wrapper = TopicConfigSerializeWrapper(

@@ -79,8 +79,9 @@ def test_a_text_that_says_null_stays() -> None:
 @pytest.mark.parametrize(
     ("version", "only", "standard"), [(400, False, False), (401, False, True), (317, True, True)]
 )
-def test_who_gets_standard_json(version: int, only: bool, standard: bool) -> None:
-    """From V4_9_4 on, or whoever asks for it."""
+def test_standard_json_depends_on_version_or_request(
+    version: int, only: bool, standard: bool
+) -> None:
     assert wants_standard_json(version, accept_standard_json_only=only) is standard
 
 

@@ -54,8 +54,7 @@ def test_claimed_lengths_allocate_nothing(major):
 
 
 @pytest.mark.parametrize("value", [object(), {"a": {object()}}, "\ud800"])
-def test_what_has_no_plain_form(value):
-    """Other types are our caller's mistake."""
+def test_unsupported_types_are_refused(value):
     with pytest.raises(LocalProtocolError):
         cbor.dumps(value)
 

@@ -41,7 +41,7 @@ def test_heads_are_twelve_bytes_and_reports_eight() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_chunks_come_out_whole_however_they_were_cut(seed: int) -> None:
+def test_chunks_are_reassembled_from_any_split(seed: int) -> None:
     rng = random.Random(seed)
     first, second = rng.randbytes(5_000), rng.randbytes(1)
     stream = b"".join([
@@ -63,14 +63,14 @@ def test_a_claimed_size_costs_no_memory() -> None:
 
 
 @pytest.mark.parametrize(("offset", "size"), [(-1, 1), (0, -1), (0, SEGMENT + 1)])
-def test_what_no_master_sends_ends_the_stream_for_good(offset: int, size: int) -> None:
+def test_invalid_master_data_ends_the_stream_for_good(offset: int, size: int) -> None:
     chunks = Chunks(SEGMENT)
     for _ in range(2):
         with pytest.raises(RemoteProtocolError):
             pieces(chunks, encode_head(offset, size))
 
 
-def test_only_the_newest_whole_report_counts() -> None:
+def test_only_the_newest_complete_report_counts() -> None:
     reports = Reports()
     assert reports.receive_data(encode_report(5)[:3]) is None
     assert reports.receive_data(encode_report(5)[3:] + encode_report(9) + b"\0") == 9

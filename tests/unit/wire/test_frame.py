@@ -46,8 +46,7 @@ def commands_of(*chunks):
 
 
 @pytest.mark.parametrize(("frame", "command"), VECTORS)
-def test_whole(frame, command):
-    """A frame that came in one piece is one command, and nothing is left."""
+def test_unsplit_frame_is_one_command(frame, command):
     assert commands_of(frame) == ([command], 0)
 
 
@@ -124,8 +123,7 @@ def test_bad_frames_are_refused_at_once_and_for_good(start, problem):
 
 
 @pytest.mark.parametrize("start", [b"\x16\x03\x01\x02", b"\xff\xff\xff\xff", b"HTTQ", b"GETX"])
-def test_what_is_no_http_is_not_called_so(start):
-    """TLS, a negative length, letters that only look alike."""
+def test_other_protocols_are_not_mistaken_for_http(start):
     buffer = FrameBuffer()
     buffer.receive_data(start)
     with pytest.raises(RemoteProtocolError, match=r"are 4 to 16777212$"):

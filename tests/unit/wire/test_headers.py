@@ -196,7 +196,7 @@ def test_integers_are_decimal_strings() -> None:
 @pytest.mark.parametrize(
     "text", ["2147483648", "-2147483649", "", "x", "9" * 60_000, "1e400", "NaN", "0x10"]
 )
-def test_what_java_cannot_hold_is_refused_by_name(text: str) -> None:
+def test_value_outside_java_range_is_refused_by_name(text: str) -> None:
     """A number outside i32, or none at all, is a ValidationError that names the wire field."""
     with pytest.raises(msgspec.ValidationError, match=r"\$\.queueId"):
         from_ext(PULL | {"queueId": text}, PullMessageRequestHeader)

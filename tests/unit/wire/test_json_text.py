@@ -159,8 +159,7 @@ def test_java_scalars():
 
 
 @pytest.mark.parametrize("value", [{"a": object()}, {"a": "\ud800"}])
-def test_what_cannot_be_written(value):
-    """Types and texts without a JSON form are our caller's mistake."""
+def test_unencodable_values_are_refused(value):
     with pytest.raises(LocalProtocolError):
         dumps_java(value)
 

@@ -74,7 +74,7 @@ def test_golden_reason():
     assert framed(Rejection("no")).hex() == "0000001033704a8006a166726561736f6e626e6f"
 
 
-def test_a_stranger_gets_small_frames_only():
+def test_unauthenticated_peer_may_send_only_small_frames():
     """Before its sender is known a frame's claimed length is refused with its first four bytes."""
     frames = ReplicationFrames()
     frames.receive_data((wire.STRANGER_BYTES_MAX + 1).to_bytes(4, "big"))
@@ -136,8 +136,7 @@ def test_every_bit_is_checked():
         Attached((8, B), b"r", [], 90, -1, 60, 10, 5),
     ],
 )
-def test_what_cannot_be_is_refused(message):
-    """Values that fit their types and make no sense end in an error."""
+def test_nonsensical_values_are_refused(message):
     with pytest.raises(RemoteProtocolError):
         read(framed(message))
 
@@ -149,7 +148,7 @@ def test_an_unknown_kind_is_refused():
         read(data)
 
 
-def test_a_proof_covers_all_that_was_said():
+def test_proof_covers_every_handshake_field():
     """Another key, nonce, name, id or direction gives another proof."""
     challenge = Challenge(1, NONCE)
     proofs = {

@@ -284,8 +284,8 @@ def test_json_values_are_strings():
         Command(10, body=b"x" * FRAME_SIZE_MAX),
     ],
 )
-def test_what_cannot_be_said(command):
-    """A value that does not fit its field, or a frame that peers refuse: LocalProtocolError."""
+def test_unencodable_fields_and_frames_are_refused(command):
+    """They raise LocalProtocolError."""
     with pytest.raises(LocalProtocolError):
         encode(command)
 

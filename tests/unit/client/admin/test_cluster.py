@@ -89,7 +89,7 @@ async def test_a_drained_broker_takes_no_messages_until_it_is_let(cluster: Runni
     assert queue.writable
 
 
-async def test_programs_tell_their_clock_their_disk_and_their_limits(cluster: Running) -> None:
+async def test_servers_report_clock_disk_and_limits(cluster: Running) -> None:
     """Broker and nameserver both; skew is small on one machine."""
     found = await cluster.admin.hosts.facts(cluster.brokers["broker-a"].address, wall_ms)
     assert found is not None
@@ -112,12 +112,12 @@ async def test_runtime_information_tells_the_clock_to_the_second(cluster: Runnin
     assert abs(clock.skew_ms) <= clock.error_ms + 1_000
 
 
-def test_skew_is_counted_from_the_middle_of_the_question() -> None:
+def test_skew_is_measured_from_the_middle_of_the_request() -> None:
     """Asked at 100, answered at 120, theirs was 1110: a second ahead, give or take 10 ms."""
     assert clock_of(100, 1_110, 120) == (1_000, 10)
 
 
-async def test_whoever_is_silent_hides_nobody() -> None:
+async def test_silent_server_does_not_hide_the_others() -> None:
     """Answers and problems side by side; `some` raises only where nobody answered."""
 
     async def question(address: str) -> int:

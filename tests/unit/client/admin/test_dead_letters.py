@@ -54,7 +54,7 @@ async def test_a_group_without_dead_letters_has_none_and_an_unknown_one_is_named
         await cluster.admin.dead_letters.of("nobody")
 
 
-async def test_what_is_sent_back_goes_to_the_retry_topic_with_fresh_attempts(
+async def test_resent_dead_letter_goes_to_the_retry_topic_with_fresh_attempts(
     cluster: Running,
 ) -> None:
     """Body, tag, key and origin are kept; only this group gets it; a second run sends nothing."""
@@ -73,7 +73,7 @@ async def test_what_is_sent_back_goes_to_the_retry_topic_with_fresh_attempts(
     assert (group.waiting, group.total) == (0, 3)
 
 
-async def test_what_the_filter_passes_over_is_done_with_too(cluster: Running) -> None:
+async def test_filtered_dead_letters_are_skipped_for_good(cluster: Running) -> None:
     """Only what is wanted is sent; --from-first is the way to see the others again."""
     await with_dead(cluster)
     sent = await all_of(cluster, wanted=lambda message: message.tags == "T1")
@@ -109,7 +109,7 @@ async def test_a_bare_origin_is_the_topic_that_the_group_consumes(
     assert [each.topic async for each in walk] == [consumed]
 
 
-async def test_an_interrupted_run_repeats_nothing_that_it_told(cluster: Running) -> None:
+async def test_interrupted_resend_repeats_no_reported_message(cluster: Running) -> None:
     """The place follows each message: left after the first, two are sent by the next run."""
     await with_dead(cluster)
     dead = await cluster.admin.dead_letters.of("billing")
@@ -127,7 +127,7 @@ async def test_the_rate_is_kept(cluster: Running) -> None:
     assert trio.current_time() - began >= 0.1
 
 
-async def test_a_group_that_holds_locks_is_told_apart(cluster: Running) -> None:
+async def test_ordered_group_is_detected(cluster: Running) -> None:
     """An ordered group's broker would make each a dead letter again: the first one says so."""
     await with_dead(cluster)
     lock = LockRequest("billing", "client@1", [cluster.queue("orders")])
@@ -149,10 +149,10 @@ async def test_a_group_that_holds_locks_is_told_apart(cluster: Running) -> None:
         (3, {"DLQ_CAUSE": "ValueError: bad price"}, "ValueError: bad price"),
     ],
 )
-def test_the_cause_is_the_consumer_s_own_word_where_it_told(
+def test_cause_comes_from_the_consumer_if_reported(
     attempts: int, properties: dict[str, str], cause: str
 ) -> None:
-    """Else it follows from the attempts."""
+    """Otherwise it follows from the attempts."""
     message = MessageExt(
         topic="%DLQ%g", queue_id=0, queue_offset=0, physical_offset=0,
         reconsume_times=attempts, properties=properties,

@@ -119,8 +119,8 @@ async def test_a_config_with_defaults_does_not_shrink_a_topic_unseen(cluster: Ru
 
 
 @pytest.mark.rocketmq(brokers=2)
-async def test_what_a_creation_does_not_name_stays(cluster: Running) -> None:
-    """Where the topic is; a broker that has not got it yet gets it as the others have it."""
+async def test_topic_create_keeps_unnamed_settings(cluster: Running) -> None:
+    """A broker that lacks the topic gets it as the others have it."""
     topics = cluster.admin.topics
     config = TopicConfig("orders", 16, 16, order=True, attributes={"message.type": "FIFO"})
     await topics.put(config, broker="broker-a")
@@ -191,7 +191,7 @@ def silence(cluster: Running, monkeypatch: pytest.MonkeyPatch, broker: str) -> N
 
 
 @pytest.mark.rocketmq(brokers=2)
-async def test_what_a_silent_broker_holds_is_not_nothing(
+async def test_silent_broker_counts_as_possible_loss(
     cluster: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It is named in the loss; with a yes the others obey, and the error says who did not."""
@@ -304,8 +304,7 @@ async def test_a_group_that_messages_wait_for_is_kept(cluster: Running) -> None:
 
 
 @pytest.mark.rocketmq(brokers=2)
-async def test_what_a_groups_creation_does_not_name_stays(cluster: Running) -> None:
-    """Its retries, its order, and whether it may consume."""
+async def test_group_create_keeps_unnamed_settings(cluster: Running) -> None:
     groups = cluster.admin.groups
     config = SubscriptionGroupConfig("billing", consume_enable=False, retry_max_times=3)
     await groups.put(config, broker="broker-a")
@@ -371,7 +370,7 @@ async def test_a_reset_tells_which_queues_it_did_not_reach(
         await offsets.reset("billing", [*plan, elsewhere])
 
 
-async def test_nobody_answers_is_no_loss_but_an_error(
+async def test_no_answer_is_an_error_not_a_loss(
     cluster: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Where no broker says anything, there is nothing to accept."""

@@ -39,14 +39,12 @@ def test_a_group_without_a_place_has_read_nothing() -> None:
     assert not found.unowned
 
 
-def test_a_group_that_stands_before_what_retention_left_reads_only_what_is_there() -> None:
-    """Messages that are gone are nobody's to read."""
+def test_expired_messages_do_not_count_as_unread() -> None:
     found = parted({queue("t"): bounds(5, 9)}, {"t": ["g"]}, lag("g", t=1))
     assert found.unread == [Unread("g", "t", 4)]
 
 
-def test_what_no_group_reads_is_told_apart() -> None:
-    """A topic without readers, dead letters, and a retry topic, which is its group's own."""
+def test_topics_without_readers_are_listed_separately() -> None:
     queues = {
         queue("audit"): bounds(0, 3),
         queue("%DLQ%billing"): bounds(0, 2),

@@ -42,7 +42,7 @@ async def test_a_walk_goes_over_pages_and_stops_at_its_end(cluster: Running) -> 
     assert [int(message.body) async for message in walk] == list(range(3, 68))
 
 
-async def test_an_id_that_points_nowhere_says_where_it_looked(cluster: Running) -> None:
+async def test_unknown_id_error_names_the_broker(cluster: Running) -> None:
     """The broker's own text is in the error."""
     await cluster.topic("orders")
     message_id = await cluster.send("orders", b"one")
@@ -82,7 +82,7 @@ def online(expression: str, topic: str = "orders") -> ConsumerGroup:
         (6, online("*", "other"), "not subscribed"),
     ],
 )
-def test_what_became_of_a_message_follows_from_the_place(
+def test_message_state_follows_from_the_group_offset(
     place: int, group: ConsumerGroup | None, verdict: str
 ) -> None:
     """Offset 5 with TagA on broker-a, for groups that stand, want and subscribe differently."""

@@ -14,7 +14,7 @@ async def consumed(cluster: Running, offset: int) -> None:
     await cluster.commit(offset)
 
 
-async def test_lag_is_what_lies_between_the_place_and_the_end(cluster: Running) -> None:
+async def test_lag_is_the_distance_from_offset_to_end(cluster: Running) -> None:
     """Messages waiting, per queue and in sum; the same from the table of all groups."""
     await cluster.topic("orders", 2)
     for number in range(5):
@@ -27,7 +27,7 @@ async def test_lag_is_what_lies_between_the_place_and_the_end(cluster: Running) 
     assert everything["billing"].queues == lag.queues
 
 
-async def test_a_plan_says_what_a_reset_will_do_and_changes_nothing(cluster: Running) -> None:
+async def test_reset_plan_changes_nothing(cluster: Running) -> None:
     """Back is again, forward is skipped; the group stands where it stood."""
     await cluster.topic("orders")
     for _ in range(5):
@@ -40,7 +40,7 @@ async def test_a_plan_says_what_a_reset_will_do_and_changes_nothing(cluster: Run
     assert (await offsets.lag("billing")).consumed == 2
 
 
-async def test_a_reset_does_what_was_planned_though_more_arrives(cluster: Running) -> None:
+async def test_reset_applies_the_planned_offsets_despite_new_messages(cluster: Running) -> None:
     """The plan's offsets are explicit: `last` is the end that was shown."""
     await cluster.topic("orders")
     for _ in range(3):

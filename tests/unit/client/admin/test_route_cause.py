@@ -65,10 +65,9 @@ def heard(
         ("write", [heard()], "none", ""),
     ],
 )
-def test_the_first_cause_that_fits_is_told(
+def test_first_matching_cause_is_reported(
     want: Want, words: list[Heard], cause: str, text: str
 ) -> None:
-    """From nobody answering to no permission; with the names and counts that a person needs."""
     why = explain("orders", want, words)
     assert why.cause == cause
     assert text in why.text

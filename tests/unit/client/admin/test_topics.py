@@ -22,7 +22,7 @@ async def test_a_topic_is_made_on_every_master_and_seen_at_once(cluster: Running
 
 
 @pytest.mark.rocketmq(brokers=2)
-async def test_a_change_leaves_what_it_does_not_name(cluster: Running) -> None:
+async def test_update_keeps_unnamed_settings(cluster: Running) -> None:
     """Only the named members change, and only on the named broker."""
     await cluster.admin.topics.put(TopicConfig("orders", 3, 3, order=True))
     await cluster.admin.topics.change("orders", {"perm": 4}, "broker-b")
@@ -34,7 +34,7 @@ async def test_a_change_leaves_what_it_does_not_name(cluster: Running) -> None:
 
 
 @pytest.mark.rocketmq(brokers=2)
-async def test_the_state_counts_messages_and_names_who_is_silent(cluster: Running) -> None:
+async def test_state_counts_messages_and_names_silent_brokers(cluster: Running) -> None:
     """A broker that has gone hides none of the others."""
     await cluster.topic("orders", 2)
     await cluster.send("orders", b"x", queue=1)
@@ -43,7 +43,7 @@ async def test_the_state_counts_messages_and_names_who_is_silent(cluster: Runnin
     assert state.queues[cluster.queue("orders", 1)].max_offset == 1
 
 
-async def test_a_bad_name_is_refused_before_anybody_is_asked(cluster: Running) -> None:
+async def test_bad_name_is_refused_before_any_request(cluster: Running) -> None:
     """Names are checked here, brokers are named with those that exist."""
     with pytest.raises(InvalidName, match="characters other than"):
         await cluster.admin.topics.put(TopicConfig("a/b"))
