@@ -62,7 +62,7 @@ def test_drill_passes_on_hosts(calm: Watched, name: str) -> None:
 
 
 def test_normal_load_with_a_rolling_restart_fires_no_page(calm: Watched) -> None:
-    """For a minute and a half, or BROKER_TRIO_QUIET_S seconds."""
+    """The load runs for a minute and a half, or BROKER_TRIO_QUIET_S seconds."""
     began = time.monotonic()
     with calm.load("quiet", rate=100) as ledger:
         drilled(calm, "rolling_restart")

@@ -117,7 +117,7 @@ async def test_stopping_replica_stops_following(world: World) -> None:
 
 @simulated(1)
 async def test_held_replica_does_not_try_the_next_peer(world: World) -> None:
-    """Also in the pause behind the first of two: a record is made of a log that must not move."""
+    """This includes the pause between two peers: the log must not move while a record is made."""
     rig = Rig(world, names="abc")
     slave = (await rig.up("b")).replication.slave
     for _ in range(8):

@@ -68,7 +68,7 @@ def test_systemd_reads_the_drop_in_with_debians_unit(tmp_path: Path) -> None:
 
 
 def test_added_broker_is_monitored_once_it_serves() -> None:
-    """Else no alert could fire for it until the next `site.yml`."""
+    """Otherwise no alert could fire for it until the next `site.yml`."""
     books = [each.get("ansible.builtin.import_playbook") for each in tree(SCALE_OUT)]
     assert books.index("brokers.yml") < books.index("monitoring.yml")
 

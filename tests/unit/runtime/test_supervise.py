@@ -224,7 +224,7 @@ async def test_a_crash_is_an_exit_code(
 async def test_operating_error_has_a_traceback_only_after_the_start(
     is_ready: bool, event: str, error: Exception
 ) -> None:
-    """A taken port or a damaged store is the operator's to fix; the same error later is a defect."""
+    """A taken port or a damaged store is the operator's to fix; later the same error is a bug."""
 
     async def role(stopping: trio.Event, *, task_status: trio.TaskStatus[None]) -> None:
         if is_ready:
