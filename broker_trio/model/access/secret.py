@@ -5,7 +5,7 @@ from typing import Final, final
 
 from broker_trio.model.parse.text_files import decode_text
 
-SECRET_CHARS_MIN: Final = 8  # the examples of Apache have so few
+SECRET_CHARS_MIN: Final = 7  # RocketMQ 4 accepts so few, and its accounts are imported
 SECRET_CHARS_ADVISED: Final = 16
 SECRET_CHARS_MAX: Final = 256
 

@@ -296,9 +296,29 @@ def test_imported_rights_decide_as_in_rocketmq_4(default):
         ("10.1.2.1-3", ("10.1.2.1/32", "10.1.2.2/31")),
         ("10.1.2.{1,7}", ("10.1.2.1", "10.1.2.7")),
         ("10.1.2.1,10.1.2.7", ("10.1.2.1", "10.1.2.7")),
+        ("192.168.100-101.10-20", ("192.168.100.0/23",)),
+        ("2::ac5:78:2-3:*", ("2::ac5:78:2:0/111",)),
     ],
 )
 def test_white_addresses_become_the_networks_of_anonymous(pattern, networks):
     """In each notation of RocketMQ 4."""
-    (account,), _ = read_plain_acl({"globalWhiteRemoteAddresses": [pattern]})
+    (account,), _ = read_plain_acl({"globalWhiteRemoteAddresses": ["", pattern, None]})
     assert (account.name, account.entries[0].source_ips) == ("anonymous", networks)
+
+
+def test_import_takes_what_rocketmq_4_accepts_and_notes_what_is_weak():
+    """None of it refuses the file, and none gives a right that RocketMQ 4 did not give."""
+    old = {"accessKey": "old-app", "secretKey": "1234567", "owner": "me", "admin": "no"}
+    old |= {"defaultTopicPerm": "pub", "topicPerms": ["t*=PUB", "", "orders=SUB"]}
+    others = [old | {"admin": "true"}, {"accessKey": "with space", "secretKey": OLD}]
+    tree = {"accounts": [old, *others], "globalWhiteRemoteAddresses": ["192.168.100-200.10-20"]}
+    (account, anonymous), notes = read_plain_acl(tree)
+    assert read_accounts([document_of(account)])[0].name == "old-app"
+    assert (account.type, anonymous.name) == ("Normal", "anonymous")
+    assert [(one.resource, one.actions) for one in account.entries] == [("Topic:orders", ("Sub",))]
+    for text in ("weak secret", "unknown key owner", "as DENY", "no patterns", "listed again",
+                 "with space is NOT imported", "192.168.100.0 to 192.168.200.255"):  # fmt: skip
+        assert [note for note in notes if text in note], text
+    tree["globalWhiteRemoteAddresses"] = [f"10.0.{number}.1" for number in range(65)]
+    accounts, notes = read_plain_acl(tree)
+    assert (accounts, "white list is NOT imported" in notes[-1]) == ([account], True)

@@ -4,29 +4,36 @@ topicPerms, groupPerms                 Custom entries
 defaultTopicPerm, defaultGroupPerm     Default entries for Topic:* and Group:*
 admin: true                            an account of type Super
 globalWhiteRemoteAddresses             the account `anonymous`, for these addresses
+
+Whatever RocketMQ 4 accepts is read as it reads it, and a note names each part that is weak, has no
+effect there, or cannot be kept here. No right becomes wider than it was.
 """
 
 import re
 from collections.abc import Iterator
-from ipaddress import IPv4Address, summarize_address_range
+from ipaddress import ip_address, summarize_address_range
 from typing import Final
 
 import msgspec
 
 from broker_trio.client.errors import InvalidArgument
-from broker_trio.model.access.account import ANONYMOUS, Account
-from broker_trio.model.access.policy import PolicyEntry, read_choice, read_entry
-from broker_trio.model.access.secret import Secret
+from broker_trio.model.access.account import ANONYMOUS, Account, check_account
+from broker_trio.model.access.policy import SOURCES_MAX, PolicyEntry, read_entry
+from broker_trio.model.access.secret import SECRET_CHARS_ADVISED, Secret
+from broker_trio.model.parse.words import read_boolean
 
-_RANGE: Final = re.compile(r"((?:\d+\.){0,3})(?:\*|(\d+)-(\d+))(?:\.\*)*")
+_RANGE: Final = re.compile(r"((?:\d+\.){1,3})(?:\*|(\d+)-(\d+))((?:\.[^.]+)*)")
+_RANGE_V6: Final = re.compile(r"([0-9a-fA-F:]*:)(?:\*|([0-9a-fA-F]+)-([0-9a-fA-F]+)(:\*)?)")
 _CHOICE: Final = re.compile(r"([^{}]+)\{([^{}]+)\}")
+_ANY: Final = {"*": "0.0.0.0/0", "*.*.*.*": "0.0.0.0/0", "*:*:*:*:*:*:*:*": "::/0"}
+_PERMISSIONS: Final = ("PUB", "SUB", "PUB|SUB", "SUB|PUB", "DENY")
 
 
-class _PlainAccount(msgspec.Struct, rename="camel", forbid_unknown_fields=True):
+class _PlainAccount(msgspec.Struct, rename="camel"):
     access_key: str
     secret_key: str
     white_remote_address: str = ""
-    admin: bool = False
+    admin: str | bool = False
     default_topic_perm: str = "DENY"
     default_group_perm: str = "DENY"
     topic_perms: list[str] = []
@@ -35,76 +42,119 @@ class _PlainAccount(msgspec.Struct, rename="camel", forbid_unknown_fields=True):
 
 class _PlainAcl(msgspec.Struct, rename="camel"):
     global_white_remote_addresses: list[str] = []
-    accounts: list[_PlainAccount] = []
+    accounts: list[dict[str, object]] = []
 
 
 def read_plain_acl(tree: object) -> tuple[list[Account], list[str]]:
-    """The accounts of the file's YAML tree, and notes on what will differ from RocketMQ 4.
+    """The accounts of the file's YAML tree, and notes on what is weak or differs from RocketMQ 4.
 
     Raises `InvalidArgument`.
     """
+    notes: list[str] = []
     try:
         acl = msgspec.convert(_without_empty(tree), _PlainAcl, strict=False)
-        accounts = [_account(one) for one in acl.accounts]
-        if white := [one for text in acl.global_white_remote_addresses for one in _networks(text)]:
+        accounts = _accounts(acl.accounts, notes)
+        patterns = acl.global_white_remote_addresses
+        white = {one for pattern in patterns for one in _networks(pattern.strip(), notes)}
+        if len(white) > SOURCES_MAX:
+            notes.append(f"the white list is NOT imported: it has over {SOURCES_MAX} networks")
+        elif white:
             accounts.append(Account(ANONYMOUS, entries=(read_entry("*", ["All"], white),)))
     except (ValueError, msgspec.ValidationError) as error:
         raise InvalidArgument(str(error)) from error
     if not accounts:
-        raise InvalidArgument("it has neither accounts nor globalWhiteRemoteAddresses")
-    return accounts, [note for one in acl.accounts for note in _notes(one)]
+        problem = "it has neither accounts nor globalWhiteRemoteAddresses"
+        raise InvalidArgument("; ".join(notes) or problem)
+    return accounts, notes
 
 
 def _without_empty(tree: object) -> object:
-    """The tree without keys that have no value, which such files often hold."""
+    """The tree without keys and items that have no value, which such files often hold."""
     if isinstance(tree, dict):
-        empty = (None, "", "null", "~")
-        return {key: _without_empty(value) for key, value in tree.items() if value not in empty}
-    return [_without_empty(one) for one in tree] if isinstance(tree, list) else tree
+        return {key: _without_empty(value) for key, value in tree.items() if _has_value(value)}
+    if isinstance(tree, list):
+        return [_without_empty(one) for one in tree if _has_value(one)]
+    return tree
 
 
-def _notes(plain: _PlainAccount) -> Iterator[str]:
-    name = plain.access_key
-    if plain.white_remote_address:
-        yield f"{name} needs its secret and its rights also from {plain.white_remote_address}"
-    if plain.admin:
-        yield f"{name} is an administrator: it has every right, and needs TLS"
+def _has_value(value: object) -> bool:
+    return (value.strip() if isinstance(value, str) else value) not in (None, "", "null", "~")
 
 
-def _account(plain: _PlainAccount) -> Account:
+def _accounts(documents: list[dict[str, object]], notes: list[str]) -> list[Account]:
+    accounts: dict[str, Account] = {}
+    known = {field.encode_name for field in msgspec.structs.fields(_PlainAccount)}
+    for document in documents:
+        plain = msgspec.convert(document, _PlainAccount, strict=False)
+        name = plain.access_key
+        if name in accounts:
+            notes.append(f"{name} is listed again; as in RocketMQ 4, the first one counts")
+            continue
+        notes += [f"{name} has the unknown key {key}" for key in sorted(document.keys() - known)]
+        account = _account(plain, notes)
+        try:
+            check_account(account)
+        except ValueError as error:
+            notes.append(f"{name} is NOT imported: {error}")
+        else:
+            accounts[name] = account
+    return list(accounts.values())
+
+
+def _account(plain: _PlainAccount, notes: list[str]) -> Account:
+    name, is_admin, own = plain.access_key, read_boolean(plain.admin), list[str]()
     entries = (
-        *_entries("Topic", plain.default_topic_perm, plain.topic_perms),
-        *_entries("Group", plain.default_group_perm, plain.group_perms),
+        *_entries("Topic", plain.default_topic_perm, plain.topic_perms, own),
+        *_entries("Group", plain.default_group_perm, plain.group_perms, own),
     )
-    secret = Secret(plain.secret_key)
-    return Account(plain.access_key, secret, entries, "Super" if plain.admin else "Normal")
+    if len(plain.secret_key) < SECRET_CHARS_ADVISED:
+        own.append(f"has a weak secret: change it for {SECRET_CHARS_ADVISED} characters or more")
+    if plain.white_remote_address:
+        own.append(f"needs its secret and its rights also from {plain.white_remote_address}")
+    if is_admin:
+        own.append("is an administrator: it has every right, and needs TLS")
+    notes += [f"{name} {note}" for note in own]
+    return Account(name, Secret(plain.secret_key), entries, "Super" if is_admin else "Normal")
 
 
-def _entries(kind: str, default: str, lines: list[str]) -> Iterator[PolicyEntry]:
-    if by_default := _actions(default):
+def _entries(kind: str, default: str, lines: list[str], notes: list[str]) -> Iterator[PolicyEntry]:
+    if by_default := _actions(default, notes):
         yield read_entry(f"{kind}:*", by_default, policy_type="Default")
     perms = {name.strip(): perm for name, _, perm in (line.partition("=") for line in lines)}
     for name, perm in perms.items():
-        if "*" in name or not perm:  # RocketMQ 4 has no patterns, so a star would widen the right
-            raise ValueError(f"{name!r} needs a full name and a permission, such as orders=PUB")
-        resource, actions = f"{kind}:{name}", _actions(perm)
+        if not perm:
+            raise ValueError(f"{name!r} needs a permission, such as orders=PUB")
+        if "*" in name:
+            notes.append(f"gets nothing by {name}={perm}: RocketMQ 4 has no patterns")
+            continue
+        resource, actions = f"{kind}:{name}", _actions(perm, notes)
         yield read_entry(resource, actions or ["All"], decision="Allow" if actions else "Deny")
         if actions and by_default - actions:  # in RocketMQ 4 a named right replaces the default
             yield read_entry(resource, by_default - actions, (), "Deny", "Default")
 
 
-def _actions(perm: str) -> set[str]:
-    words = {read_choice("permission", word, ("PUB", "SUB", "DENY")) for word in perm.split("|")}
-    return set() if "DENY" in words else words
+def _actions(perm: str, notes: list[str]) -> set[str]:
+    if perm.strip() not in _PERMISSIONS:
+        notes.append(f"has the permission {perm!r}, which RocketMQ 4 reads as DENY")
+        return set()
+    return set(perm.strip().split("|")) - {"DENY"}
 
 
-def _networks(pattern: str) -> list[str]:
+def _networks(pattern: str, notes: list[str]) -> list[str]:
     """The networks of `10.1.*.*`, `10.1.2.1-20`, `10.1.2.{1,7}` or `10.1.2.1,10.1.2.7`."""
+    if pattern in _ANY:
+        return [_ANY[pattern]]
     if found := _CHOICE.fullmatch(pattern):
-        return [found[1] + last.strip() for last in found[2].split(",")]
+        return [found[1] + last.strip() for last in found[2].split(",") if last.strip()]
     if found := _RANGE.fullmatch(pattern):
         rest = 3 - found[1].count(".")
-        first = IPv4Address(found[1] + (found[2] or "0") + ".0" * rest)
-        last = IPv4Address(found[1] + (found[3] or "255") + ".255" * rest)
-        return [str(network) for network in summarize_address_range(first, last)]
-    return pattern.split(",")
+        first = found[1] + (found[2] or "0") + ".0" * rest
+        last = found[1] + (found[3] or "255") + ".255" * rest
+        if found[4].strip(".*"):
+            notes.append(f"{pattern} admits all of {first} to {last}, as it does in RocketMQ 4")
+    elif found := _RANGE_V6.fullmatch(pattern):
+        first = found[1] + (found[2] or "0") + (":0" if found[4] else "")
+        last = found[1] + (found[3] or "ffff") + (":ffff" if found[4] else "")
+    else:
+        return [one for one in pattern.split(",") if one.strip()]
+    return [str(one) for one in summarize_address_range(ip_address(first), ip_address(last))]
