@@ -259,6 +259,7 @@ class Classic:
         queues, known_to = store.queues, self.slave.master.topics_known_to
         deletions = msgspec.structs.replace(queues.deletions, topics_known_to=known_to)
         queues.apply_deletions(deletions.cut(store.log.max_offset))
+        self._continue_expired_queues()
         self._tables.offsets.clamp(queues.max_offset)
         await self._save(FollowerState(followed=True, promoted_ms=max(1, self._clock.wall_ms())))
         log.warning("classic.promoted", end=store.log.max_offset, lost=lost)
@@ -268,6 +269,22 @@ class Classic:
         topics.restore(queues.held_topics(topics.table))  # created after the last copy
         self._schedule.set_active(active=True)
         self._registrar.become(MASTER_ID, "")
+
+    def _continue_expired_queues(self) -> None:
+        """Let queues whose messages expired before the copy go on at their consumers' offsets.
+
+        At 0, a running consumer would be ahead of the queue, and be moved past its new messages.
+        """
+        ends: dict[tuple[str, int], int] = {}
+        for key, offsets in self._tables.offsets.table.items():
+            topic = key.rpartition("@")[0]
+            config = self._tables.topics.get(topic)
+            count = 0 if config is None else max(config.read_queue_nums, config.write_queue_nums)
+            for queue_id, offset in offsets.items():
+                if 0 <= queue_id < count and offset <= self._store.log.min_offset:
+                    ends[topic, queue_id] = max(offset, ends.get((topic, queue_id), 0))
+        for (topic, queue_id), offset in ends.items():
+            self._store.queues.continue_at(topic, queue_id, offset)
 
     def _told(self) -> Following:
         following = self.status().classic

@@ -179,6 +179,12 @@ class ConsumeQueues:
             offsets.append(offset)
         return offsets
 
+    def continue_at(self, topic: str, queue_id: int, offset: int) -> None:
+        """Let a queue that never had a message here begin at `offset`."""
+        if offset > 0 == self.next_offset(topic, queue_id):
+            self._table.add(self._table.new(topic, queue_id, offset))
+            self._next[topic][queue_id] = offset
+
     def assigned(self, entries: Iterable[Entry]) -> None:
         """Move `next_offset` past records that already have queue offsets and wait for dispatch."""
         for topic, queue_id, offset, _, _, _, _, sys_flag, _ in entries:
