@@ -89,7 +89,7 @@ GROUPS: Final = (
     Group("pairs", ("tests/interop/test_pair", *_files("interop", "drill takeover")), 750, 0.5,
           PAIRS + DRILLS),
     Group("secured", ("tests/interop/secured/",), 350, 1.0, SECURITY),
-    Group("from-apache", _files("interop", "migrate mixed files"), 450, 0.7,
+    Group("from-apache", _files("interop", "migrate migrate_comparison mixed files"), 610, 0.7,
           (*_product("broker/apache"), *STORE)),
     Group("interop-rest", ("tests/interop/",), 700, 0.7, PROTOCOL + _product("client")),
     Group("sim-bugs", _files("sim", "access_bugs cluster_bugs feature_bugs pair_bugs "

@@ -73,6 +73,7 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
     ),
     "restore": ("broker_trio.cli.pair.command:restore", "Require the slave's copy again."),
     "fence": ("broker_trio.cli.pair.command:fence", "Bar a replica from becoming master."),
+    "migrate": ("broker_trio.cli.migrate:migrate", "Convert and check a move from Apache."),
     "bench": ("broker_trio.cli.bench.command:bench", "Measure sends, consumption and both."),
     "ledger": ("broker_trio.cli.ledger.command:ledger", "Prove that nothing acknowledged is lost."),
     "drill": ("broker_trio.cli.drill:drill", "Inject a fault and measure the recovery."),

@@ -189,8 +189,8 @@ def listens(program: Program) -> bool:
 
 
 def is_routed(nameserver: str, broker: str) -> bool:
-    """Whether the nameserver would send the producer of a new topic to that broker."""
-    answer = raw.ask(nameserver, RequestCode.GET_ROUTEINFO_BY_TOPIC, {"topic": "TBW102"})
+    """Whether the nameserver has routes to that broker."""
+    answer = raw.ask(nameserver, RequestCode.GET_ROUTEINFO_BY_TOPIC, {"topic": "SELF_TEST_TOPIC"})
     return broker.encode() in answer.body
 
 

@@ -11,10 +11,14 @@ from broker_trio.broker.pair.stream.table_sync import Outbox, TableInbox, Tables
 from broker_trio.broker.produce.delays import to_schedule
 from broker_trio.client.admin.pairs.plans import plan_classic
 from broker_trio.client.admin.pairs.view import PairView
+from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.message import DELAY_LEVELS_S
 from broker_trio.model.topic import TopicConfig
+from broker_trio.ops.migration.comparison import BrokerComparison, compare_brokers
+from broker_trio.remoting.bridge import through
+from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import Node, World
 from broker_trio.wire.replication import FRAME_BYTES_MAX, ReplicationFrames
@@ -215,3 +219,75 @@ async def test_stale_tables_refuse_the_promotion(world: World, monkeypatch) -> N
     await trio.sleep(20)
     with pytest.raises(Refused, match="the master kept running for"):
         await move.promote()
+
+
+async def compared(move: Move, meanwhile=None) -> BrokerComparison:
+    """Compare both brokers from a machine of its own."""
+    results = []
+
+    async def main(node: Node) -> None:
+        async with RemotingClient(through(node.network)) as client:
+            results.append(await compare_brokers(Calls(client), "a:10911", "b:10911", messages=3))
+
+    node = move.world.node(f"operator{len(move.world.nodes)}", main)
+    node.start()
+    while meanwhile is not None and not results:
+        await meanwhile()
+        await trio.sleep(0.1)
+    await node.stopped()
+    return results[0]
+
+
+@simulated(8)
+async def test_comparison_finds_each_kind_of_difference(world: World) -> None:
+    move = await with_deletions(world, is_late=True)
+    equal = await compared(move)
+    assert (equal.differences, equal.settings, equal.changing) == ([], [], 0)
+    await move.follower.promote(accept_loss=True)
+    a, b = move.parts("a"), move.parts("b")
+    for parts, body in ((a, b"one"), (b, b"two")):
+        await put(parts.store, "again", 0, body)
+    await put(a.store, "kept", 1, b"x")
+    a.store.appender.append(to_schedule(draft("late"), 18, DELAY_LEVELS_S))
+    a.store.write_out()
+    a.offsets.commit("g", "kept", 0, 2)
+    b.topics.put(TopicConfig("gone", 2, 2))
+    b.settings.auto_create_topic_enable = False
+    result = await compared(move)
+    assert {(one.section, one.name) for one in result.differences} >= {
+        ("message", "again/0 at 2"), ("queue", "kept/1 end"), ("pending", "delay"),
+        ("offset", "g in kept/0"), ("topic", "gone"),
+    }  # fmt: skip
+    assert [one.key for one in result.settings] == ["topics.auto_create_topic_enable"]
+
+
+@simulated(9)
+async def test_comparison_under_load_finds_no_difference(world: World) -> None:
+    move = await with_deletions(world, is_late=False)
+    a = move.parts("a")
+
+    async def load() -> None:
+        appended = await put(a.store, "kept", 0, b"x")
+        a.offsets.commit("g", "kept", 0, appended.queue_offset)
+
+    result = await compared(move, load)
+    assert (result.differences, result.changing) == ([], 2)
+
+
+@simulated(10)
+async def test_queue_that_expired_before_the_copy_goes_on_at_its_offset(world: World) -> None:
+    move = Move(world)
+    await move.up("ns0", "a")
+    await move.fill("idle", 5)
+    await move.send(40)
+    a = move.parts("a")
+    a.offsets.commit("g", "idle", 0, 5)
+    await trio.sleep(3)
+    a.store.log.segments.drop_first()
+    await a.store.queues.delete_expired(a.store.log.min_offset)
+    await move.up("b")
+    await trio.sleep(5)
+    await move.promote()
+    b = move.parts("b")
+    assert b.offsets.queues("g", "idle") == {0: 5}
+    assert (await put(b.store, "idle", 0, b"x")).queue_offset == 5

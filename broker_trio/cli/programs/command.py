@@ -10,6 +10,7 @@ stops at the end of its stdin, because its parent is gone then.
 """
 
 import os
+import re
 import shlex
 import signal
 import sys
@@ -36,6 +37,10 @@ if TYPE_CHECKING:
 STDIN: Final = 0
 LOGGED_CHARS_MAX: Final = 1_000  # of one value in a log line
 NAMESERVER_GRACE_S: Final = 10.0
+APACHES_KEY: Final = re.compile(
+    r"^[ \t]*(broker(ClusterName|Name|Id|IP1|Role)|namesrvAddr|storePathRootDir)[ \t]*[=:]",
+    re.MULTILINE,
+)
 C = TypeVar("C", "BrokerConfig", "NameserverConfig")
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -80,11 +85,16 @@ def load_config(path: Path, kind: type[C], check: Callable[[C], list[str]]) -> C
     from broker_trio.model.parse.text_files import read_text  # noqa: PLC0415
     from broker_trio.model.settings.load import load  # noqa: PLC0415
 
+    text = ""
     try:
-        return load(kind, read_text(path), os.environ, check)
+        text = read_text(path)
+        return load(kind, text, os.environ, check)
     except OSError as error:
         raise Failure(f"{path}: {error.strerror}") from error
     except (ConfigError, ValueError) as error:
+        if APACHES_KEY.search(text):
+            advice = f"broker-trio migrate config {shlex.quote(str(path))} > broker.toml"
+            raise Failure(f"{path} is a broker.conf of Apache RocketMQ", advice) from error
         raise Failure(f"{path}: {error}") from error
 
 

@@ -1,0 +1,147 @@
+"""Declares `migrate config` and `migrate check`, which help to replace Apache's broker."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from broker_trio.cli.common.cluster_options import Addresses, cluster_command
+from broker_trio.cli.common.output import answer, json_option, one_line, print_json
+from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.errors import Failure
+
+if TYPE_CHECKING:
+    from broker_trio.client.admin.cluster import Cluster
+    from broker_trio.ops.migration.comparison import BrokerComparison
+
+SHOWN_MAX: Final = 50  # differences; --json has all
+CONF_BYTES_MAX: Final = 1 << 20
+
+
+@click.group()
+def migrate() -> None:
+    """Replace Apache's broker: convert its settings, and compare it with ours."""
+
+
+@migrate.command()
+@click.argument("file", type=click.Path(path_type=Path))
+@click.option("--follow", metavar="HOST:PORT", default="", help="For a slave of that master.")
+@json_option
+def config(file: Path, *, follow: str, as_json: bool) -> None:
+    """Print our configuration for the broker.conf FILE of Apache's broker.
+
+    Settings that it cannot translate are named on stderr.
+    """
+    from broker_trio.broker.config import BrokerConfig, check  # noqa: PLC0415
+    from broker_trio.model.errors import ConfigError, RemoteProtocolError  # noqa: PLC0415
+    from broker_trio.model.settings.load import load  # noqa: PLC0415
+    from broker_trio.ops.migration.broker_conf import convert_conf  # noqa: PLC0415
+    from broker_trio.wire.files.java_properties import parse_config  # noqa: PLC0415
+
+    with file.open("rb") as opened:
+        data = opened.read(CONF_BYTES_MAX + 1)
+    if len(data) > CONF_BYTES_MAX:
+        raise Failure(f"{file} has more than {CONF_BYTES_MAX} bytes: is it a broker.conf?")
+    try:
+        # Comments may be in any encoding, since Apache's broker does not read them.
+        conf = parse_config(data.decode("utf-8-sig", "replace").encode())
+        text, notes = convert_conf(conf, follow)
+        problems = check(load(BrokerConfig, text, {}))
+    except (ValueError, ConfigError, RemoteProtocolError) as error:
+        raise Failure(f"{file}: {error}") from error
+    if as_json:
+        print_json({"config": text, "notes": notes, "problems": problems})
+        return
+    click.echo(text, nl=False)
+    for name, note in notes.items():
+        click.echo(one_line(f"note: {name}: {note}"), err=True)
+    for problem in problems:
+        click.echo(one_line(f"before it starts: {problem}"), err=True)
+
+
+@migrate.command()
+@click.argument("replica")
+@click.option("--apache", type=Addresses(), help="Its host:port, unless REPLICA follows it.")
+@click.option(
+    "--messages",
+    type=click.IntRange(0, 100_000),
+    default=3,
+    show_default=True,
+    help="How many of each queue are compared.",
+)
+@click.option("--accept-settings", is_flag=True, help="Pass with less durability or retention.")
+@cluster_command
+def check(
+    replica: str,
+    *,
+    apache: tuple[str, ...] | None,
+    messages: int,
+    accept_settings: bool,
+    target: ClusterTarget,
+    as_json: bool,
+) -> None:
+    """Compare our broker REPLICA, NAME/ID or host:port, with Apache's. Run it before `promote`.
+
+    Compares topics, groups, queues, offsets, pending work, settings and a sample of messages, and
+    changes nothing. Exits with 1 if clients would read anything else.
+    """
+    from broker_trio.ops.migration.comparison import compare_brokers  # noqa: PLC0415
+
+    async def work(cluster: "Cluster") -> "tuple[str, str, BrokerComparison]":
+        ours, master = await _addresses(cluster, replica, apache[0] if apache else "")
+        return ours, master, await compare_brokers(cluster.calls, master, ours, messages=messages)
+
+    ours, master, result = run(target, work)
+    weaker = [] if accept_settings else [one for one in result.settings if one.is_weaker]
+    verdict = "different" if result.differences else "weaker" if weaker else "equal"
+    tree = {"verdict": verdict, "apache": master, "ours": ours, "comparison": result}
+    answer(tree, *map(one_line, _lines(result)), as_json=as_json)
+    if result.differences:
+        raise Failure(
+            f"{ours} differs from {master} in {len(result.differences)} values",
+            "do not promote it; if it is still catching up, run this again",
+        )
+    if weaker:
+        raise Failure(
+            f"{ours} has less durability or retention: {'; '.join(map(str, weaker))}",
+            "change those keys and restart it, or add --accept-settings",
+        )
+
+
+async def _addresses(cluster: "Cluster", replica: str, apache: str) -> tuple[str, str]:
+    """The addresses of our broker and of Apache's. Raises `Failure`, `click.UsageError`."""
+    from broker_trio.cli.pair.carry_out import find  # noqa: PLC0415
+    from broker_trio.client.admin.pairs.statuses import status_of  # noqa: PLC0415
+    from broker_trio.model.parse.addresses import read_address  # noqa: PLC0415
+
+    name, slash, _ = replica.rpartition("/")
+    if slash:
+        replica = find(await cluster.admin.pairs.look(name), replica).address
+    try:
+        ours = read_address(replica, None)
+    except ValueError as error:
+        raise click.UsageError(f"REPLICA is NAME/ID or host:port: {error}") from error
+    if not apache:
+        await cluster.calls.reach(ours, cluster.calls.timeout_s)
+        status = await status_of(cluster.calls, ours, "", within_s=cluster.calls.timeout_s)
+        if isinstance(status, str) or status.classic is None:
+            raise click.UsageError(f"{ours} follows no Apache master: add --apache HOST:PORT")
+        apache = status.classic.master
+    if apache == ours:
+        raise click.UsageError(f"both brokers are {ours}")
+    return ours, apache
+
+
+def _lines(result: "BrokerComparison") -> list[str]:
+    lines = [
+        f"differs  {one.section} {one.name}: {one.apache} at Apache, {one.ours} here"
+        for one in result.differences[:SHOWN_MAX]
+    ]
+    if len(result.differences) > SHOWN_MAX:
+        lines.append(f"differs  {len(result.differences) - SHOWN_MAX} more; --json lists all")
+    lines += [f"{'weaker ' if one.is_weaker else 'setting'}  {one}" for one in result.settings]
+    counts = ", ".join(f"{section} {count}" for section, count in result.compared.items())
+    lines.append(f"compared {counts}: {len(result.differences)} differ")
+    if result.changing:
+        lines.append(f"changing {result.changing} values at Apache; for a final check stop sends")
+    return lines

@@ -1,0 +1,96 @@
+"""Turns the `broker.conf` of Apache's broker into our configuration file.
+
+The result is for a broker that replaces Apache's at its address and on its store, or for one that
+follows it from another place. Every setting of the file is either translated or named in a note.
+"""
+
+import json
+from collections.abc import Mapping
+from pathlib import PurePosixPath
+from typing import Final, NamedTuple
+
+from broker_trio.model.addresses import BROKER_PORT
+from broker_trio.model.parse.addresses import join_address
+from broker_trio.model.settings.apache import EQUIVALENTS
+
+OTHERWISE: Final = {
+    "aclEnable": "set auth.mode, and import the accounts: broker-trio account import",
+    "authenticationEnabled": "set auth.mode, and create the accounts again",
+    "authorizationEnabled": "set auth.mode, and create the accounts again",
+    "brokerRole": "the role follows from [classic] or [replication]; a pair has replication.mode",
+    "brokerId": "the id follows the role",
+    "haListenPort": "replication listens on the port after listenPort, or on replication.listen",
+}
+"""What to do about settings that we have in another form."""
+OURS_ANYWAY: Final = {
+    "brokerId": "0", "brokerRole": "ASYNC_MASTER", "aclEnable": "false",
+    "authenticationEnabled": "false", "authorizationEnabled": "false",
+    "enablePropertyFilter": "true", "recallMessageEnable": "true", "timerWheelEnable": "true",
+    "traceTopicEnable": "true",
+}  # fmt: skip
+FOLDERS: Final = {
+    "storePathCommitLog": "commitlog", "storePathConsumeQueue": "consumequeue",
+    "storePathIndex": "index", "storeCheckpoint": "checkpoint", "abortFile": "abort",
+}  # fmt: skip
+
+
+class ConvertedConf(NamedTuple):
+    """Our file's text, and what to do about each setting that it does not have, by name."""
+
+    text: str
+    notes: dict[str, str]
+
+
+def convert_conf(conf: Mapping[str, str], follow: str = "") -> ConvertedConf:
+    """Convert the values of a `broker.conf`. Raises `ValueError` for one that is not valid.
+
+    With `follow`, the master's host:port, its address and its store are left out.
+    """
+    left = {name: value.strip() for name, value in conf.items()}
+    host, port = left.pop("brokerIP1", ""), left.pop("listenPort", str(BROKER_PORT))
+    root = left.pop("storePathRootDir", "")
+    values: dict[str, object] = {"classic.follow": follow}
+    notes = {"listen, data": "set them for this host; data must be another directory"}
+    if not follow:
+        values, notes = _place(host, port, root)
+    for name, text in left.items():
+        if name in EQUIVALENTS:
+            key, form, _ = EQUIVALENTS[name]
+            try:
+                values[key] = form.read(text)
+            except ValueError as error:
+                raise ValueError(f"{name}={text[:200]}: {error}") from error
+        elif name in FOLDERS:
+            if not follow and PurePosixPath(text) != PurePosixPath(root, FOLDERS[name]):
+                notes[name] = f"move or mount it at {FOLDERS[name]} in the directory of data"
+        elif OURS_ANYWAY.get(name) != text:
+            notes[name] = OTHERWISE.get(name, "no equivalent")
+    return ConvertedConf(_toml(values), notes)
+
+
+def _place(host: str, port: str, root: str) -> tuple[dict[str, object], dict[str, str]]:
+    """The values and the notes for Apache's address and store."""
+    if not port.isdecimal():
+        raise ValueError(f"listenPort={port} is no port")
+    values: dict[str, object] = {"listen": join_address(host or "127.0.0.1", int(port))}
+    notes = {}
+    if not host:
+        notes["brokerIP1"] = "not in the file: set listen to the address that clients use"
+    if root:
+        values["data"] = root
+    else:
+        notes["storePathRootDir"] = "not in the file: set data to ~/store of Apache's user"
+    return values, notes
+
+
+def _toml(values: Mapping[str, object]) -> str:
+    """The file for values by dotted key. TOML reads these values as JSON writes them."""
+    lines, heading = [], ""
+    for section, _, name in sorted(key.rpartition(".") for key in values):
+        if section != heading:
+            lines += ["", f"[{section}]"]
+            heading = section
+        value = values[f"{section}.{name}".lstrip(".")]
+        text = json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+        lines.append(f"{name} = {text}")
+    return "\n".join(lines).lstrip("\n") + "\n"

@@ -1,0 +1,215 @@
+"""Reads what clients can see at one broker, Apache's or ours, as values by section and name.
+
+    topic     orders                 its configuration
+    group     shop                   its configuration, and the topics that are forbidden to it
+    queue     orders/0 begin, end    of each queue that has messages
+    offset    shop in orders/0       the committed offset
+    pending   delay, timer, transaction
+    message   orders/0 at 17         id and checksum; also what a search by key and by time finds
+
+Nothing is changed at the broker: messages are pulled as TOOLS_CONSUMER, without a commit.
+"""
+
+from dataclasses import dataclass, field
+from typing import Final, Literal, TypeVar, final
+from zlib import crc32
+
+import msgspec
+
+from broker_trio.client.admin.asking import ask_each
+from broker_trio.client.admin.loss.pending import PendingCounts
+from broker_trio.client.admin.messages import LATEST_MS, TOOL_GROUP
+from broker_trio.client.consume.group_calls import GroupCalls
+from broker_trio.client.errors import BrokerRefused
+from broker_trio.client.routes.calls import Calls
+from broker_trio.model import names
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.message import DELAY_LEVELS_MAX, MessageExt
+from broker_trio.model.route import MessageQueue
+from broker_trio.wire.bodies.coding.codec import decode_body
+from broker_trio.wire.bodies.group import SubscriptionGroupWrapper
+from broker_trio.wire.bodies.offsets import ConsumerOffsetTable, DelayOffsetTable
+from broker_trio.wire.bodies.topic_config import TopicConfigSerializeWrapper, TopicStatsTable
+from broker_trio.wire.files.java_properties import parse_config
+from broker_trio.wire.frames.command import Ext
+from broker_trio.wire.headers.query import QueryMessageRequestHeader
+from broker_trio.wire.records.record import decode_records
+
+CHECKS_GROUP: Final = "CID_RMQ_SYS_TRANS"  # its offsets say from where on transactions are open
+FOUND_BY_KEY_MAX: Final = 64
+
+Section = Literal["topic", "group", "queue", "offset", "pending", "message"]
+Value = int | str
+T = TypeVar("T", bound=msgspec.Struct)
+
+
+@dataclass
+class Contents:
+    """One reading of a broker. `samples` has the offsets of the messages that were read."""
+
+    settings: dict[str, str] = field(default_factory=dict)
+    values: dict[tuple[Section, str], Value] = field(default_factory=dict)
+    samples: dict[MessageQueue, list[int]] = field(default_factory=dict)
+
+
+async def read_source(calls: Calls, address: str, messages: int) -> Contents:
+    """Read the broker that is replaced, with so many `messages` of each queue.
+
+    Raises the errors of `Calls.ask`, and `RemoteProtocolError`.
+    """
+    reading = _Reading(calls, address)
+    await reading.tables()
+    await reading.delayed()
+    bounds = reading.bounds.items() if messages else ()
+    await reading.messages({queue: _spread(offsets, messages) for queue, offsets in bounds})
+    return reading.contents
+
+
+async def read_target(calls: Calls, address: str, source: Contents) -> Contents:
+    """Read the broker that replaces `source`, with the same messages. Raises like `read_source`."""
+    reading = _Reading(calls, address)
+    await reading.tables()
+    await reading.messages(source.samples)
+    return reading.contents
+
+
+def _spread(offsets: range, count: int) -> list[int]:
+    """Up to `count` offsets at equal distances, from the last one back to the first."""
+    last = len(offsets) - 1
+    count = min(count, last + 1)
+    return [offsets[last - last * number // max(count - 1, 1)] for number in range(count)]
+
+
+def _text(value: object) -> str:
+    return msgspec.json.encode(value, order="sorted").decode()
+
+
+@final
+class _Reading:
+    """Collects the contents of one broker."""
+
+    def __init__(self, calls: Calls, address: str) -> None:
+        self._calls, self._address = calls, address
+        self._reads = GroupCalls(calls, TOOL_GROUP)
+        self.contents = Contents()
+        self._values = self.contents.values
+        self.bounds: dict[MessageQueue, range] = {}
+
+    async def _table(self, code: RequestCode, kind: type[T], absent: int = 0, **ext: str) -> T:
+        """The body of an answer, or an empty one if it has the code `absent`."""
+        header: Ext = dict(ext)
+        accept = (ResponseCode.SUCCESS, absent)
+        answer = await self._calls.ask(self._address, code, header, accept=accept)
+        if answer.code != ResponseCode.SUCCESS:
+            return kind()
+        return decode_body(answer.body, answer.serialize, kind)
+
+    def _queue(self, topic: str, queue_id: int) -> MessageQueue:
+        return MessageQueue(topic, self.contents.settings.get("brokerName", ""), queue_id)
+
+    async def tables(self) -> None:
+        """Read everything but messages."""
+        code = RequestCode
+        config = await self._calls.ask(self._address, code.GET_BROKER_CONFIG)
+        self.contents.settings = parse_config(config.body)
+        topics = await self._table(code.GET_ALL_TOPIC_CONFIG, TopicConfigSerializeWrapper)
+        for name, topic in topics.topic_config_table.items():
+            self._values["topic", name] = _text(topic)
+        groups = await self._table(code.GET_ALL_SUBSCRIPTIONGROUP_CONFIG, SubscriptionGroupWrapper)
+        for name, group in groups.subscription_group_table.items():
+            self._values["group", name] = _text(group)
+        for name, forbidden in groups.forbidden_table.items():
+            if forbidden:
+                self._values["group", f"{name} forbidden"] = _text(forbidden)
+        (await ask_each({name: name for name in topics.topic_config_table}, self._queues)).all()
+        offsets = await self._table(code.GET_ALL_CONSUMER_OFFSET, ConsumerOffsetTable)
+        for key, queues in offsets.offset_table.items():
+            of_topic, _, of_group = key.rpartition("@")
+            for queue_id, offset in queues.items() if not names.is_system_group(of_group) else ():
+                self._values["offset", f"{of_group} in {of_topic}/{queue_id}"] = offset
+        for count in await PendingCounts(self._calls).at(self._address):
+            self._values["pending", count.kind] = count.messages
+        self._values["pending", "transaction"] = await self._open_transactions(offsets)
+
+    async def _queues(self, topic: str) -> None:
+        code, deleted = RequestCode.GET_TOPIC_STATS_INFO, ResponseCode.TOPIC_NOT_EXIST
+        stats = await self._table(code, TopicStatsTable, deleted, topic=topic)
+        for queue, offsets in stats.offset_table.items():
+            low, high = offsets.min_offset, offsets.max_offset
+            if low < high:
+                self.bounds[self._queue(topic, queue.queue_id)] = range(low, high)
+                self._values["queue", f"{topic}/{queue.queue_id} begin"] = low
+                self._values["queue", f"{topic}/{queue.queue_id} end"] = high
+
+    async def _open_transactions(self, offsets: ConsumerOffsetTable) -> int:
+        """Count half messages without an op record, as a broker does that takes them over.
+
+        Apache's broker does not tell that number, and a slave of ours knows only an upper limit.
+        """
+
+        async def unchecked(topic: str) -> range:
+            low, high = await self._reads.bounds(self._address, self._queue(topic, 0))
+            checked = offsets.offset_table.get(f"{topic}@{CHECKS_GROUP}", {}).get(0, 0)
+            return range(max(low, checked), high)
+
+        if self._queue(names.TRANS_HALF_TOPIC, 0) not in self.bounds:
+            return 0
+        halves, closed = await unchecked(names.TRANS_HALF_TOPIC), set[int]()
+        ops = await unchecked(names.TRANS_OP_HALF_TOPIC)
+        queue, offset = self._queue(names.TRANS_OP_HALF_TOPIC, 0), ops.start
+        while offset < ops.stop:
+            pulled = await self._reads.pull(self._address, queue, offset)
+            words = b",".join(one.stored_body for one in pulled.messages).split(b",")
+            closed.update(int(word) for word in words if word.isdigit() and len(word) < 19)
+            offset = max(pulled.next_offset, offset + 1)
+        return len(halves) - sum(number in halves for number in closed)
+
+    async def delayed(self) -> None:
+        """Count the delayed messages: Apache's runtime information omits some of the levels."""
+        code, unused = RequestCode.GET_ALL_DELAY_OFFSET, ResponseCode.SYSTEM_ERROR
+        delivered, count = (await self._table(code, DelayOffsetTable, unused)).offset_table, 0
+        levels = self.contents.settings.get("messageDelayLevel", "").split()
+        for queue_id in range(min(len(levels), DELAY_LEVELS_MAX)):
+            queue = self._queue(names.SCHEDULE_TOPIC, queue_id)
+            low, high = await self._reads.bounds(self._address, queue)
+            count += len(range(max(low, delivered.get(queue_id + 1, 0)), high))
+        self._values["pending", "delay"] = count
+
+    async def messages(self, samples: dict[MessageQueue, list[int]]) -> None:
+        """Read the messages at these offsets, and search for the first one of each queue."""
+
+        async def sample(queue: MessageQueue) -> None:
+            for number, offset in enumerate(samples[queue]):
+                name = f"{queue.topic}/{queue.queue_id} at {offset}"
+                try:
+                    await self._message(name, queue, offset, search=number == 0)
+                except BrokerRefused as refusal:  # such as a topic that may not be read
+                    self._values["message", name] = f"refused with code {refusal.code}"
+
+        self.contents.samples = samples
+        (await ask_each({queue: queue for queue in samples}, sample)).all()
+
+    async def _message(self, name: str, queue: MessageQueue, offset: int, *, search: bool) -> None:
+        pulled = await self._reads.pull(self._address, queue, offset, count=1)
+        for message in pulled.messages[:1]:
+            checksum = crc32(msgspec.json.encode(message, order="sorted"))
+            self._values["message", name] = f"{message.message_id}, checksum {checksum:08x}"
+            if search:
+                stored_ms = message.store_timestamp_ms
+                by_time = await self._reads.offset_of_time(self._address, queue, stored_ms)
+                self._values["message", f"{name}, by time"] = f"offset {by_time}"
+                if await self._is_found_by_key(message):
+                    self._values["message", f"{name}, by key"] = "found"
+
+    async def _is_found_by_key(self, message: MessageExt) -> bool:
+        if not message.uniq_key:
+            return False
+        header = QueryMessageRequestHeader(
+            topic=message.topic, key=message.uniq_key, max_num=FOUND_BY_KEY_MAX,
+            begin_timestamp=0, end_timestamp=LATEST_MS, unique_key_query=True,
+        )  # fmt: skip
+        accept = (ResponseCode.SUCCESS, ResponseCode.QUERY_NOT_FOUND)
+        answer = await self._calls.ask(
+            self._address, RequestCode.QUERY_MESSAGE, header, accept=accept
+        )
+        return answer.code == ResponseCode.SUCCESS and bool(decode_records(answer.body))

@@ -1,0 +1,119 @@
+"""`migrate config` turns a broker.conf into our file, and `migrate check` exits by its verdict."""
+
+import json
+import tomllib
+
+import pytest
+
+from broker_trio.model.pair import SettingDifference
+from broker_trio.ops.migration import comparison
+from broker_trio.ops.migration.comparison import BrokerComparison, ContentDifference
+
+from .commands import Run, invoke
+from .test_classic import MASTER, NAME, SLAVE, FakeFollower
+
+CONF = """\
+# comment
+brokerClusterName = Shop
+brokerName=broker-"b"
+brokerId = 0
+brokerIP1=10.0.0.11
+namesrvAddr=10.0.0.1:9876;10.0.0.2:9876
+deleteWhen = 04;16
+fileReservedTime = 120\x20
+brokerRole = SYNC_MASTER
+flushDiskType = SYNC_FLUSH
+autoCreateTopicEnable=false
+messageDelayLevel=1s 2m 1d
+diskMaxUsedSpaceRatio=80
+storePathRootDir=/data/store
+storePathCommitLog=/fast/commitlog
+storePathIndex=/data/store/index/
+sendMessageThreadPoolNums=64
+"""
+
+
+@pytest.fixture
+def conf(tmp_path):
+    path = tmp_path / "broker.conf"
+    path.write_bytes("# 配置\n".encode("gbk") + CONF.encode())
+    return str(path)
+
+
+def test_config_translates_each_setting_or_names_it(conf):
+    done = invoke("migrate", "config", conf, code=0)
+    assert tomllib.loads(done.stdout) == {
+        "broker_name": 'broker-"b"', "cluster_name": "Shop", "data": "/data/store",
+        "listen": "10.0.0.11:10911", "nameservers": ["10.0.0.1:9876", "10.0.0.2:9876"],
+        "store": {
+            "delay_levels_s": [1, 120, 86_400], "delete_when_hours": [4, 16],
+            "disk_used_ratio_delete": 0.8, "flush_disk_type": "SYNC_FLUSH", "retention_hours": 120,
+        },
+        "topics": {"auto_create_topic_enable": False},
+    }  # fmt: skip
+    assert "note: sendMessageThreadPoolNums: no equivalent" in done.stderr
+    told = json.loads(invoke("migrate", "config", conf, "--json", code=0).stdout)
+    assert told["notes"].keys() == {"brokerRole", "storePathCommitLog", "sendMessageThreadPoolNums"}
+    assert ["allow_insecure_listen" in problem for problem in told["problems"]] == [True]
+
+
+def test_config_for_a_slave_has_neither_the_masters_address_nor_its_store(conf):
+    tree = tomllib.loads(invoke("migrate", "config", conf, "--follow", MASTER, code=0).stdout)
+    assert tree["classic"] == {"follow": MASTER}
+    assert not tree.keys() & {"listen", "data"}
+
+
+@pytest.mark.parametrize(
+    "line", ["fileReservedTime=long", "messageDelayLevel=5x", "flushDiskType=SOON", "listenPort=x"]
+)
+def test_config_refuses_an_invalid_value(tmp_path, line):
+    (tmp_path / "broker.conf").write_text(line)
+    done = invoke("migrate", "config", str(tmp_path / "broker.conf"), code=1)
+    assert (done.stdout, line.partition("=")[2] in done.stderr) == ("", True)
+
+
+@pytest.mark.parametrize("text", [CONF, 'brokerIP1 = "10.0.0.1"'], ids=["no-toml", "toml"])
+def test_broker_given_a_broker_conf_names_the_converter(tmp_path, text):
+    (tmp_path / "broker.conf").write_text(text)
+    done = invoke("broker", "--config", str(tmp_path / "broker.conf"), "--check", code=1)
+    assert "next: broker-trio migrate config" in done.stderr
+
+
+@pytest.fixture
+def run():
+    return Run(FakeFollower().connect, ("-n", "127.0.0.1:9876"))
+
+
+SHORTER = SettingDifference("fileReservedTime", "120", "72", "store.retention_hours", True)
+SMALLER = SettingDifference("maxMessageSize", "9", "8", "store.message_size_max")
+
+
+@pytest.mark.parametrize(
+    ("differences", "settings", "words", "code", "verdict"),
+    [
+        ([], [SMALLER], (), 0, "equal"),
+        ([], [SHORTER], (), 1, "weaker"),
+        ([], [SHORTER], ("--accept-settings",), 0, "equal"),
+        ([ContentDifference("queue", "T/0 end", 2, 5)], [], (), 1, "different"),
+    ],
+)
+def test_check_exits_by_its_verdict(run, monkeypatch, differences, settings, words, code, verdict):
+    async def compared(*_arguments, **_options):
+        return BrokerComparison(differences, settings, {"queue": 1}, 0)
+
+    monkeypatch.setattr(comparison, "compare_brokers", compared)
+    told = run.json("migrate", "check", f"{NAME}/1", *words, code=code)
+    assert (told["verdict"], told["apache"], told["ours"]) == (verdict, MASTER, SLAVE)
+    shown = run("migrate", "check", SLAVE, *words, code=code).stdout
+    assert all(one.name in shown for one in (*differences, *settings))
+
+
+def test_check_of_a_broker_that_follows_nobody_needs_the_other_address(run):
+    assert "--apache HOST:PORT" in run("migrate", "check", MASTER, code=2).stderr
+
+
+def test_check_of_an_unreachable_broker_exits_4():
+    async def refused(_address):
+        raise ConnectionRefusedError
+
+    Run(refused, ("-n", "127.0.0.1:9876"))("migrate", "check", SLAVE, "--apache", MASTER, code=4)
