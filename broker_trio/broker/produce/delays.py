@@ -29,7 +29,6 @@ Each message is delivered at least once:
   end, where the level would wait for ever. A saved one can be below the beginning.
 """
 
-import math
 from collections import Counter, deque
 from collections.abc import Sequence
 from operator import itemgetter
@@ -49,6 +48,7 @@ from broker_trio.model.errors import LocalProtocolError, Refused, RemoteProtocol
 from broker_trio.model.hashes import tags_code
 from broker_trio.model.hosts import encode_host
 from broker_trio.model.message import (
+    DELAY_LEVEL_S_MAX,
     DELAY_LEVELS_MAX,
     PROPERTY_DELAY,
     PROPERTY_REAL_QID,
@@ -216,7 +216,7 @@ class Schedule:
     def _waiting_since(self, level: int) -> WaitingSince:
         """A level's arrival times. They begin anew if a slave takes another delay from Apache."""
         levels_s = self._store.queues.delay_levels.seconds
-        delay_s = levels_s[level - 1] if level <= len(levels_s) else math.inf
+        delay_s = levels_s[level - 1] if level <= len(levels_s) else DELAY_LEVEL_S_MAX
         since = self._since.get(level)
         if since is None or since.delay_s != delay_s:
             since = self._since[level] = WaitingSince(delay_s, self._clock.monotonic())
