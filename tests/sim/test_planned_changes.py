@@ -206,12 +206,19 @@ async def test_stopping_master_stays_for_a_java_consumer(world: World, language,
     assert pair.node("a").running is stays
 
 
+@pytest.mark.parametrize("cause", ["late status", "restore"])
 @simulated(13)
-async def test_stopping_master_hands_over_although_a_status_is_late(world: World):
+async def test_stopping_master_waits_until_it_can_hand_over(world: World, cause):
     """Otherwise its slave would have to fail over, and sends would fail meanwhile."""
     pair = await auto_pair(world)
-    world.network.stall("a", "b", 1.4)
-    await trio.sleep(1.1)
+    if cause == "restore":
+        await pair.stop("b")
+        await pair.send(1)
+        await pair.up("b")
+        await until(lambda: len(pair.replica("a").machine.current.members) == 2)
+    else:
+        world.network.stall("a", "b", 1.4)
+        await trio.sleep(1.1)
     await pair.stop("a")
     assert [one.cause for one in pair.replica("b").status().takeover.orders][:1] == ["master_stops"]
 

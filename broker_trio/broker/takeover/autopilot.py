@@ -39,7 +39,7 @@ from broker_trio.remoting.client import RemotingClient, Sign
 from broker_trio.runtime.seams import Clock, Disk, Network
 
 ORDERS_KEPT: Final = 8
-SLAVE_STATUS_S: Final = 2.0  # a stopping master waits so long for the status of a slave in sync
+SLAVE_READY_S: Final = 2.0  # how long a stopping master waits for a slave to hand over to
 WANTS: Final[dict[AutomaticVerb, Want]] = {
     "takeover": "promote",
     "degrade": "degrade",
@@ -243,31 +243,35 @@ class Autopilot:
     async def leave(self) -> None:
         """T8: hand over before a clean stop, and let the master learn that its slave leaves."""
         self.is_stopping = True
-        with trio.move_on_after(SLAVE_STATUS_S):
-            while self._lacks_slave_status(self._clock.monotonic()):  # noqa: ASYNC110 -- only at a stop
+        with trio.move_on_after(SLAVE_READY_S):
+            while self._awaits_slave(self._clock.monotonic()):  # noqa: ASYNC110 -- only at a stop
                 await trio.sleep(URGENT_S)
         now, replication = self._clock.monotonic(), self._replication
         found = self.situation(now)
-        if rules.against_any_order(found) or found.peer is None or self._peer_left is not None:
+        if not self._has_partner(found):
             return
         if found.leads and replication.followers.look(found.log_end, now):
             await hand_over(self._replica, replication.acks, self._log, self._client, now)
         if not self._machine.leads:
             await trio.sleep(2 * BEAT_S)
 
-    def _lacks_slave_status(self, now: float) -> bool:
-        """Return whether only a late status keeps this master from handing over.
+    def _has_partner(self, found: Situation) -> bool:
+        is_there = found.peer is not None and self._peer_left is None
+        return is_there and not rules.against_any_order(found)
 
-        On a busy host that would turn a clean stop into a failover.
+    def _awaits_slave(self, now: float) -> bool:
+        """Return whether this master cannot hand over now, but probably can in a moment.
+
+        Right after a restore the slave's first ack is missing, and on a busy host its status.
         """
-        if not self._machine.leads or not self._replication.followers.look(
-            self._log.max_offset, now
-        ):
+        found = self.situation(now)
+        theirs = None if found.peer is None else found.peer.takeover
+        is_gone = found.peer_refuses or (theirs is not None and theirs.stopping)
+        is_armed = found.peer_is_auto and not found.paused_s
+        if not found.leads or len(found.state.current.members) < 2 or is_gone or not is_armed:
             return False
-        peer = self._survey.peer(now).status
-        if peer is None or peer.takeover is None:
-            return peer is None
-        return self._peer_left is not None and not peer.takeover.stopping
+        is_in_sync = self._replication.followers.look(found.log_end, now)
+        return not (is_in_sync and self._has_partner(found))
 
     # -- what the lease and the status ask --------------------------------------------------------
 
