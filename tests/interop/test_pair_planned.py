@@ -67,6 +67,7 @@ def test_planned_changes_fail_no_send_and_repeat_no_message(pair, driver, topic,
     stop_master(pair.a, pair.b)
     open_count = java("state")["open"]
     java("finish")
+    restart(pair.a, pair.b)
     commits = java("commits", count=OPEN_COUNT)
 
     def first_deliveries(state):

@@ -7,7 +7,9 @@ decision one-way and may close right after it.
 
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
+from itertools import islice
 from typing import Any, Final, NamedTuple, final
 
 import trio
@@ -46,6 +48,8 @@ from broker_trio.wire.headers.transaction import (
 from broker_trio.wire.sends.decisions import similar_decisions
 
 WAITING_BYTES_MAX: Final = 32 << 20
+BATCH: Final = 32  # waiting requests whose half messages are read at the same time
+READ_AHEAD_BYTES_MAX: Final = 256 << 10  # of one half message
 FIELD_BYTES: Final = 200  # the memory of a header's field besides its text
 FATES: Final = {
     SysFlag.TRANSACTION_COMMIT: TransactionFate.COMMITTED,
@@ -284,15 +288,35 @@ class TransactionRequests:
         """Serve the waiting requests in their order, until cancelled."""
         while True:
             await self._some.wait()
-            if self._waiting:
-                result = await settle(partial(self._serve, self._waiting[0]))
+            batch = list(islice(self._waiting, BATCH))
+            halves: dict[int, MessageExt] = {}
+            async with trio.open_nursery() as nursery:
+                for waiting in batch:
+                    nursery.start_soon(self._read_ahead, waiting, halves)
+            for waiting in batch:
+                half = halves.get(waiting.physical_offset)
+                result = await settle(partial(self._serve, waiting, half))
                 self._store.write_out()
                 self._finish(result)
-            else:
+            if not self._waiting:
                 self._some = trio.Event()
 
-    async def _serve(self, waiting: WaitingRequest) -> Response | Parked:
-        half = await self._history.half_at(waiting.physical_offset)
+    async def _read_ahead(self, waiting: WaitingRequest, halves: dict[int, MessageExt]) -> None:
+        """Do the reads of a usual decision, so that a batch shares its waits and its fsync."""
+        offset = records.number(str(waiting.request.command.ext.get("tranStateTableOffset")))
+        one = None if offset is None else self._writer.table.by_offset.get(offset)
+        queue = self._store.queues.get(records.HALVES, 0)
+        if one is None or queue is None or one.physical_offset != waiting.physical_offset:
+            return
+        unit = queue.unit_at(one.queue_offset)
+        if unit is not None and unit.size <= READ_AHEAD_BYTES_MAX:
+            with suppress(OSError):  # `_serve` reads again, and answers with the error
+                await self._writer.verify(one)
+                if half := await self._history.half_at(waiting.physical_offset):
+                    halves[waiting.physical_offset] = half
+
+    async def _serve(self, waiting: WaitingRequest, half: MessageExt | None) -> Response | Parked:
+        half = half or await self._history.half_at(waiting.physical_offset)
         for field in ("transactionId", "msgId"):
             if half is None and (uniq_key := waiting.request.command.ext.get(field)):
                 half = await self._history.copy_of_expired(waiting.physical_offset, str(uniq_key))

@@ -124,13 +124,13 @@ public class Planned {
         return true;
     }
 
-    /** Ends the steady load, and commits the rest, up to a thousand a second. */
+    /** Ends the steady load, and commits the rest, up to two thousand a second. */
     static Object finish() throws Exception {
         STEADY.shutdown();
         STEADY.awaitTermination(40, TimeUnit.SECONDS);
         while (!OPEN.isEmpty()) {
             commit(false);
-            Thread.sleep(1);
+            if (OPEN.size() % 2 == 0) Thread.sleep(1);
         }
         return true;
     }

@@ -568,6 +568,24 @@ async def test_decision_does_not_wait_for_lookups_of_other_transactions(
         assert trio.current_time() - began < 1
 
 
+async def test_waiting_decisions_share_their_reads(autojump_clock, monkeypatch, disk):
+    """Each read of a half message takes 0.1 s here. The order of the decisions stays."""
+    half_at = history.TransactionHistory.half_at
+
+    async def slow_half_at(*arguments):
+        await trio.sleep(0.1)
+        return await half_at(*arguments)
+
+    async with opened(disk, TransactionsSection()) as shop:
+        halves = [await shop.half(f"K{number}", b"%02d" % number) for number in range(50)]
+    monkeypatch.setattr(history.TransactionHistory, "half_at", slow_half_at)
+    async with opened(disk, TransactionsSection()) as shop:
+        for half in halves:
+            shop.start(37, ending(half, COMMIT))
+        await trio.sleep(1)
+        assert shop.bodies() == [b"%02d" % number for number in range(50)]
+
+
 @pytest.mark.parametrize("first", ["decision", "check", "list"])
 async def test_commit_without_op_record_is_found_before_first_use(
     autojump_clock, monkeypatch, disk, first
