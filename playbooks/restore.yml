@@ -1,5 +1,5 @@
 ---
-# Restores a backup onto hosts without a store: -e pair=broker-a -e from=FOLDER, on the controller.
+# Restores a backup onto hosts without a store: -e pair=broker-a -e from=DIRECTORY, on the controller.
 # The first member gets the store, with a new identity, and the second member copies it from there.
 - name: Preflight
   ansible.builtin.import_playbook: preflight.yml
@@ -35,7 +35,7 @@
     - name: Fail if no backup is given
       ansible.builtin.assert:
         that: from | default('') | length > 0
-        fail_msg: "name a backup: -e from=FOLDER, a directory that backup.yml wrote on this controller"
+        fail_msg: "name a backup: -e from=DIRECTORY, as backup.yml wrote it on this controller"
         quiet: true
       run_once: true
 

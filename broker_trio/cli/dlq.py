@@ -216,7 +216,7 @@ def count(*, group: str, by: str, everything: bool, target: ClusterTarget, as_js
     type=Rate(),
     default="50/s",
     show_default=True,
-    help="Maximum number to show.",
+    help="The most messages to send back per second.",
 )
 @click.option("--limit", type=click.IntRange(1), help="Stop after this many.")
 @click.option("--cause", default="", help="Only those whose cause contains this text.")

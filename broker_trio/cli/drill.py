@@ -246,7 +246,7 @@ def show_result(made: dict[str, Any]) -> None:
 
 
 @drill.command()
-@click.argument("folder", type=click.Path(exists=True, path_type=Path))
+@click.argument("folder", metavar="DIRECTORY", type=click.Path(exists=True, path_type=Path))
 @textfile_option
 @json_option
 def report(*, folder: Path, textfile: Path | None, as_json: bool) -> None:
@@ -265,7 +265,7 @@ def report(*, folder: Path, textfile: Path | None, as_json: bool) -> None:
 
 
 @drill.command()
-@click.argument("folder", type=click.Path(file_okay=False, path_type=Path))
+@click.argument("folder", metavar="DIRECTORY", type=click.Path(file_okay=False, path_type=Path))
 @click.option(
     "--drill",
     "what",
@@ -294,7 +294,7 @@ def observe(
 
     Runs until SIGTERM. It runs the safety checks, sends messages, takes samples, and records when
     the pair is healthy after a mark `healed`. Other processes append their marks to
-    FOLDER/marks.jsonl.
+    DIRECTORY/marks.jsonl.
     """
     from broker_trio.ops.drill.run.session import DrillSession  # noqa: PLC0415
 

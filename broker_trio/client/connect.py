@@ -92,7 +92,7 @@ def _encoded(body: T, codec: "Codec[T]") -> bytes:
 
 @final
 class Client:
-    """A client of one cluster. One is enough for a program, with any number of tasks.
+    """A client of one cluster. One is enough for a process, with any number of tasks.
 
     Each method returns or raises a `ClientError` within its deadline, whatever the cluster does.
     The error's `retriable` says whether to try again, its `unknown` whether the call may have been
@@ -326,7 +326,7 @@ class Client:
 
         `await check(message)` returns True to commit, False to roll back, and None to be asked
         again. A broker asks any client of the producer group `group`, also about the transactions
-        of other or earlier processes. Call this at the program's start. Raises `InvalidArgument`.
+        of other or earlier processes. Call this at startup. Raises `InvalidArgument`.
         """
         self._transactor().answer_checks(topic, check, group)
 
@@ -395,7 +395,7 @@ class Client:
         return self._consumers.subscribe(options)
 
     def pull(self, group: str) -> "Puller":
-        """The pull API: the program itself chooses queues and offsets, and commits for `group`.
+        """The pull API: the caller chooses queues and offsets, and commits for `group`.
 
         Raises `InvalidName`.
         """

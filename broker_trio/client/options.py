@@ -29,7 +29,7 @@ class Options:
     """The options of a client. A value that makes no sense raises `InvalidArgument`."""
 
     group: str = "broker-trio-client"
-    """The producer group, under which brokers and tools list this program."""
+    """The producer group, under which brokers and tools list this client."""
     instance_name: str = ""
     """A part of the client id that people recognise. The id is unique without it."""
     nameservers: "str | Sequence[str]" = ()

@@ -76,24 +76,22 @@ def ungrouped() -> Iterator[None]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
-    """Options of a test's cluster. `pytest.mark.rocketmq` takes the same names.
-
-    brokers       number of brokers, each a master: `broker-a`, `broker-b`, …
-    nameservers   number of nameservers: `nameserver-1`, …; every broker registers with all of them
-    queues        queues of a topic that its first message creates (clients ask for 4 at most)
-    sync_flush    acknowledge after the fsync, so that messages survive `kill_broker(power=True)`
-    folder        directory of the stores; None keeps them in memory
-    auto_create   whether a first message creates its topic
-    accounts      accounts as an inventory lists them, which are then enforced; None: no accounts
-    """
+    """Options of a test's cluster. `pytest.mark.rocketmq` takes the same names."""
 
     brokers: int = 1
+    """The number of brokers, each a master: `broker-a`, `broker-b`, …"""
     nameservers: int = 1
+    """The number of nameservers: `nameserver-1`, …; every broker registers with all of them."""
     queues: int = 4
+    """The queues of a topic that its first message creates. Clients ask for 4 at most."""
     sync_flush: bool = False
+    """Acknowledge after the fsync, so that messages survive `kill_broker(power=True)`."""
     folder: Path | None = None
+    """The directory of the stores. None keeps them in memory."""
     auto_create: bool = True
+    """Whether a first message creates its topic."""
     accounts: Sequence[AccountLike] | None = field(default=None, repr=False)
+    """Accounts as an inventory lists them, which are then enforced. None: no accounts."""
 
     def __post_init__(self) -> None:
         for what in ("brokers", "nameservers"):

@@ -83,7 +83,7 @@ class RocketMQ:
     def connect(self, **options: Unpack[OptionNames]) -> Client:
         """A client of this cluster: `async with rocketmq.connect() as mq`. Any number of them.
 
-        Programs outside the test connect to an embedded cluster by `url`. A simulated cluster has
+        Other processes connect to an embedded cluster by `url`. A simulated cluster has
         its own network and time, which only clients made here are on. `user` may name one of the
         cluster's `accounts` without its secret.
         """

@@ -16,7 +16,7 @@ options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   name: {description: Name of the group., type: str, required: true}
-  retries: {description: Attempts before a message is a dead letter., type: int, default: 16}
+  retries: {description: Retries before a message is a dead letter., type: int, default: 16}
   ordered: {description: Whether its members consume in order., type: bool, default: false}
   coming:
     description: Brokers that the same run adds; check mode, which added none, includes them.

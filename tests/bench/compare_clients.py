@@ -170,7 +170,7 @@ def table(document):
         rows.append([result["row"], *figures, *ratios])
     return "".join(f"| {' | '.join(row)} |\n" for row in rows) + (
         f"\nVersion {document['machine']}. Rounds: {document['rounds']}. "
-        f"Other programs used {document['busy_cores']:.1f} cores before the run.\n"
+        f"Other processes used {document['busy_cores']:.1f} cores before the run.\n"
     )
 
 

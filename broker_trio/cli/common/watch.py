@@ -112,7 +112,7 @@ def watch_command(command: F) -> F:
         help=f"Refresh every {EVERY_S:g} s, or at the given interval; Ctrl-C stops.",
     )
     times = click.option(
-        "--times", type=click.IntRange(1), default=None, help="With --watch: the refresh interval."
+        "--times", type=click.IntRange(1), help="With --watch: stop after this many refreshes."
     )
     return cast("F", watch(times(cluster_command(call))))
 

@@ -57,7 +57,7 @@ def create(
 
 @click.command()
 @click.argument("name", type=GroupName())
-@click.option("--retries", type=retries_type, help="Attempts before a message is a dead letter.")
+@click.option("--retries", type=retries_type, help="Retries before a message is a dead letter.")
 @click.option("--enable/--disable", "enabled", default=None, help="Allow the group to consume.")
 @click.option("--ordered/--unordered", default=None, help="Its members consume in order.")
 @click.option("--broadcast/--no-broadcast", default=None, help="Allow broadcast consumption.")

@@ -46,7 +46,7 @@ PORT: Final = click.IntRange(0, 65_000)
     "--dir",
     "folder",
     type=click.Path(path_type=Path),
-    metavar="FOLDER",
+    metavar="DIRECTORY",
     help="The directory for data, configuration and logs.",
 )
 @click.option("--ephemeral", is_flag=True, help="Use a temporary directory, removed at the end.")
@@ -211,7 +211,7 @@ def chosen_folder(folder: Path | None, *, ephemeral: bool) -> Iterator[Path]:
         (home / LOCK).touch()
     except OSError as error:
         why = "it is a file" if home.is_file() else error.strerror
-        raise Failure(f"{home} cannot be used: {why}", "broker-trio up --dir FOLDER") from error
+        raise Failure(f"{home} cannot be used: {why}", "broker-trio up --dir DIRECTORY") from error
     yield home.absolute()
 
 

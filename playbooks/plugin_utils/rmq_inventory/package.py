@@ -41,5 +41,5 @@ def _missing(checkout: Path, places: list[str]) -> str:
     return (
         f"these playbooks read inventories with the Python package {NAME}, and {why}, nor is there "
         f"one in {checkout}: link playbooks/ of a checkout instead of copying it, or install the "
-        f"checkout where Ansible runs ({sys.executable} -m pip install FOLDER)"
+        f"checkout where Ansible runs ({sys.executable} -m pip install DIRECTORY)"
     )

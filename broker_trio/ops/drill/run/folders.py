@@ -41,7 +41,7 @@ def make_folder(keep: Path, run: DrillRun) -> Path:
         folder.mkdir(parents=True)
         (folder / "run.json").write_bytes(msgspec.json.format(msgspec.json.encode(run)))
     except OSError as error:
-        raise Failure(f"{folder}: {error.strerror}", "--keep FOLDER") from error
+        raise Failure(f"{folder}: {error.strerror}", "--keep DIRECTORY") from error
     return folder
 
 
