@@ -130,7 +130,7 @@ public class Planned {
         STEADY.awaitTermination(40, TimeUnit.SECONDS);
         while (!OPEN.isEmpty()) {
             commit(false);
-            if (OPEN.size() % 2 == 0) Thread.sleep(1);
+            if (OPEN.size() % 500 == 0) Thread.sleep(250);
         }
         return true;
     }
