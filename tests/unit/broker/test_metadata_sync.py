@@ -15,6 +15,7 @@ from broker_trio.broker.pair.stream.table_sync import (
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.topic import TopicConfig
+from broker_trio.store.queues.deletions import Deletions
 from broker_trio.wire.replication import FRAME_BYTES_MAX, Metadata, ReplicationFrames
 
 
@@ -26,7 +27,8 @@ def tables() -> Tables:
     delays = SimpleNamespace(
         offsets=lambda: dict(positions), adopt=lambda told, _end: positions.update(told)
     )
-    store = SimpleNamespace(log=SimpleNamespace(max_offset=7))
+    queues = SimpleNamespace(deletions=Deletions())
+    store = SimpleNamespace(log=SimpleNamespace(max_offset=7), queues=queues)
     return Tables(fakes.topics, fakes.groups, offsets, delays, store)  # type: ignore[arg-type]
 
 
