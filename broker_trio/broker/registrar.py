@@ -230,12 +230,14 @@ class Registrar:
             return False
         changed, link.changed = link.changed, {}
         changes, version = self._changes, self._topics.data_version
+        last = next(reversed(changed), None)
         try:
             for topic in changed if self._identity.broker_id == MASTER_ID else ():
                 config = self._topics.get(topic)
                 if config is None:
                     return False
-                answer = await self._call(link.status.address, self._news(config))
+                news = self._news(config, version if topic == last else None)
+                answer = await self._call(link.status.address, news)
                 if answer.code != ResponseCode.SUCCESS:
                     return False
         except Unreachable as error:
@@ -297,7 +299,7 @@ class Registrar:
         )
         return Command(RequestCode.REGISTER_BROKER, ext=to_ext(header), body=table.body)
 
-    def _news(self, config: TopicConfig) -> Command:
+    def _news(self, config: TopicConfig, version: DataVersion | None) -> Command:
         """Build REGISTER_TOPIC_IN_NAMESRV (217) with one topic's queues on this broker."""
         identity, permission = self._identity, self._settings.broker_permission
         queues = QueueData(
@@ -308,7 +310,10 @@ class Registrar:
             config.topic_sys_flag,
         )
         header = RegisterTopicRequestHeader(
-            topic=config.topic_name, store_id=identity.store_id or None
+            topic=config.topic_name,
+            store_id=identity.store_id or None,
+            version_timestamp=None if version is None else version.timestamp,
+            version_counter=None if version is None else version.counter,
         )
         body = encode_route(TopicRouteData([queues]), Serialize.JSON)
         return Command(RequestCode.REGISTER_TOPIC_IN_NAMESRV, ext=to_ext(header), body=body)

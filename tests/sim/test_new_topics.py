@@ -4,12 +4,16 @@ import pytest
 import trio
 
 from broker_trio.broker.announcer import HOLD_S
+from broker_trio.broker.registrar import INTERVAL_S
 from broker_trio.model.codes import RequestCode
+from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
 from tests.hostile import asks
 from tests.hostile.programs import Peer, Target, attacked
 from tests.simulated import simulated
+
+from .clients import client
 
 
 def send(topic: str) -> Command:
@@ -68,3 +72,15 @@ async def test_a_nameserver_that_hangs_holds_an_answer_for_a_second_at_most(worl
         assert waits[-1] < 0.1  # it is known to fail by now
         world.network.heal("b0", "ns0")
         await trio.sleep(15)  # until it is registered again
+
+
+@simulated(9)
+async def test_drain_outlasts_a_topic_that_was_created_before_it(cluster: SimCluster) -> None:
+    """The next periodic registration has nothing new, so it must not bring write permissions."""
+    async with client(cluster, "operator") as mq:
+        await mq.send("fresh", "creates the topic")
+        (name,) = await mq.admin.brokers.masters()
+        await mq.admin.statistics.let_write(name, writable=False)
+        await trio.sleep(2 * INTERVAL_S)
+        route = await mq.admin.topics.route("fresh")
+    assert [queues.writable for queues in route.queue_datas] == [False]

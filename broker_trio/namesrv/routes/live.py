@@ -78,6 +78,14 @@ class LiveBrokers:
             live.last_update = now
         return live is not None
 
+    def advance(self, session_id: int, timestamp: int, counter: int) -> None:
+        """Note the version up to which the broker of this session has sent its topics singly.
+
+        Its next registration would otherwise count as a change, and end a drain that began since.
+        """
+        for live in self.of_session(session_id):
+            live.data_version = DataVersion(live.data_version.state_version, timestamp, counter)
+
     def drop(self, cluster: str, broker_addr: str) -> LiveBroker | None:
         """Remove one address."""
         live = self._brokers.pop((cluster, broker_addr), None)

@@ -230,6 +230,9 @@ class BrokerRequests:
 
         def put() -> Response:
             self._table.register_topic(header.topic, route.queue_datas, header.store_id)
+            timestamp, counter = header.version_timestamp, header.version_counter
+            if timestamp is not None and counter is not None:
+                self._table.live.advance(request.session.id, timestamp, counter)
             return Response()
 
         return self._turns.take(request, in_one(put), long=False)

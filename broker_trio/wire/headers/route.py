@@ -83,10 +83,15 @@ class GetRouteInfoRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class RegisterTopicRequestHeader(Header, frozen=True, kw_only=True):
-    """REGISTER_TOPIC_IN_NAMESRV. `store_id` (ours): the replica of a pair that registers it."""
+    """REGISTER_TOPIC_IN_NAMESRV. `store_id` (ours): the replica of a pair that registers it.
+
+    `version_…` (ours): the DataVersion of the broker's table, if the nameserver now has all of it.
+    """
 
     topic: str
     store_id: str | None = None
+    version_timestamp: I64 | None = None
+    version_counter: I64 | None = None
 
 
 class DeleteTopicFromNamesrvRequestHeader(Header, frozen=True, kw_only=True):

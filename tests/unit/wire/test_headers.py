@@ -47,6 +47,8 @@ BESIDE_THE_TABLE = {
     "disagreement",
     "indexType",
     "storeId",
+    "versionTimestamp",
+    "versionCounter",
     "floatingAddr",
     "__ZONE_NAME",
     "__ZONE_MODE",
