@@ -107,13 +107,12 @@ class OffsetAdmin:
             topics = list(dict.fromkeys(filter(None, header.topic_list.split(";"))))
         else:
             topics = self._topics_of(group)
-        is_ours = serialize is Serialize.CBOR  # other tools get Apache's fields only
 
         async def later() -> Response:
             table: dict[MessageQueue, OffsetWrapper] = {}
             for topic in topics:
                 await trio.lowlevel.checkpoint()  # a topic may have a thousand queues
-                table.update(await self._progress(group, topic, with_starts=is_ours))
+                table.update(await self._progress(group, topic, serialize))
             return Response(
                 body=encode_body(ConsumeStats(table, self._tps(group, topics)), serialize)
             )
@@ -141,12 +140,13 @@ class OffsetAdmin:
         return sum(span.rate for span in spans)
 
     async def _progress(
-        self, group: str, topic: str, *, with_starts: bool = False
+        self, group: str, topic: str, serialize: Serialize
     ) -> dict[MessageQueue, OffsetWrapper]:
         config = self._topics.get(topic)
         if config is None:
             return {}
         queues, offsets = self._store.queues, self._offsets
+        with_starts = serialize is Serialize.CBOR  # other tools get Apache's fields only
         table: dict[MessageQueue, OffsetWrapper] = {}
         for queue_id in range(config.read_queue_nums):
             consumed = max(offsets.query(group, topic, queue_id), 0)
@@ -178,7 +178,7 @@ class OffsetAdmin:
                     config = self._topics.get(topic)
                     if config is None or (header.is_order and not config.order):
                         continue
-                    table = await self._progress(group, topic)
+                    table = await self._progress(group, topic, serialize)
                     stats.append(ConsumeStats(table, self._tps(group, [topic])))
                     lag += sum(one.broker_offset - one.consumer_offset for one in table.values())
                     inflight += sum(one.pull_offset - one.consumer_offset for one in table.values())

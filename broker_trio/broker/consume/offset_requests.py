@@ -7,6 +7,7 @@ from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
+from broker_trio.model.names import GROUP_LENGTH_MAX
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.store.queues.units import Unit, decode_unit
 from broker_trio.store.store import Store
@@ -60,6 +61,8 @@ class OffsetRequests:
         if offset >= 0:
             return _found(offset)
         queue = self._store.queues.get(header.topic, header.queue_id)
+        if queue is not None and len(header.consumer_group) <= GROUP_LENGTH_MAX:
+            self._offsets.expect_start(header.consumer_group, header.topic, header.queue_id)
         if (
             header.set_zero_if_not_found is False
             or queue is None

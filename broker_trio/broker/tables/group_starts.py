@@ -2,6 +2,9 @@
 
 `message track` tells consumed messages from older ones by it. Nothing else depends on it, so the
 file is optional, is not replicated, and has only starts above 0. Keys are `topic@group`.
+
+A first commit shows the start only if this process has also seen the group ask for its offset.
+Otherwise it may have consumed before a restart or at the other replica, and its start is unknown.
 """
 
 from collections.abc import Mapping
@@ -32,7 +35,7 @@ class GroupStarts:
         self.file = MetadataFile(disk, PATH, interval_s=interval_s)
         self._starts: dict[str, dict[int, int]] = {}
         self._count = 0
-        self._first_pulls: dict[tuple[str, int], int] = {}  # of queues without a commit
+        self._first_pulls: dict[tuple[str, int], int | None] = {}  # where a start is expected
 
     def load(self, committed: Mapping[str, Mapping[int, int]]) -> None:
         """Keep the starts that fit the offsets, which another version may have changed since."""
@@ -51,15 +54,21 @@ class GroupStarts:
         """The group's start in the queue; 0 if it is not known."""
         return self._starts.get(key, {}).get(queue_id, 0)
 
+    def expect(self, key: str, queue_id: int) -> None:
+        """Note that the group has no offset in the queue, and is about to choose its start."""
+        self._first_pulls.setdefault((key, queue_id))
+        if len(self._first_pulls) > STARTS_MAX:
+            del self._first_pulls[next(iter(self._first_pulls))]
+
     def pulled_first(self, key: str, queue_id: int, offset: int) -> None:
         """Note a pull before the first commit: some clients commit only after consuming."""
-        if len(self._first_pulls) >= STARTS_MAX:
-            del self._first_pulls[next(iter(self._first_pulls))]
-        self._first_pulls.setdefault((key, queue_id), offset)
+        if self._first_pulls.get((key, queue_id), offset) is None:
+            self._first_pulls[key, queue_id] = offset
 
     def began(self, key: str, queue_id: int, offset: int) -> None:
         """Note the group's first offset in the queue."""
-        start = min(offset, self._first_pulls.pop((key, queue_id), offset))
+        pulled = self._first_pulls.pop((key, queue_id), 0)
+        start = offset if pulled is None else min(offset, pulled)
         if start and not is_system_group(key.rpartition("@")[2]):
             if self._count >= STARTS_MAX:
                 self.forget(next(iter(self._starts)))

@@ -153,6 +153,11 @@ class ConsumerOffsets:
             self.starts.went_back(key, queue_id, offset)
         return before
 
+    def expect_start(self, group: str, topic: str, queue_id: int) -> None:
+        """Take the group's next pull or offset in the queue as its start, if it has no offset."""
+        if self.query(group, topic, queue_id) == NONE:
+            self.starts.expect(f"{topic}@{group}", queue_id)
+
     def start(self, group: str, topic: str, queue_id: int) -> int:
         """The offset at which the group began; 0 if that is not known."""
         return self.starts.of(f"{topic}@{group}", queue_id)
@@ -200,6 +205,7 @@ class ConsumerOffsets:
     def reset(self, group: str, topic: str, queue_id: int, offset: int) -> None:
         """Set the group's offset, and keep the reset pending for the queue's next pull."""
         key = f"{topic}@{group}"
+        self.expect_start(group, topic, queue_id)
         self._store(key, queue_id, offset)
         self._count_reset(key, self.reset_counts.get(key, 0) + 1)
         self._touched(key)
@@ -270,6 +276,7 @@ class ConsumerOffsets:
         """Copy the offsets of group `source` to `target`; return the number of queues."""
         queues = self.queues(source, topic)
         for queue_id, offset in queues.items():
+            self.expect_start(target, topic, queue_id)
             self._store(f"{topic}@{target}", queue_id, offset)
         return len(queues)
 

@@ -177,6 +177,7 @@ async def test_commits_are_checked(autojump_clock, broker):
 
 def test_start_is_the_first_pull_if_it_precedes_the_first_commit(offsets):
     """Java's client commits only after it has consumed."""
+    offsets.expect_start("G", "T", 0)
     offsets.pulled("G", "T", 0, 7, 4)
     offsets.pulled("G", "T", 0, 9, 7)
     offsets.commit("G", "T", 0, 9)
@@ -186,7 +187,15 @@ def test_start_is_the_first_pull_if_it_precedes_the_first_commit(offsets):
     assert offsets.start("G", "T", 0) == 0
 
 
+def test_start_is_unknown_if_the_group_began_before_a_restart(offsets):
+    """Its consumer has its offset in memory, and does not ask for it again."""
+    offsets.pulled("G", "T", 0, 9, 7)
+    offsets.commit("G", "T", 0, 9)
+    assert offsets.start("G", "T", 0) == 0
+
+
 def test_start_is_unknown_after_a_reset_at_the_other_replica(offsets):
+    offsets.expect_start("G", "T", 0)
     offsets.commit("G", "T", 0, 5)
     offsets.adopt("T@G", {0: 8}, 0)
     assert offsets.start("G", "T", 0) == 5
@@ -200,6 +209,7 @@ async def test_starts_that_do_not_fit_the_offsets_are_dropped_at_load():
     before = GroupStarts(disk, 0.0)
     before.load({})
     for key in ("T@kept", "T@moved", "T@deleted"):
+        before.expect(key, 0)
         before.began(key, 0, 5)
     await before.file.persist_if_dirty()
     after = GroupStarts(disk, 0.0)
