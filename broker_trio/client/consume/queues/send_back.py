@@ -86,7 +86,8 @@ class Returns:
         backoff = Backoff(self._member.session)
         while True:
             while not self._waiting:
-                self._news = anyio.Event()
+                if self._news.is_set():  # else other workers wait for it too
+                    self._news = anyio.Event()
                 await self._news.wait()
             one = self._waiting.popleft()
             self._busy += 1
