@@ -62,6 +62,15 @@ class Child:
     ready: trio.Event = field(default_factory=trio.Event)
     ended: trio.Event = field(default_factory=trio.Event)
     log_start: int = 0  # earlier runs wrote the log up to this offset
+    reported: Ready | None = None  # variables may have moved it from the planned addresses
+
+    @property
+    def address(self) -> str:
+        return self.reported.address if self.reported else self.plan.address
+
+    @property
+    def http(self) -> str:
+        return (self.reported and self.reported.http) or self.plan.http
 
     @property
     def pid(self) -> int:
@@ -209,7 +218,7 @@ class Fleet:
         async for chunk in child.process.stdout:
             data += chunk
             if b"\n" in data and not child.ready.is_set():
-                msgspec.json.decode(data.partition(b"\n")[0], type=Ready)
+                child.reported = msgspec.json.decode(data.partition(b"\n")[0], type=Ready)
                 child.ready.set()
             del data[:-READY_BYTES_MAX]
 

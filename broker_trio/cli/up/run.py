@@ -113,7 +113,7 @@ async def _tell_what_waits(fleet: Fleet, view: UpView) -> None:
 
 async def _show_rates(fleet: Fleet, view: UpView) -> None:
     """Update the live line once a second, or name the brokers that do not answer."""
-    brokers = [process.http for process in fleet.plan.brokers]
+    brokers = [child.http for child in fleet.children if child.plan.kind == "broker"]
     before, since = Totals(), trio.current_time()
     first = True
     while True:

@@ -94,8 +94,8 @@ def described(
                 "name": child.plan.broker_name,
                 "id": broker_id,
                 "role": role,
-                "address": child.plan.address,
-                "http": child.plan.http,
+                "address": child.address,
+                "http": child.http,
                 "store": str(child.plan.store.absolute()),
                 "pid": child.pid,
             }
@@ -198,10 +198,10 @@ class UpScreen:
             (
                 child.plan.instance,
                 role,
-                child.plan.address,
+                child.address,
                 child.pid,
                 f"{child.memory_bytes / 1e6:.0f} MB",
-                f"{'https' if self._secure else 'http'}://{child.plan.http}/metrics",
+                f"{'https' if self._secure else 'http'}://{child.http}/metrics",
                 str(child.plan.store),
             )
             for child, _, role in [*nameservers, *brokers]
@@ -358,7 +358,7 @@ def advice(
         f"  broker-trio consume{option} hello --group readers --from-first",
         f"  broker-trio topic list{option}",
         f"  broker-trio cluster list{option}",
-        *(f"  curl http://{master.plan.http}/metrics" for master in masters[:1] if not secure),
+        *(f"  curl http://{master.http}/metrics" for master in masters[:1] if not secure),
     ]
     if paired:
         plan = masters[0].plan

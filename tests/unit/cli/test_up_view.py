@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from broker_trio.cli.up.children import Child
+from broker_trio.cli.up.children import Child, Ready
 from broker_trio.cli.up.pairs import ReplicaSeen, why_not_whole
 from broker_trio.cli.up.plan import Process
 from broker_trio.cli.up.run import Ending
@@ -128,6 +128,19 @@ def test_events_are_lines_of_json(
     assert (events[0]["exit_code"], events[0]["log"][-1]) == (-9, "line 99")
     assert len(events[0]["log"]) == 20
     assert end.failed
+
+
+def test_views_show_the_addresses_that_a_variable_gave(
+    child: Callable[..., Child], capsys: pytest.CaptureFixture[str]
+) -> None:
+    moved = child()
+    moved.reported = Ready("127.0.0.1:12000", "127.0.0.1:12002")
+    for view in (UpScreen(live=False), JsonView()):
+        view.ready([child("nameserver"), moved], {})
+        text = capsys.readouterr().out
+        assert "127.0.0.1:12000" in text
+        assert "127.0.0.1:12002" in text
+        assert "127.0.0.1:109" not in text
 
 
 def test_screen_shows_addresses_and_next_steps(
