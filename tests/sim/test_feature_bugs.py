@@ -4,6 +4,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.produce.replies import ReplyRelay
@@ -36,6 +37,11 @@ def a_full_pull_skips_the_rest(patch: pytest.MonkeyPatch) -> None:
 
 def a_match_wakes_nobody(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SqlFilters, "may_match", lambda *_: False)
+
+
+def a_held_pull_keeps_its_old_filter(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Sessions, "revision", lambda *_: 0)
+    patch.setattr(HeldPulls, "wake_session", lambda *_: None)
 
 
 def a_reply_goes_to_the_oldest_request(patch: pytest.MonkeyPatch) -> None:
@@ -73,6 +79,7 @@ BUGS = [
     (null_counts_as_false, "sql_filters", "I31.* pass"),
     (a_full_pull_skips_the_rest, "sql_filters", "I31.*did not come"),
     (a_match_wakes_nobody, "sql_filters", "I31.*did not come"),
+    (a_held_pull_keeps_its_old_filter, "sql_filters", "I31.*changed its filter"),
     (a_reply_goes_to_the_oldest_request, "replies", "I32.*wrong reply"),
     (a_reply_is_confirmed_and_not_pushed, "replies", "I32.*confirmed reply"),
     (replies_go_to_the_first_connection, "replies", "I32.*-1.*without a fault"),

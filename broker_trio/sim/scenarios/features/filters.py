@@ -1,14 +1,19 @@
-"""Runs a group with an SQL92 filter, and checks that it gets exactly its messages (I31)."""
+"""Runs groups with SQL92 filters, and checks that each gets exactly its messages (I31)."""
 
 from contextlib import suppress
 from typing import Final
 
 import trio
 
+from broker_trio.client.connect import Client
 from broker_trio.client.consume.queues.delivered import Delivered
 from broker_trio.client.consume.sql_filter import sql
 from broker_trio.client.errors import ClientError
 from broker_trio.client.produce.message import Message
+from broker_trio.model.codes import RequestCode
+from broker_trio.model.subscription import SQL92, SubscriptionData
+from broker_trio.remoting.bridge import through
+from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.checkers.consumers import LIVE_S
 from broker_trio.sim.checkers.verdict import PassedRun, Violation
 from broker_trio.sim.cluster.cluster import Plant, SimCluster, sound
@@ -23,6 +28,10 @@ from broker_trio.sim.scenarios.features.run import (
 )
 from broker_trio.sim.time import until
 from broker_trio.sim.world import World
+from broker_trio.wire.bodies.coding.codec import encode_body
+from broker_trio.wire.bodies.heartbeat import ConsumerData, HeartbeatData
+from broker_trio.wire.frames.command import Command, Ext, Serialize
+from broker_trio.wire.records.record import decode_records
 
 TOPIC: Final = "offers"
 FILTER: Final = "price > 2 AND region <> 'us'"
@@ -30,6 +39,7 @@ PRICES: Final = ("1", "2", "3", "40", "500", "free")
 EU: Final = {"region": "eu"}
 REGIONS: Final = (EU, EU, EU, {"region": "us"}, {"place": "eu"})
 WAKE_S: Final = 1.0
+SUSPEND: Final = 2  # the flag of a pull that may be held, and has no filter of its own
 
 
 async def sql_filters(world: World, *, plant: Plant = sound) -> PassedRun:
@@ -77,6 +87,48 @@ async def _filtering(cluster: SimCluster, faults: Faults) -> None:
                 await trio.sleep(0.1)
                 await send(step, 40)
             await check(WAKE_S)
+            await _change_filter(cluster, sender)
             await repeat_during(faults, send)
             await check(LIVE_S)
             nursery.cancel_scope.cancel()
+
+
+async def _change_filter(cluster: SimCluster, sender: Client) -> None:
+    """Change a filter by a heartbeat while a pull is held, as Java's consumer does."""
+    (master,) = (await sender.admin.brokers.masters()).values()
+    line, got = RemotingClient(through(cluster.world.network.boot("changer"))), list[bytes]()
+    last = await sender.send(TOPIC, "before", ordering_key="k")
+    pull: Ext = {
+        "consumerGroup": "changing", "topic": TOPIC, "queueId": last.queue_id,
+        "queueOffset": last.queue_offset + 1, "commitOffset": 0, "maxMsgNums": 32,
+        "sysFlag": SUSPEND, "suspendTimeoutMillis": 3_000, "subVersion": 0, "expressionType": SQL92,
+    }  # fmt: skip
+
+    async def subscribe(region: str, version: int) -> None:
+        wanted = SubscriptionData(
+            topic=TOPIC,
+            sub_string=f"region = '{region}'",
+            sub_version=version,
+            expression_type=SQL92,
+        )
+        group = ConsumerData("changing", subscription_data_set=[wanted])
+        body = encode_body(HeartbeatData("changer", consumer_data_set=[group]), Serialize.JSON)
+        await line.call(master, Command(RequestCode.HEART_BEAT, body=body))
+
+    async def consume() -> None:
+        while True:
+            answer = await line.call(master, Command(RequestCode.PULL_MESSAGE, ext=dict(pull)))
+            got.extend(message.body for message in decode_records(answer.body))
+            pull["queueOffset"] = answer.ext["nextBeginOffset"]
+
+    async with line, trio.open_nursery() as nursery:
+        await subscribe("eu", 1)
+        nursery.start_soon(consume)
+        await trio.sleep(0.1)
+        await subscribe("us", 2)
+        for body in ("us-1", "eu-late", "us-2"):
+            await sender.send(TOPIC, body, ordering_key="k", properties={"region": body[:2]})
+        await until(lambda: b"us-2" in got, WAKE_S)
+        nursery.cancel_scope.cancel()
+    if got != [b"us-1", b"us-2"]:
+        raise Violation("I31", f"a consumer that changed its filter to region 'us' got {got}")
