@@ -36,6 +36,13 @@ ANSWERS = {
     "What is the maximum message size?": "operating/capacity",
     "How do I give an application read-only access to one topic?": "operating/accounts",
     "Why do I get the same message twice?": "client/sending",
+    "How do I run it in Docker or Kubernetes?": "operating/install",
+    "How do I increase the number of partitions?": "operating/topics",
+    "The broker won't start after a crash": "operating/troubleshooting",
+    'My producer gets "No route info of this topic"': "operating/troubleshooting",
+    "Does it support exactly-once delivery?": "operating/promises",
+    "How do I connect from Java?": "operating/ports",
+    "Can I run across two data centers?": "operating/pairs",
     "ReplicationLag": "operating/runbooks/ReplicationLag",
     "what is the": None,
 }
