@@ -70,6 +70,8 @@ from ansible.module_utils.rmq_saved import BLOCK, FORMAT, MANIFEST, problems_of,
 
 # These are copied after the commit log, because a message of an unknown topic cannot be read.
 LATE = ("topics.json", "subscriptionGroup.json")
+# Without this file, the queues that a restore rebuilds would have the messages of deleted topics.
+DELETIONS = "broker_trio/deletions.cbor"
 SPARE = 64 << 20
 
 
@@ -189,6 +191,9 @@ class Backup:
             return manifest
         self.copy_log(segments, manifest["end"])
         self.copy_configs(late=True)
+        if os.path.exists(os.path.join(params["data"], DELETIONS)):
+            with open(os.path.join(params["data"], DELETIONS), "rb") as content:
+                self.write(DELETIONS, content.read())
         after = ConfirmedLog(self.cli, params)
         if (after.store_id, after.epoch) != (before.store_id, before.epoch):
             text = (

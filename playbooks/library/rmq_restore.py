@@ -97,10 +97,10 @@ def write_block(target, begin, size, at, block):
     return at
 
 
-def write_configs(folder, manifest, target):
+def write_tables(folder, manifest, part, target):
     os.makedirs(target)
     for each in manifest["files"]:
-        if each["path"].startswith("config/"):
+        if each["path"].startswith(part + "/"):
             path = os.path.join(target, os.path.basename(each["path"]))
             shutil.copyfile(os.path.join(folder, each["path"]), path)
             sync(path)
@@ -113,7 +113,9 @@ def restore(module, manifest, digest):
     half = os.path.join(data, HALF)
     shutil.rmtree(half, ignore_errors=True)
     os.makedirs(half, mode=0o750)
-    write_configs(params["folder"], manifest, os.path.join(half, "config"))
+    for part in ("config", "broker_trio"):
+        if part == "config" or os.path.isdir(os.path.join(params["folder"], part)):
+            write_tables(params["folder"], manifest, part, os.path.join(half, part))
     write_log(params["folder"], manifest, os.path.join(half, "commitlog"))
     about = {
         "manifest_sha256": digest, "broker": manifest["broker"], "replica": manifest["replica"],
@@ -128,7 +130,7 @@ def restore(module, manifest, digest):
         for path in [folder, *(os.path.join(folder, name) for name in names)]:
             shutil.chown(path, params["owner"], params["owner"])
             os.chmod(path, 0o750 if os.path.isdir(path) else 0o640)
-    for name in ("config", "commitlog", MARKER):
+    for name in (*present(half), MARKER):
         os.rename(os.path.join(half, name), os.path.join(data, name))
     os.rmdir(half)
     sync(data)

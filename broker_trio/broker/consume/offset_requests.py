@@ -75,7 +75,8 @@ class OffsetRequests:
 
         async def later() -> Response:
             first = queue.min_offset
-            if not await queue.has_its_first():
+            is_recreated = header.topic in self._store.queues.deletions.topics  # within this log
+            if not is_recreated and not await queue.has_its_first():
                 raise _no_offset(header)
             return self._young(header, first, decode_unit(await queue.units(first, 1)))
 

@@ -1,4 +1,4 @@
-"""Remembers which records belong to queues that Apache's broker deleted.
+"""Remembers which records belong to deleted topics.
 
     log      old0 old1 old2 … (topic deleted, created again) … new0 new1
                              ^ floor: this queue's records before it are dead
@@ -7,9 +7,13 @@ Apache's broker deletes a topic's queue files and writes nothing into the log, a
 that name begins at offset 0 again. Where a queue has a new message, the log shows that by itself
 (`ConsumeQueues.put_all`). For the other queues only Apache's files or answers tell, so this is kept
 in `broker_trio/deletions.cbor`. Without the file, rebuilding the queues brings old messages back.
+
+Our own deletions leave no trace in the log either, and are kept in `topics`. Their queues continue
+at the next offset, so their records are still dispatched, and then hidden like expired ones.
 """
 
 from collections.abc import Iterable, Mapping
+from operator import itemgetter
 from typing import Final
 
 import msgspec
@@ -18,6 +22,7 @@ from msgspec.structs import replace
 from broker_trio.store.entry import Entry
 
 DELETIONS_PATH: Final = "broker_trio/deletions.cbor"
+DELETED_TOPICS_MAX: Final = 10_000
 
 
 class Deletions(msgspec.Struct, frozen=True, kw_only=True):
@@ -27,6 +32,7 @@ class Deletions(msgspec.Struct, frozen=True, kw_only=True):
     floor: int = 0  # of all other queues
     topics_known_to: int = 0  # an unknown topic without a later record was deleted, not lost
     checkpoint_ms: int = -1  # of the store of Apache's broker that was taken over last
+    topics: dict[str, int] = {}  # deleted by our brokers, and where the log ended then
 
     def floor_of(self, topic: str, queue_id: int) -> int:
         """The offset before which the queue's records are dead."""
@@ -47,6 +53,13 @@ class Deletions(msgspec.Struct, frozen=True, kw_only=True):
             table.setdefault(topic, {})[queue_id] = floor
         return replace(self, floors=table)
 
+    def with_topics(self, ends: Mapping[str, int]) -> "Deletions":
+        """A copy with these deleted topics too. Beyond the limit the oldest are forgotten."""
+        topics = self.topics | {t: end for t, end in ends.items() if end > self.topics.get(t, 0)}
+        if len(topics) > DELETED_TOPICS_MAX:
+            topics = dict(sorted(topics.items(), key=itemgetter(1))[-DELETED_TOPICS_MAX:])
+        return replace(self, topics=topics)
+
     def except_living(self, queues: Iterable[tuple[str, int]], floor: int) -> "Deletions":
         """A copy in which all records before `floor` are dead, except those of `queues`."""
         higher = self._above(floor)
@@ -61,13 +74,15 @@ class Deletions(msgspec.Struct, frozen=True, kw_only=True):
         }
         known_to = min(self.topics_known_to, physical_end)
         floor = min(self.floor, physical_end)
-        return replace(self, floors=floors, floor=floor, topics_known_to=known_to)
+        topics = {topic: min(end, physical_end) for topic, end in self.topics.items()}
+        return replace(self, floors=floors, floor=floor, topics_known_to=known_to, topics=topics)
 
     def expired(self, min_physical: int) -> "Deletions":
         """A copy without the floors that a log which begins at `min_physical` does not need."""
+        topics = {topic: end for topic, end in self.topics.items() if end > min_physical}
         if self.floor > min_physical:
-            return self
-        return replace(self, floors=self._above(min_physical), floor=0)
+            return replace(self, topics=topics)
+        return replace(self, floors=self._above(min_physical), floor=0, topics=topics)
 
     def _above(self, physical_offset: int) -> dict[str, dict[int, int]]:
         return {

@@ -17,7 +17,7 @@ message has those offsets any more, and a log that Apache's broker wrote (`delet
 """
 
 import errno
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from itertools import filterfalse, islice
 from typing import Final, final
 
@@ -77,6 +77,7 @@ class ConsumeQueues:
         self.cuts = 0  # how often units were removed or hidden
         self.deletions = self._saved_deletions = Deletions()
         self._dead_end = 0  # no later record is dead
+        self._deleted_end = 0  # no later record belongs to one of `deletions.topics`
         self.ignored_count = 0
         self.expired_files = 0
 
@@ -98,7 +99,13 @@ class ConsumeQueues:
             topic
             for topic, queues in self._table.topics.items()
             if topic not in self._table.deleted or any(q in self._dirty for q in queues.values())
+            if not self._is_deleted(topic)
         ]
+
+    def _is_deleted(self, topic: str) -> bool:
+        """Whether the topic was deleted, and has had no message since."""
+        end = self.deletions.topics.get(topic, 0)
+        return end > 0 and all(queue.physical_end <= end for queue in self.queues_of(topic))
 
     def queues_of(self, topic: str) -> list[ConsumeQueue]:
         """The topic's queues by id."""
@@ -220,6 +227,9 @@ class ConsumeQueues:
             else:
                 ignored += 1
             at += 1
+        if entries and entries[0].physical_offset < self._deleted_end:
+            ends = self.deletions.topics
+            self._hide({e.topic for e in entries if e.physical_offset < ends.get(e.topic, 0)})
         self.dispatched_offset = max(self.dispatched_offset, end)
         self.ignored_count += ignored
         self._buffer(len(entries) - ignored)
@@ -363,6 +373,8 @@ class ConsumeQueues:
         trust = Trust(durable, clean, marks_hold, log_min, cut_at, is_foreign)
         again_from = max(self._start.recover(trust, check), log_min)
         self._remove_dead()  # a power loss may have brought their files back
+        if not clean:  # else the marks have these min offsets
+            self._hide(self.deletions.topics)
         self.min_physical = self._start.min_physical
         self._next.clear()
         self.dispatched_offset = self.durable_offset = again_from
@@ -386,9 +398,26 @@ class ConsumeQueues:
         self._set(deletions)
         self._remove_dead()
 
+    def hide_deleted(self, ends: Mapping[str, int]) -> None:
+        """Hide the messages of topics that a master deleted at these offsets within this log.
+
+        `flush` makes it durable. Blocks; raises `OSError`.
+        """
+        known = self.deletions.topics
+        self._set(self.deletions.with_topics(ends))
+        self._hide(topic for topic, end in ends.items() if end > known.get(topic, 0))
+
+    def _hide(self, topics: Iterable[str]) -> None:
+        for topic in sorted(topics):  # a seed replays its reads
+            for queue in self.queues_of(topic):
+                first = queue.min_offset
+                queue.correct_min(self.deletions.topics.get(topic, 0))
+                self._table.is_changed |= queue.min_offset != first
+
     def _set(self, deletions: Deletions) -> None:
         if deletions != self.deletions:
             self.deletions, self._dead_end = deletions, deletions.end()
+            self._deleted_end = max(deletions.topics.values(), default=0)
 
     def _remove_dead(self) -> None:
         for queue in list(self) if self._dead_end else ():
@@ -412,6 +441,10 @@ class ConsumeQueues:
         for queue in self:
             queue.truncate(physical_end)
         self._start.cut(physical_end)
+        for topic, deleted in self._table.deleted.items():  # a new master may reuse their offsets
+            self._table.deleted[topic] = deleted._replace(
+                log_end=min(deleted.log_end, physical_end)
+            )
         self._set(self.deletions.cut(physical_end))
         self._put_to(physical_end)
 
@@ -440,6 +473,11 @@ class ConsumeQueues:
             await trio.lowlevel.checkpoint()
         self.min_physical = max(self.min_physical, min_physical)
         self.expired_files += dropped
+        for topic, end in self.deletions.topics.items():
+            is_hidden = topic in self._table.topics and topic not in self._table.deleted
+            is_over = end <= min_physical and is_hidden and self._is_deleted(topic)
+            if is_over and not self._awaits_dispatch(topic):
+                self._drop_topic(topic, end)  # else a start would restore it from its files
         self._set(self.deletions.expired(min_physical))
         await self._forget_deleted(min_physical)
         self._table.is_changed |= dropped > 0
@@ -468,14 +506,11 @@ class ConsumeQueues:
 
     def _forgettable(self, min_physical: int) -> list[str]:
         """Deleted topics to forget, without those that have a new message waiting for dispatch."""
-        return [
-            topic
-            for topic in self._table.forgettable(min_physical)
-            if all(
-                offset == self.max_offset(topic, queue_id)
-                for queue_id, offset in self._next.get(topic, {}).items()
-            )
-        ]
+        return list(filterfalse(self._awaits_dispatch, self._table.forgettable(min_physical)))
+
+    def _awaits_dispatch(self, topic: str) -> bool:
+        assigned = self._next.get(topic, {})
+        return any(at != self.max_offset(topic, queue_id) for queue_id, at in assigned.items())
 
     async def delete_topic(self, topic: str, log_end: int | None = None) -> None:
         """Delete the topic's queues. A new topic of that name continues at their next offsets.
@@ -484,8 +519,11 @@ class ConsumeQueues:
         after which no message of the topic was appended; later it begins at 0.
 
         The marks are durable before the first file is deleted, so that the next start completes an
-        interrupted deletion. After a cancellation or an `OSError` before that the topic is intact.
+        interrupted deletion. After a cancellation or an `OSError` before that its files are intact.
         """
+        end = self.dispatched_offset if log_end is None else log_end
+        if topic in self._table.topics or topic in self._next:
+            self._set(self.deletions.with_topics({topic: end}))  # now, so that a cut lowers it
         self.being_deleted.append(topic)
         try:
             await self._delete_topic(topic, log_end)

@@ -13,10 +13,10 @@ from typing import Final, final
 from broker_trio.runtime.slices import Slices
 from broker_trio.store.open_files import OpenFiles
 from broker_trio.store.queues.consume_queue import ConsumeQueue
+from broker_trio.store.queues.deletions import DELETED_TOPICS_MAX
 from broker_trio.store.queues.files import CONSUME_QUEUE_FOLDER
 from broker_trio.store.queues.marks import Deleted, QueueMarks, marks_of, pack_deleted
 
-DELETED_TOPICS_MAX: Final = 10_000
 MARKS_A_SLICE: Final = 500  # queues
 
 

@@ -1,6 +1,5 @@
 """When a host takes, announces and drops the floating address, and which settings are refused."""
 
-
 import pytest
 import trio
 from msgspec.structs import replace

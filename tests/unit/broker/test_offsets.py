@@ -125,6 +125,15 @@ async def test_a_new_group_starts_at_the_first_offset_of_a_recreated_topic(
     assert (await broker.ask_later(14, query())).ext == {"offset": "5"}
 
 
+async def test_a_new_group_starts_after_the_hidden_messages_of_a_deleted_topic(
+    autojump_clock, broker
+):
+    second = [broker.put() for _ in range(5)][1]
+    await trio.sleep(3)
+    broker.store.queues.hide_deleted({"T": second.physical_offset})
+    assert (await broker.ask_later(14, query())).ext == {"offset": "1"}
+
+
 async def test_a_queue_whose_first_message_expired_is_not_young(autojump_clock, broker):
     second = [broker.put() for _ in range(5)][1]
     await trio.sleep(3)

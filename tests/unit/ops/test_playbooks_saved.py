@@ -8,6 +8,8 @@ from unittest import mock
 
 import pytest
 
+from broker_trio.store.queues.deletions import DELETIONS_PATH
+from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
 from tests.unit.ops.modules import Played, run
 
 SEGMENT = 1 << 12
@@ -79,6 +81,18 @@ def test_restore_contains_exactly_the_confirmed_log(tmp_path: Path) -> None:
         "commitlog", "config", "restored.json",
     ]  # fmt: skip
     assert not (fresh / "config" / "topics.json.bak").exists()
+
+
+def test_restore_keeps_the_table_of_deleted_topics(tmp_path: Path) -> None:
+    data, folder, fresh = store(tmp_path / "data"), tmp_path / "backup", tmp_path / "fresh"
+    for made in (fresh, data / "broker_trio"):
+        made.mkdir()
+    (data / DELETIONS_PATH).write_bytes(b"deleted")
+    (data / QUEUE_MARKS_PATH).write_bytes(b"derived")
+    backup(data, folder)
+    restore(folder, fresh)
+    assert [path.read_bytes() for path in (fresh / "broker_trio").iterdir()] == [b"deleted"]
+    assert (fresh / DELETIONS_PATH).exists()
 
 
 def test_places_are_copied_before_the_log_and_topics_after_it(

@@ -5,6 +5,9 @@ import trio
 
 from broker_trio.model.topic import TopicConfig
 from broker_trio.sim.world import World
+from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
+from broker_trio.store.recovery.watermarks import WATERMARKS_PATH
+from tests.sim.apache_store import remove
 from tests.sim.replication_rig import IDS, Program, pair
 from tests.sim.store_workload import SYNC, draft
 from tests.simulated import simulated
@@ -105,3 +108,77 @@ async def test_a_topic_that_its_master_forgot_begins_at_0_at_the_slave_too(world
     put(slave, GONE)
     await trio.sleep(0.5)
     assert held(slave) == [(0, 6), (0, 4)]
+
+
+async def recreate(program: Program) -> None:
+    """Delete the topic and create it again, with one message in the first of its two queues."""
+    await delete(program)
+    program.topics.put(TopicConfig(GONE, 2, 2))
+    put(program, GONE, 1)
+
+
+@pytest.mark.parametrize("change", [delete, recreate])
+@pytest.mark.parametrize("slave_was", ["attached", "away", "fresh"])
+@simulated(24)
+async def test_deleted_messages_stay_deleted_after_failover(world: World, slave_was, change):
+    rig, master, slave = await with_topics(world, names="abc")
+    name = "c" if slave_was == "fresh" else "b"
+    if slave_was == "away":
+        await slave.topics.file.persist_if_dirty()
+        rig.kill("b")
+    await change(master)
+    if slave_was != "attached":
+        await rig.up(name)
+    await rig.level(name)
+    await trio.sleep(3)
+    rig.kill("a")
+    rig.kill(name, power=True)
+    slave = await rig.up(name)
+    await slave.role.own(slave.replication, (IDS[name],), 1)
+    assert_deleted(slave, is_recreated=change is recreate)
+
+
+def assert_deleted(program: Program, *, is_recreated: bool) -> None:
+    """No old message is readable, offsets continue, and no start would restore the topic."""
+    assert held(program) == [(3, 3 + is_recreated), (2, 2)]
+    assert (GONE in program.store.queues.topics()) == is_recreated
+    assert program.store.queues.min_offset(STAYS, 0) == 0
+
+
+@pytest.mark.parametrize("change", [delete, recreate])
+@pytest.mark.parametrize("has_marks", [True, False])
+@simulated(25)
+async def test_rebuilt_queues_lack_deleted_messages(world: World, change, has_marks):
+    rig, master, _ = await with_topics(world)
+    await change(master)
+    await rig.level()
+    rig.kill("a")
+    await world.nodes["a"].stopped()
+    disk = world.nodes["a"].disk
+    disk.restart()
+    remove(disk, "consumequeue")
+    for path in () if has_marks else (QUEUE_MARKS_PATH, WATERMARKS_PATH):  # as after a restore
+        disk.unlink(path)
+    assert_deleted(await rig.up("a"), is_recreated=change is recreate)
+
+
+@simulated(26)
+async def test_promoted_slave_that_was_behind_hides_only_old_messages(world: World) -> None:
+    """Its new messages get commit-log offsets that were before the deletion at the master."""
+    rig, master, slave = await with_topics(world)
+
+    async def send_nothing(*_: object) -> None:
+        await trio.sleep(0.1)
+
+    master.replication.master._send_chunk = send_nothing  # only tables arrive
+    put(master, STAYS, 20)
+    await delete(master)
+    await trio.sleep(1.2)
+    assert slave.store.log.max_offset < master.store.log.max_offset
+    rig.kill("a")
+    await slave.role.own(slave.replication, (IDS["b"],), 1)
+    assert GONE not in slave.topics.table
+    put(slave, GONE, 1)
+    await trio.sleep(3)
+    rig.kill("b", power=True)
+    assert_deleted(await rig.up("b"), is_recreated=True)

@@ -352,6 +352,27 @@ async def test_old_messages_of_a_deleted_topic_stay_deleted(disk: SimDisk) -> No
     assert content(queues, "A") == []
 
 
+async def test_hidden_topic_goes_with_its_expired_records(disk: SimDisk) -> None:
+    """Else it would come back once its deletion is forgotten."""
+    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues.put_all(log.many(30, "AB"))
+    queues.hide_deleted({"A": log.end})
+    await queues.flush()
+    await queues.delete_expired(log.end)
+    assert queues.deletions.topics == {}
+    assert queues.topics() == disk.list("consumequeue") == ["B"]
+
+
+async def test_cut_before_a_deletion_hides_no_new_message(disk: SimDisk) -> None:
+    """The new master never had the last messages of the topic, and gives their offsets again."""
+    queues, log = ConsumeQueues(disk, TINY), Log()
+    queues.put_all(log.many(30, "AB"))
+    await queues.delete_topic("A")
+    queues.truncate(20 * SIZE)
+    queues.put_all(log.from_(20 * SIZE))
+    assert content(queues, "A") == [number * SIZE for number in range(20, 30, 2)]
+
+
 async def test_cancelled_flush_is_made_up_for(disk: SimDisk) -> None:
     """A flush that was cancelled moved nothing, and the next one covers what it left."""
     queues, log = ConsumeQueues(disk, TINY), Log()

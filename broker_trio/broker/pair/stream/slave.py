@@ -216,9 +216,14 @@ class Slave:
             tell()
         log.info("replication.following", peer=peer, epoch=str(source.epoch),
                  common=attached.common, begin=self._store.log.max_offset)  # fmt: skip
-        await first_of(
-            lambda: self._receive(line, source, attached), lambda: self._ack(line, source, own)
-        )
+        inbox = TableInbox(tables)
+        try:
+            await first_of(
+                lambda: self._receive(line, source, attached, inbox),
+                lambda: self._ack(line, source, own),
+            )
+        finally:
+            inbox.hide_deleted()  # this slave may be promoted before it has caught up
         return True
 
     # -- attaching --------------------------------------------------------------------------------
@@ -303,9 +308,13 @@ class Slave:
     # -- following --------------------------------------------------------------------------------
 
     async def _receive(
-        self, line: ReplicationConnection, source: FollowedMaster, attached: Attached
+        self,
+        line: ReplicationConnection,
+        source: FollowedMaster,
+        attached: Attached,
+        inbox: TableInbox,
     ) -> None:
-        splitter, inbox = self._replica_log.splitter(), TableInbox(self._tables)
+        splitter = self._replica_log.splitter()
         lines = self._lines_to_come(attached)
         while True:
             message = await line.hear(self._streaming.silence_s)

@@ -14,6 +14,8 @@ master's ended after the deletion. If the topic has later messages, it was creat
 
 A log that Apache's broker wrote has records of queues that it deleted. The table `deletions` says
 which (`store/queues/deletions.py`); its entry "" has the two offsets that belong to no topic.
+The table `deleted` has the topics that our brokers deleted, so that a slave which never knew one,
+or missed its absence, hides its old messages too.
 
 Delay offsets carry the master's log end, and apply once the slave has fsynced its log up to there.
 Otherwise a message that was delivered just before a failover would be skipped.
@@ -60,7 +62,7 @@ Numbers = dict[Number, Number]
 Barred = dict[str, dict[str, int]]
 
 TOPICS, GROUPS, OFFSETS, DELAYS = "topics", "groups", "offsets", "delays"
-DELETIONS: Final = "deletions"
+DELETIONS, DELETED = "deletions", "deleted"
 
 
 class Delays(Protocol):
@@ -169,7 +171,8 @@ class Outbox:
         self._tables = tables
         self._versions: dict[str, DataVersion] = {}
         self._delays: dict[int, int] | None = None
-        self._deletions = Deletions()
+        self._deletions = Deletions()  # Apache's
+        self._deleted: dict[str, int] = {}
         self._watched = {
             TOPICS: tables.topics.watched,
             GROUPS: tables.groups.watched,
@@ -201,7 +204,11 @@ class Outbox:
             put = {str(level): offset for level, offset in delays.items()}
             yield from parts_of(DELAYS, put, (), NO_VERSION, log_end, full=True)
             self._delays = delays
-        if (deletions := tables.store.queues.deletions) != self._deletions:
+        deletions, log_end = tables.store.queues.deletions, tables.store.log.max_offset
+        if deletions.topics != self._deleted:
+            yield from parts_of(DELETED, deletions.topics, (), NO_VERSION, log_end, full=True)
+            self._deleted = deletions.topics
+        if (deletions := msgspec.structs.replace(deletions, topics={})) != self._deletions:
             floors = {"": {0: deletions.floor, 1: deletions.topics_known_to}, **deletions.floors}
             yield from parts_of(DELETIONS, floors, (), NO_VERSION, log_end, full=True, entry=_texts)
             self._deletions = deletions
@@ -261,6 +268,8 @@ class TableInbox:
         self._kept: dict[str, dict[str, Any]] = {}
         self.gone: dict[str, int] = {}  # deleted topics, and where the master's log ended then
         self._deletions: tuple[Deletions, int] | None = None  # Apache's, and the same
+        self._deleted: dict[str, int] = {}  # not applied yet
+        self._deleted_end = 0
 
     def take(self, part: Metadata) -> None:
         """Apply a master's part. A bad one changes nothing and raises `RemoteProtocolError`."""
@@ -289,15 +298,25 @@ class TableInbox:
                 rest = kept.pop("", {})
                 told = Deletions(floors=kept, floor=rest.get(0, 0), topics_known_to=rest.get(1, 0))
                 self._deletions = told.cut(part.log_end), part.log_end
+            case "deleted":
+                self._deleted, self._deleted_end = kept, part.log_end
             case _:
                 pass  # a table of a later version
 
     def apply_deletions(self) -> None:
-        """Remove the queues that Apache's broker deleted, once all their records are here."""
+        """Remove the messages that the master has deleted, once all their records are here."""
         queues = self._tables.store.queues
+        if self._deleted and self._deleted_end <= self._tables.store.log.max_offset:
+            self.hide_deleted()
         if self._deletions is not None and self._deletions[1] <= queues.dispatched_offset:
-            queues.apply_deletions(self._deletions[0])
+            told = msgspec.structs.replace(self._deletions[0], topics=queues.deletions.topics)
+            queues.apply_deletions(told)
             self._deletions = None
+
+    def hide_deleted(self) -> None:
+        """Hide the messages of deleted topics, but none that this log may get after a failover."""
+        store, deleted, self._deleted = self._tables.store, self._deleted, {}
+        store.queues.hide_deleted({t: min(end, store.log.max_offset) for t, end in deleted.items()})
 
     @staticmethod
     def _gone(table: Mapping[str, Any], kept: Mapping[str, Any], part: Metadata) -> list[str]:
@@ -364,6 +383,8 @@ def _checked(part: Metadata) -> dict[str, Any]:
             return {str(level): at for level, at in _convert(part.put, Numbers).items()}
         case "deletions":
             return {topic: _convert(floors, Numbers) for topic, floors in part.put.items()}
+        case "deleted":
+            return {topic: _convert(end, Number) for topic, end in part.put.items()}
         case _:
             return part.put
 
