@@ -7,6 +7,7 @@ from typing import Final
 import pytest
 
 from broker_trio.model.codes import RequestCode
+from broker_trio.wire.files.tables import decode_consumer_offsets_file
 from tests.interop import raw
 from tests.interop.driver import PAUSE_MS, ClientError, Driver
 from tests.interop.pairs import PROBE, Pair, tell
@@ -67,9 +68,10 @@ def _served(address: str) -> int:
 
 
 def _committed(address: str, group: str, topic: str) -> int:
-    fields: dict[str, str | int | bool] = {"consumerGroup": group, "topic": topic, "queueId": 0}
-    answer = raw.ask(address, RequestCode.QUERY_CONSUMER_OFFSET, fields)
-    return int(str(answer.ext["offset"])) if answer.code == 0 else -1
+    """Read the broker's own table, because a slave forwards offset queries to its master."""
+    answer = raw.ask(address, RequestCode.GET_ALL_CONSUMER_OFFSET)
+    table = decode_consumer_offsets_file(answer.body).offset_table
+    return table.get(f"{topic}@{group}", {}).get(0, -1)
 
 
 @pytest.mark.parametrize("pair", [{"settings": FAR}], indirect=True)

@@ -47,6 +47,10 @@ class Reader:
         )  # fmt: skip
         return int(answer.ext["offset"]) if answer.code == 0 else -1
 
+    def in_slaves_table(self, queue_id: int) -> int:
+        """A query would be forwarded to the master."""
+        return self.apps["b"].parts.offsets.query(self.group, "TopicTest", queue_id)
+
 
 async def reading(world: World) -> None:
     programs = await started(world, SMALL, "sync")
@@ -59,7 +63,7 @@ async def reading(world: World) -> None:
         found = await reader.pull("a", queue_id, 0)
         assert (found.code, await reader.commit("a", queue_id, 1)) == (0, 0)
         await trio.sleep(1.5)
-        assert await reader.committed("b", queue_id) == 1
+        assert reader.in_slaves_table(queue_id) == 1
         sent_away = await reader.pull("b", queue_id, end, wait_ms=10_000)
         assert (sent_away.code, sent_away.ext["suggestWhichBrokerId"]) == (20, "0")
         await _away(world, programs, reader, queue_id, end)
@@ -74,6 +78,7 @@ async def _away(
     held = await reader.pull("b", queue_id, end, wait_ms=2_000)
     assert held.code == 19
     assert await reader.commit("b", queue_id, end) == 0
+    assert await reader.committed("b", queue_id) == end
     reader.group = "late"  # the master never heard of it
     assert (await reader.pull("b", queue_id, 0)).code == 0
     assert await reader.commit("b", queue_id, 2) == 0
@@ -100,7 +105,7 @@ async def _away(
     await programs.writable("a")
     await trio.sleep(2)
     assert await reader.committed("a", queue_id) == end, "what the slave took came back"
-    assert await reader.committed("b", queue_id) == end
+    assert reader.in_slaves_table(queue_id) == end
     reader.group = "late"
     assert await reader.committed("a", queue_id) == 2
 
