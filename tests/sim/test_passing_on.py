@@ -16,7 +16,6 @@ from broker_trio.client.errors import ClientError
 from broker_trio.metrics.collector import Identity, MetricsCollector
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.message import MessageExt
-from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import Node, World
@@ -42,7 +41,7 @@ class AutoPair(PairPrograms):
     async def order(self, name: str, verb: str, end: int = 0) -> int:
         """Give an operator's order, and return the end of that replica's log."""
         order = Order(broker_name="pair", verb=verb, end=end)
-        async with RemotingClient(through(self.world.network.boot("operator"))) as operator:
+        async with RemotingClient(self.dial(self.world.network.boot("operator"))) as operator:
             return (await ask(operator, f"{name}:10911", RequestCode.PAIR_ORDER, order)).log_end
 
     async def switch(self, old: str, new: str) -> None:
