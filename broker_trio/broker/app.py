@@ -313,7 +313,8 @@ class BrokerApp:
             yield from broker_samples(parts, self._disk.usage(), self._clock.wall_ms())
             yield from parts.transactions.samples()
             yield from timer_samples(parts.timers, self._config.timers.pending_max)
-            yield from remoting_samples(server.stats, server.dispatcher)
+            held = {"offset": parts.forwarder.waiting_count} if parts.forwarder else None
+            yield from remoting_samples(server.stats, server.dispatcher, held)
             if parts.pairing is not None:
                 end, now = parts.store.log.max_offset, self._clock.monotonic()
                 yield from pair_samples(parts.pairing, end, now, self._clock.wall_ms())

@@ -100,7 +100,7 @@ class BrokerParts:
         self.pairing: Pairing | None = None
         self.classic: Classic | None = None
         self.detour: Detour | None = None
-        self._forwarder: ConsumerForwarder | None = None
+        self.forwarder: ConsumerForwarder | None = None
         self.lingering: Lingering | None = None
         self._learnt: list[LearntForms[Any, Any]] = []
         self._passing: tuple[Service, ...] = ()
@@ -338,7 +338,7 @@ class BrokerParts:
 
         peer, code = replica.settings.peer, RequestCode.PAIR_PASS_CONSUMERS
         link = PassLink(client(), peer, keys, name, code, HOLD_S)
-        forwarder = self._forwarder = ConsumerForwarder(
+        forwarder = self.forwarder = ConsumerForwarder(
             replica, pairing.service, self.offsets, self.locks, link, clock
         )
         routes = self._routes(self._offset_requests, self.locks)
@@ -405,8 +405,8 @@ class BrokerParts:
             routes = map(replica.service.guarded, routes)
         if self.detour is not None:
             routes = map(self.detour.guarded, routes)
-        if self._forwarder is not None:
-            routes = map(self._forwarder.guarded, routes)
+        if self.forwarder is not None:
+            routes = map(self.forwarder.guarded, routes)
         return routes
 
 

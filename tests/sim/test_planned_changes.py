@@ -11,13 +11,14 @@ from broker_trio.broker.passing.lingering import QUIET_S
 from broker_trio.broker.transactions.history import TransactionHistory
 from broker_trio.cli.doctor.pairs import floating_of
 from broker_trio.client.admin.pairs.verdict import verdict
+from broker_trio.metrics.collector import sample
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.pair import FloatingStatus
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.sim.world import World
-from broker_trio.wire.frames.command import ONEWAY, Command
+from broker_trio.wire.frames.command import ONEWAY, Command, Serialize
 from broker_trio.wire.frames.serialize import encode
 from tests.sim.clients import client, until
 from tests.sim.programs import TOPIC
@@ -141,6 +142,34 @@ async def test_former_master_answers_with_the_new_masters_lock_and_offset(world:
     assert (await new.lock(), await old.lock()) == (True, False)
     await new.pull(4)
     assert await old.offset() == 4
+
+
+@simulated(14)
+async def test_every_commit_in_a_series_of_pulls_is_forwarded(world: World):
+    """From the fifth on, such pulls match a header template, which bypasses the routes."""
+    pair, old, new = await with_members(world)
+    await pair.switch("a", "b")
+    for offset in range(1, 10):
+        assert await old.pull(offset) == 0
+        await trio.sleep(0.1)
+        assert await new.offset() == offset
+
+
+@simulated(15)
+async def test_consumer_requests_that_wait_for_the_master_are_in_a_gauge(world: World):
+    def shows(count: int) -> bool:
+        wanted = sample("rocketmq_processor_watermark", count, "consumer_manager")
+        return wanted in pair.apps["b"]._samples()
+
+    pair, _, at_slave = await with_members(world, ManualPair)
+    world.network.stall("a", "b", 1)
+    query = encode(Command(RequestCode.QUERY_CONSUMER_OFFSET, ext=QUEUE))
+    for count in (1, 2):  # the first is in flight, the second queues behind it
+        await at_slave.line.stream.send_all(query)
+        await trio.sleep(0.1)
+        assert shows(count)
+    await at_slave.line.answers(2)
+    assert shows(0)
 
 
 @simulated(3)
@@ -276,6 +305,31 @@ async def test_new_master_reads_no_half_message_again(world: World, monkeypatch)
     await pair.up("a")
     await until(lambda: pair.replica("b").min_copies == 2)
     assert writer.table is table
+
+
+@pytest.mark.parametrize(("end", "is_burst"), [("stop", False), ("end", False), ("stop", True)])
+@simulated(16)
+async def test_one_way_commit_degrades_a_master_without_slave(world: World, end, is_burst):
+    """Otherwise consumers would not see its message until the next send."""
+    pair = await auto_pair(world)
+    shop, queues = await OldRoute.to(pair, "a"), pair.parts("a").store.queues
+    first, last = await open_transactions(shop, 2)
+    await shop.stream.send_all(encode(decision(first, flag=ONEWAY)))
+    await trio.sleep(0.1)
+    before = queues.max_offset(TOPIC, 0)
+    await getattr(pair, end)("b")
+    await trio.sleep(3)
+    assert pair.replica("a").min_copies == 2, "neither a copied commit nor its op record counts"
+    commit = decision({**last, "transactionId": last["msgId"]}, flag=ONEWAY)
+    commit.serialize = Serialize.ROCKETMQ
+    frame = encode(commit)
+    if is_burst:  # the simulated network cuts reads at random, so it may form none
+        assert pair.parts("a").transactions.requests.take_commits(frame, 0, len(frame)).frames == 1
+        pair.parts("a").store.write_out()
+    else:
+        await shop.stream.send_all(frame)
+    await trio.sleep(1)
+    assert queues.max_offset(TOPIC, 0) == before + 1
 
 
 @simulated(11)

@@ -138,6 +138,8 @@ class PullRequests:
 
         For any other pull it returns None, and has neither committed nor counted the pull.
         """
+        if header.sys_flag & COMMIT_OFFSET and self._redirects:
+            return None  # only the route forwards its commit to the master
         group, topic, queue_id = header.consumer_group, header.topic, header.queue_id
         if self._checked(header) is not None or self._offsets.has_reset(group, topic, queue_id):
             return None

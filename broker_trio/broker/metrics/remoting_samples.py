@@ -44,14 +44,19 @@ Sums = tuple[list[int], float]
 """The counts in the fine buckets, and the sum of the latencies in seconds."""
 
 
-def remoting_samples(stats: RemotingStats, dispatcher: Dispatcher) -> Iterator[Sample]:
-    """The samples of one server; `dispatcher` maps request codes to processors."""
+def remoting_samples(
+    stats: RemotingStats, dispatcher: Dispatcher, held: Mapping[str, int] | None = None
+) -> Iterator[Sample]:
+    """The samples of one server; `dispatcher` maps request codes to processors.
+
+    `held` counts, by processor, the requests that wait in a queue instead of a task.
+    """
     yield sample("brokertrio_connections", stats.connections)
     yield sample("brokertrio_connections_accepted_total", stats.accepted)
     yield sample("brokertrio_inflight_bytes", stats.buffered_bytes + stats.outbound_bytes)
     yield sample("brokertrio_network_bytes_total", stats.bytes_in, "in")
     yield sample("brokertrio_network_bytes_total", stats.bytes_out, "out")
-    for processor, count in _by_processor(stats.waiting).items():
+    for processor, count in _by_processor(stats.waiting, held or {}).items():
         yield sample("rocketmq_processor_watermark", count, processor)
     for kind, count in list(stats.protocol_errors.items()):
         yield sample("brokertrio_protocol_errors_total", count, kind)
@@ -68,11 +73,12 @@ def processor_name(processor: str) -> str:
     return PROCESSOR_NAMES.get(processor, processor)
 
 
-def _by_processor(waiting: Mapping[str, int]) -> dict[str, int]:
-    """Count the requests that wait for the disk or a client, by RocketMQ's processor names."""
+def _by_processor(*waiting: Mapping[str, int]) -> dict[str, int]:
+    """Count the requests that wait, by RocketMQ's processor names."""
     found: Counter[str] = Counter()
-    for processor, count in waiting.items():
-        found[processor_name(processor)] += count
+    for counts in waiting:
+        for processor, count in counts.items():
+            found[processor_name(processor)] += count
     return found
 
 

@@ -113,6 +113,7 @@ class Acks:
         self._slave_timeout_s, self._flush_timeout_s = slave_timeout_s, flush_timeout_s
         self._waiters: deque[AckWaiter] = deque()
         self.waiting_count = 0  # messages
+        self._commit_end = 0  # of the last transaction commit, in the commit log
         self._some = trio.Event()
         self._led = False
         self.expects_degrade = False  # a send that waits makes this master go on alone
@@ -167,6 +168,15 @@ class Acks:
         if self._role.min_copies > 1:
             return "replicated_disk" if self._store.is_sync else "replicated"
         return "disk" if self._store.is_sync else "memory"
+
+    def note_commit(self) -> None:
+        """Note that a transaction commit was just appended. A one-way commit has no waiter."""
+        self._commit_end = self._store.log.max_offset
+
+    @property
+    def send_waits(self) -> bool:
+        """Return whether a send or a transaction commit is not confirmed yet (T5)."""
+        return self.waiting_count > 0 or self._commit_end > self._store.confirm_offset
 
     def oldest_wait_s(self, now: float) -> float:
         """Return how long the oldest waiter has waited, or 0 if there is none."""
@@ -265,6 +275,7 @@ class Acks:
             self._followers.begin(self._clock.monotonic())
         self._led = role.leads
         if not role.leads:
+            self._commit_end = 0  # a slave's log may be cut
             self._answer(NO_BOUND, AckOutcome.SLAVE_LATE)
         self.release()
 

@@ -63,10 +63,15 @@ class ConsumerForwarder:
         self._link, self._clock = link, clock
         self._held = HeldSends()
         self._commits: dict[tuple[str, str, int], tuple[int, str]] = {}  # offset, client's address
-        self._leads, self._is_in_round = replica.machine.leads, False
+        self._leads, self._round_count = replica.machine.leads, 0
         self.used_at = self._handover_until = self._back_off_until = NEVER
         self._some = trio.Event()
         replica.on_change.append(self._role_changed)
+
+    @property
+    def waiting_count(self) -> int:
+        """Return how many requests and commits are held, or on their way to the master."""
+        return len(self._held) + len(self._commits) + self._round_count
 
     def _role_changed(self) -> None:
         machine = self._replica.machine
@@ -94,7 +99,7 @@ class ConsumerForwarder:
         """Wrap a route that reads or changes a consumer's offsets or locks."""
 
         def ask(request: Request, header: object) -> Response | Parked | Later:
-            if self._held or self._is_in_round or self._locks.awaits_handover or self._forwards:
+            if self._held or self._round_count or self._locks.awaits_handover or self._forwards:
                 self._held.add(request)
                 self._note_use(request)
                 return PARKED
@@ -153,14 +158,15 @@ class ConsumerForwarder:
 
     async def _forward_round(self) -> None:
         commits, self._commits = list(self._commits.items()), {}
-        held, self._is_in_round = self._held.take_round(), True
+        held = self._held.take_round()
+        self._round_count = len(commits) + len(held)
         answers: list[Command] | None = []
         while commits and answers is not None:
             part, commits = commits[:ROUND_SENDS_MAX], commits[ROUND_SENDS_MAX:]
             answers = await self._carry([_commit_frame(*queue, *how) for queue, how in part])
         if held and answers is not None:
             answers = await self._carry([one.frame for one in held])
-        self._is_in_round = False
+        self._round_count = 0
         if answers is None:
             self._held.put_back(held)  # each of these requests may be repeated
         elif held:

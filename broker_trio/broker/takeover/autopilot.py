@@ -201,7 +201,7 @@ class Autopilot:
             owner_lost_s=now - self._owner_seen_at,
             slave_silent_s=self._slave.silent_s(now),
             slave_left=None if self._replication.followers.candidates() else self._peer_left,
-            send_waits=self._replication.acks.waiting_count > 0,
+            send_waits=self._replication.acks.send_waits,
         )
 
     # -- orders -----------------------------------------------------------------------------------

@@ -159,6 +159,8 @@ class TransactionRequests:
             count = len(drafts)
         except Refused:
             count = sum(not self._writer.table.is_open(one) for one in drafts)
+        if count and self.acks is not None:
+            self.acks.note_commit()
         return Served(RequestCode.END_TRANSACTION, count, count * size, []) if count else ONE_BY_ONE
 
     def _ready(self, header: EndTransactionRequestHeader) -> OpenTransaction | None:
@@ -202,6 +204,8 @@ class TransactionRequests:
         self._check_immunity(header, one)
         if header.commit_or_rollback == SysFlag.TRANSACTION_COMMIT:
             self._writer.commit(one, draft, header.commit_log_offset)
+            if self.acks is not None:
+                self.acks.note_commit()
         else:
             self._writer.roll_back(one)
 
