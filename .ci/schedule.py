@@ -1,5 +1,6 @@
 """Fits steps to the cores and the time of a run: those that mostly wait run beside others."""
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
@@ -54,10 +55,17 @@ def duration(steps: Sequence[Step], slowness: float) -> float:
     return now
 
 
+def longest_first(steps: Sequence[Step]) -> list[Step]:
+    """The required steps, then the others by length, so that no long one runs alone at the end."""
+    return sorted(steps, key=lambda step: -math.inf if step.is_required else -step.seconds)
+
+
 def planned(steps: Sequence[Step], within_s: float, slowness: float) -> list[Step]:
-    """The required steps, and as many of the others as fit, the first ones first."""
+    """The required steps, and as many of the others as fit; the first ones have priority."""
     chosen = [step for step in steps if step.is_required]
     for step in steps:
-        if not step.is_required and duration([*chosen, step], slowness) <= within_s:
-            chosen.append(step)
+        if not step.is_required:
+            more = longest_first([*chosen, step])
+            if duration(more, slowness) <= within_s:
+                chosen = more
     return chosen

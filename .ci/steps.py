@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from rotation import Record, in_turn
-from schedule import CORES, Step, planned, startable
+from schedule import CORES, Step, longest_first, planned, startable
 
 from broker_trio.ops.lab import needs
 from tests.groups import BY_NAME, FAILURE, FAST, GROUPS, Group
@@ -200,10 +200,7 @@ def steps_of(names: Sequence[str], record: Record, folder: Path) -> list[Step]:
         group_step(BY_NAME[name], {"BROKER_TRIO_SEED": seed, **environments.get(name, {})})
         for name in order
     ]
-    if names:  # long groups begin early, so that none runs alone at the end
-        steps = [step for step in steps if step.name in names]
-        steps.sort(key=lambda step: -math.inf if step.is_required else -step.seconds)
-    return steps
+    return longest_first([step for step in steps if step.name in names]) if names else steps
 
 
 def report(results: dict[str, str], record: Record, lacks: Sequence[str]) -> None:

@@ -59,13 +59,13 @@ ALL_CORES: Final = 64.0
 GROUPS: Final = (
     Group("deploy", _files("fleet", "install_page"), 240, 1.4, is_required=True),
     Group("install", ("tests/install/", "tests/native/"), 260, 1.0, is_required=True),
-    Group("oracle", ("tests/interop/",), 300, mark="oracle"),
+    Group("oracle", ("tests/interop/",), 750, 0.7, mark="oracle"),
     Group("java", _files("interop", "send push durability"), 80, 0.7, is_required=True),
-    Group("fleet-deploy", _files("fleet", "deploy firewall preflight"), 400, 1.0, PLAYBOOKS),
-    Group("fleet-change", _files("fleet", "change rebuild"), 550, 1.0, PLAYBOOKS + PAIRS),
-    Group("fleet-backup", _files("fleet", "backup destroy"), 500, 1.0, PLAYBOOKS + STORE),
+    Group("fleet-deploy", _files("fleet", "deploy firewall preflight"), 450, 1.0, PLAYBOOKS),
+    Group("fleet-change", _files("fleet", "change rebuild"), 480, 1.0, PLAYBOOKS + PAIRS),
+    Group("fleet-backup", _files("fleet", "backup destroy"), 550, 1.0, PLAYBOOKS + STORE),
     Group("fleet-scale-out", _files("fleet", "scale_out"), 480, 1.0, PLAYBOOKS),
-    Group("fleet-decommission", _files("fleet", "decommission"), 750, 0.7, PLAYBOOKS),
+    Group("fleet-decommission", _files("fleet", "decommission"), 700, 0.6, PLAYBOOKS),
     Group("fleet-restart", _files("fleet", "restart support_bundle"), 400, 1.0, PLAYBOOKS),
     Group("fleet-takeover", _files("fleet", "takeover"), 520, 1.0, PLAYBOOKS + PAIRS),
     Group("fleet-secured", _files("fleet", "secured"), 510, 1.0, PLAYBOOKS + SECURITY),
@@ -95,12 +95,12 @@ GROUPS: Final = (
     Group("sim-bugs", _files("sim", "access_bugs cluster_bugs feature_bugs pair_bugs "
                              "takeover_bugs timer_bugs transaction_bugs"),
           120, 1.0, _product("sim")),
-    Group("sim-promises", _files("sim", "promises promises_disk"), 200, 1.0, PAIRS + STORE),
+    Group("sim-promises", _files("sim", "promises promises_disk"), 250, 1.0, PAIRS + STORE),
     Group("sim-rest", ("tests/sim/",), 600, 1.0, PAIRS + STORE + _product("sim client")),
     Group("timed", (*_files("bench", "returning tables"), *_files("unit/testing", "plugin_pytest")),
           90, ALL_CORES, PROTOCOL + STORE),
     Group("bench", ("tests/bench/",), 620, 1.0, PROTOCOL + STORE),
-    Group("hostile", ("tests/fuzz/", "tests/hostile/"), 200, 1.0, PROTOCOL + SECURITY),
+    Group("hostile", ("tests/fuzz/", "tests/hostile/"), 100, 1.0, PROTOCOL + SECURITY),
     Group("rest", ("tests/",), 400, 0.9, ("docs/", *PLAYBOOKS, *_product("cli client testing"))),
 )  # fmt: skip
 BY_NAME: Final = {group.name: group for group in GROUPS}
