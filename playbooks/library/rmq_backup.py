@@ -70,8 +70,8 @@ from ansible.module_utils.rmq_saved import BLOCK, FORMAT, MANIFEST, problems_of,
 
 # These are copied after the commit log, because a message of an unknown topic cannot be read.
 LATE = ("topics.json", "subscriptionGroup.json")
-# Without this file, the queues that a restore rebuilds would have the messages of deleted topics.
-DELETIONS = "broker_trio/deletions.cbor"
+# The commit log does not say which topics were deleted, or how long each delay level is.
+NOT_DERIVED = ("broker_trio/deletions.cbor", "broker_trio/delay_levels.cbor")
 SPARE = 64 << 20
 
 
@@ -191,9 +191,10 @@ class Backup:
             return manifest
         self.copy_log(segments, manifest["end"])
         self.copy_configs(late=True)
-        if os.path.exists(os.path.join(params["data"], DELETIONS)):
-            with open(os.path.join(params["data"], DELETIONS), "rb") as content:
-                self.write(DELETIONS, content.read())
+        for path in NOT_DERIVED:
+            if os.path.exists(os.path.join(params["data"], path)):
+                with open(os.path.join(params["data"], path), "rb") as content:
+                    self.write(path, content.read())
         after = ConfirmedLog(self.cli, params)
         if (after.store_id, after.epoch) != (before.store_id, before.epoch):
             text = (

@@ -8,6 +8,7 @@ from unittest import mock
 
 import pytest
 
+from broker_trio.store.queues.delay_levels import DELAY_LEVELS_PATH
 from broker_trio.store.queues.deletions import DELETIONS_PATH
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
 from tests.unit.ops.modules import Played, run
@@ -83,16 +84,17 @@ def test_restore_contains_exactly_the_confirmed_log(tmp_path: Path) -> None:
     assert not (fresh / "config" / "topics.json.bak").exists()
 
 
-def test_restore_keeps_the_table_of_deleted_topics(tmp_path: Path) -> None:
+@pytest.mark.parametrize("table", [DELETIONS_PATH, DELAY_LEVELS_PATH])
+def test_restore_keeps_tables_that_the_log_lacks(tmp_path: Path, table: str) -> None:
     data, folder, fresh = store(tmp_path / "data"), tmp_path / "backup", tmp_path / "fresh"
     for made in (fresh, data / "broker_trio"):
         made.mkdir()
-    (data / DELETIONS_PATH).write_bytes(b"deleted")
+    (data / table).write_bytes(b"kept")
     (data / QUEUE_MARKS_PATH).write_bytes(b"derived")
     backup(data, folder)
     restore(folder, fresh)
-    assert [path.read_bytes() for path in (fresh / "broker_trio").iterdir()] == [b"deleted"]
-    assert (fresh / DELETIONS_PATH).exists()
+    assert [path.read_bytes() for path in (fresh / "broker_trio").iterdir()] == [b"kept"]
+    assert (fresh / table).exists()
 
 
 def test_places_are_copied_before_the_log_and_topics_after_it(
