@@ -78,7 +78,7 @@ GROUPS: Final = (
     Group("fleet-drill-safety", _files("fleet", "drill_safety"), 850, 0.6, DRILLS),
     Group("fleet-large", _files("fleet", "asking_host"), 350, 1.2, PLAYBOOKS),
     Group("fleet-busy", _files("fleet", "no_false_takeover"), 100, ALL_CORES, PAIRS),
-    Group("fleet-benchmark", _files("fleet", "apache"), 250, 1.3, ("tests/bench/",)),
+    Group("fleet-benchmark", _files("fleet", "apache"), 130, 1.0, ("tests/bench/",)),
     Group("fleet-interrupted", _files("fleet", "interrupted"), 400, 1.0, PLAYBOOKS),
     Group("fleet-rest", ("tests/fleet/",), 400, 0.8, PLAYBOOKS),
     Group("alerts-brokers", _files("interop", "pages_brokers"), 290, 0.5, ALERTS),

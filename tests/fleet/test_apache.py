@@ -1,8 +1,4 @@
-"""Apache's pair on the lab's hosts loses its master as ours does: same script, ledgers and judge.
-
-One run each; tests/bench/failover.py has more faults, for figures. What is asserted holds on a
-slow machine too: who took over, and what the ledgers prove.
-"""
+"""The failover benchmark runs on Apache's pair; test_takeover.py has the same for ours."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,17 +14,14 @@ from tests.interop.cache import give_up
 pytestmark = pytest.mark.fleet
 
 
-@pytest.fixture(scope="module", params=["floating", "controller"])
+@pytest.fixture(scope="module")
 def bench(
-    lab_can_run: None,
-    bundle: Path,
-    request: pytest.FixtureRequest,
-    tmp_path_factory: pytest.TempPathFactory,
+    lab_can_run: None, bundle: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Bench]:
-    """Each system in turn, on hosts with Java and jars mounted into them."""
+    """Apache with its controller, on hosts with Java and jars mounted into them."""
     if reason := missing():
         give_up(reason)
-    with started(request.param, tmp_path_factory.mktemp("apache") / "runs", bundle) as made:
+    with started("controller", tmp_path_factory.mktemp("apache") / "runs", bundle) as made:
         yield made
 
 
