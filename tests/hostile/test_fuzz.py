@@ -143,8 +143,10 @@ class ForgottenCheckError(Exception):
 
 
 def test_fuzzer_finds_a_planted_unchecked_field():
-    """A handler that forgets to check one field dies within the rounds of the smoke test: otherwise
-    the loop above would prove nothing."""
+    """A handler that forgets to check one field dies within a few runs like the smoke test's.
+
+    One run is not enough: each new route changes what a seed draws.
+    """
 
     def forgetful(_request, header):
         if not 0 <= header.queue_id < 1_000:
@@ -156,7 +158,11 @@ def test_fuzzer_finds_a_planted_unchecked_field():
         code = RequestCode.GET_MIN_OFFSET
         routes[code] = Route(code, GetMinOffsetRequestHeader, forgetful)
 
+    def search() -> None:
+        for seed in range(1, 6):
+            fuzzed("broker", seed, bursts=60, plant=plant)
+
     with pytest.raises((ForgottenCheckError, BaseExceptionGroup)) as raised:
-        fuzzed("broker", seed=1, bursts=60, plant=plant)
+        search()
     found = raised.value  # alone, or with what ended because of it
     assert isinstance(found, ForgottenCheckError) or found.split(ForgottenCheckError)[0] is not None
