@@ -65,7 +65,8 @@ def drill_options(command: F) -> F:
         return command(*args, asked=asked, **values)
 
     options = [
-        click.option("--confirm", default="", metavar="CLUSTER", help="The cluster's name."),
+        click.option("--confirm", default="", metavar="CLUSTER",
+                     help="The cluster's name, to confirm the drill."),
         click.option("--pair", default="", help="The broker name; needed where there are several."),
         click.option("--rate", type=click.FloatRange(1, 10_000), default=100.0, show_default=True,
                      help="Sends per second during the drill."),

@@ -406,7 +406,7 @@ def print_way(way: dict[str, Any]) -> None:
     ]
     empty = "no group consumes its topic"
     if not way["stored"]:
-        empty = "it is no longer in its topic" if way["topic"] else "for verdicts add --topic"
+        empty = "it is not in its topic now" if way["topic"] else "for verdicts add --topic"
     columns = ("group", Column("verdict", "whole"), "group offset", "message offset", "detail")
     click.echo()
     print_table("", columns, groups, empty=empty)

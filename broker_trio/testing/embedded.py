@@ -45,7 +45,7 @@ Build = Callable[[Program], App]
 async def open_embedded(options: Options | None = None) -> AsyncIterator[RocketMQ]:
     """Start a cluster; at the end of the block it is killed, within milliseconds.
 
-    A server that crashes ends the block with its exception.
+    A server that crashes, unless the test killed it, ends the block with its exception.
     """
     options = options or Options()
     with to_logging(), ungrouped():

@@ -50,7 +50,7 @@ def state_of(view: PairView) -> Finding:
     name, found = view.broker_name, verdict(view)
     todo = found.instruction
     if found.whole:
-        text = f"{found.owner} is the master, two copies are required, its slave is in sync"
+        text = f"{found.owner} is the master, and its slave is in sync"
         return Finding("ok", CHECK, name, text)
     if todo.verb == "ok":
         return Finding("warn", CHECK, name, todo.text, advice_of(name))

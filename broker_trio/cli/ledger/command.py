@@ -79,7 +79,7 @@ file_option = click.option(
 @click.option(
     "--resend-unknown",
     is_flag=True,
-    help="Also retry after a timeout; duplicates are then allowed.",
+    help="Also retry when no response came; duplicates are then allowed.",
 )
 @cluster_command
 def write(

@@ -189,7 +189,7 @@ def degrade(replica: str, *, broker_name: str, how: "How") -> None:
 @name_option
 @acts
 def restore(replica: str, *, broker_name: str, how: "How") -> None:
-    """Make the master REPLICA require two copies again; this also happens automatically."""
+    """Make the master REPLICA count its slave as in sync again; this also happens automatically."""
     from broker_trio.cli.pair.carry_out import carry_out, find  # noqa: PLC0415
     from broker_trio.client.admin.pairs.plans import plan_restore  # noqa: PLC0415
 

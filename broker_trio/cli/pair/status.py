@@ -17,7 +17,7 @@ from broker_trio.ops.errors import NobodyReached
 DEEDS: Final = {
     "takeover": "take over",
     "degrade": "run degraded",
-    "restore": "require two copies again",
+    "restore": "count its slave as in sync again",
     "renew": "renew its epoch record",
 }
 

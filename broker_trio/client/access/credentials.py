@@ -72,5 +72,5 @@ class Credentials:
         except Exception as error:  # it would otherwise end the client from a background task
             raise InvalidArgument(f"the secret's function raised {type(error).__name__}") from error
         if not isinstance(found, str | Secret) or not found:
-            raise InvalidArgument("the secret's function did not return a string")
+            raise InvalidArgument("the secret's function did not return a non-empty string")
         return Secret(found) if isinstance(found, str) else found

@@ -51,9 +51,7 @@ def found(run: Run) -> list[dict[str, str]]:
 def test_healthy_pair_is_ok(run, pair: Asked) -> None:
     (finding,) = found(run)
     assert (finding["level"], finding["subject"], finding["advice"]) == ("ok", NAME, "")
-    assert (
-        finding["text"] == "broker-a/1 is the master, two copies are required, its slave is in sync"
-    )
+    assert finding["text"] == "broker-a/1 is the master, and its slave is in sync"
 
 
 def lagging(pair: Asked) -> None:

@@ -48,7 +48,7 @@ def test_track_reports_missing_parts(cluster: Live) -> None:
         receipt = mq.send("later", "x", delay=1_000)
         mq.wait(receipt.recall)
     shown = cluster.run("message", "track", receipt.message_id).stdout
-    assert shown.index("recalled") < shown.index("no longer in its topic")
+    assert shown.index("recalled") < shown.index("not in its topic now")
     assert "pending" not in shown
     plain = cluster.json("message", "send", "later", "y")["offset_message_id"]
     assert "no trace: clients write one" in cluster.run("message", "track", plain).stdout

@@ -192,10 +192,10 @@ def plan_degrade(view: PairView, target: MemberStatus) -> PairPlan:
     text = f"{label(target)} acknowledges with one copy until a slave is in sync"
     steps = [_step(view, target, "degrade", text, PairState.OWNER, members=1)]
     notes = [
-        "if it fails before a slave is in sync, promoting the other replica needs --accept-loss"
+        "if it fails before a slave is restored, promoting the other replica needs --accept-loss"
     ]
     if target.follower and target.level:
-        notes.append("a slave is in sync: two copies will be required again automatically")
+        notes.append("a slave has caught up: it will be restored automatically")
     return _plan("degrade", view, target, guards, steps, notes=notes, already=already)
 
 
@@ -218,7 +218,7 @@ def plan_restore(view: PairView, target: MemberStatus) -> PairPlan:
     order = Order(
         broker_name=view.broker_name, verb="restore", above=view.above, follower=target.follower
     )
-    text = f"{label(target)} requires the copy of {target.follower[:8]} again"
+    text = f"{label(target)} counts {target.follower[:8]} as in sync again"
     steps = [PairOrder(text, target.address, order, PairState.OWNER, 2)]
     return _plan("restore", view, target, guards, steps, already=already)
 
@@ -275,7 +275,7 @@ def plan_fence(view: PairView, target: MemberStatus, *, fenced: bool) -> PairPla
         )
     verb: Verb = "fence" if fenced else "rejoin"
     text = (
-        (f"{label(target)} cannot become master until it rejoins")
+        f"{label(target)} cannot be master until it rejoins"
         if fenced
         else "it may become master again"
     )

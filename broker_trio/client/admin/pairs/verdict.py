@@ -99,7 +99,7 @@ def _with_owner(view: PairView, owner: MemberStatus) -> tuple[str, Instruction]:
                 f"{label(status)} promised epoch {kept_of(status).promised}: a command was "
                 "interrupted "
             )
-            text += f"halfway; to finish it, let {label(owner)} create a higher epoch record"
+            text += f"halfway; to cancel it, let {label(owner)} create a higher epoch record"
             command = f"broker-trio promote {label(owner)}"
             return "a command was interrupted halfway", Instruction("finish", text, command)
     if len(kept.settled.members) == 2:
@@ -121,7 +121,7 @@ def _with_two_members(view: PairView, owner: MemberStatus) -> tuple[str, Instruc
         if not owner.follower:
             return problem, _without_slave(owner)
         text = f"{owner.follower[:8]} follows {label(owner)}, but the in-sync member is "
-        text += f"{member[:8]}: a new or replaced disk; it can join once the old one is removed"
+        text += f"{member[:8]}: a new or replaced disk; it can join once the pair is degraded"
         return problem, Instruction("degrade", text, f"broker-trio degrade {label(owner)}")
     slave = next((s for s in view.replicas.values() if kept_of(s).store_id == member), None)
     if slave is not None and slave.state not in {PairState.SLAVE, PairState.FENCED}:
@@ -147,7 +147,7 @@ def _without_slave(owner: MemberStatus) -> Instruction:
     """Advise on a master whose other member is away or too far behind."""
     text = f"{label(owner)} has no slave in sync"
     if kept_of(owner).settled.min == 1:
-        return Instruction("wait", f"{text}; it runs degraded")
+        return Instruction("wait", f"{text}; it keeps acknowledging with one copy")
     command = f"broker-trio degrade {label(owner)}"
     return Instruction("degrade", f"{text}: sends are refused until one is in sync", command)
 
