@@ -231,7 +231,10 @@ CASES: Final = {
     "FirewallGone": Case(slave_of, stop_firewall, ("Active: inactive",), start_firewall),
     "ClockSkew": Case(slave_of, wrong_clock, ("System clock synchronized",)),
 }
-IN_THEIR_OWN_TESTS: Final = {"BrokerFlapping"}  # of test_monitoring.py
+IN_THEIR_OWN_TESTS: Final = {
+    "BrokerFlapping",  # test_monitoring.py
+    "FloatingAddressMissing",  # test_secured.py, whose pair has a floating address
+}
 
 
 def type_there(fleet: Watched, host: str, command: str, filled: dict[str, str]) -> tuple[int, str]:

@@ -21,8 +21,9 @@ from broker_trio.ops.lab.plan import HostCounts
 from broker_trio.ops.security.certificates import Authority
 from broker_trio.ops.security.inventory import secure_inventory
 from tests.fleet.plays import TOPIC, Play, booted
+from tests.fleet.test_host_runbooks import SEEN_S, has, type_all
 from tests.fleet.verbs import workers_gone
-from tests.fleet.watched import Watched
+from tests.fleet.watched import UNITS, Watched
 from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
@@ -122,6 +123,18 @@ def test_an_account_of_the_inventory_has_its_rights_only(loud: Loud) -> None:
     assert (
         "guest deleted" in loud.play("nameservers", "--tags=accounts", accounts_exact=True).output
     )
+
+
+def test_runbook_brings_back_a_missing_floating_address(loud: Loud) -> None:
+    alert, host = "FloatingAddressMissing", loud.master()
+    unit = UNITS[host].replace("-broker@", "-address@")
+    loud.unit("stop", host, unit)
+    try:
+        wait_for(lambda: has(loud, alert), f"{alert}, pending or firing", SEEN_S)
+        assert "Stopped " in type_all(loud, alert, host)
+        wait_for(lambda: not has(loud, alert), f"the end of {alert}", SEEN_S)
+    finally:
+        loud.unit("start", host, unit)
 
 
 def test_a_killed_rotation_of_the_inner_secret_is_finished_by_the_next(loud: Loud) -> None:
