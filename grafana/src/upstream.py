@@ -45,5 +45,9 @@ DIFFERENCES: Final = (
         "rocketmq_rpc_latency_milliseconds", "ours", {"request_code": "unknown"},
         "Unsupported request codes share the label value `unknown`, because a peer can send any number.",
     ),
+    Difference(
+        "rocketmq_timer_dequeue_lag|rocketmq_timer_enqueue_latency_milliseconds|rocketmq_timer_message_snapshot", "apache", {},
+        "Three gauges of RocketMQ's timer wheel are absent. `rocketmq_timing_messages` counts the pending timers.",
+    ),
     Difference("rocketmq_pop_*", "apache", {}, "POP consumption is not supported, so its metrics are absent."),
 )  # fmt: skip
