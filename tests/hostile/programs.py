@@ -50,7 +50,7 @@ TESTS: Final = ("tests.", "broker_trio.testing.", "broker_trio.sim.")
 GOOD_EVERY_S: Final = 5.0  # virtual seconds between two rounds of the good client
 KNOWN_FILES: Final = re.compile(
     r"commitlog/\d{20}|consumequeue/[%|a-zA-Z0-9_-]{1,255}/\d{1,4}/\d{20}|index/\d{17}|checkpoint"
-    r"|abort|lock|broker_trio/[a-z_]+\.(cbor|log)|kvConfig\.json"
+    r"|abort|lock|broker_trio/[a-z_]+\.(cbor(\.bak)?|log)|kvConfig\.json"
     r"|config/(topics|subscriptionGroup|consumerOffset|delayOffset)\.json(\.bak)?"
 )
 """Everything that the two programs may ever create."""
