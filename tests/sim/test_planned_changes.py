@@ -286,6 +286,24 @@ async def test_slow_one_way_decision_does_not_hold_up_later_ones(world: World, m
     assert pair.counts("a") == {"passed_on": 2}
 
 
+@pytest.mark.parametrize("first_at", "ab")
+@simulated(17)
+async def test_waiting_one_way_decision_survives_a_switchover(world: World, monkeypatch, first_at):
+    """It has waited for longer than a send is held, and at `a` it was forwarded once already."""
+    pair = await auto_pair(world)
+    (half,) = await open_transactions(await OldRoute.to(pair, "a"), 1)
+    await pair.switch("a", "b")
+    shop = await OldRoute.to(pair, first_at, "shop")
+    slow_down(monkeypatch, "half_at", 4)
+    await shop.stream.send_all(encode(decision(half, flag=ONEWAY)))
+    await trio.sleep(3.9)
+    end = await pair.order("b", "pause")
+    await trio.sleep(0.5)
+    await pair.order("a", "handover", end)
+    await trio.sleep(10)
+    assert pair.parts("a").transactions.writer.stats.topics[TOPIC].commits == 1
+
+
 @simulated(10)
 async def test_new_master_reads_no_half_message_again(world: World, monkeypatch):
     """It has read them as a slave. A degrade and a restore keep the table too."""

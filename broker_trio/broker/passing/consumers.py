@@ -100,7 +100,7 @@ class ConsumerForwarder:
 
         def ask(request: Request, header: object) -> Response | Parked | Later:
             if self._held or self._round_count or self._locks.awaits_handover or self._forwards:
-                self._held.add(request)
+                self._held.add(request, trio.current_time())
                 self._note_use(request)
                 return PARKED
             is_lock = route.code == RequestCode.LOCK_BATCH_MQ

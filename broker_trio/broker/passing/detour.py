@@ -123,11 +123,14 @@ class Detour:
     def _take(self, request: Request) -> Response | Parked:
         now = self._clock.monotonic()
         lane = self._reading if request.command.code in READING else self._sends
+        # A request makes one hop, because its sender can repeat it. Nobody repeats a one-way
+        # decision, which may have waited for its half message until the role changed.
+        has_hopped = isinstance(request.session, DistantSession)
         if (
             lane.is_in_vain
             or self._is_closed
             or not self._memory.peer_is_auto
-            or isinstance(request.session, DistantSession)  # it has had its one hop
+            or (has_hopped and not (lane is self._reading and request.command.is_oneway))
             or self._replica.machine.state_now(now) in HOPELESS
         ):
             return self._refuse(lane)
@@ -138,7 +141,7 @@ class Detour:
             session.give_up()
             return self._refuse(lane)
         try:
-            lane.held.add(request)
+            lane.held.add(request, trio.current_time())
         except Refused as refusal:
             self.counts["refused"] += 1
             return answer_to(refusal)

@@ -17,10 +17,11 @@ SEND_BYTES_MAX: Final = FRAME_SIZE_MAX - 1_024  # leaves room for the header of 
 
 
 class HeldSend(NamedTuple):
-    """Holds a request, and the frame in which it would be passed on."""
+    """Holds a request, the frame in which it would be passed on, and the start of its hold."""
 
     request: Request
     frame: bytes
+    since: float
 
     @property
     def is_abandoned(self) -> bool:
@@ -39,8 +40,11 @@ class HeldSends:
     def __len__(self) -> int:
         return len(self._sends)
 
-    def add(self, request: Request) -> None:
-        """Queue a send. Raises `Refused` at a limit."""
+    def add(self, request: Request, now: float) -> None:
+        """Queue a send. Raises `Refused` at a limit.
+
+        No client waits for a one-way request, so the time that it has waited elsewhere is free.
+        """
         try:
             frame = encode_send(request.command, request.session.peer_address)
         except LocalProtocolError as error:
@@ -54,7 +58,8 @@ class HeldSends:
                 f"[OVERLOAD]{len(self)} requests of {self._bytes} bytes wait for a master, "
                 f"limits {HELD_SENDS_MAX} and {HELD_BYTES_MAX}",
             )
-        self._sends.append(HeldSend(request, frame))
+        since = now if request.command.is_oneway else request.received
+        self._sends.append(HeldSend(request, frame, since))
         self._bytes += len(frame)
 
     def take_round(self) -> list[HeldSend]:
@@ -73,10 +78,10 @@ class HeldSends:
         self._sends.extendleft(reversed(sends))
         self._bytes += sum(len(one.frame) for one in sends)
 
-    def take_until(self, received: float) -> list[HeldSend]:
-        """Remove the sends that arrived at or before this time."""
+    def take_until(self, since: float) -> list[HeldSend]:
+        """Remove the sends whose hold began at or before this time."""
         taken = []
-        while self._sends and self._sends[0].request.received <= received:
+        while self._sends and self._sends[0].since <= since:
             taken.append(self._take())
         return taken
 
