@@ -4,6 +4,7 @@ The load signs as a normal account, because neither broker looks up the rights o
 """
 
 import re
+import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -84,6 +85,7 @@ def signing_load(home: Path) -> dict[str, str]:
     home.mkdir()
     (home / "Load.java").write_text(source)
     (home / "lib").symlink_to(peers.HOME / "lib")
+    shutil.copytree(peers.HOME / "classes", home / "classes")  # or `peers` compiles its own again
     command = ["javac", "-nowarn", "-cp", "lib/*", "-d", "classes", "Load.java"]
     subprocess.run(command, cwd=home, check=True, timeout=300)
     (home / "ready").touch()
