@@ -205,6 +205,8 @@ class DrillSession:
         Marks `served` when sends succeed again after the fault, `given_up` if they never do.
         """
         await until(lambda: any(mark.name == "fault" for mark in observer.marks()), LOOK_S)
+        failed = observer.failed  # the mark precedes the fault, by seconds on a slow controller
+        await until(lambda: observer.failed > failed, LOOK_S)
         fault, game = observer.mark("game"), Game(self._what, self.say)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(game.write_hints, observer.folder / "hints.txt")
