@@ -5,6 +5,7 @@ from typing import Any
 
 from tests.interop.clusters import Cluster
 from tests.interop.driver import Driver
+from tests.interop.waiting import wait_for
 
 QUEUES = 4  # of a topic that a Java producer creates by sending
 
@@ -79,8 +80,14 @@ def test_orderly_consumers_keep_each_queue_in_order_and_share_none(
     names = [name_of(group, number) for number in (1, 2)]
     for name in names:
         driver.ask(cluster, "subscribe", name, topic, group=group, ordered="true")
-    held = [driver.ask(cluster, "queues", name, count=QUEUES // 2) for name in names]
-    assert sorted(held[0] + held[1]) == list(range(QUEUES))
+    held: list[list[int]] = []
+
+    def are_shared() -> bool:
+        """Half of the queues may be what an instance has in the middle of a rebalance."""
+        held[:] = [driver.ask(cluster, "queues", name, count=QUEUES // 2) for name in names]
+        return sorted(held[0] + held[1]) == list(range(QUEUES))
+
+    wait_for(are_shared, "each queue at one instance", 60)
     driver.ask(cluster, "send", "ordered", topic, 60)
     seen: dict[int, list[int]] = defaultdict(list)
     for name, queues in zip(names, held, strict=True):
