@@ -39,15 +39,19 @@ def go(cluster: Cluster, _driver: Driver, topic: str) -> Iterator[None]:
 
 @contextmanager
 def python(cluster: Cluster, _driver: Driver, topic: str) -> Iterator[None]:
-    is_over, busy = threading.Event(), threading.Lock()
+    is_over, busy, replies = threading.Event(), threading.Lock(), []
+
+    def reply(request) -> None:
+        """Go's requester may register very late, or end before it confirms its reply."""
+        while not mq.reply(request, b"python:" + request.body):
+            if is_over.wait(0.5):
+                break
 
     def serve() -> None:
         for request in requests:
             with busy, requests.handling(request):
-                # Go's requester may register very late, or end before it confirms its reply.
-                while not mq.reply(request, b"python:" + request.body):
-                    if is_over.wait(0.5):
-                        break
+                # In a thread, so that a reply that is never confirmed holds up no later request.
+                replies.append(threads.submit(reply, request))
 
     with (
         ThreadPoolExecutor() as threads,
@@ -57,8 +61,9 @@ def python(cluster: Cluster, _driver: Driver, topic: str) -> Iterator[None]:
         serving = threads.submit(serve)
         yield
         is_over.set()
-        with busy:
-            pass  # the last request is settled before the client closes
+        with busy:  # the last request is settled before the client closes
+            for each in replies:
+                each.result()
     serving.result()
 
 
