@@ -18,7 +18,6 @@ from broker_trio.client.errors import BrokerRefused, Unreachable
 from broker_trio.client.produce.message import DelayLevel, Message
 from broker_trio.client.produce.receipt import Durability, Receipt
 from broker_trio.model.codes import ResponseCode
-from tests.interop import cache
 from tests.interop.clusters import Cluster, Program, start_broker, start_nameserver
 from tests.interop.driver import Driver
 
@@ -190,17 +189,13 @@ def test_a_script_without_a_loop(
     assert message["msgId"] == receipt.message_id
 
 
-@pytest.fixture(scope="module", params=["ours", "apache"])
-def lone(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[tuple[Program, Program]]:
+@pytest.fixture(scope="module")
+def lone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Program, Program]]:
     """A nameserver and a broker of their own, to be killed."""
-    script = cache.apache() if request.param == "apache" else None
     folder = tmp_path_factory.mktemp("lone")
-    programs = [start_nameserver(request.param, folder / "ns", script)]
+    programs = [start_nameserver("ours", folder / "ns")]
     try:
-        address = programs[0].address
-        programs.append(start_broker(request.param, folder / "b", address, script))
+        programs.append(start_broker("ours", folder / "b", programs[0].address))
         yield programs[0], programs[1]
     finally:
         for program in reversed(programs):

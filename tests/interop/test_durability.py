@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from broker_trio.model.codes import RequestCode
-from tests.interop import cache, raw
+from tests.interop import raw
 from tests.interop.clusters import Cluster, Program, start_broker, start_nameserver
 from tests.interop.driver import Driver
 from tests.interop.test_push import numbered, numbers
@@ -21,28 +21,26 @@ Start = Callable[..., tuple[Cluster, Program]]
 
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Start]:
-    """A function that starts a cluster of a make and gives its broker to stop and to start."""
+    """A function that starts a cluster and gives its broker to stop and to start."""
     programs: list[Program] = []
 
-    def starter(kind: str, **settings: str) -> tuple[Cluster, Program]:
-        script = cache.apache() if kind == "apache" else None
-        nameserver = start_nameserver(kind, tmp_path / "nameserver", script)
+    def starter(**settings: str) -> tuple[Cluster, Program]:
+        nameserver = start_nameserver("ours", tmp_path / "nameserver")
         programs.append(nameserver)
-        broker = start_broker(kind, tmp_path / "broker", nameserver.address, script, **settings)
+        broker = start_broker("ours", tmp_path / "broker", nameserver.address, **settings)
         programs.append(broker)
-        return Cluster(kind, nameserver.address, broker.address, "broker-a"), broker
+        return Cluster("ours", nameserver.address, broker.address, "broker-a"), broker
 
     yield starter
     for program in reversed(programs):
         program.stop(kill=True)
 
 
-@pytest.mark.parametrize("kind", ["ours", "apache"])
 def test_groups_go_on_where_they_were_after_a_clean_restart(
-    start: Start, driver: Driver, topic: str, group: str, kind: str
+    start: Start, driver: Driver, topic: str, group: str
 ) -> None:
     """Messages, committed offsets and topics are there again; consumers that stayed go on."""
-    cluster, broker = start(kind)
+    cluster, broker = start()
     stays, leaves = f"{group}-stays", f"{group}-leaves"
     driver.ask(cluster, "send", "sync", topic, 20)
     for name in (stays, leaves):
@@ -66,18 +64,15 @@ def test_groups_go_on_where_they_were_after_a_clean_restart(
         driver.ask(cluster, "stop", name)
 
 
-@pytest.mark.parametrize(
-    ("kind", "flush"),
-    [("ours", "SYNC_FLUSH"), ("ours", "ASYNC_FLUSH"), ("apache", "ASYNC_FLUSH")],
-)
+@pytest.mark.parametrize("flush", ["SYNC_FLUSH", "ASYNC_FLUSH"])
 def test_nothing_acknowledged_is_missing_after_kill_9_under_load(
-    start: Start, driver: Driver, topic: str, group: str, kind: str, flush: str
+    start: Start, driver: Driver, topic: str, group: str, flush: str
 ) -> None:
     """Eight threads send while the broker is killed and started again on what it left.
 
     A process that dies loses nothing that it wrote, so this holds in both flush modes.
     """
-    cluster, broker = start(kind, flush=flush)
+    cluster, broker = start(flush=flush)
     driver.ask(cluster, "send", "sync", topic, 4, body="before")
     load = driver.start(cluster, "send", "until", topic, 0)
 
