@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: HostDown
-        expr: "up{job=\"node\"} == 0"
+        expr: "topk by (cluster, host) (1, up{job=\"node\"} == 0) * on (cluster, host) group_right (instance, job) group by (cluster, host, node_id) (up{node_type=\"broker\",host!=\"\"} == 0) or on (cluster, host) up{job=\"node\"} == 0"
         for: 30s
         labels: {severity: ticket}
         annotations:

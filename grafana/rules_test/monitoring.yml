@@ -6,10 +6,25 @@ tests:
     interval: 15s
     input_series:
       - {series: "up{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\"}", values: "1x2 0x20"}
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",host=\"h\"}", values: "1x2 0x20"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"HostDown\",alertstate=\"firing\"})"
         eval_time: 2m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
+      - expr: "count(topk by (cluster, host)(1, up{job=\"node\"} == 0) * on (cluster, host) group_right (instance, job) group by (cluster, host, node_id)(up{node_type=\"broker\",host!=\"\"} == 0)) > bool 0"
+        eval_time: 2m
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: "HostDown fires"
+    interval: 15s
+    input_series:
+      - {series: "up{cluster=\"c\",host=\"h\",instance=\"h:9100\",job=\"node\"}", values: "1x2 0x20"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"HostDown\",alertstate=\"firing\"})"
+        eval_time: 2m
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
+      - expr: "count(up{job=\"node\"} == 0) > bool 0"
+        eval_time: 2m
+        exp_samples: [{labels: "{}", value: 1}]
   - name: "HostDown is silent"
     interval: 15s
     input_series:

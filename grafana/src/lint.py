@@ -151,7 +151,7 @@ def groupings(tree: Any) -> set[str]:
         if isinstance(node, promql.BinaryExpr) and modifier is not None:
             if modifier.matching is not None:
                 found |= set(modifier.matching.labels)
-            found |= set(modifier.group_labels.labels if modifier.group_labels else ())
+            found |= set(modifier.group_labels or ())
     return found
 
 

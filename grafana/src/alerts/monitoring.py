@@ -5,18 +5,21 @@ from grafana.src.alerts.alert import BROKER_2, NAMESERVER, PAIR, PLAY, AlertRule
 from grafana.src.scrapes import INTERVAL_MAX_S
 
 HOST = 'cluster="c",host="h",instance="h:9100",job="node"'
+HOST_DOWN = 'up{job="node"} == 0'
+LOST_REPLICAS = 'group by (cluster, host, node_id) (up{node_type="broker",host!=""} == 0)'
 PROMETHEUS = 'instance="m",job="monitors"'
 SCRAPES = 'up{node_type=~"broker|nameserver"}[10m]'
 MONITORING = (
     AlertRule(
         name="HostDown",
         severity="ticket",
-        expr='up{job="node"} == 0',
+        # With the `node_id` of a replica that went down with the host, its pair's alert inhibits it.
+        expr=f"topk by (cluster, host) (1, {HOST_DOWN}) * on (cluster, host) group_right (instance, job) {LOST_REPLICAS} or on (cluster, host) {HOST_DOWN}",
         wait="30s",
         summary="Host {{ $labels.host }} in {{ $labels.cluster }} is down",
         description="Prometheus cannot scrape its node exporter.",
         dashboard="bt-hosts",
-        meaning="The host is off or unreachable from the monitor, or its node exporter has stopped. This alert inhibits `TargetMissing` and `NameserverDown` for the same host.",
+        meaning="The host is off or unreachable from the monitor, or its node exporter has stopped. This alert inhibits `TargetMissing` and `NameserverDown` for the same host. If a replica ran there, the alert about its pair comes first and inhibits this one, which then notifies only if the host is still down when that alert ends.",
         affected="With automatic failover, a master on this host was replaced within seconds, and its pair runs degraded. With manual failover, sends to the pair fail until you promote the slave or degrade the pair, and another alert pages.",
         steps=[
             f"{PAIR} Run it for each pair with a replica on this host. If it has failed over or runs degraded, clients are served and only the host needs repair.",
@@ -25,7 +28,10 @@ MONITORING = (
             "When the host is back, its brokers start and rejoin their pairs automatically.",
         ],
         checked_at="2m",
-        fires=[{f"up{{{HOST}}}": "1x2 0x20"}],
+        fires=[
+            {f"up{{{HOST}}}": "1x2 0x20", f'up{{{BROKER_2},host="h"}}': "1x2 0x20"},
+            {f"up{{{HOST}}}": "1x2 0x20"},
+        ],
         silent={f"up{{{HOST}}}": "1x2 0 1x20"},
     ),
     AlertRule(

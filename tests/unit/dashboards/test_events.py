@@ -129,7 +129,25 @@ def test_event_raises_exactly_its_alerts(event: str, tmp_path: Path) -> None:
     series, names = EVENTS[event]
     expected = {f'{{alertname="{name}"}}': 1.0 for name in names}
     fired = ExpectedSamples(f"count by (alertname) ({FIRED})", "25m", expected)
-    text = cases_file(["recording", *BY_GROUP], [case(event, series.items(), [fired])])
+    assert_passes(case(event, series.items(), [fired]), tmp_path)
+
+
+def test_host_down_names_the_pairs_that_lost_a_replica(tmp_path: Path) -> None:
+    """Alertmanager needs that label to inhibit it. On h3 only the node exporter has stopped."""
+    series = {f'up{{cluster="c",job="node",host="h{n}",instance="h{n}"}}': FALLS for n in (1, 2, 3)}
+    for pair, host, up in (("a", "h1", FALLS), ("b", "h1", FALLS), ("c", "h3", ALWAYS)):
+        series[f'up{{cluster="c",node_type="broker",node_id="{pair}",host="{host}"}}'] = up
+    alerts = ['"h1",node_id="a"', '"h1",node_id="b"', '"h2"', '"h3"']
+    fired = ExpectedSamples(
+        'count by (instance, node_id) (ALERTS{alertname="HostDown",alertstate="firing"})',
+        "2m",
+        {f"{{instance={labels}}}": 1.0 for labels in alerts},
+    )
+    assert_passes(case("dead hosts", series.items(), [fired]), tmp_path)
+
+
+def assert_passes(one: str, tmp_path: Path) -> None:
+    text = cases_file(["recording", *BY_GROUP], [one])
     (tmp_path / "cases.yml").write_text(text.replace("../rules", f"{ROOT}/grafana/rules"))
     command = [binary("promtool"), "test", "rules", str(tmp_path / "cases.yml")]
     done = subprocess.run(command, capture_output=True, text=True, check=False)

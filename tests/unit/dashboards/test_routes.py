@@ -131,25 +131,30 @@ def alive(config: Path, tmp_path: Path) -> Iterator[Alive]:
         yield Alive(f"http://{address}")
 
 
-def test_a_dead_host_mutes_its_symptoms_and_no_page(alive: Alive) -> None:
-    """Of that host only; the page about its pair still wakes somebody."""
-    alive.add("TargetMissing", severity="ticket")
-    alive.add("NameserverDown", severity="ticket")
-    alive.add("TargetMissing", severity="ticket", node_id="c", host="other", instance="other")
-    alive.add("BrokerMasterDown", severity="page")
-    alive.add("BrokerSlaveDown", severity="ticket")
-    alive.add("BrokerSlaveDown", severity="ticket", node_id="b", host="other")
-    alive.add("HostDown", severity="ticket")
-    expected = {
-        "HostDown@h": "active",
-        "BrokerMasterDown@h": "active",
-        "TargetMissing@h": "suppressed",
-        "NameserverDown@h": "suppressed",
-        "BrokerSlaveDown@h": "suppressed",
-        "TargetMissing@other": "active",
-        "BrokerSlaveDown@other": "active",
-    }
-    assert settled(alive.states, expected) == expected
+DEAD_HOSTS = {
+    "automatic master": ("PairTookOver", "BrokerSlaveDown", "PairDegraded"),
+    "automatic slave": ("PairWentOnAlone", "BrokerSlaveDown", "PairDegraded"),
+    "manual master": ("BrokerMasterDown",),
+    "synchronous slave": ("SendsRefusedNoSlave", "BrokerSlaveDown"),
+    "asynchronous slave": ("HostDown", "BrokerSlaveDown"),
+}
+"""What ran on the host beside a nameserver: the alert that notifies, and the pair's other ones."""
+
+
+def test_dead_host_notifies_once(alive: Alive) -> None:
+    """Alerts about another host and another pair are not inhibited."""
+    expected = set()
+    for number, (notifies, *others) in enumerate(DEAD_HOSTS.values()):
+        cluster, other = f"c{number}", f"other{number}"
+        for name in {notifies, *others, "HostDown", "TargetMissing", "NameserverDown"}:
+            alive.add(name, cluster=cluster, host=cluster)
+        alive.add("HostDown", cluster=cluster, node_id="b", host=other)
+        expected |= {f"{notifies}@{cluster}", f"HostDown@{other}"}
+
+    def notified() -> set[str]:
+        return {key for key, state in alive.states().items() if state != "suppressed"}
+
+    assert settled(notified, expected) == expected
 
 
 TWO_EVENTS = {"no_lease", "undecided"}
