@@ -338,6 +338,20 @@ async def test_a_client_that_never_moves_does_not_prevent_the_stop(world: World)
     assert await pair.stop_s("a") < 2
 
 
+@simulated(9)
+async def test_a_stopping_slave_is_not_restored(world: World):
+    """Each restore would be followed by a degrade, and both interrupt the forwarded sends."""
+    pair = await auto_pair(world)
+    async with (await OldRoute.to(pair, "a")).never_failing(0.1, 1):
+        pair.node("a").stopping.set()
+        await pair.writable("b")
+        await trio.sleep(1)
+        await pair.order("b", "degrade")
+        await trio.sleep(5)
+        assert pair.parts("b").pairing.autopilot.status().obstacle == "the slave is stopping"
+        assert len(pair.parts("b").pairing.autopilot.counts) == 1, "only the switchover was automatic"
+
+
 @pytest.mark.parametrize(("names", "idle_s"), [("a", QUIET_S), ("b", 0), ("ab", 0)])
 @simulated(10)
 async def test_a_stop_is_quick_without_senders_or_without_a_master(world: World, names, idle_s):

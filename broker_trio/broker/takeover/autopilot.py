@@ -40,6 +40,7 @@ from broker_trio.runtime.seams import Clock, Disk, Network
 
 ORDERS_KEPT: Final = 8
 SLAVE_READY_S: Final = 2.0  # how long a stopping master waits for a slave to hand over to
+STOPPING_S: Final = 10.0  # how long a slave that said so counts as stopping, if it falls silent
 WANTS: Final[dict[AutomaticVerb, Want]] = {
     "takeover": "promote",
     "degrade": "degrade",
@@ -81,7 +82,7 @@ class Autopilot:
         self._orders: deque[AutomaticOrder] = deque(maxlen=ORDERS_KEPT)
         self._news = trio.Event()
         self._changed_at = self._owner_seen_at = self._looked_at = self._highest_at = now
-        self._peer_paused_until = self._leased_at = NEVER
+        self._peer_paused_until = self._peer_stopping_until = self._leased_at = NEVER
         self._peer_left: Cause | None = None
         self._is_withheld = False
         self._last_refusal = ""
@@ -124,6 +125,7 @@ class Autopilot:
         if theirs is None:
             return
         self._peer_paused_until = sent + theirs.paused_ms / 1_000
+        self._peer_stopping_until = sent + STOPPING_S if theirs.stopping else NEVER
         if theirs.stopping:
             self._peer_left = "slave_stopped"
         elif rules.has_disk(peer, LOST_S):
@@ -288,6 +290,8 @@ class Autopilot:
         """Return why the copy of a slave that has kept up must not count yet, or ""."""
         now = self._clock.monotonic()
         peer = self._survey.peer(now).status
+        if now < self._peer_stopping_until:  # it would be dropped again at the next send
+            return "the slave is stopping"
         if peer is not None and not rules.has_disk(peer, self._settings.slave_silent_s):
             return "the slave's disk hangs"
         if left_s := self._slave.probation_s(self._replica.settings.restore_after_s, now):
