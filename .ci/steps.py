@@ -8,6 +8,7 @@ idle cores, on which ten million additions in Python take 0.8 s.
 """
 
 import argparse
+import contextlib
 import math
 import os
 import re
@@ -104,6 +105,17 @@ def other_steps(seed: str) -> list[Step]:
     ]
 
 
+def raise_cpu_share(pid: int) -> None:
+    """Give a session three shares of CPU time, where that is allowed.
+
+    Linux gives one to each session and to each host of a lab. A step's servers and clients
+    all run in one session, so they would starve beside a lab, and their requests would time out.
+    """
+    group = Path(f"/proc/{pid}/autogroup")
+    with contextlib.suppress(PermissionError, FileNotFoundError, ProcessLookupError):
+        group.write_text("-5")
+
+
 @dataclass
 class Running:
     """A step's process, whose output is printed in one piece when it has ended."""
@@ -122,11 +134,11 @@ class Running:
         command = ["timeout", "-s", "INT", "-k", str(CLEAN_UP_S), limit, *step.command]
         log = folder / f"{step.name}.log"
         with log.open("wb") as out:
-            # Linux shares CPU time by session, and each host of a lab gets as much as one.
             process = subprocess.Popen(
                 command, cwd=ROOT, env={**os.environ, **step.environment}, start_new_session=True,
                 stdin=subprocess.DEVNULL, stdout=out, stderr=out,
             )  # fmt: skip
+        raise_cpu_share(process.pid)
         return cls(step, process, log, time.time(), stop_at)
 
     def result(self, slower: float) -> str:
