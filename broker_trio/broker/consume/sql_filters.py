@@ -25,7 +25,7 @@ from broker_trio.wire.bodies.client import decode_check_client_config
 
 KEPT_MAX: Final = 1_024  # compiled filters; a dropped one is compiled again when it is needed
 KEPT_CHARACTERS_MAX: Final = 256 << 10
-FORGET_EVERY: Final = 64  # compilations; only the filters that are still in use get new verdicts
+FORGET_EVERY: Final = 16  # compilations; only the filters that are still in use get new verdicts
 COMPILE_WORK: Final = 400  # for each character, and for 100 more
 WORK_PER_S: Final = 400_000_000
 RENEWED_PER_S: Final = 5 * WORK_PER_S
