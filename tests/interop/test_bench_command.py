@@ -32,7 +32,7 @@ def test_bench_consumes_every_produced_message(cluster: Cluster, topic: str) -> 
 def test_end_to_end_is_measured_from_when_it_was_due(cluster: Cluster, topic: str) -> None:
     """Everything is delivered, and nothing before it was sent."""
     with blocking.connect(cluster.nameserver) as mq:
-        mq.send(topic, "creates the topic, which can take longer than the measurement", timeout_s=60)
+        mq.send(topic, "creating the topic can outlast the measurement", timeout_s=60)
     words = ("--rate", "200", "--seconds", "2", "--warm-up", "1", "--tasks", "8")
     told = bench(cluster, "e2e", topic, *words)
     sends, delivered = told["sends"], told["delivered"]

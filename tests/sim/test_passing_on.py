@@ -349,7 +349,9 @@ async def test_a_stopping_slave_is_not_restored(world: World):
         await pair.order("b", "degrade")
         await trio.sleep(5)
         assert pair.parts("b").pairing.autopilot.status().obstacle == "the slave is stopping"
-        assert len(pair.parts("b").pairing.autopilot.counts) == 1, "only the switchover was automatic"
+        assert len(pair.parts("b").pairing.autopilot.counts) == 1, (
+            "only the switchover was automatic"
+        )
 
 
 @pytest.mark.parametrize(("names", "idle_s"), [("a", QUIET_S), ("b", 0), ("ab", 0)])
