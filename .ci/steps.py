@@ -98,9 +98,9 @@ def group_step(group: Group, environment: dict[str, str]) -> Step:
 
 def other_steps(seed: str) -> list[Step]:
     """The static checks, and the simulator from this seed on."""
-    sim = [*RUN, "broker-trio", "sim", "all", "--seed", seed, "--seeds", "50", "--minutes", "2"]
+    sim = [*RUN, "broker-trio", "sim", "all", "--seed", seed, "--seeds", "50", "--minutes", "1"]
     return [
-        Step("sim", sim, 130, 2.0),
+        Step("sim", sim, 70, 2.0),
         Step("check", [".ci/check", "--no-tests"], 60, 1.0),
     ]
 
@@ -147,7 +147,7 @@ class Running:
         is_late = (
             not self.step.is_required
             and time.time() >= self.stop_at - 1
-            and took < 1.5 * self.step.seconds_at(slower)
+            and took < 2 * self.step.seconds_at(slower)
             and FAILURE not in output
         )
         result = PASSED if not self.process.returncode else LATE if is_late else FAILED

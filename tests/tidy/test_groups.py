@@ -1,4 +1,4 @@
-"""Every test belongs to a group that CI runs, and every group has its turn within seven runs."""
+"""Every test belongs to a group that CI runs, and every group has its turn within six runs."""
 
 import subprocess
 import sys
@@ -13,7 +13,7 @@ from tests.groups import BY_HAND, BY_NAME, FAILURE, FAST, GROUPS, group_of
 from tests.selection import COLLECTED, FAST_MARKS, marks_of
 
 ROOT = Path(__file__).parents[2]
-RUNS_MAX = 7
+RUNS_MAX = 6
 INSTALL_S = 120
 
 
@@ -67,7 +67,7 @@ def left_out(runs, commit, changed=()):
 
 
 @pytest.mark.parametrize("commit", "abcdefgh")
-def test_full_round_takes_at_most_seven_runs(commit):
+def test_full_round_takes_at_most_six_runs(commit):
     """In whatever order it begins."""
     assert left_out(RUNS_MAX, commit) == []
     assert len(steps.TURNS) <= RUNS_MAX
