@@ -73,6 +73,7 @@ async def storm(world: World, seed: int, *, power: bool) -> int:
     return rig.told.outcomes[AckOutcome.OK]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("power", [False, True], ids=["kill", "power"])
 def test_nothing_ok_is_lost_with_the_master(power):
     """Mode D: whatever was answered OK is in the slave's log when the master's is gone."""

@@ -89,6 +89,7 @@ async def full_lives(disk: SimDisk, journal: SentJournal, *, lives: int, stop: b
     await live(disk, SYNC, lambda store: check_acknowledged(store, journal), stop=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("power", [True, False])
 async def test_a_crashed_store_opens_on_a_full_disk(power: bool, autojump_clock: object) -> None:
     """Wherever it crashed, and however often it was started since."""

@@ -40,6 +40,7 @@ async def restore_refuses_no_send(run: Unattended) -> None:
     assert max(missing_s) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "play",
     [Play(handover_waits_for_no_flusher, "C"), Play(restore_refuses_no_send)],
