@@ -150,6 +150,9 @@ def test_dead_host_notifies_once(alive: Alive) -> None:
             alive.add(name, cluster=cluster, host=cluster)
         alive.add("HostDown", cluster=cluster, node_id="b", host=other)
         expected |= {f"{notifies}@{cluster}", f"HostDown@{other}"}
+        for name in ("TargetMissing", "BrokerSlaveDown"):
+            alive.add(name, cluster=cluster, node_id=name, host=f"{other}-up", instance=name)
+            expected.add(f"{name}@{other}-up")
 
     def notified() -> set[str]:
         return {key for key, state in alive.states().items() if state != "suppressed"}
