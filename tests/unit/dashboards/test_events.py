@@ -3,16 +3,14 @@
 Series have a value every 15 s, for 25 minutes. Each event begins at its fifth value.
 """
 
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from grafana.src.__main__ import ROOT
 from grafana.src.alerts import BY_GROUP
 from grafana.src.alerts.alert import BROKER, BROKER_2, NAMESERVER, NAMESERVER_2, RuleCase
-from grafana.src.promtool import ExpectedSamples, case, cases_file
-from tests.interop.monitored import binary
+from grafana.src.promtool import ExpectedSamples, case
+from tests.unit.dashboards.test_scrape_interval import assert_passes
 
 pytestmark = pytest.mark.slow
 ALWAYS, ENDS, FALLS, RISES = "1x100", "1x3 stale", "1x3 0x96", "0x3 1x96"
@@ -129,7 +127,7 @@ def test_event_raises_exactly_its_alerts(event: str, tmp_path: Path) -> None:
     series, names = EVENTS[event]
     expected = {f'{{alertname="{name}"}}': 1.0 for name in names}
     fired = ExpectedSamples(f"count by (alertname) ({FIRED})", "25m", expected)
-    assert_passes(case(event, series.items(), [fired]), tmp_path)
+    assert_passes(tmp_path, [case(event, series.items(), [fired])], *BY_GROUP)
 
 
 def test_host_down_names_the_pairs_that_lost_a_replica(tmp_path: Path) -> None:
@@ -143,12 +141,4 @@ def test_host_down_names_the_pairs_that_lost_a_replica(tmp_path: Path) -> None:
         "2m",
         {f"{{instance={labels}}}": 1.0 for labels in alerts},
     )
-    assert_passes(case("dead hosts", series.items(), [fired]), tmp_path)
-
-
-def assert_passes(one: str, tmp_path: Path) -> None:
-    text = cases_file(["recording", *BY_GROUP], [one])
-    (tmp_path / "cases.yml").write_text(text.replace("../rules", f"{ROOT}/grafana/rules"))
-    command = [binary("promtool"), "test", "rules", str(tmp_path / "cases.yml")]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert_passes(tmp_path, [case("dead hosts", series.items(), [fired])], *BY_GROUP)

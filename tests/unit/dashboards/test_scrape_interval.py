@@ -80,8 +80,8 @@ def slow_cases(alert: AlertRule) -> Iterator[str]:
         yield case(alert.name, each_minute(series), answers, A_MINUTE)
 
 
-def assert_passes(folder: Path, group: str, cases: list[str]) -> None:
-    text = cases_file(["recording", group], cases).replace("../rules", f"{ROOT}/grafana/rules")
+def assert_passes(folder: Path, cases: list[str], *groups: str) -> None:
+    text = cases_file(["recording", *groups], cases).replace("../rules", f"{ROOT}/grafana/rules")
     (folder / "cases.yml").write_text(text)
     command = [binary("promtool"), "test", "rules", str(folder / "cases.yml")]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -91,7 +91,7 @@ def assert_passes(folder: Path, group: str, cases: list[str]) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("group", BY_GROUP)
 def test_every_alert_fires_with_one_scrape_a_minute(group: str, tmp_path: Path) -> None:
-    assert_passes(tmp_path, group, [one for alert in BY_GROUP[group] for one in slow_cases(alert)])
+    assert_passes(tmp_path, [one for alert in BY_GROUP[group] for one in slow_cases(alert)], group)
 
 
 def alert_named(name: str) -> AlertRule:
@@ -104,14 +104,14 @@ def test_one_refused_send_fires_no_page(interval: str, values: str, tmp_path: Pa
     """A rolling restart refuses a few, and the broker that counted them may stop right after."""
     series = [(f'brokertrio_replication_sends_refused_total{{{BROKER},reason="no_slave"}}', values)]
     answers = ever_fired(alert_named("SendsRefusedNoSlave"), "12m", expected=False)
-    assert_passes(tmp_path, "pairs", [case("one refusal", series, answers, interval)])
+    assert_passes(tmp_path, [case("one refusal", series, answers, interval)], "pairs")
 
 
 def test_a_healthy_slave_is_not_stalled_between_two_scrapes(tmp_path: Path) -> None:
     alert = alert_named("ReplicationStalled")
     answers = ever_fired(alert, "5m", expected=False)
     healthy = case("acks move", each_minute(alert.silent), answers, A_MINUTE)
-    assert_passes(tmp_path, "pairs", [healthy])
+    assert_passes(tmp_path, [healthy], "pairs")
 
 
 def test_a_page_ends_a_minute_after_the_last_refusal(tmp_path: Path) -> None:
@@ -119,4 +119,4 @@ def test_a_page_ends_a_minute_after_the_last_refusal(tmp_path: Path) -> None:
     series = [(f'brokertrio_store_refused_total{{{BROKER},reason="busy"}}', "0+5x12 60x20")]
     firing = 'count(ALERTS{alertname="PutsRefused",alertstate="firing"})'
     answers = [ExpectedSamples(firing, "3m", {"{}": 1}), ExpectedSamples(firing, "4m", {})]
-    assert_passes(tmp_path, "brokers", [case("refusals until 3m", series, answers)])
+    assert_passes(tmp_path, [case("refusals until 3m", series, answers)], "brokers")
