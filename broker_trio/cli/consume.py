@@ -50,7 +50,7 @@ class Printing:
     def take(self, message: "MessageExt") -> None:
         """Print one message. Raises `BodyUnreadable` where JSON would say so instead."""
         if self.as_json:
-            from broker_trio.cli.message import message_tree  # noqa: PLC0415
+            from broker_trio.ops.views.messages import message_tree  # noqa: PLC0415
 
             print_json(message_tree(message))
         else:

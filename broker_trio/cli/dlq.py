@@ -10,7 +10,7 @@ import sys
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final, Literal, cast
+from typing import TYPE_CHECKING, Final, Literal, cast
 
 import click
 
@@ -25,14 +25,21 @@ from broker_trio.cli.common.output import (
     print_json,
     print_table,
 )
-from broker_trio.cli.common.times import Rate, age_text, now_ms, span_text, time_text
+from broker_trio.cli.common.times import Rate
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
-from broker_trio.cli.message import message_tree, preview
 from broker_trio.cli.topic.command import problem_lines
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.actions.dead_letters import (
+    SendBackRequest,
+    SendBackTally,
+    apply_send_back,
+    plan_send_back,
+)
 from broker_trio.ops.errors import Failure
+from broker_trio.ops.text import age_text, now_ms, time_text
+from broker_trio.ops.views.groups import dead_group_tree
+from broker_trio.ops.views.messages import message_tree, preview
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -62,32 +69,11 @@ def list_groups(*, options: WatchOptions) -> None:
     """
     watch = Watch(
         lambda cluster: cluster.admin.dead_letters.groups(),
-        lambda groups: {"groups": [group_tree(each) for each in groups]},
+        lambda groups: {"groups": [dead_group_tree(each) for each in groups]},
         groups_table,
         lambda groups: {each.group: each.ever for each in groups},
     )
     show(options, watch)
-
-
-def group_tree(dead: "DeadGroup") -> dict[str, Any]:
-    """One group as JSON."""
-    return {
-        "group": dead.group,
-        "waiting": dead.waiting,
-        "total": dead.total,
-        "newest_ms": dead.newest_ms,
-        "queues": [
-            {
-                "broker": each.queue.broker_name,
-                "queue": each.queue.queue_id,
-                "min_offset": each.low,
-                "max_offset": each.high,
-                "place": each.place,
-            }
-            for each in dead.queues
-        ],
-        **({"problems": dead.problems} if dead.problems else {}),
-    }
 
 
 def groups_table(groups: "list[DeadGroup]", moved: Moved) -> "RenderableType":
@@ -253,78 +239,24 @@ def send_back(
     resumes where it stopped, and may then send one message twice.
     """
     target, as_json = guard.target, guard.as_json
-    dead = run(target, lambda cluster: cluster.admin.dead_letters.of(group))
-    waiting = dead.total if everything else dead.waiting
-    wanted = min(waiting, limit or waiting)
-    text = (
-        f"up to {wanted} dead letters of group {group} would go to its "
-        f"{'retry topic' if to == 'retry' else 'messages’ own topics'}, "
-        f"in {span_text(wanted / per_s)} at {per_s:g} a second"
-    )
-    text += "".join(f"; not counted: {name} ({why})" for name, why in dead.problems.items())
-    if cause or topic or tag:
-        text += "; those that do not match are skipped, and only --all shows them again"
-    tree = {"group": group, "waiting": waiting}
-    if wanted:
-        guard.ask(f"nothing done yet: {text}", tree)
+    request = SendBackRequest(group, per_s, limit, cause, topic, tag, to, everything)
+    plan = run(target, lambda cluster: plan_send_back(cluster, request))
+    if plan.wanted:
+        guard.ask(f"nothing done yet: {plan.text}", plan.tree)
     if guard.dry_run:
-        guard.answer(tree, None, text)
+        guard.answer(plan.tree, None, plan.text)
         return
-    sent, passed = Counter[str](), 0
+    tally = SendBackTally(group)
 
     async def work(cluster: Cluster) -> None:
-        nonlocal passed
-        attempts = await cluster.admin.dead_letters.attempts_max(group)
-        fits = filter_of(cause, topic, tag, attempts)
-        with progress(wanted, "sent back", as_json=as_json) as advance:
-            async for each in cluster.admin.dead_letters.send_back(
-                dead, per_s=per_s, to=to, wanted=fits, everything=everything
-            ):
-                passed += not each.topic
-                if each.topic:
-                    sent[each.topic] += 1
-                advance()
-                if sent.total() == limit:
-                    return
+        with progress(plan.wanted, "sent back", as_json=as_json) as advance:
+            await apply_send_back(cluster, plan, tally, advance)
 
     try:
         run(target, work, changes=True)
     except Failure as failure:
-        text = f"{failure.message}; {sent.total()} were sent back before"
-        advice = failure.advice or ordered_advice(failure, group, target)
-        raise type(failure)(text, advice) from failure
-    report(group, sent, passed, as_json=as_json)
-
-
-def filter_of(
-    cause: str, topic: str, tag: str, attempts: int
-) -> "Callable[[MessageExt], bool] | None":
-    """The test for the dead letters that are wanted; None for all."""
-    from broker_trio.client.admin.dead_letters import cause_of, origin_topic  # noqa: PLC0415
-
-    if not (cause or topic or tag):
-        return None
-    return lambda message: (
-        cause.lower() in cause_of(message, attempts).lower()
-        and topic in {"", origin_topic(message)}
-        and tag in {"", message.tags}
-    )
-
-
-def ordered_advice(failure: Failure, group: str, target: ClusterTarget) -> str:
-    """The command for a group that consumes in order, which no retry topic serves."""
-    if "consumes in order" not in failure.message:
-        return ""
-    return next_command(f"broker-trio dlq send-back {group} --to origin --yes", target)
-
-
-def report(group: str, sent: Counter[str], passed: int, *, as_json: bool) -> None:
-    """Print how many were sent back, and to which topics."""
-    where = ", ".join(f"{messages} to {topic}" for topic, messages in sent.most_common())
-    text = f"{sent.total()} dead letters of {group} sent back" + (f": {where}" if where else "")
-    more = [f"{passed} skipped; --all shows them again"] if passed else []
-    tree = {"group": group, "sent": sent.total(), "passed_over": passed, "topics": dict(sent)}
-    answer(tree, text, *more, as_json=as_json)
+        raise tally.interrupted(failure, target) from failure
+    answer(tally.tree(), *tally.lines(), as_json=as_json)
 
 
 @contextmanager

@@ -1,8 +1,6 @@
 """`broker-trio message`: gets a message by id, finds some by key or time, sends and tracks one."""
 
-import shlex
 import sys
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -18,56 +16,28 @@ from broker_trio.cli.common.output import (
     print_facts,
     print_json,
     print_table,
-    text_or_base64,
     width,
 )
 from broker_trio.cli.common.text_arguments import named_values
-from broker_trio.cli.common.times import When, time_text
+from broker_trio.cli.common.times import When
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.errors import NoRoute, NotAllowed
-from broker_trio.model.errors import BodyUnreadable, ClientError
-from broker_trio.model.message import PROPERTY_REAL_TOPIC
-from broker_trio.model.names import SCHEDULE_TOPIC, TIMER_TOPIC, TRANS_HALF_TOPIC, split_namespace
 from broker_trio.ops.access.advice import next_command
-from broker_trio.ops.access.run import ClusterTarget, client_of, run
-from broker_trio.ops.errors import Failure
+from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.actions.send import receipt_text, receipt_tree, send_message
+from broker_trio.ops.text import time_text
+from broker_trio.ops.views.messages import LATEST_MS, message_tree, preview
+from broker_trio.ops.views.tracking import MAY_WAIT, VERDICTS, by_any_id, way_of
 
 if TYPE_CHECKING:
     from broker_trio.model.message import MessageExt
 
-LATEST_MS: Final = (1 << 63) - 1
-PREVIEW_CHARS: Final = 120
 WIDE: Final = 110  # columns of a terminal that has room for two ids and a body
-WAITING_TOPICS: Final = frozenset({SCHEDULE_TOPIC, TIMER_TOPIC, TRANS_HALF_TOPIC})
-MAY_WAIT: Final = "it may be delayed, a pending timer or an undecided transaction"
 count_type = click.IntRange(1, 1_000)
 
 
 @click.group()
 def message() -> None:
     """Get, find, peek at, send and follow messages."""
-
-
-def message_tree(found: "MessageExt") -> dict[str, Any]:
-    """A message as JSON: times in ms, the body as text or base64."""
-    return {
-        "message_id": found.message_id,
-        "offset_message_id": found.offset_message_id,
-        "topic": found.topic,
-        "queue_id": found.queue_id,
-        "queue_offset": found.queue_offset,
-        "physical_offset": found.physical_offset,
-        "born_ms": found.born_timestamp_ms,
-        "born_host": found.born_host,
-        "stored_ms": found.store_timestamp_ms,
-        "store_host": found.store_host,
-        "reconsume_times": found.reconsume_times,
-        "flag": found.flag,
-        "sys_flag": found.sys_flag,
-        "size": found.size,
-        "properties": found.properties,
-        **body_tree(found),
-    }
 
 
 def show_messages(messages: "list[MessageExt]", *, as_json: bool) -> None:
@@ -101,24 +71,6 @@ def show_messages(messages: "list[MessageExt]", *, as_json: bool) -> None:
     print_table("", columns, rows, empty="no message")
 
 
-def body_tree(found: "MessageExt") -> dict[str, str]:
-    """The body as text or base64; one that cannot be unpacked as it is stored, with the reason."""
-    try:
-        return text_or_base64("body", found.body)
-    except BodyUnreadable as error:
-        return {**text_or_base64("body", found.stored_body), "body_error": str(error)}
-
-
-def preview(found: "MessageExt") -> str:
-    """The beginning of a body, on one line."""
-    try:
-        text = found.body[: PREVIEW_CHARS * 4].decode(errors="replace")
-    except BodyUnreadable as error:
-        text = f"({error})"
-    line = "".join(char if char.isprintable() else " " for char in text)
-    return line if len(line) <= PREVIEW_CHARS else line[: PREVIEW_CHARS - 1] + "…"
-
-
 def print_message(found: "MessageExt") -> None:
     """All fields of one message, a line each; its properties and its body last."""
     tree = message_tree(found)
@@ -150,53 +102,6 @@ def get(*, message_id: str, topic: str | None, target: ClusterTarget, as_json: b
     found = run(target, lambda cluster: by_any_id(cluster, target, message_id, topic))
     for each in found:
         answer(message_tree(each), partial(print_message, each), as_json=as_json)
-
-
-async def by_any_id(
-    cluster: Cluster,
-    target: ClusterTarget,
-    message_id: str,
-    topic: str | None,
-    *,
-    trace_problem: ClientError | None = None,
-) -> "list[MessageExt]":
-    """The messages with that id: one, or several copies of one unique key. Raises `Failure`.
-
-    `trace_problem` says why the trace, which would name the topic, could not be read.
-    """
-    from broker_trio.client.admin.problems import (  # noqa: PLC0415
-        ForeignMessageId,
-        NoSuchMessage,
-    )
-
-    if topic is not None:
-        found = await cluster.admin.messages.by_key(topic, message_id, unique=True)
-        if not found:
-            by_key = shlex.join(["broker-trio", "message", "query", topic, message_id])
-            waiting = waiting_advice(target, topic, message_id)
-            raise Failure(
-                f"no message with unique key {message_id} in topic {topic}; {MAY_WAIT}",
-                f"{waiting}\n   or: {next_command(by_key, target)}",
-            )
-        return found
-    try:
-        return [await cluster.admin.messages.by_id(message_id)]
-    except ForeignMessageId as error:
-        verb = click.get_current_context().info_name
-        advice = f"broker-trio message {verb} --topic TOPIC {shlex.quote(message_id)}"
-        text = f"{error}; if it is a unique key (message_id): --topic TOPIC"
-        if isinstance(trace_problem, NotAllowed):
-            text = f"cannot read the trace that names the topic of {message_id}: {trace_problem}"
-        raise Failure(text, next_command(advice, target)) from error
-    except NoSuchMessage as error:
-        raise Failure(str(error)) from error
-
-
-def waiting_advice(target: ClusterTarget, topic: str, message_id: str) -> str:
-    """The commands that list a message which has not reached its topic yet, a line each."""
-    timers = shlex.join(["broker-trio", "timer", "list", topic, "--key", message_id])
-    commands = (timers, "broker-trio transaction list")
-    return "\n   or: ".join(next_command(each, target) for each in commands)
 
 
 @message.command()
@@ -282,19 +187,6 @@ def peek(
 
 # -- following -----------------------------------------------------------------------------------
 
-WITHDRAWN: Final = frozenset({"recalled", "rolled back"})
-VERDICTS: Final = {
-    "consumed": "ok",
-    "waiting": "warn",
-    "retrying": "warn",
-    "dead letter": "fail",
-    "before the group's start": "dim",
-    "not started": "warn",
-    "other tags": "dim",
-    "filtered out": "dim",
-    "not subscribed": "dim",
-}
-
 
 @message.command()
 @click.argument("message_id")
@@ -308,85 +200,6 @@ def track(*, message_id: str, topic: str | None, target: ClusterTarget, as_json:
     """
     way = run(target, lambda cluster: way_of(cluster, target, message_id, topic))
     answer(way, partial(print_way, way), as_json=as_json)
-
-
-async def way_of(
-    cluster: Cluster, target: ClusterTarget, message_id: str, topic: str | None
-) -> dict[str, Any]:
-    """A trace names the topic, and outlasts a message that is not in it. Raises `Failure`."""
-    admin, groups = cluster.admin, []
-    found: list[MessageExt] = []
-    steps, problem = await steps_of(cluster, message_id)
-    unique_key, advice = message_id, None
-    if not steps:
-        found = await by_any_id(cluster, target, message_id, topic, trace_problem=problem)
-        unique_key = found[0].message_id
-        if unique_key != message_id:
-            steps, problem = await steps_of(cluster, unique_key)
-        if found[0].topic in WAITING_TOPICS:  # groups get a copy, which has another offset id
-            topic, found = found[0].properties.get(PROPERTY_REAL_TOPIC), []
-    if not topic and (traced := next((step["topic"] for step in steps if step["topic"]), None)):
-        topic, found = traced, found or await in_any_namespace(cluster, traced, unique_key)
-    if topic and not found:
-        with suppress(NoRoute):  # the topic may have been deleted since
-            found = await admin.messages.by_key(topic, unique_key, unique=True)
-            if not found and not any(step["event"] in WITHDRAWN for step in steps):
-                advice = waiting_advice(target, topic, unique_key)
-    if found and found[0].topic != (origin := found[0].first_topic):  # a retry or a dead letter
-        with suppress(NoRoute):
-            found = await admin.messages.by_key(origin, unique_key, unique=True) or found
-    for first in found[:1]:
-        tracks = await admin.connections.tracks(first, await admin.topics.groups_of(first.topic))
-        place = {"queue_id": first.queue_id, "queue_offset": first.queue_offset}
-        groups = [each._asdict() | place for each in tracks]
-    return {
-        "message_id": message_id,
-        "topic": found[0].topic if found else topic,
-        "stored": bool(found),
-        "steps": steps,
-        "steps_problem": None if problem is None else str(problem),
-        "groups": groups,
-        "advice": advice,
-    }
-
-
-async def in_any_namespace(cluster: Cluster, traced: str, unique_key: str) -> "list[MessageExt]":
-    """The message in the topic that a trace names: Java's clients leave out their namespace."""
-
-    async def look(topic: str) -> "list[MessageExt]":
-        with suppress(NoRoute):
-            return await cluster.admin.messages.by_key(topic, unique_key, unique=True)
-        return []
-
-    if found := await look(traced):
-        return found
-    with suppress(NotAllowed):  # an account that may not list topics can still name one
-        for topic in await cluster.admin.topics.names():
-            if topic != traced == split_namespace(topic)[1] and (found := await look(topic)):
-                break
-    return found
-
-
-async def steps_of(
-    cluster: Cluster, message_id: str
-) -> tuple[list[dict[str, Any]], ClientError | None]:
-    """The traced steps as JSON, or the reason for which they cannot be read."""
-    try:
-        steps = await cluster.admin.messages.trace(message_id)
-    except ClientError as error:
-        return [], error
-    return [
-        {
-            "at_ms": step.at_ms,
-            "event": step.event,
-            "group": step.group,
-            "attempt": step.retries + 1 if step.delivery_id else None,
-            "took_ms": step.took_ms if step.kind in {"Pub", "SubAfter"} else None,
-            "client": step.client,
-            "topic": step.topic or None,
-        }
-        for step in steps
-    ], None
 
 
 def print_way(way: dict[str, Any]) -> None:
@@ -440,13 +253,8 @@ def send(
 
     For many lines see `broker-trio produce`.
     """
-    from broker_trio.cli.produce.command import print_receipt  # noqa: PLC0415
-
     data = sys.stdin.buffer.read() if body == "-" else body.encode()
     named = named_values(properties, "--property")
-
-    async def work(_cluster: Cluster) -> Any:
-        async with client_of(target, "broker-trio-message") as mq:
-            return await mq.send(topic, data, tag=tag, keys=keys, properties=named)
-
-    print_receipt(run(target, work, changes=True), as_json=as_json)
+    sending = partial(send_message, target, topic, data, tag=tag, keys=keys, properties=named)
+    receipt = run(target, lambda _cluster: sending(), changes=True)
+    answer(receipt_tree(receipt), receipt_text(receipt), as_json=as_json)

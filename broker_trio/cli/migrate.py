@@ -6,9 +6,10 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command
-from broker_trio.cli.common.output import answer, json_option, one_line, print_json
+from broker_trio.cli.common.output import answer, json_option, print_json
 from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
+from broker_trio.ops.text import one_line
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.cluster import Cluster

@@ -19,18 +19,19 @@ from broker_trio.cli.common.output import (
     print_json,
     print_table,
 )
-from broker_trio.cli.common.times import When, age_text, now_ms, time_text
+from broker_trio.cli.common.times import When
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.actions.offsets import apply_reset, plan_reset, when_text
 from broker_trio.ops.errors import Failure
+from broker_trio.ops.views.groups import lag_tree
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
     from broker_trio.client.admin.offsets import Lag, Move, Place
-    from broker_trio.client.errors import NoRoute
 
 
 @click.group()
@@ -44,7 +45,7 @@ def offset() -> None:
 @watch_command
 def show_offsets(*, group: str, topic: str, options: WatchOptions) -> None:
     """Show the group's offset in each queue."""
-    from broker_trio.cli.group.command import lag_numbers, lag_tree, queues_table  # noqa: PLC0415
+    from broker_trio.cli.group.command import lag_numbers, queues_table  # noqa: PLC0415
 
     def table(found: "Lag", moved: Moved) -> "RenderableType":
         if found.queues or found.problems:
@@ -91,41 +92,15 @@ def reset(
     exits with 3.
     """
     to = place_of(end, time_ms, number, queue_id)
-
-    async def plan(cluster: Cluster) -> "tuple[list[Move], dict[str, NoRoute]]":
-        from broker_trio.client.admin.brokers import headless  # noqa: PLC0415
-
-        moves = await cluster.admin.offsets.plan_reset(group, topic, to, queue_id=queue_id)
-        return moves, headless(await cluster.nameservers.route(topic))
-
-    moves, left = run(guard.target, plan)
-    again, skipped = sum(m.again for m in moves), sum(m.skipped for m in moves)
-    text = f"{again} messages to be consumed again, {skipped} to be skipped"
-    if time_ms is not None:
-        text = f"{when_text(time_ms)}: {text}"
-    if moves and all(move.before < 0 for move in moves):
-        text += f"; group {group} had no offset in {topic} before"
-    text = "; ".join([text, *(f"{why}, so its queues are not reset" for why in left.values())])
-    tree = {
-        "group": group,
-        "topic": topic,
-        **({} if time_ms is None else {"time_ms": time_ms, "time": when_text(time_ms)}),
-        "queues": [move_tree(move) for move in moves],
-        **({"left": list(left)} if left else {}),
-    }
+    plan = run(guard.target, lambda cluster: plan_reset(cluster, group, topic, to, queue_id))
     if not guard.as_json:
-        print_moves(moves)
-    guard.ask(f"nothing done yet: {text}", tree)
+        print_moves(plan.moves)
+    guard.ask(f"nothing done yet: {plan.text}", plan.tree)
     if not guard.dry_run:
-        run(guard.target, lambda cluster: cluster.admin.offsets.reset(group, moves), changes=True)
+        run(guard.target, lambda cluster: apply_reset(cluster, plan), changes=True)
     if guard.as_json:
-        print_json({**tree, "done": not guard.dry_run})
-    click.echo(f"{'dry run' if guard.dry_run else 'done'}: {text}", err=guard.as_json)
-
-
-def when_text(time_ms: int) -> str:
-    """A time as it was understood: local, and its distance from now."""
-    return f"{time_text(time_ms)} ({age_text(time_ms, now_ms())})"
+        print_json({**plan.tree, "done": not guard.dry_run})
+    click.echo(f"{'dry run' if guard.dry_run else 'done'}: {plan.text}", err=guard.as_json)
 
 
 def place_of(
@@ -143,20 +118,6 @@ def place_of(
     if time_ms is not None:
         return AtTime(time_ms)
     return "first" if end == "first" else "last"
-
-
-def move_tree(move: "Move") -> dict[str, Any]:
-    """One queue of a plan as JSON."""
-    return {
-        "broker": move.queue.broker_name,
-        "queue": move.queue.queue_id,
-        "before": move.before,
-        "after": move.after,
-        "min_offset": move.low,
-        "max_offset": move.high,
-        "again": move.again,
-        "skipped": move.skipped,
-    }
 
 
 def print_moves(moves: "list[Move]") -> None:

@@ -7,32 +7,19 @@ from msgspec.structs import asdict
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import TopicName
-from broker_trio.cli.common.output import Column, answer, one_line, print_table
-from broker_trio.cli.common.times import now_ms, span_text, time_text
-from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.advice import next_command
+from broker_trio.cli.common.output import Column, answer, print_table
 from broker_trio.ops.access.run import ClusterTarget, run
-from broker_trio.ops.errors import Failure
+from broker_trio.ops.actions.timers import cancel_timers, cancelled_text
+from broker_trio.ops.text import now_ms, one_line, span_text, time_text
+from broker_trio.ops.views.pending import due_first, timers_of
 
 if TYPE_CHECKING:
-    from broker_trio.wire.timers import TimerList
+    from broker_trio.wire.timers import PendingTimer
 
 
 @click.group()
 def timer() -> None:
     """Count, list and cancel timer messages."""
-
-
-def _ask(
-    target: ClusterTarget, topic: str | None, key: str | None, count: int
-) -> "tuple[dict[str, TimerList], dict[str, str]]":
-    """Return the brokers' answers and problems."""
-
-    async def work(cluster: Cluster) -> "tuple[dict[str, TimerList], dict[str, str]]":
-        asked = await cluster.admin.timers.pending(topic, key=key, count=count)
-        return asked.some(), {name: str(why) for name, why in asked.problems.items()}
-
-    return run(target, work)
 
 
 def _problem_lines(problems: dict[str, str]) -> list[str]:
@@ -46,7 +33,7 @@ def status(*, target: ClusterTarget, as_json: bool) -> None:
 
     Also shows where delivery is late.
     """
-    lists, problems = _ask(target, None, None, 0)
+    lists, problems = run(target, timers_of)
     rows = sorted((t, name, n) for name, one in lists.items() for t, n in one.pending.items())
     late = [
         one_line(f"{name} delivers {span_text(one.late_ms / 1_000)} late")
@@ -74,9 +61,8 @@ def list_timers(
     *, topic: str | None, key: str | None, count: int, target: ClusterTarget, as_json: bool
 ) -> None:
     """List the pending timers that are due first."""
-    lists, problems = _ask(target, topic, key, count)
-    every = [one for each in lists.values() for one in each.timers]
-    timers = sorted(every, key=lambda one: one.due_ms)[:count]
+    lists, problems = run(target, lambda cluster: timers_of(cluster, topic, key, count))
+    timers = due_first(lists, count)
     total, now = sum(sum(each.pending.values()) for each in lists.values()), now_ms()
     columns = ("due", "in", "topic", Column("message id", "whole"), "tag", "keys", "broker")
     rows = [
@@ -112,20 +98,11 @@ def cancel(
     Prints a line for each. Fails if an id is not pending or a broker does not respond.
     """
 
-    async def work(cluster: Cluster) -> list[str]:
-        missing = []
-        for message_id in dict.fromkeys(message_ids):
-            asked = await cluster.admin.timers.cancel(topic, message_id)
-            for timers in asked.answers.values():
-                for one in timers:
-                    text = (
-                        f"cancelled {message_id} at {one.broker_name}, due {time_text(one.due_ms)}"
-                    )
-                    answer(asdict(one), one_line(text), as_json=as_json)
-            if not any(asked.all().values()):
-                missing.append(message_id)
-        return missing
+    def cancelled(one: "PendingTimer") -> None:
+        answer(asdict(one), cancelled_text(one), as_json=as_json)
 
-    if missing := run(target, work, changes=True):
-        text = one_line(f"topic {topic} has no pending timer {', '.join(missing)}")
-        raise Failure(text, next_command(f"broker-trio timer list {topic}", target))
+    run(
+        target,
+        lambda cluster: cancel_timers(cluster, target, topic, message_ids, cancelled),
+        changes=True,
+    )

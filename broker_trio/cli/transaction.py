@@ -6,12 +6,13 @@ import click
 import msgspec
 
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.output import Styled, answer, one_line, print_table
-from broker_trio.cli.common.times import span_text
+from broker_trio.cli.common.output import Styled, answer, print_table
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
+from broker_trio.ops.text import one_line, span_text
+from broker_trio.ops.views.pending import undecided_of
 
 COLUMNS: Final = ("message id", "broker", "topic", "producer group", "age", "checks", "state")
 
@@ -26,35 +27,25 @@ def transaction() -> None:
 @cluster_command
 def list_undecided(*, group: str | None, target: ClusterTarget, as_json: bool) -> None:
     """List the undecided transactions, the oldest first."""
-
-    async def work(cluster: Cluster) -> None:
-        asked = await cluster.admin.transactions.undecided(group)
-        found = [one for each in asked.some().values() for one in each.transactions]
-        found.sort(key=lambda one: -one.age_ms)
-        problems = {name: str(problem) for name, problem in asked.problems.items()}
-        for name, each in asked.answers.items():
-            if each.is_cut:
-                problems[name] = "has more open transactions; --group narrows the list"
-        rows = [
-            (
-                one.message_id,
-                one.broker_name,
-                one.topic,
-                one.producer_group,
-                span_text(one.age_ms / 1_000),
-                one.checks,
-                Styled("given up", "warn") if one.given_up else "open",
-            )
-            for one in found
-        ]
-        answer(
-            {"transactions": list(map(msgspec.structs.asdict, found)), "problems": problems},
-            (lambda: print_table("", COLUMNS, rows)) if rows else "no undecided transactions",
-            *(one_line(f"{name}: {text}") for name, text in problems.items()),
-            as_json=as_json,
+    found, problems = run(target, lambda cluster: undecided_of(cluster, group))
+    rows = [
+        (
+            one.message_id,
+            one.broker_name,
+            one.topic,
+            one.producer_group,
+            span_text(one.age_ms / 1_000),
+            one.checks,
+            Styled("given up", "warn") if one.given_up else "open",
         )
-
-    run(target, work)
+        for one in found
+    ]
+    answer(
+        {"transactions": list(map(msgspec.structs.asdict, found)), "problems": problems},
+        (lambda: print_table("", COLUMNS, rows)) if rows else "no undecided transactions",
+        *(one_line(f"{name}: {text}") for name, text in problems.items()),
+        as_json=as_json,
+    )
 
 
 @transaction.command()

@@ -9,11 +9,11 @@ from broker_trio.broker.consume.queue_locks import LOCK_S, Locks
 from broker_trio.broker.passing import consumers
 from broker_trio.broker.passing.lingering import QUIET_S
 from broker_trio.broker.transactions.history import TransactionHistory
-from broker_trio.cli.doctor.pairs import floating_of
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.metrics.collector import sample
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.pair import FloatingStatus
+from broker_trio.ops.doctor.pairs import floating_of
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.scenarios.catalogue import run

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from broker_trio.cli.account.files import private_file, read_tree
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.guard import OrderGuard, guarded_command
-from broker_trio.cli.common.output import answer, one_line
+from broker_trio.cli.common.output import answer
 from broker_trio.client.admin.accounts.accounts import (
     SPREAD_S,
     AccountChange,
@@ -30,6 +30,7 @@ from broker_trio.model.access.secret import Secret
 from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
+from broker_trio.ops.text import one_line
 
 SECRET_BYTES: Final = 20
 AS_ROOT: Final = "run the same command as root on a host of the cluster"

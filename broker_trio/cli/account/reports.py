@@ -7,27 +7,16 @@ import click
 import msgspec
 
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command
-from broker_trio.cli.common.output import Column, answer, make_table, one_line, print_table
-from broker_trio.cli.common.times import age_text, now_ms
+from broker_trio.cli.common.output import Column, answer, make_table, print_table
 from broker_trio.cli.common.watch import Moved, Watch
-from broker_trio.client.admin.accounts.accounts import ReportingProgram
-from broker_trio.client.admin.asking import Asked
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.access.account import INNER
 from broker_trio.ops.access.run import ClusterTarget, run
-from broker_trio.wire.access.reports import AccessReport
+from broker_trio.ops.text import age_text, now_ms, one_line
+from broker_trio.ops.views.accounts import merged_gaps, problems_of, reports_of
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
-
-Reports = Asked[ReportingProgram, AccessReport]
-
-
-async def reports_of(cluster: Cluster, also: tuple[str, ...] = ()) -> Reports:
-    """The reports of all programs. Raises the first problem if none gave one."""
-    asked = await cluster.admin.accounts.reports(also)
-    asked.some()
-    return asked
 
 
 @click.command()
@@ -67,22 +56,6 @@ def gaps(*, also: tuple[tuple[str, ...], ...], target: ClusterTarget, as_json: b
         *problem_lines(problems_of(asked)),
         as_json=as_json,
     )
-
-
-def merged_gaps(reports: Mapping[ReportingProgram, AccessReport]) -> list[dict[str, Any]]:
-    """The gaps of all programs, equal ones added up, the newest first."""
-    each = [(gap, program) for program, report in reports.items() for gap in report.gaps]
-    merged: dict[tuple[str, ...], dict[str, Any]] = {}
-    for gap, program in sorted(each, key=lambda one: -one[0].last_ms):
-        new = {**msgspec.structs.asdict(gap), "count": 0, "programs": []}
-        row = merged.setdefault((gap.user, gap.action, gap.resource, gap.cause), new)
-        row["count"] += gap.count
-        row["programs"].append(program.address)
-    return list(merged.values())
-
-
-def problems_of(asked: Reports) -> dict[str, str]:
-    return {program.address: str(problem) for program, problem in asked.problems.items()}
 
 
 def problem_lines(problems: Mapping[str, str]) -> list[str]:

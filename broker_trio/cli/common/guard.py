@@ -12,16 +12,16 @@ import shlex
 import sys
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypedDict, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar, cast
 
 import click
 from click.core import ParameterSource
 
 from broker_trio.cli.common.cluster_options import IDENTITY_OPTIONS, cluster_command
 from broker_trio.cli.common.output import answer, print_json
-from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.actions.guard import Consent, attempt
 from broker_trio.ops.errors import GuardRefused
 
 if TYPE_CHECKING:
@@ -33,13 +33,6 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 NOT_REPEATED: Final = frozenset({"nameservers", "as_json", "yes", "dry_run", *IDENTITY_OPTIONS})
 """Options that the advised command gets from its cluster, or does not need."""
-
-
-class Consent(TypedDict):
-    """The arguments of every guarded order of the admin client."""
-
-    accept_loss: bool
-    dry_run: bool
 
 
 class Carried(NamedTuple, Generic[T]):
@@ -86,14 +79,7 @@ class OrderGuard:
         accept_loss: bool,
         dry_run: bool,
     ) -> "T | LossRefused":
-        async def work(cluster: Cluster) -> "T | LossRefused":
-            from broker_trio.client.admin.guard import LossRefused  # noqa: PLC0415
-
-            try:
-                return await give(cluster.admin, Consent(accept_loss=accept_loss, dry_run=dry_run))
-            except LossRefused as refusal:
-                return refusal
-
+        work = functools.partial(attempt, change=give, accept_loss=accept_loss, dry_run=dry_run)
         return run(self.target, work, changes=not dry_run)
 
     def _with_yes(self) -> str:

@@ -17,6 +17,7 @@ import click
 import msgspec
 
 from broker_trio.cli.common.widths import fit, total, widths_of
+from broker_trio.ops.text import one_line
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
@@ -160,13 +161,6 @@ def _cell(cell: object) -> "Text":
     return Text(one_line(str(cell)))
 
 
-def one_line(text: str) -> str:
-    """The text without control characters: a peer's text moves no cursor and colours no screen."""
-    if text.isprintable():
-        return text
-    return "".join(char if char.isprintable() else " " for char in text)
-
-
 def rate_text(value: float) -> str:
     """One decimal below 100, none above."""
     return f"{value:.1f}" if abs(value) < 100 else f"{value:.0f}"
@@ -182,13 +176,3 @@ def fact_lines(rows: Sequence[tuple[str, object]]) -> list[str]:
     """The lines of `print_facts`."""
     width = max((len(name) for name, _ in rows), default=0)
     return [f"{name:<{width}}  {one_line(str(value))}".rstrip() for name, value in rows]
-
-
-def text_or_base64(name: str, data: bytes) -> dict[str, str]:
-    """Bytes as a member of a JSON object."""
-    try:
-        return {name: data.decode()}
-    except UnicodeDecodeError:
-        from base64 import b64encode  # noqa: PLC0415
-
-        return {f"{name}_base64": b64encode(data).decode()}

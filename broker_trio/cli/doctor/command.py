@@ -9,19 +9,16 @@ Exit code 0 without failures (warnings do not count), 1 with some, 4 where no na
 """
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
 
 import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.output import console, print_json
-from broker_trio.client.admin.cluster import Cluster
+from broker_trio.cli.doctor.report import report
 from broker_trio.ops.access.advice import next_command, no_nameserver
 from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.doctor.findings import Finding, FindingCounts, lines_of
 from broker_trio.ops.errors import Failure
-
-if TYPE_CHECKING:
-    from broker_trio.cli.doctor.findings import Finding
 
 config_path = click.Path(path_type=Path, dir_okay=False)
 
@@ -54,7 +51,7 @@ def doctor(
     Ports are tested from here, and each broker reports whether it reaches its nameservers. On a
     host that runs brokers or nameservers, it also checks that they are ready, and if not, why.
     """
-    from broker_trio.cli.doctor.findings import FindingCounts, lines_of, report  # noqa: PLC0415
+    from broker_trio.ops.doctor.checkup import check_cluster, findings_tree  # noqa: PLC0415
 
     configured = broker_config is not None or nameserver_config is not None
     findings = host_findings(
@@ -62,11 +59,11 @@ def doctor(
     )  # a running program reports its own limits
     reached = True
     if not (configured or host_only):
-        found, reached = cluster_findings(target)
-        findings = [*found, *findings]
+        checkup = run(target, lambda cluster: check_cluster(cluster, target))
+        findings, reached = [*checkup.findings, *findings], checkup.reached
     verdict = FindingCounts.of(findings)
     if as_json:
-        print_json(tree_of(findings))
+        print_json(findings_tree(findings))
     else:
         lines = lines_of(findings, show_all=show_all)
         console().print(report(lines))
@@ -80,39 +77,7 @@ def doctor(
         click.echo(verdict.text)
 
 
-def cluster_findings(target: ClusterTarget) -> "tuple[list[Finding], bool]":
-    """The findings about the cluster, and whether any nameserver answered."""
-    import trio  # noqa: PLC0415
-
-    from broker_trio.cli.doctor.cluster_facts import ClusterSeen, look  # noqa: PLC0415
-    from broker_trio.cli.doctor.judge import judge  # noqa: PLC0415
-    from broker_trio.cli.doctor.security import security_findings  # noqa: PLC0415
-
-    secured: list[Finding] = []
-
-    async def look_at_security(cluster: Cluster) -> None:
-        secured.extend(await security_findings(cluster))
-
-    async def work(cluster: Cluster) -> ClusterSeen:
-        async with trio.open_nursery() as nursery:  # a silent program costs its timeout once
-            nursery.start_soon(look_at_security, cluster)
-            return await look(cluster, target.connecting_plain)
-
-    seen = run(target, work)
-    findings = [to_cluster(finding, target) for finding in (*judge(seen), *secured)]
-    return findings, any(not each.error for each in seen.nameservers)
-
-
-def to_cluster(finding: "Finding", target: ClusterTarget) -> "Finding":
-    """The finding with advice for the same cluster, where its advice is one command."""
-    if not finding.advice.startswith(
-        ("broker-trio pair ", "broker-trio account ", "broker-trio client ")
-    ):
-        return finding
-    return finding._replace(advice=next_command(finding.advice, target))
-
-
-def host_findings(broker: Path | None, nameserver: Path | None, *, limits: bool) -> "list[Finding]":
+def host_findings(broker: Path | None, nameserver: Path | None, *, limits: bool) -> list[Finding]:
     """The findings about this host; with `limits` those of programs started from this shell.
 
     Raises `Failure` for a configuration that cannot be used.
@@ -134,11 +99,3 @@ def host_findings(broker: Path | None, nameserver: Path | None, *, limits: bool)
         config = load_config(nameserver, NameserverConfig, check_nameserver)
         findings += host.nameserver_host(config)
     return findings
-
-
-def tree_of(findings: "list[Finding]") -> dict[str, Any]:
-    """The report as JSON."""
-    from broker_trio.cli.doctor.findings import FindingCounts  # noqa: PLC0415
-
-    verdict = FindingCounts.of(findings)._asdict()
-    return {"verdict": verdict, "findings": [finding._asdict() for finding in findings]}

@@ -14,8 +14,10 @@ import socket
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from broker_trio.cli.doctor.findings import Finding
-from broker_trio.cli.doctor.judge import (
+from broker_trio.model.addresses import neighbour, port_of
+from broker_trio.model.parse.sizes import bytes_text
+from broker_trio.ops.doctor.findings import Finding
+from broker_trio.ops.doctor.judge import (
     DISK_FAIL,
     DISK_WARN,
     files_of,
@@ -23,8 +25,6 @@ from broker_trio.cli.doctor.judge import (
     nowait_of,
     percent,
 )
-from broker_trio.model.addresses import neighbour, port_of
-from broker_trio.model.parse.sizes import bytes_text
 
 if TYPE_CHECKING:
     from broker_trio.broker.config import BrokerConfig

@@ -16,7 +16,6 @@ from typing import Any, Final, NamedTuple
 import msgspec
 import trio
 
-from broker_trio.cli.doctor.findings import Finding
 from broker_trio.client.access.credentials import read_secret_file
 from broker_trio.model.access.account import INNER
 from broker_trio.model.addresses import host_of
@@ -25,6 +24,7 @@ from broker_trio.model.parse.addresses import read_address
 from broker_trio.model.tls.certificate import read_certificates
 from broker_trio.ops.access import default_nameservers as here
 from broker_trio.ops.access.identity import CommandIdentity, as_program, sections_of
+from broker_trio.ops.doctor.findings import Finding
 from broker_trio.ops.http import TIMEOUT_S, Answer, http_get
 
 CHECK: Final = "serves"

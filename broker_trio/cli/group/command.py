@@ -2,27 +2,20 @@
 
 from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import Column, Styled, answer, make_table
-from broker_trio.cli.common.times import age_text, now_ms, span_text
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
-from broker_trio.cli.group.orders import (
-    allow,
-    bar,
-    change,
-    configs_tree,
-    create,
-    delete,
-    print_configs,
-)
+from broker_trio.cli.group.orders import allow, bar, change, create, delete, print_configs
 from broker_trio.cli.topic.command import problem_lines
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.text import age_text, now_ms, span_text
+from broker_trio.ops.views.groups import configs_tree, lag_tree
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -144,36 +137,6 @@ def lag_numbers(lags: "Mapping[str, Lag]") -> dict[str, float]:
             key = f"{DONE}{name} {queue.topic} {queue.broker_name} {queue.queue_id}"
             numbers[key] = place.consumer_offset
     return numbers
-
-
-def lag_tree(lags: "Mapping[str, Lag]") -> dict[str, Any]:
-    """Lag as JSON, queue by queue."""
-    from broker_trio.client.admin.offsets import behind  # noqa: PLC0415
-
-    groups = [
-        {
-            "group": name,
-            "lag": each.messages,
-            "in_flight": each.in_flight,
-            "consumed_per_s": round(each.consumed_per_s, 3),
-            "queues": [
-                {
-                    "topic": queue.topic,
-                    "broker": queue.broker_name,
-                    "queue": queue.queue_id,
-                    "max_offset": place.broker_offset,
-                    "consumer_offset": place.consumer_offset,
-                    "pull_offset": place.pull_offset,
-                    "lag": behind(place),
-                    "last_consumed_ms": place.last_timestamp,
-                }
-                for queue, place in each.queues.items()
-            ],
-            **({"problems": each.problems} if each.problems else {}),
-        }
-        for name, each in lags.items()
-    ]
-    return {"groups": groups}
 
 
 def lag_table(

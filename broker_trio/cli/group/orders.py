@@ -1,16 +1,18 @@
 """`broker-trio group create|change|delete|bar|allow`: changes consumer groups."""
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 import msgspec
 
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.guard import Consent, OrderGuard, guarded_command, was_typed
+from broker_trio.cli.common.guard import OrderGuard, guarded_command, was_typed
 from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
 from broker_trio.cli.common.output import answer, print_table
 from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.actions.guard import Consent
+from broker_trio.ops.views.groups import configs_tree
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
@@ -92,23 +94,6 @@ def change(
         lambda: print_configs(f"dry run: {name}" if guard.dry_run else name, found),
         as_json=guard.as_json,
     )
-
-
-def configs_tree(name: str, found: "Mapping[str, SubscriptionGroupConfig]") -> dict[str, Any]:
-    """The group on each of its brokers as JSON."""
-    rows = [
-        {
-            "broker": broker,
-            "enabled": config.consume_enable,
-            "retries": config.retry_max_times,
-            "retry_queues": config.retry_queue_nums,
-            "ordered": config.consume_message_orderly,
-            "broadcast": config.consume_broadcast_enable,
-            "timeout_min": config.consume_timeout_minute,
-        }
-        for broker, config in found.items()
-    ]
-    return {"group": name, "brokers": rows}
 
 
 def print_configs(title: str, found: "Mapping[str, SubscriptionGroupConfig]") -> None:

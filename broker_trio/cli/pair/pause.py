@@ -3,13 +3,13 @@
 import click
 
 from broker_trio.cli.common.output import answer
-from broker_trio.cli.common.times import span_text
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.pair import SUSPEND_S_MAX
 from broker_trio.model.parse.times import read_duration
 from broker_trio.ops.access.advice import nameserver_option
 from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.errors import NobodyReached
+from broker_trio.ops.text import span_text
 
 
 def read_span(text: str) -> float:

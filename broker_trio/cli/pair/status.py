@@ -4,8 +4,7 @@ from typing import Any, Final
 
 import click
 
-from broker_trio.cli.common.output import one_line, print_json, print_table
-from broker_trio.cli.common.times import time_text
+from broker_trio.cli.common.output import print_json, print_table
 from broker_trio.client.admin.pairs.plans import plan_classic
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.admin.pairs.view import PairView, label
@@ -13,6 +12,7 @@ from broker_trio.model.pair import CAUSES, MemberStatus
 from broker_trio.ops.access.advice import nameserver_option
 from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.errors import NobodyReached
+from broker_trio.ops.text import one_line, time_text
 
 DEEDS: Final = {
     "takeover": "take over",

@@ -24,7 +24,7 @@ import click
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import answer
-from broker_trio.cli.common.times import Delay, When, now_ms, time_text
+from broker_trio.cli.common.times import Delay, When
 from broker_trio.cli.produce.stdin_lines import (
     LINE_BYTES_MAX,
     InputLine,
@@ -35,7 +35,9 @@ from broker_trio.cli.produce.stdin_lines import (
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.advice import failure_of, nameserver_option, no_broker
 from broker_trio.ops.access.run import ClusterTarget, client_of, run
+from broker_trio.ops.actions.send import receipt_text, receipt_tree
 from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown
+from broker_trio.ops.text import now_ms, time_text
 
 if TYPE_CHECKING:
     import trio
@@ -316,18 +318,7 @@ async def send_all(
 
 def print_receipt(receipt: "Receipt", *, as_json: bool) -> None:
     """One line a message."""
-    text = (
-        f"message_id {receipt.message_id}  offset_message_id {receipt.offset_message_id}  "
-        f"{receipt.broker_name} queue {receipt.queue_id} offset {receipt.queue_offset}  "
-        f"{durability_of(receipt)}"
-    )
-    handle = {"recall_handle": receipt.recall_handle} if receipt.recall_handle else {}
-    answer(receipt._asdict() | handle, text, as_json=as_json)
-
-
-def durability_of(receipt: "Receipt") -> str:
-    """The durability that the broker promised; Apache's brokers send none, so their status."""
-    return receipt.status if receipt.durability == "not_told" else receipt.durability.value
+    answer(receipt_tree(receipt), receipt_text(receipt), as_json=as_json)
 
 
 def print_sum(tally: SendTally, *, as_json: bool) -> None:

@@ -12,18 +12,23 @@ import click
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import TopicName
 from broker_trio.cli.common.output import Column, Styled, answer, make_table, print_table
-from broker_trio.cli.common.times import age_text, now_ms
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
-from broker_trio.cli.topic.orders import change, create, delete, perm_text
-from broker_trio.client.admin.cluster import Cluster
-from broker_trio.ops.access.advice import no_broker
+from broker_trio.cli.topic.orders import change, create, delete
 from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.text import age_text, now_ms
+from broker_trio.ops.views.topics import (
+    counters_of,
+    names_of,
+    overview_of,
+    perm_text,
+    route_tree,
+    state_tree,
+)
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
     from broker_trio.client.admin.topics import TopicState
-    from broker_trio.model.route import TopicRouteData
 
 
 @click.group()
@@ -58,43 +63,6 @@ def list_topics(*, system: bool, long: bool, options: WatchOptions) -> None:
     if not topics and not options.as_json:
         click.echo("no topic yet", err=True)
     answer({"topics": topics}, *topics, as_json=options.as_json)
-
-
-async def names_of(cluster: Cluster, target: ClusterTarget, *, system: bool) -> list[str]:
-    """The topics of the nameservers. Raises `NobodyReached` where no broker is registered."""
-    names = await cluster.admin.topics.names(system=system)
-    if not names and not await cluster.admin.brokers.replicas():
-        raise no_broker(target)
-    return names
-
-
-async def overview_of(
-    cluster: Cluster, target: ClusterTarget, *, system: bool
-) -> list[dict[str, Any]]:
-    """One row a topic; `error` says why there are no figures."""
-    from broker_trio.client.admin.asking import ask_each  # noqa: PLC0415
-
-    names = await names_of(cluster, target, system=system)
-    asked = await ask_each({name: name for name in names}, cluster.admin.topics.state)
-    rows = []
-    for name in names:
-        state = asked.answers.get(name)
-        if state is None:
-            rows.append({"topic": name, "ever": 0, "error": str(asked.problems[name])})
-            continue
-        newest = max((each.last_update_timestamp for each in state.queues.values()), default=0)
-        rows.append(
-            {
-                "topic": name,
-                "brokers": len({queue.broker_name for queue in state.queues}),
-                "queues": len(state.queues),
-                "messages": state.messages,
-                "ever": state.ever,
-                "in_per_s": round(state.puts_per_s, 1),
-                "newest_ms": newest,
-            }
-        )
-    return rows
 
 
 def overview_table(rows: list[dict[str, Any]], moved: Moved) -> "RenderableType":
@@ -138,28 +106,6 @@ def describe(*, name: str, options: WatchOptions) -> None:
 def queue_numbers(state: "TopicState") -> Mapping[str, float]:
     """The end offset of each queue, for rates."""
     return {f"{q.broker_name} {q.queue_id}": each.max_offset for q, each in state.queues.items()}
-
-
-def state_tree(name: str, state: "TopicState") -> dict[str, Any]:
-    """A topic's queues as JSON."""
-    queues = [
-        {
-            "broker": queue.broker_name,
-            "queue": queue.queue_id,
-            "min_offset": each.min_offset,
-            "max_offset": each.max_offset,
-            "messages": each.max_offset - each.min_offset,
-            "last_stored_ms": each.last_update_timestamp,
-        }
-        for queue, each in state.queues.items()
-    ]
-    tree = {
-        "topic": name,
-        "messages": state.messages,
-        "in_per_s": round(state.puts_per_s, 3),
-        "queues": queues,
-    }
-    return {**tree, "problems": state.problems} if state.problems else tree
 
 
 def state_table(name: str, state: "TopicState", moved: Moved) -> "RenderableType":
@@ -225,26 +171,6 @@ def addresses_text(addresses: dict[int, str]) -> str:
     return ", ".join(f"{broker_id}={address}" for broker_id, address in sorted(addresses.items()))
 
 
-def route_tree(name: str, found: "TopicRouteData") -> dict[str, Any]:
-    """A route as JSON."""
-    addresses = {data.broker_name: data.broker_addrs for data in found.broker_datas}
-    return {
-        "topic": name,
-        "brokers": [
-            {
-                "name": queue.broker_name,
-                "read_queues": queue.read_queue_nums,
-                "write_queues": queue.write_queue_nums,
-                "perm": perm_text(queue.perm),
-                "addresses": {
-                    str(key): value for key, value in addresses.get(queue.broker_name, {}).items()
-                },
-            }
-            for queue in found.queue_datas
-        ],
-    }
-
-
 @topic.command()
 @click.argument("name", type=TopicName())
 @watch_command
@@ -261,30 +187,6 @@ def stats(*, name: str, options: WatchOptions) -> None:
         lambda rows, _: make_table(name, columns, [[row[key] for key in keys] for row in rows]),
     )
     show(options, watch)
-
-
-async def counters_of(cluster: Cluster, name: str) -> list[dict[str, Any]]:
-    """The topic's counters, summed over its masters. A broker's day and hour are as old as it."""
-    admin = cluster.admin
-    groups = await admin.topics.groups_of(name)
-    wanted = [("stored", "", "TOPIC_PUT_NUMS", name), ("stored bytes", "", "TOPIC_PUT_SIZE", name)]
-    wanted += [("consumed", group, "GROUP_GET_NUMS", f"{name}@{group}") for group in groups]
-    wanted += [("given back", group, "SNDBCK_PUT_NUMS", f"{name}@{group}") for group in groups]
-    masters = await admin.brokers.masters_of_topic(name)
-    rows = []
-    for what, group, counter, key in wanted:
-        found = [await admin.statistics.counter(each, counter, key) for each in masters.values()]
-        rows.append(
-            {
-                "what": what,
-                "group": group,
-                "per_s": round(sum(each.stats_minute.tps for each in found), 3),
-                "minute": sum(each.stats_minute.sum for each in found),
-                "hour": sum(each.stats_hour.sum for each in found),
-                "day": sum(each.stats_day.sum for each in found),
-            }
-        )
-    return rows
 
 
 @topic.command()

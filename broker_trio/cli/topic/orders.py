@@ -1,24 +1,17 @@
 """`broker-trio topic create|change|delete`: changes topics, and asks before messages are lost."""
 
-from typing import TYPE_CHECKING, Any, Final
+from functools import partial
 
 import click
 
 from broker_trio.cli.common.guard import OrderGuard, guarded_command, was_typed
 from broker_trio.cli.common.names import BrokerName, TopicName
 from broker_trio.ops.access.advice import next_command
+from broker_trio.ops.actions.topics import PERMS, config_lines, create_topic
 from broker_trio.ops.errors import Failure
+from broker_trio.ops.views.topics import config_tree
 
-if TYPE_CHECKING:
-    from broker_trio.model.topic import TopicConfig
-
-PERMS: Final = {"r": 4, "w": 2, "rw": 6}
 queues_type = click.IntRange(1, 65_536)
-
-
-def perm_text(perm: int) -> str:
-    """Permission bits as letters: 6 is `rw`, 7 `rwi` (new topics inherit from it)."""
-    return "".join(letter for bit, letter in ((4, "r"), (2, "w"), (1, "i")) if perm & bit) or "-"
 
 
 @click.command()
@@ -47,27 +40,18 @@ def create(
 
     Where it already exists, settings that you do not give stay unchanged.
     """
-    numbers = {"read_queue_nums": queues, "write_queue_nums": queues}
-    changes: dict[str, int | bool] = {
-        **(numbers if was_typed("queues") else {}),
-        **({"perm": PERMS[perm]} if was_typed("perm") else {}),
-        **({"order": True} if order else {}),
-    }
-    found, loss = guard.carry_out(
-        lambda admin, consent: admin.topics.create(
-            name, changes, cluster, broker, attributes=attributes, **consent
-        ),
-        {"topic": name},
+    creation = partial(
+        create_topic,
+        name=name,
+        queues=queues if was_typed("queues") else None,
+        perm=perm if was_typed("perm") else None,
+        order=order,
+        cluster=cluster,
+        broker=broker,
+        attributes=attributes,
     )
-    rows = [config_tree(broker_name, config) for broker_name, config in found.items()]
-    shapes = {(row["read_queues"], row["write_queues"], row["perm"]) for row in rows}
-    (reads, writes, letters), *others = shapes
-    alike = reads == writes and not others
-    tree = {"topic": name, "queues": reads, "perm": letters, "brokers": list(found)}
-    if alike:
-        guard.answer(tree, loss, f"{name}: {reads} queues, {letters}, on {', '.join(found)}")
-    else:
-        guard.answer({**tree, "configs": rows}, loss, *config_lines(name, rows))
+    created, loss = guard.carry_out(creation, {"topic": name})
+    guard.answer(created.tree, loss, *created.lines)
 
 
 @click.command()
@@ -119,27 +103,6 @@ def change(
         )
     rows = [config_tree(broker_name, config) for broker_name, config in found.items()]
     guard.answer({"topic": name, "brokers": rows}, loss, *config_lines(name, rows))
-
-
-def config_tree(broker: str, config: "TopicConfig") -> dict[str, Any]:
-    """One broker's configuration of a topic as JSON."""
-    return {
-        "broker": broker,
-        "read_queues": config.read_queue_nums,
-        "write_queues": config.write_queue_nums,
-        "perm": perm_text(config.perm),
-        "order": config.order,
-        "attributes": config.attributes,
-    }
-
-
-def config_lines(name: str, rows: list[dict[str, Any]]) -> list[str]:
-    """One line a broker."""
-    return [
-        f"{name} on {row['broker']}: {row['read_queues']} read and {row['write_queues']} write "
-        f"queues, {row['perm']}"
-        for row in rows
-    ]
 
 
 @click.command()

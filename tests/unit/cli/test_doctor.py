@@ -10,16 +10,16 @@ import trio
 
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.cli.doctor import host
-from broker_trio.cli.doctor.cluster_facts import (
+from broker_trio.client.admin.hosts import ClockDifference, NameserverTable
+from broker_trio.ops.doctor.cluster_facts import (
     BrokerSeen,
     ClusterSeen,
     NameserverSeen,
     TriedPort,
     try_port,
 )
-from broker_trio.cli.doctor.findings import Finding, FindingCounts, lines_of
-from broker_trio.cli.doctor.judge import judge
-from broker_trio.client.admin.hosts import ClockDifference, NameserverTable
+from broker_trio.ops.doctor.findings import Finding, FindingCounts, lines_of
+from broker_trio.ops.doctor.judge import judge
 from broker_trio.wire.bodies.facts import HostFacts, NameserverView
 
 from .commands import invoke

@@ -6,10 +6,10 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
-from broker_trio.cli.doctor.judge import judge
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.pair import MemberStatus, ReplicationLag
 from broker_trio.namesrv.pairs.records import Known, Witness
+from broker_trio.ops.doctor.judge import judge
 from broker_trio.wire.bodies.pair import Table
 from broker_trio.wire.bodies.route import encode_topic_list
 from broker_trio.wire.frames.command import Command

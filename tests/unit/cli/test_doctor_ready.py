@@ -10,8 +10,8 @@ from threading import Thread
 import pytest
 
 from broker_trio.cli.doctor import local_programs
-from broker_trio.cli.doctor.findings import Finding
 from broker_trio.metrics.http import Readiness
+from broker_trio.ops.doctor.findings import Finding
 
 from .commands import invoke
 

@@ -9,13 +9,13 @@ from broker_trio.cli.common.output import (
     Column,
     Styled,
     make_table,
-    one_line,
     print_facts,
     print_json,
     print_table,
 )
 from broker_trio.cli.common.watch import Moved
 from broker_trio.model.parse.sizes import bytes_text
+from broker_trio.ops.text import one_line
 
 ID = "7F00000100006873000000000000AD04"
 COLUMNS = ("offset", Column("message id", "whole"), "tags", Column("body", "cut"))

@@ -4,7 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from broker_trio.cli.common.times import age_text, parse_rate, span_text, time_text
+from broker_trio.cli.common.times import parse_rate
+from broker_trio.ops.text import age_text, span_text, time_text
 
 NOW = 1_795_427_640_000
 

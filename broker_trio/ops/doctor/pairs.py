@@ -6,14 +6,14 @@ A whole pair is `ok`. A problem that is not urgent, such as a fence, is `warn`; 
 from collections.abc import Iterator
 from typing import Final
 
-from broker_trio.cli.common.times import span_text
-from broker_trio.cli.doctor.cluster_facts import ClusterSeen
-from broker_trio.cli.doctor.findings import Finding
 from broker_trio.client.admin.pairs.statuses import NO_PAIR
 from broker_trio.client.admin.pairs.verdict import floating_problem, verdict
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.parse.addresses import split_address
+from broker_trio.ops.doctor.cluster_facts import ClusterSeen
+from broker_trio.ops.doctor.findings import Finding
 from broker_trio.ops.survival import ADVICE, survival
+from broker_trio.ops.text import span_text
 
 CHECK: Final = "pair"
 

@@ -10,14 +10,14 @@ from collections.abc import Iterator
 from ipaddress import ip_address
 from typing import Final
 
-from broker_trio.cli.cluster.command import system_of, topics_text
-from broker_trio.cli.doctor.cluster_facts import BrokerSeen, ClusterSeen, NameserverSeen, label_of
-from broker_trio.cli.doctor.findings import Finding
-from broker_trio.cli.doctor.pairs import pairs
 from broker_trio.client.admin.statistics import Summary
 from broker_trio.model.addresses import host_of, is_loopback, port_of
 from broker_trio.model.parse.sizes import bytes_text
 from broker_trio.model.route import MASTER_ID
+from broker_trio.ops.doctor.cluster_facts import BrokerSeen, ClusterSeen, NameserverSeen, label_of
+from broker_trio.ops.doctor.findings import Finding
+from broker_trio.ops.doctor.pairs import pairs
+from broker_trio.ops.views.cluster import system_of, topics_text
 from broker_trio.wire.bodies.facts import HostFacts
 
 SKEW_WARN_MS: Final = 500

@@ -1,4 +1,4 @@
-"""Prints the findings of `doctor` as a report.
+"""Arranges the findings of `doctor` as the lines of a report.
 
     ok      as it should be           warn    works, and will cause trouble
     info    good to know              fail    does not work for some program now
@@ -8,14 +8,10 @@ value, the limit, and what to do.
 """
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
+from typing import Final, Literal, NamedTuple
 
 Level = Literal["ok", "info", "warn", "fail"]
 WEIGHT: Final[dict[Level, int]] = {"ok": 0, "info": 1, "warn": 2, "fail": 3}
-STYLES: Final[dict[Level, str]] = {"ok": "green", "info": "dim", "warn": "yellow", "fail": "red"}
 
 
 class Finding(NamedTuple):
@@ -93,20 +89,3 @@ def together(findings: list[Finding]) -> list[ReportLine]:
         else:
             lines.append(ReportLine(one.level, one.check, text, one.advice))
     return lines
-
-
-def report(lines: list[ReportLine]) -> "RenderableType":
-    """The report for people, as wide as the terminal."""
-    from rich.table import Table  # noqa: PLC0415
-    from rich.text import Text  # noqa: PLC0415
-
-    table = Table(box=None, pad_edge=False, show_header=False)
-    table.add_column(no_wrap=True)
-    table.add_column(no_wrap=True)
-    table.add_column(overflow="fold")
-    for line in lines:
-        text = Text(line.text)
-        if line.advice:
-            text.append(f"\nnext: {line.advice}", style="bold")
-        table.add_row(Text(line.level, style=STYLES[line.level]), line.what, text)
-    return table

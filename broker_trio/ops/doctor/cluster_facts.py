@@ -14,8 +14,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import anyio
 
-from broker_trio.cli.cluster.drained import drained
-from broker_trio.cli.common.times import now_ms
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.hosts import ClockDifference, NameserverTable
@@ -24,6 +22,8 @@ from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.client.errors import ClientError
 from broker_trio.model.addresses import HA_OFFSET, VIP_OFFSET, host_of, neighbour
 from broker_trio.model.route import MASTER_ID
+from broker_trio.ops.text import now_ms
+from broker_trio.ops.views.drained import drained
 from broker_trio.remoting.client import Unreachable, reason
 from broker_trio.wire.bodies.facts import HostFacts
 

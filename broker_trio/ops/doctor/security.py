@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator, Mapping
 
-from broker_trio.cli.doctor.findings import Finding
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.problems import listed
 from broker_trio.client.errors import AccessRefused, ClientError
 from broker_trio.model.access.secret import SECRET_CHARS_ADVISED
+from broker_trio.ops.doctor.findings import Finding
 from broker_trio.wire.access.reports import AccessReport
 
 

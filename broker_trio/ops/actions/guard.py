@@ -1,0 +1,36 @@
+"""Attempts a change that may lose messages, and returns its refusal as a value."""
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, TypedDict, TypeVar
+
+from broker_trio.client.admin.cluster import Cluster
+
+if TYPE_CHECKING:
+    from broker_trio.client.admin.admin import Admin
+    from broker_trio.client.admin.guard import LossRefused
+
+
+T = TypeVar("T")
+
+
+class Consent(TypedDict):
+    """The arguments of every guarded order of the admin client."""
+
+    accept_loss: bool
+    dry_run: bool
+
+
+async def attempt(
+    cluster: Cluster,
+    change: "Callable[[Admin, Consent], Awaitable[T]]",
+    *,
+    accept_loss: bool,
+    dry_run: bool,
+) -> "T | LossRefused":
+    """The result of the change, or the refusal that counts what it would lose."""
+    from broker_trio.client.admin.guard import LossRefused  # noqa: PLC0415
+
+    try:
+        return await change(cluster.admin, Consent(accept_loss=accept_loss, dry_run=dry_run))
+    except LossRefused as refusal:
+        return refusal

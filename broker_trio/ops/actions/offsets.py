@@ -1,0 +1,69 @@
+"""Plans the reset of a group's offsets, and applies exactly that plan."""
+
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.ops.text import age_text, now_ms, time_text
+
+if TYPE_CHECKING:
+    from broker_trio.client.admin.offsets import Move, Place
+
+
+class ResetPlan(NamedTuple):
+    """The new offset of each queue, also as JSON, and the effect in one sentence."""
+
+    group: str
+    moves: "list[Move]"
+    tree: dict[str, Any]
+    text: str
+
+
+async def plan_reset(
+    cluster: Cluster, group: str, topic: str, to: "Place", queue_id: int | None = None
+) -> ResetPlan:
+    """Count the messages that a reset would repeat and skip. Changes nothing."""
+    from broker_trio.client.admin.brokers import headless  # noqa: PLC0415
+    from broker_trio.client.admin.offsets import AtTime  # noqa: PLC0415
+
+    moves = await cluster.admin.offsets.plan_reset(group, topic, to, queue_id=queue_id)
+    left = headless(await cluster.nameservers.route(topic))
+    time_ms = to.timestamp_ms if isinstance(to, AtTime) else None
+    again, skipped = sum(m.again for m in moves), sum(m.skipped for m in moves)
+    text = f"{again} messages to be consumed again, {skipped} to be skipped"
+    if time_ms is not None:
+        text = f"{when_text(time_ms)}: {text}"
+    if moves and all(move.before < 0 for move in moves):
+        text += f"; group {group} had no offset in {topic} before"
+    text = "; ".join([text, *(f"{why}, so its queues are not reset" for why in left.values())])
+    tree = {
+        "group": group,
+        "topic": topic,
+        **({} if time_ms is None else {"time_ms": time_ms, "time": when_text(time_ms)}),
+        "queues": [move_tree(move) for move in moves],
+        **({"left": list(left)} if left else {}),
+    }
+    return ResetPlan(group, moves, tree, text)
+
+
+async def apply_reset(cluster: Cluster, plan: ResetPlan) -> None:
+    """Set the offsets of the plan."""
+    await cluster.admin.offsets.reset(plan.group, plan.moves)
+
+
+def when_text(time_ms: int) -> str:
+    """A time as it was understood: local, and its distance from now."""
+    return f"{time_text(time_ms)} ({age_text(time_ms, now_ms())})"
+
+
+def move_tree(move: "Move") -> dict[str, Any]:
+    """One queue of a plan as JSON."""
+    return {
+        "broker": move.queue.broker_name,
+        "queue": move.queue.queue_id,
+        "before": move.before,
+        "after": move.after,
+        "min_offset": move.low,
+        "max_offset": move.high,
+        "again": move.again,
+        "skipped": move.skipped,
+    }

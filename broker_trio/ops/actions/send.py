@@ -1,0 +1,43 @@
+"""Sends one message, and describes its receipt."""
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from broker_trio.ops.access.run import ClusterTarget, client_of
+
+if TYPE_CHECKING:
+    from broker_trio.client.produce.receipt import Receipt
+
+
+async def send_message(
+    target: ClusterTarget,
+    topic: str,
+    body: bytes,
+    *,
+    tag: str = "",
+    keys: Sequence[str] = (),
+    properties: Mapping[str, str] | None = None,
+) -> "Receipt":
+    """Send the message at most once, with a client of its own."""
+    async with client_of(target, "broker-trio-message") as mq:
+        return await mq.send(topic, body, tag=tag, keys=keys, properties=properties or {})
+
+
+def receipt_tree(receipt: "Receipt") -> dict[str, Any]:
+    """A receipt as JSON."""
+    handle = {"recall_handle": receipt.recall_handle} if receipt.recall_handle else {}
+    return receipt._asdict() | handle
+
+
+def receipt_text(receipt: "Receipt") -> str:
+    """A receipt on one line."""
+    return (
+        f"message_id {receipt.message_id}  offset_message_id {receipt.offset_message_id}  "
+        f"{receipt.broker_name} queue {receipt.queue_id} offset {receipt.queue_offset}  "
+        f"{durability_of(receipt)}"
+    )
+
+
+def durability_of(receipt: "Receipt") -> str:
+    """The durability that the broker promised; Apache's brokers send none, so their status."""
+    return receipt.status if receipt.durability == "not_told" else receipt.durability.value

@@ -1,0 +1,60 @@
+"""Creates a topic, and describes the result."""
+
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from broker_trio.ops.actions.guard import Consent
+from broker_trio.ops.views.topics import config_tree
+
+if TYPE_CHECKING:
+    from broker_trio.client.admin.admin import Admin
+
+PERMS: Final = {"r": 4, "w": 2, "rw": 6}
+
+
+class CreatedTopic(NamedTuple):
+    """The topic after its creation, as JSON and as lines of text."""
+
+    tree: dict[str, Any]
+    lines: list[str]
+
+
+async def create_topic(
+    admin: "Admin",
+    consent: Consent,
+    *,
+    name: str,
+    queues: int | None = None,
+    perm: str | None = None,
+    order: bool = False,
+    cluster: str = "",
+    broker: str = "",
+    attributes: str = "",
+) -> CreatedTopic:
+    """Create a topic on every master; settings that are None stay as they are.
+
+    Raises `LossRefused`.
+    """
+    changes: dict[str, int | bool] = {
+        **({} if queues is None else {"read_queue_nums": queues, "write_queue_nums": queues}),
+        **({} if perm is None else {"perm": PERMS[perm]}),
+        **({"order": True} if order else {}),
+    }
+    found = await admin.topics.create(
+        name, changes, cluster, broker, attributes=attributes, **consent
+    )
+    rows = [config_tree(broker_name, config) for broker_name, config in found.items()]
+    shapes = {(row["read_queues"], row["write_queues"], row["perm"]) for row in rows}
+    (reads, writes, letters), *others = shapes
+    tree = {"topic": name, "queues": reads, "perm": letters, "brokers": list(found)}
+    if reads == writes and not others:
+        return CreatedTopic(tree, [f"{name}: {reads} queues, {letters}, on {', '.join(found)}"])
+    return CreatedTopic({**tree, "configs": rows}, config_lines(name, rows))
+
+
+def config_lines(name: str, rows: list[dict[str, Any]]) -> list[str]:
+    """One line a broker."""
+    return [
+        f"{name} on {row['broker']}: {row['read_queues']} read and {row['write_queues']} write "
+        f"queues, {row['perm']}"
+        for row in rows
+    ]

@@ -1,0 +1,53 @@
+"""Runs all of `doctor`'s checks of a cluster."""
+
+from typing import Any, NamedTuple
+
+import trio
+
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.ops.access.advice import next_command
+from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.doctor.cluster_facts import ClusterSeen, look
+from broker_trio.ops.doctor.findings import Finding, FindingCounts
+from broker_trio.ops.doctor.judge import judge
+from broker_trio.ops.doctor.security import security_findings
+
+
+class Checkup(NamedTuple):
+    """What the servers of a cluster reported, and the findings about it."""
+
+    seen: ClusterSeen
+    findings: list[Finding]
+
+    @property
+    def reached(self) -> bool:
+        """Whether any nameserver responded."""
+        return any(not each.error for each in self.seen.nameservers)
+
+
+async def check_cluster(cluster: Cluster, target: ClusterTarget) -> Checkup:
+    """Ask every server and judge the responses."""
+    secured: list[Finding] = []
+
+    async def look_at_security() -> None:
+        secured.extend(await security_findings(cluster))
+
+    async with trio.open_nursery() as nursery:  # a silent server costs its timeout once
+        nursery.start_soon(look_at_security)
+        seen = await look(cluster, target.connecting_plain)
+    return Checkup(seen, [to_cluster(finding, target) for finding in (*judge(seen), *secured)])
+
+
+def to_cluster(finding: Finding, target: ClusterTarget) -> Finding:
+    """The finding with advice for the same cluster, where its advice is one command."""
+    if not finding.advice.startswith(
+        ("broker-trio pair ", "broker-trio account ", "broker-trio client ")
+    ):
+        return finding
+    return finding._replace(advice=next_command(finding.advice, target))
+
+
+def findings_tree(findings: list[Finding]) -> dict[str, Any]:
+    """The report as JSON."""
+    verdict = FindingCounts.of(findings)._asdict()
+    return {"verdict": verdict, "findings": [finding._asdict() for finding in findings]}

@@ -1,0 +1,60 @@
+"""Writes times, durations and bytes as text, for the command line and the console."""
+
+import time  # noqa: TID251 - ages and clock skew are relative to this host's clock
+from datetime import datetime
+
+
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+def time_text(timestamp_ms: int) -> str:
+    """Local time to the millisecond; "" for 0, which RocketMQ sends for never."""
+    if timestamp_ms <= 0:
+        return ""
+    try:
+        when = datetime.fromtimestamp(timestamp_ms / 1_000).astimezone()
+    except (ValueError, OverflowError, OSError):
+        return f"{timestamp_ms} ms"
+    return when.strftime("%Y-%m-%d %H:%M:%S.") + f"{timestamp_ms % 1_000:03}"
+
+
+def age_text(timestamp_ms: int, now: int) -> str:
+    """`3 s ago`, `2 h 5 min ago`; "" for never."""
+    if timestamp_ms <= 0:
+        return ""
+    seconds = (now - timestamp_ms) / 1_000
+    return f"in {span_text(-seconds)}" if seconds < -1 else f"{span_text(max(seconds, 0))} ago"
+
+
+def span_text(seconds: float) -> str:
+    """The two largest units: `850 ms`, `3 s`, `4 min 5 s`, `2 h 5 min`, `3 d 4 h`."""
+    if seconds < 1:
+        return f"{seconds * 1_000:.0f} ms"
+    whole = int(seconds)
+    for size, unit, smaller, below in (
+        (86_400, "d", 3_600, "h"),
+        (3_600, "h", 60, "min"),
+        (60, "min", 1, "s"),
+    ):
+        if whole >= size:
+            rest = whole % size // smaller
+            return f"{whole // size} {unit}" + (f" {rest} {below}" if rest else "")
+    return f"{whole} s"
+
+
+def one_line(text: str) -> str:
+    """The text without control characters: a peer's text moves no cursor and colours no screen."""
+    if text.isprintable():
+        return text
+    return "".join(char if char.isprintable() else " " for char in text)
+
+
+def text_or_base64(name: str, data: bytes) -> dict[str, str]:
+    """Bytes as a member of a JSON object."""
+    try:
+        return {name: data.decode()}
+    except UnicodeDecodeError:
+        from base64 import b64encode  # noqa: PLC0415
+
+        return {f"{name}_base64": b64encode(data).decode()}

@@ -1,0 +1,102 @@
+"""Lists the brokers with their figures, and compares the nameservers."""
+
+from typing import TYPE_CHECKING, Any
+
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.ops.views.drained import drained
+
+if TYPE_CHECKING:
+    from broker_trio.client.admin.brokers import Replica
+    from broker_trio.client.admin.hosts import NameserverTable
+
+
+async def brokers_of(cluster: Cluster) -> list[dict[str, Any]]:
+    """One row a replica; one that does not answer says so in `error`, and ends nothing."""
+    from broker_trio.client.admin.asking import ask_each  # noqa: PLC0415
+
+    replicas = await cluster.admin.brokers.replicas()
+    asked = await ask_each(
+        {replica: replica.address for replica in replicas}, cluster.admin.statistics.runtime
+    )
+    left = await drained(cluster, [replica.broker_name for replica in replicas])
+    return [
+        replica_row(replica, asked.answers.get(replica), asked.problems.get(replica))
+        | ({"drained": True} if replica.broker_name in left else {})
+        for replica in replicas
+    ]
+
+
+def replica_row(
+    replica: "Replica", info: dict[str, str] | None, problem: Exception | None
+) -> dict[str, Any]:
+    """One replica as JSON, without the figures that it does not report."""
+    from broker_trio.client.admin.statistics import Summary  # noqa: PLC0415
+
+    row: dict[str, Any] = {
+        "cluster": replica.cluster,
+        "broker": replica.broker_name,
+        "id": replica.broker_id,
+        "role": replica.role,
+        "address": replica.address,
+    }
+    if info is None:
+        return {**row, "version": "no answer", "error": str(problem)}
+    summary = Summary.of(info)
+    figures = {
+        "version": summary.version,
+        "in_per_s": summary.puts_per_s,
+        "out_per_s": summary.gets_per_s,
+        "stored": summary.puts_today,
+        "disk_used_ratio": summary.disk_used_ratio,
+        "boot_ms": summary.boot_ms,
+        "refuses": summary.refusal or None,
+    }
+    return row | {name: value for name, value in figures.items() if value is not None}
+
+
+def topics_text(topics: int, system: int) -> str:
+    """`3 +9 system`: those that users made, and those that every cluster has."""
+    return f"{topics - system} +{system} system" if system else str(topics)
+
+
+def system_of(table: "NameserverTable") -> list[str]:
+    """The topics of a nameserver that no user created."""
+    from broker_trio.model.names import is_dlq, is_retry, is_system_topic  # noqa: PLC0415
+
+    brokers = {name for name, _, _ in table.replicas}
+    return [
+        topic
+        for topic in table.topics
+        if is_system_topic(topic) or is_retry(topic) or is_dlq(topic) or topic in brokers
+        or topic.endswith("_REPLY_TOPIC")
+    ]  # fmt: skip
+
+
+async def nameservers_of(cluster: Cluster) -> list[dict[str, Any]]:
+    """One row a nameserver; `missing` lists what only the other nameservers show."""
+    from broker_trio.client.admin.asking import ask_each  # noqa: PLC0415
+
+    hosts = cluster.admin.hosts
+    asked = await ask_each({address: address for address in hosts.nameservers}, hosts.table)
+    replicas = frozenset[tuple[str, int, str]]().union(
+        *(t.replicas for t in asked.answers.values())
+    )
+    topics = frozenset[str]().union(*(table.topics for table in asked.answers.values()))
+    rows: list[dict[str, Any]] = []
+    for address in hosts.nameservers:
+        table = asked.answers.get(address)
+        if table is None:
+            rows.append({"nameserver": address, "error": str(asked.problems[address])})
+            continue
+        missing = [f"no {name}-{i} at {at}" for name, i, at in sorted(replicas - table.replicas)]
+        missing += [f"no topic {name}" for name in sorted(topics - table.topics)]
+        rows.append(
+            {
+                "nameserver": address,
+                "brokers": len(table.replicas),
+                "topics": len(table.topics),
+                "system_topics": len(system_of(table)),
+                "missing": missing,
+            }
+        )
+    return rows

@@ -1,0 +1,77 @@
+"""Turns the lag, the settings and the dead letters of consumer groups into JSON."""
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from broker_trio.client.admin.dead_letters import DeadGroup
+    from broker_trio.client.admin.offsets import Lag
+    from broker_trio.model.group import SubscriptionGroupConfig
+
+
+def lag_tree(lags: "Mapping[str, Lag]") -> dict[str, Any]:
+    """Lag as JSON, queue by queue."""
+    from broker_trio.client.admin.offsets import behind  # noqa: PLC0415
+
+    groups = [
+        {
+            "group": name,
+            "lag": each.messages,
+            "in_flight": each.in_flight,
+            "consumed_per_s": round(each.consumed_per_s, 3),
+            "queues": [
+                {
+                    "topic": queue.topic,
+                    "broker": queue.broker_name,
+                    "queue": queue.queue_id,
+                    "max_offset": place.broker_offset,
+                    "consumer_offset": place.consumer_offset,
+                    "pull_offset": place.pull_offset,
+                    "lag": behind(place),
+                    "last_consumed_ms": place.last_timestamp,
+                }
+                for queue, place in each.queues.items()
+            ],
+            **({"problems": each.problems} if each.problems else {}),
+        }
+        for name, each in lags.items()
+    ]
+    return {"groups": groups}
+
+
+def configs_tree(name: str, found: "Mapping[str, SubscriptionGroupConfig]") -> dict[str, Any]:
+    """The group on each of its brokers as JSON."""
+    rows = [
+        {
+            "broker": broker,
+            "enabled": config.consume_enable,
+            "retries": config.retry_max_times,
+            "retry_queues": config.retry_queue_nums,
+            "ordered": config.consume_message_orderly,
+            "broadcast": config.consume_broadcast_enable,
+            "timeout_min": config.consume_timeout_minute,
+        }
+        for broker, config in found.items()
+    ]
+    return {"group": name, "brokers": rows}
+
+
+def dead_group_tree(dead: "DeadGroup") -> dict[str, Any]:
+    """One group as JSON."""
+    return {
+        "group": dead.group,
+        "waiting": dead.waiting,
+        "total": dead.total,
+        "newest_ms": dead.newest_ms,
+        "queues": [
+            {
+                "broker": each.queue.broker_name,
+                "queue": each.queue.queue_id,
+                "min_offset": each.low,
+                "max_offset": each.high,
+                "place": each.place,
+            }
+            for each in dead.queues
+        ],
+        **({"problems": dead.problems} if dead.problems else {}),
+    }

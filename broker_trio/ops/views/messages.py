@@ -1,0 +1,52 @@
+"""Turns messages into JSON and previews, also those whose body cannot be unpacked."""
+
+from typing import TYPE_CHECKING, Any, Final
+
+from broker_trio.model.errors import BodyUnreadable
+from broker_trio.ops.text import text_or_base64
+
+if TYPE_CHECKING:
+    from broker_trio.model.message import MessageExt
+
+LATEST_MS: Final = (1 << 63) - 1
+PREVIEW_CHARS: Final = 120
+
+
+def message_tree(found: "MessageExt") -> dict[str, Any]:
+    """A message as JSON: times in ms, the body as text or base64."""
+    return {
+        "message_id": found.message_id,
+        "offset_message_id": found.offset_message_id,
+        "topic": found.topic,
+        "queue_id": found.queue_id,
+        "queue_offset": found.queue_offset,
+        "physical_offset": found.physical_offset,
+        "born_ms": found.born_timestamp_ms,
+        "born_host": found.born_host,
+        "stored_ms": found.store_timestamp_ms,
+        "store_host": found.store_host,
+        "reconsume_times": found.reconsume_times,
+        "flag": found.flag,
+        "sys_flag": found.sys_flag,
+        "size": found.size,
+        "properties": found.properties,
+        **body_tree(found),
+    }
+
+
+def body_tree(found: "MessageExt") -> dict[str, str]:
+    """The body as text or base64; one that cannot be unpacked as it is stored, with the reason."""
+    try:
+        return text_or_base64("body", found.body)
+    except BodyUnreadable as error:
+        return {**text_or_base64("body", found.stored_body), "body_error": str(error)}
+
+
+def preview(found: "MessageExt") -> str:
+    """The beginning of a body, on one line."""
+    try:
+        text = found.body[: PREVIEW_CHARS * 4].decode(errors="replace")
+    except BodyUnreadable as error:
+        text = f"({error})"
+    line = "".join(char if char.isprintable() else " " for char in text)
+    return line if len(line) <= PREVIEW_CHARS else line[: PREVIEW_CHARS - 1] + "…"

@@ -1,0 +1,161 @@
+"""Finds a message by any of its ids, and follows it from its producer to each group."""
+
+import shlex
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.errors import NoRoute, NotAllowed
+from broker_trio.model.errors import ClientError
+from broker_trio.model.message import PROPERTY_REAL_TOPIC
+from broker_trio.model.names import SCHEDULE_TOPIC, TIMER_TOPIC, TRANS_HALF_TOPIC, split_namespace
+from broker_trio.ops.access.advice import next_command
+from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.errors import Failure
+
+if TYPE_CHECKING:
+    from broker_trio.model.message import MessageExt
+
+WAITING_TOPICS: Final = frozenset({SCHEDULE_TOPIC, TIMER_TOPIC, TRANS_HALF_TOPIC})
+MAY_WAIT: Final = "it may be delayed, a pending timer or an undecided transaction"
+WITHDRAWN: Final = frozenset({"recalled", "rolled back"})
+VERDICTS: Final = {
+    "consumed": "ok",
+    "waiting": "warn",
+    "retrying": "warn",
+    "dead letter": "fail",
+    "before the group's start": "dim",
+    "not started": "warn",
+    "other tags": "dim",
+    "filtered out": "dim",
+    "not subscribed": "dim",
+}
+
+
+async def by_any_id(
+    cluster: Cluster,
+    target: ClusterTarget,
+    message_id: str,
+    topic: str | None,
+    *,
+    verb: str = "get",
+    trace_problem: ClientError | None = None,
+) -> "list[MessageExt]":
+    """The messages with that id: one, or several copies of one unique key. Raises `Failure`.
+
+    `verb` is the command that the advice repeats.
+    `trace_problem` says why the trace, which would name the topic, could not be read.
+    """
+    from broker_trio.client.admin.problems import (  # noqa: PLC0415
+        ForeignMessageId,
+        NoSuchMessage,
+    )
+
+    if topic is not None:
+        found = await cluster.admin.messages.by_key(topic, message_id, unique=True)
+        if not found:
+            by_key = shlex.join(["broker-trio", "message", "query", topic, message_id])
+            waiting = waiting_advice(target, topic, message_id)
+            raise Failure(
+                f"no message with unique key {message_id} in topic {topic}; {MAY_WAIT}",
+                f"{waiting}\n   or: {next_command(by_key, target)}",
+            )
+        return found
+    try:
+        return [await cluster.admin.messages.by_id(message_id)]
+    except ForeignMessageId as error:
+        advice = f"broker-trio message {verb} --topic TOPIC {shlex.quote(message_id)}"
+        text = f"{error}; if it is a unique key (message_id): --topic TOPIC"
+        if isinstance(trace_problem, NotAllowed):
+            text = f"cannot read the trace that names the topic of {message_id}: {trace_problem}"
+        raise Failure(text, next_command(advice, target)) from error
+    except NoSuchMessage as error:
+        raise Failure(str(error)) from error
+
+
+def waiting_advice(target: ClusterTarget, topic: str, message_id: str) -> str:
+    """The commands that list a message which has not reached its topic yet, a line each."""
+    timers = shlex.join(["broker-trio", "timer", "list", topic, "--key", message_id])
+    commands = (timers, "broker-trio transaction list")
+    return "\n   or: ".join(next_command(each, target) for each in commands)
+
+
+async def way_of(
+    cluster: Cluster, target: ClusterTarget, message_id: str, topic: str | None
+) -> dict[str, Any]:
+    """A trace names the topic, and outlasts a message that is not in it. Raises `Failure`."""
+    admin, groups = cluster.admin, []
+    found: list[MessageExt] = []
+    steps, problem = await steps_of(cluster, message_id)
+    unique_key, advice = message_id, None
+    if not steps:
+        found = await by_any_id(
+            cluster, target, message_id, topic, verb="track", trace_problem=problem
+        )
+        unique_key = found[0].message_id
+        if unique_key != message_id:
+            steps, problem = await steps_of(cluster, unique_key)
+        if found[0].topic in WAITING_TOPICS:  # groups get a copy, which has another offset id
+            topic, found = found[0].properties.get(PROPERTY_REAL_TOPIC), []
+    if not topic and (traced := next((step["topic"] for step in steps if step["topic"]), None)):
+        topic, found = traced, found or await in_any_namespace(cluster, traced, unique_key)
+    if topic and not found:
+        with suppress(NoRoute):  # the topic may have been deleted since
+            found = await admin.messages.by_key(topic, unique_key, unique=True)
+            if not found and not any(step["event"] in WITHDRAWN for step in steps):
+                advice = waiting_advice(target, topic, unique_key)
+    if found and found[0].topic != (origin := found[0].first_topic):  # a retry or a dead letter
+        with suppress(NoRoute):
+            found = await admin.messages.by_key(origin, unique_key, unique=True) or found
+    for first in found[:1]:
+        tracks = await admin.connections.tracks(first, await admin.topics.groups_of(first.topic))
+        place = {"queue_id": first.queue_id, "queue_offset": first.queue_offset}
+        groups = [each._asdict() | place for each in tracks]
+    return {
+        "message_id": message_id,
+        "topic": found[0].topic if found else topic,
+        "stored": bool(found),
+        "steps": steps,
+        "steps_problem": None if problem is None else str(problem),
+        "groups": groups,
+        "advice": advice,
+    }
+
+
+async def in_any_namespace(cluster: Cluster, traced: str, unique_key: str) -> "list[MessageExt]":
+    """The message in the topic that a trace names: Java's clients leave out their namespace."""
+
+    async def look(topic: str) -> "list[MessageExt]":
+        with suppress(NoRoute):
+            return await cluster.admin.messages.by_key(topic, unique_key, unique=True)
+        return []
+
+    if found := await look(traced):
+        return found
+    with suppress(NotAllowed):  # an account that may not list topics can still name one
+        for topic in await cluster.admin.topics.names():
+            if topic != traced == split_namespace(topic)[1] and (found := await look(topic)):
+                break
+    return found
+
+
+async def steps_of(
+    cluster: Cluster, message_id: str
+) -> tuple[list[dict[str, Any]], ClientError | None]:
+    """The traced steps as JSON, or the reason for which they cannot be read."""
+    try:
+        steps = await cluster.admin.messages.trace(message_id)
+    except ClientError as error:
+        return [], error
+    return [
+        {
+            "at_ms": step.at_ms,
+            "event": step.event,
+            "group": step.group,
+            "attempt": step.retries + 1 if step.delivery_id else None,
+            "took_ms": step.took_ms if step.kind in {"Pub", "SubAfter"} else None,
+            "client": step.client,
+            "topic": step.topic or None,
+        }
+        for step in steps
+    ], None
