@@ -11,7 +11,7 @@ import msgspec
 from broker_trio.model.access.config import AuthSection, auth_problems
 from broker_trio.model.addresses import BROKER_PORT, door_problems, floating_problem, listen_problem
 from broker_trio.model.message import DELAY_LEVEL_S_MAX, DELAY_LEVELS_MAX
-from broker_trio.model.parse.addresses import PORT_MAX
+from broker_trio.model.parse.addresses import PORT_MAX, read_host, split_address
 from broker_trio.model.route import Perm
 from broker_trio.model.settings.convert import (
     BrokerAddresses,
@@ -19,7 +19,7 @@ from broker_trio.model.settings.convert import (
     NameserverAddresses,
     PeerAddress,
 )
-from broker_trio.model.settings.since import Since06, Since07
+from broker_trio.model.settings.since import Since06, Since07, Since08
 from broker_trio.model.tls.settings import TlsSection
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.store.config import StoreConfig
@@ -144,6 +144,7 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     cluster_name: str = "DefaultCluster"  # the cluster that it registers in
     listen: ListenAddress = f"127.0.0.1:{BROKER_PORT}"  # host:port for clients
     address: PeerAddress = ""  # the advertised host:port; empty = `listen`
+    hairpin_host: Since08[str] = ""  # behind NAT: connect here in place of the host of `address`
     vip_channel: bool = True  # also serve the port two below `listen`
     nameservers: NameserverAddresses = ()  # host:port of every nameserver
     data: str = "/var/lib/broker-trio/broker-a-1"  # the directory of the store
@@ -170,6 +171,13 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     def may_be_reached(self) -> bool:
         """Whether it may listen on addresses that other machines can reach."""
         return self.allow_insecure_listen or self.auth.mode == self.tls.mode == "enforcing"
+
+    @property
+    def connect_via(self) -> dict[str, str]:
+        """The advertised host and the one that stands in for it, if `hairpin_host` is set."""
+        if not self.hairpin_host:
+            return {}
+        return {split_address(self.address)[0]: read_host(self.hairpin_host)}
 
 
 class Settings(msgspec.Struct, kw_only=True, rename="camel"):
@@ -209,6 +217,7 @@ def check(config: BrokerConfig) -> list[str]:
             "peer make a pair"
         )
     problems += config.tls.problems()
+    problems += _hairpin_problems(config)
     problems += _pair_problems(config)
     problems += _classic_problems(config)
     problems += auth_problems(config.auth)
@@ -243,6 +252,16 @@ def check(config: BrokerConfig) -> list[str]:
             f"a segment of store.commit_log_segment_bytes = {store.commit_log_segment_bytes}"
         )
     return problems
+
+
+def _hairpin_problems(config: BrokerConfig) -> list[str]:
+    if not config.hairpin_host:
+        return []
+    try:
+        read_host(config.hairpin_host)
+    except ValueError as error:
+        return [f"hairpin_host: {error}"]
+    return [] if config.address else ["hairpin_host without address"]
 
 
 def _pair_problems(config: BrokerConfig) -> list[str]:

@@ -11,6 +11,7 @@ of forty brokers it was.
 import errno
 import os
 import socket
+from collections.abc import Mapping
 from typing import Final, final
 
 import trio
@@ -188,15 +189,16 @@ class RealNetwork:
     """Connects and listens on TCP sockets of this host.
 
     It can listen on each host:port of `floating` even while the host lacks that address.
+    `via` maps a host to the one that is connected to in its place.
     """
 
-    def __init__(self, floating: tuple[str, ...] = ()) -> None:
-        self._floating = floating
+    def __init__(self, floating: tuple[str, ...] = (), via: Mapping[str, str] = {}) -> None:
+        self._floating, self._via = floating, via
 
     async def connect(self, address: str) -> TcpStream:
         host, port = split_address(address)
         try:
-            stream = await trio.open_tcp_stream(host, port)
+            stream = await trio.open_tcp_stream(self._via.get(host, host), port)
         except (OSError, ValueError) as error:  # ValueError: not a name that resolvers accept
             raise _named(error, f"connect to {address}") from error
         return TcpStream(stream)

@@ -21,6 +21,7 @@ known_settings:
       user: {}
     cluster_name: {}
     data: {}
+    hairpin_host: {}
     http:
       address: {}
       series_max: {}
@@ -192,6 +193,7 @@ settings_since:
     auth: '0.7'
     classic.secret_file: '0.7'
     classic.user: '0.7'
+    hairpin_host: '0.8'
     replication.alone: '0.6'
     replication.floating_address: '0.6'
     replication.next_key_file: '0.7'

@@ -48,6 +48,7 @@ class Driver:
     folder: Path
     serialize: str = "JSON"
     properties: tuple[str, ...] = ()  # such as -Dtls.enable=true, and those of Account.java
+    inside: tuple[str, ...] = ()  # the command that runs it in a network namespace
     _waiting: dict[int, "Future[Any]"] = field(default_factory=dict)
     _number: int = 0
 
@@ -57,6 +58,7 @@ class Driver:
         ready = self._waiting[0] = Future()
         self._process = subprocess.Popen(
             [
+                *self.inside,
                 "java", f"-Xmx{HEAP}", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
                 "-Drocketmq.client.rebalance.waitInterval=1000",  # 20 s: the first look at %RETRY%
                 *self.properties,

@@ -91,8 +91,7 @@ def run(*command: str, told: str = "") -> None:
     assert done.returncode == 0, f"{' '.join(command)}: {done.stderr}"
 
 
-@contextmanager
-def network() -> Iterator[Network]:
+def require_namespaces() -> None:
     """Skips without root; with it, what is missing counts as for other interop tests."""
     if os.geteuid() != 0:
         pytest.skip("network namespaces need root")
@@ -102,6 +101,11 @@ def network() -> Iterator[Network]:
         and subprocess.run(["unshare", "-n", "true"], check=False).returncode
     ):
         pytest.skip("this root may not make network namespaces (a container without NET_ADMIN)")
+
+
+@contextmanager
+def network() -> Iterator[Network]:
+    require_namespaces()
     made = Network()
     try:
         made.up()

@@ -188,11 +188,10 @@ def broker(path: Path, *, check_only: bool, child: bool) -> None:
     from broker_trio.runtime.network import RealNetwork  # noqa: PLC0415
 
     def build() -> ServerProgram:
-        disk, network = RealDisk(config.data), RealNetwork(floating_addresses(config))
         return BrokerApp(
             RealClock(),
-            disk,
-            network,
+            RealDisk(config.data),
+            RealNetwork(floating_addresses(config), config.connect_via),
             fresh_entropy(),
             config,
             process_id=os.getpid(),

@@ -66,11 +66,13 @@ class Child:
 
     @property
     def address(self) -> str:
-        return self.reported.address if self.reported else self.plan.address
+        bound = self.reported and self.reported.address
+        return self.plan.hosts.to_advertised(bound) if bound else self.plan.address
 
     @property
     def http(self) -> str:
-        return (self.reported and self.reported.http) or self.plan.http
+        bound = self.reported and self.reported.http
+        return self.plan.hosts.to_advertised(bound) if bound else self.plan.http
 
     @property
     def pid(self) -> int:
@@ -151,7 +153,7 @@ class Fleet:
             if self.failed:
                 return
             if self.plan.secure is not None and group is self.plan.nameservers:
-                await self.plan.secure.put_admin([process.address for process in group])
+                await self.plan.secure.put_admin([process.local_address for process in group])
 
     async def _spawn(self, nursery: trio.Nursery, process: Process) -> Child:
         process.folder.mkdir(parents=True, exist_ok=True)

@@ -5,7 +5,7 @@
       exit 0 ◀── brokers, then nameservers stopped ◀── SIGINT, SIGTERM ◀───── rates ◀───┤
       exit 1 ◀── the others stopped ◀── the end of its log ◀── a child died ◀───────────┘
 
-All of them listen on loopback, and write to their folder only.
+All of them listen on loopback unless --listen names another host, and write to their folder only.
 """
 
 import fcntl
@@ -29,6 +29,8 @@ from click.core import ParameterSource
 from broker_trio.cli.common.ending import ending_signals
 from broker_trio.cli.common.text_arguments import check_text
 from broker_trio.cli.up import ports
+from broker_trio.cli.up.hosts import LOOPBACK, read_hosts
+from broker_trio.cli.up.pid_one import leave_pid_one
 from broker_trio.cli.up.plan import NAMESERVERS_MAX, PAIRS_MAX, UpPlan, make_plan
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT
@@ -38,9 +40,19 @@ from broker_trio.ops.user_folders import user_folder
 LOCK: Final = "up.lock"
 RESTART_AFTER_S: Final = 30.0  # long enough to look, and to promote the other one
 TAKEOVER: Final = "BROKER_TRIO__REPLICATION__TAKEOVER"
+INSECURE: Final = "BROKER_TRIO__ALLOW_INSECURE_LISTEN"
 PORT: Final = click.IntRange(0, 65_000)
 
 
+def with_variables(command: click.Command) -> click.Command:
+    """Let BROKER_TRIO_UP_BROKER_PORT stand for --broker-port, and so on, as containers need it."""
+    for param in command.params:
+        name = param.opts[0].removeprefix("--").replace("-", "_").upper()
+        param.envvar = param.envvar or f"BROKER_TRIO_UP_{name}"
+    return command
+
+
+@with_variables
 @click.command()
 @click.option(
     "--dir",
@@ -80,6 +92,20 @@ PORT: Final = click.IntRange(0, 65_000)
     help="The first one's port; 0: any free port.",
 )
 @click.option(
+    "--listen",
+    default=LOOPBACK,
+    metavar="ADDRESS",
+    show_default=True,
+    help="The address to bind; 0.0.0.0: all.",
+)
+@click.option("--advertise", metavar="HOST", help="The host that clients connect to, if another.")
+@click.option(
+    "--allow-insecure-listen",
+    is_flag=True,
+    envvar=INSECURE,
+    help="Listen beyond loopback without --secure.",
+)
+@click.option(
     "--restart-after",
     "restart_after_s",
     type=click.FloatRange(0.1, 86_400),
@@ -110,6 +136,9 @@ def up(
     nameservers: int,
     nameserver_port: int,
     broker_port: int,
+    listen: str,
+    advertise: str | None,
+    allow_insecure_listen: bool,
     restart_after_s: float,
     takeover: str,
     secure: bool,
@@ -119,11 +148,21 @@ def up(
 
     A pair is a master and a slave, and a message is acknowledged when both have it. Kill the master
     and watch the slave take over. The ports of each further process are 10 higher. Settings of
-    brokers may be given as BROKER_TRIO__SECTION__KEY. The directory is kept between runs:
-    $XDG_DATA_HOME/broker-trio, or ~/.local/share/broker-trio, unless --dir names another one.
+    brokers may be given as BROKER_TRIO__SECTION__KEY, those of nameservers as
+    BROKER_TRIO_NAMESERVER__SECTION__KEY, and options as variables such as BROKER_TRIO_UP_LISTEN.
+    The directory is kept between runs: $XDG_DATA_HOME/broker-trio, or ~/.local/share/broker-trio,
+    unless --dir names another one.
     """
+    leave_pid_one()
     if ephemeral and folder is not None:
         raise click.UsageError("--dir and --ephemeral exclude each other")
+    hosts = read_hosts(listen, advertise)
+    hosts.check()
+    if hosts.is_exposed and not (secure or allow_insecure_listen):
+        raise GuardRefused(
+            f"--listen {hosts.listen} can be reached from other machines, without accounts and TLS",
+            "add --secure, or --allow-insecure-listen to give full access to all who can connect",
+        )
     with chosen_folder(folder, ephemeral=ephemeral) as home, locked(home):
         if single:
             check_no_pair(home)
@@ -134,14 +173,15 @@ def up(
             nameserver_port=nameserver_port,
             broker_port=broker_port,
             free_block=lambda offsets, taken: ports.free_block(
-                offsets, taken, random.SystemRandom()
+                offsets, taken, random.SystemRandom(), hosts.listen
             ),
             single=single,
+            hosts=hosts,
         )
         check_ports(plan)
         if secure:
             files = SecureFiles(home / "secure")
-            files.make()
+            files.make(hosts.advertised, hosts.local)
             plan = replace(plan, secure=files)
         code = run_fleet(
             plan,
@@ -278,7 +318,7 @@ def check_ports(plan: UpPlan) -> None:
         for port, use in process.ports.items():
             if not 1 <= port <= 65_535:
                 problems.append(f"port {port} ({process.instance}, {use}) is out of range")
-            elif not ports.is_free(port):
+            elif not ports.is_free(port, plan.hosts.listen):
                 holder = (
                     ports.holder_of(port) or "a process that has just exited, or a reserved port"
                 )

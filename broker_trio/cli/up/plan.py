@@ -13,21 +13,23 @@ pair itself knows its master.
 
 import json
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
+from broker_trio.cli.up.hosts import ON_LOOPBACK, UpHosts
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.ops.access.identity import CommandIdentity
 
 STEP: Final = 10
-HOST: Final = "127.0.0.1"
 PAIRS_MAX: Final = 16
 NAMESERVERS_MAX: Final = 5
 NAMESERVER_OFFSETS: Final = (0, 2)
 BROKER_OFFSETS: Final = (-2, 0, 1, 2)  # VIP, remoting, replication, HTTP
 REPLICAS: Final = 2
 PORT_NAMES: Final = {-2: "the VIP channel", 0: "remoting", 1: "replication", 2: "HTTP"}
+SETTING: Final = "BROKER_TRIO__"
+NAMESERVER_SETTING: Final = "BROKER_TRIO_NAMESERVER__"
 
 FreeBlock = Callable[[Collection[int], Collection[int]], int]
 
@@ -43,14 +45,19 @@ class Process:
     port: int
     folder: Path
     peer: str = ""  # the other replica's address; empty where there is none
+    hosts: UpHosts = ON_LOOPBACK
 
     @property
     def address(self) -> str:
-        return f"{HOST}:{self.port}"
+        return f"{self.hosts.advertised}:{self.port}"
+
+    @property
+    def local_address(self) -> str:
+        return self.hosts.to_local(self.address)
 
     @property
     def http(self) -> str:
-        return f"{HOST}:{self.port + 2}"
+        return f"{self.hosts.advertised}:{self.port + 2}"
 
     @property
     def config(self) -> Path:
@@ -93,9 +100,17 @@ class UpPlan:
     secure: SecureFiles | None = None
 
     @property
+    def hosts(self) -> UpHosts:
+        return self.nameservers[0].hosts
+
+    @property
     def identity(self) -> CommandIdentity:
-        """The identity with which `up` asks its programs."""
-        return CommandIdentity() if self.secure is None else self.secure.identity
+        """The identity with which `up` asks its servers, at their advertised addresses."""
+        from broker_trio.remoting.client import connect_tcp  # noqa: PLC0415
+
+        identity = CommandIdentity() if self.secure is None else self.secure.identity
+        connect = identity.connect or connect_tcp
+        return replace(identity, connect=lambda address: connect(self.hosts.to_local(address)))
 
     @property
     def processes(self) -> tuple[Process, ...]:
@@ -128,6 +143,7 @@ def make_plan(
     broker_port: int,
     free_block: FreeBlock,
     single: bool = False,
+    hosts: UpHosts = ON_LOOPBACK,
 ) -> UpPlan:
     """The processes of a cluster. For a port of 0 it calls `free_block(offsets, taken)`.
 
@@ -150,6 +166,7 @@ def make_plan(
             0,
             port_of(nameserver_port, index, NAMESERVER_OFFSETS),
             folder / f"nameserver-{index + 1}",
+            hosts=hosts,
         )
         for index in range(nameservers)
     )
@@ -160,9 +177,9 @@ def make_plan(
         name = f"broker-{chr(ord('a') + index // count)}"
         replica_id = index % count + 1
         instance = f"{name}-{replica_id}"
-        peer = "" if single else f"{HOST}:{ports[index ^ 1]}"
+        peer = "" if single else f"{hosts.advertised}:{ports[index ^ 1]}"
         found_brokers.append(
-            Process("broker", instance, name, replica_id, port, folder / instance, peer)
+            Process("broker", instance, name, replica_id, port, folder / instance, peer, hosts)
         )
     return UpPlan(found_nameservers, tuple(found_brokers))
 
@@ -178,23 +195,27 @@ def toml_of(
 
     `new`: the cluster had no store before, so that its nameservers have lost no records.
     """
-    data = process.store.absolute()
+    data, hosts = process.store.absolute(), process.hosts
     lines = ["# Written by `broker-trio up` at each start: changes here are lost."]
     if process.kind == "broker":
         lines += [
             f"broker_name = {json.dumps(process.broker_name)}",
             f"nameservers = {json.dumps([each.address for each in nameservers])}",
         ]
+    if hosts.listen != hosts.advertised:
+        lines += _behind_translation(process)
+    if hosts.is_exposed and secure is None:
+        lines += ["allow_insecure_listen = true"]
     lines += [
-        f"listen = {json.dumps(process.address)}",
+        f"listen = {json.dumps(f'{hosts.listen}:{process.port}')}",
         f"data = {json.dumps(str(data))}",
         "",
         "[http]",
-        f"address = {json.dumps(process.http)}",
+        f"address = {json.dumps(f'{hosts.listen}:{process.port + 2}')}",
         "",
     ]
     if process.kind == "nameserver":
-        others = [each.address for each in nameservers if each is not process]
+        others = [each.local_address for each in nameservers if each is not process]
         lines += ["[witness]", f"others = {json.dumps(others)}", f"new = {json.dumps(new)}", ""]
     if process.peer:
         lines += _replication(process)
@@ -203,9 +224,21 @@ def toml_of(
     return "\n".join(lines)
 
 
+def _behind_translation(process: Process) -> list[str]:
+    if process.kind == "nameserver":
+        return [f"name = {json.dumps(process.address)}"]
+    return [
+        f"address = {json.dumps(process.address)}",
+        f"hairpin_host = {json.dumps(process.hosts.local)}",
+    ]
+
+
 def _replication(process: Process) -> list[str]:
+    hosts = process.hosts
+    own = [f"listen = {json.dumps(f'{hosts.local}:{process.port + 1}')}"]  # only its peer connects
     return [
         "[replication]",
+        *(own if hosts.local != hosts.listen else []),
         f"replica_id = {process.replica_id}",
         f"role = {json.dumps('master' if process.replica_id == 1 else 'slave')}",
         f"peer = {json.dumps(process.peer)}",
@@ -215,7 +248,11 @@ def _replication(process: Process) -> list[str]:
 
 
 def environment_of(process: Process, environ: dict[str, str]) -> dict[str, str]:
-    """The child's environment; only brokers get settings by variable, which name their sections."""
+    """The child's environment; each kind has its own prefix, since it refuses the other's keys."""
     if process.kind == "broker":
         return environ
-    return {name: value for name, value in environ.items() if not name.startswith("BROKER_TRIO__")}
+    return {
+        name.replace(NAMESERVER_SETTING, SETTING, 1): value
+        for name, value in environ.items()
+        if not name.startswith(SETTING)
+    }

@@ -31,10 +31,10 @@ class Holder(NamedTuple):
 
 def is_free(port: int, host: str = "127.0.0.1") -> bool:
     """Whether a program could listen there now; connections in TIME_WAIT do not count."""
-    with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
+    with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
-            probe.bind((host, port))
+            probe.bind((host.strip("[]"), port))
             probe.listen(1)
         except OSError as error:
             if error.errno in {errno.EADDRINUSE, errno.EACCES}:
@@ -43,7 +43,12 @@ def is_free(port: int, host: str = "127.0.0.1") -> bool:
     return True
 
 
-def free_block(offsets: Collection[int], taken: Collection[int], entropy: random.Random) -> int:
+def free_block(
+    offsets: Collection[int],
+    taken: Collection[int],
+    entropy: random.Random,
+    host: str = "127.0.0.1",
+) -> int:
     """A port p where p + each offset is free and not in `taken`. Raises `OSError` if none is found.
 
     Another process may take one of them before it is bound.
@@ -53,7 +58,7 @@ def free_block(offsets: Collection[int], taken: Collection[int], entropy: random
     for _ in range(TRIES_MAX):
         base = entropy.randrange(low, high)
         wanted = [base + offset for offset in offsets]
-        if given.isdisjoint(wanted) and all(is_free(port) for port in wanted):
+        if given.isdisjoint(wanted) and all(is_free(port, host) for port in wanted):
             return base
     raise OSError(errno.EADDRINUSE, f"no free ports found between {low} and {high}")
 

@@ -120,7 +120,8 @@ async def _show_rates(fleet: Fleet, view: UpView) -> None:
         now = await totals_of(brokers, fleet.plan.identity)
         at = trio.current_time()
         if now is None:
-            silent = [address for address in brokers if await http_get(address, "/livez") is None]
+            identity = fleet.plan.identity
+            silent = [one for one in brokers if await http_get(one, "/livez", identity) is None]
             view.rates(f"no response from {', '.join(silent) or 'a broker'}")
         else:
             if not first:

@@ -25,8 +25,8 @@ class SecureFiles:
 
     folder: Path
 
-    def make(self) -> None:
-        """Write what is missing, and a new certificate. Raises `Failure`."""
+    def make(self, *hosts: str) -> None:
+        """Write what is missing, and a new certificate, also for `hosts`. Raises `Failure`."""
         try:
             from broker_trio.ops.security.certificates import Authority  # noqa: PLC0415
         except ImportError as error:
@@ -39,8 +39,9 @@ class SecureFiles:
             made = Authority.make("broker-trio up CA")
             _write(key, made.key)
             _write(certificate, made.certificate)
+        names = tuple(dict.fromkeys([*NAMES, *(host.strip("[]") for host in hosts)]))
         try:
-            issued = Authority(certificate.read_text(), key.read_text()).issue(NAMES)
+            issued = Authority(certificate.read_text(), key.read_text()).issue(names)
         except ValueError as error:
             raise Failure(f"{certificate}: {error}", "remove it to get a new CA") from error
         _write(self.folder / "server.pem", issued)

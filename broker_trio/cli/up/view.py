@@ -22,6 +22,7 @@ import click
 
 from broker_trio.cli.common.output import Column, print_json, print_table
 from broker_trio.cli.common.progress import cut_line
+from broker_trio.cli.up.hosts import ON_LOOPBACK, UpHosts
 from broker_trio.cli.up.scrape import Totals
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.model.addresses import is_loopback
@@ -321,13 +322,15 @@ def option_of(nameservers: Sequence["Process"]) -> str:
     return "" if by_themselves else option_for(addresses)
 
 
-def who_can_connect(*, is_secure: bool) -> str:
+def who_can_connect(hosts: UpHosts, *, is_secure: bool) -> str:
     """Brokers inherit the variables that move their listeners off the loopback."""
     exposed = [
         f"{address} ({name})"
         for name in LISTEN_VARIABLES
         if (address := os.environ.get(name)) and not is_loopback(address)
     ]
+    if hosts.is_exposed:
+        exposed.insert(0, f"{hosts.listen} (--listen)")
     if not exposed:
         return SECURED if is_secure else LOCAL
     where = f"Other machines can connect: a broker listens on {' and '.join(exposed)}."
@@ -347,10 +350,11 @@ def advice(
     """The text below the table: how durable messages are, and commands to try."""
     paired = bool(masters) and bool(masters[0].plan.peer)
     promise = PAIRED.get((flush_disk_type, mode), "") if paired else ALONE.get(flush_disk_type, "")
+    hosts = masters[0].plan.hosts if masters else ON_LOOPBACK
     lines = [
         "",
         textwrap.fill(promise, width - 1),
-        textwrap.fill(who_can_connect(is_secure=secure is not None), width - 1),
+        textwrap.fill(who_can_connect(hosts, is_secure=secure is not None), width - 1),
         "",
         "Try, in another terminal:",
         *(f"  {line}" for line in (secure.exports() if secure else ())),

@@ -74,7 +74,7 @@ def who_of(config: Path) -> str:
     """NAME/ID of a replica, or the address of a nameserver, by its configuration."""
     settings = tomllib.loads(config.read_text())
     if "broker_name" not in settings:
-        return str(settings["listen"])
+        return str(settings.get("name", settings["listen"]))
     return f"{settings['broker_name']}/{settings.get('replication', {}).get('replica_id', 1)}"
 
 

@@ -1,0 +1,23 @@
+global:
+  scrape_interval: 5s
+  evaluation_interval: 15s
+
+rule_files:
+  - rules/brokers.yml
+  - rules/groups.yml
+  - rules/monitoring.yml
+  - rules/nameservers.yml
+  - rules/pairs.yml
+  - rules/recording.yml
+  - rules/security.yml
+  - rules/timers.yml
+  - rules/transactions.yml
+
+scrape_configs:
+  - job_name: broker-trio
+    honor_labels: true
+    static_configs:
+      - targets: ["cluster:9878"]
+        labels: {cluster: DefaultCluster, node_type: nameserver, node_id: nameserver-1}
+      - targets: ["cluster:10913", "cluster:10923"]
+        labels: {cluster: DefaultCluster, node_type: broker, node_id: broker-a}
