@@ -1,4 +1,4 @@
-"""The pages on the client, word for word, on Trio and on asyncio.
+"""The pages on the client, word for word, on asyncio and on Trio.
 
 Programs run whole, other blocks inside a client.
 
@@ -33,6 +33,7 @@ SECTIONS = {
     for section in re.split(r"^##+ ", text, flags=re.MULTILINE)
 }
 EXAMPLES = {name: blocks for name, blocks in SECTIONS.items() if blocks}
+ON_TRIO = re.findall(r"(?m)^\| `(.*asyncio.*)` \| `(.*)` \|$", PAGES["client"])
 WAITS = ("consuming: In order", "consuming: Retry or reject a message")  # a second, for a retry
 
 
@@ -66,9 +67,9 @@ def test_the_blocks_of_a_section_run(
     programs = [block for block in blocks if re.match(r"# \w+\.py\n", block)]
     for program in programs:
         text = program.replace(URL, rocketmq_threaded.url)
-        if backend == "asyncio":
-            text = text.replace("import trio\n", "import asyncio\n")
-            text = text.replace("trio.run(main)", "asyncio.run(main())")
+        if backend == "trio":
+            for on_asyncio, on_trio in ON_TRIO:
+                text = text.replace(on_asyncio, on_trio)
         exec(text, {"__name__": "__main__"})
     rest = [block for block in blocks if block not in programs]
     try:
@@ -76,6 +77,13 @@ def test_the_blocks_of_a_section_run(
     except AssertionError as error:
         line = traceback.extract_tb(error.__traceback__)[-1].lineno or 0
         raise AssertionError(f"line {line} of a block of {section!r}") from error
+
+
+def test_examples_lead_with_asyncio() -> None:
+    assert len(ON_TRIO) == 2
+    pages = [DOCS.parent / "README.md", DOCS / "tutorial.md", *DOCS.glob("client*.md")]
+    pages += DOCS.glob("client/*.md")
+    assert [page.name for page in pages if "\nimport trio\n" in page.read_text()] == []
 
 
 def test_every_block_is_an_example() -> None:

@@ -33,4 +33,4 @@ def test_sending_and_reading_back_works_as_written(cluster, tmp_path):
 def test_python_example_prints_its_comment(cluster, capsys):
     (program,) = re.findall(r"```python\n(.*?)```", README, re.DOTALL)
     exec(program.replace("127.0.0.1:9876", cluster["nameservers"][0]), {})
-    assert capsys.readouterr().out == program.rpartition("# ")[2]
+    assert capsys.readouterr().out == re.search(r"print.*# (.*\n)", program)[1]

@@ -23,7 +23,7 @@ SECTIONS = {
     text.partition("\n")[0]: BLOCK.findall(text)
     for text in re.split(r"^## ", PAGE, flags=re.MULTILINE)
 }
-FIRST = dict(SECTIONS["A first test"])
+ON_TRIO = dict(SECTIONS["On Trio"])
 
 
 def test_every_block_names_its_file():
@@ -34,8 +34,8 @@ def test_every_block_names_its_file():
 @pytest.mark.slow
 @pytest.mark.parametrize("section", [name for name, blocks in SECTIONS.items() if blocks])
 def test_the_tests_of_a_section_pass(pytester, section):
-    """As a reader would paste them: its blocks are files in one folder, with the first settings."""
-    files = {"pyproject.toml": FIRST["pyproject.toml"], **dict(SECTIONS[section])}
+    """As a reader would paste them: its blocks are files in one folder, by default for Trio."""
+    files = {"pyproject.toml": ON_TRIO["pyproject.toml"], **dict(SECTIONS[section])}
     for name, text in files.items():
         (pytester.path / name).write_text(text)
     pytester.syspathinsert()
