@@ -31,6 +31,10 @@ class BackgroundContext:
             raise
         self._raise()
 
+    def release(self) -> None:
+        """Begin to leave the context, without waiting."""
+        self._leave.set()
+
     async def leave(self) -> None:
         """Raises what leaving the context raises, or the error that ended it before."""
         self._leave.set()

@@ -171,8 +171,18 @@ class Client:
 
     @property
     def client_id(self) -> str:
-        """The id under which brokers and tools list this client."""
+        """The id under which brokers and tools list this client: `python@host#pid#random`."""
         return self.session.client_id
+
+    async def ping(self) -> float:
+        """Ask a nameserver and the masters that it lists; returns the seconds until one responded.
+
+        For health checks. Raises `Unreachable` or `NoAnswer` if no nameserver or no master
+        responds, `NoRoute` if none is listed, and `AccessRefused` for a wrong account.
+        """
+        from broker_trio.client.routes.ping import ping  # noqa: PLC0415
+
+        return await ping(self.session)
 
     def events(self) -> "EventStream":
         """The events from now on, until the client is closed: `async for event in mq.events()`."""
@@ -367,14 +377,15 @@ class Client:
         topics: str | Iterable[str],
         *,
         group: str,
-        filter: "str | SqlFilter" = "*",  # noqa: A002 -- what RocketMQ calls it
+        filter: "str | SqlFilter | Mapping[str, str | SqlFilter]" = "*",  # noqa: A002 -- as RocketMQ
         **named: Unpack["SubscribeNames"],
     ) -> "Subscription":
         """Consume topics as a member of the consumer group `group`.
 
-        Enter the result by `async with`, then iterate over it: `async for message in subscription`.
-        `filter` is `*`, tags as `TagA || TagB`, or `sql(…)`. The other arguments are the fields of
-        `ConsumerOptions`: `ordered`, `mode`, `start`, `concurrency`, `retries_max`, `prefetch` …
+        Enter the result by `async with` or `start` it, then iterate over it: `async for message in
+        subscription`. `filter` is `*`, tags as `TagA || TagB`, `sql(…)`, or a mapping with one of
+        these for each topic. The other arguments are the fields of `ConsumerOptions`: `ordered`,
+        `mode`, `start`, `concurrency`, `retries_max`, `prefetch` …
 
         Raises `InvalidArgument` at once. Entering waits for a topic that does not exist yet and for
         a cluster that does not respond yet, and raises `GroupTaken` if this client is already a

@@ -31,7 +31,7 @@ class Options:
     group: str = "broker-trio-client"
     """The producer group, under which brokers and tools list this client."""
     instance_name: str = ""
-    """A part of the client id that people recognise. The id is unique without it."""
+    """Replaces `python` in the client id, `python@host#pid#random`, which is unique without it."""
     nameservers: "str | Sequence[str]" = ()
     """The nameservers for a `connect` that names none. A profile sets them."""
     user: str = ""
@@ -97,7 +97,8 @@ class Options:
     wall_ms: Callable[[], int] = wall_ms
     """The clock: milliseconds since 1970."""
     entropy: "Entropy | None" = None
-    """The random generator for ids and pauses. None: the client makes its own."""
+    """The random generator for ids and pauses. None: the client makes its own. With one, the client
+    id has no host name and pid, so that a run can be repeated."""
 
     def __post_init__(self) -> None:
         check_fields(self)

@@ -1,4 +1,4 @@
-"""Wall clock, random generator, process id and environment, without importing Trio.
+"""Wall clock, random generator, host, process and environment, without importing Trio.
 
 A user's program on asyncio imports these and must not pay for Trio. Everything else that the client
 needs of the machine goes through AnyIO.
@@ -6,6 +6,8 @@ needs of the machine goes through AnyIO.
 
 import os
 import random
+import socket
+import threading
 import time
 
 
@@ -17,6 +19,14 @@ def wall_ms() -> int:
 def process_id() -> int:
     """The id of this process: another one after `os.fork()`, where no loop or thread runs on."""
     return os.getpid()
+
+
+def thread_id() -> int:
+    return threading.get_ident()
+
+
+def host_name() -> str:
+    return socket.gethostname()
 
 
 def variable(name: str) -> str:

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple, final
 import anyio
 
 from broker_trio.client.consume.membership import Membership
+from broker_trio.client.consume.queues.handover import QueueHandover
 from broker_trio.client.consume.rebalance import share_of
 from broker_trio.client.consumer_events import SubscriptionsDiffer, TopicMissing
 from broker_trio.client.errors import ClientError, NoRoute, Unreachable
@@ -35,8 +36,8 @@ class OwnQueues(NamedTuple):
 class Assignment:
     """Finds the queues of one member, and remembers which ones existed when it joined."""
 
-    def __init__(self, member: Membership) -> None:
-        self._member = member
+    def __init__(self, member: Membership, handover: QueueHandover | None = None) -> None:
+        self._member, self._handover = member, handover
         self._first: dict[str, frozenset[MessageQueue]] = {}
         self._missing: dict[str, bool] = {}  # whether the nameservers called it unknown
         self._silent = False  # whether no nameserver answered the last request
@@ -88,6 +89,8 @@ class Assignment:
         members = await self._members(route)
         if members is None:
             return None
+        if self._handover is not None:
+            self._handover.listed(topic, queues, members)
         return share_of(member.options.strategy, member.session.client_id, queues, members)
 
     def _note_missing(self, topic: str, error: Exception) -> None:

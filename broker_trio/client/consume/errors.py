@@ -19,8 +19,8 @@ class MessageSettled(ClientError):
 
     def __init__(self, message_id: str) -> None:
         super().__init__(
-            f"message {message_id} was handled already: enter each message once, and call retry() "
-            "or reject() inside of its block"
+            f"message {message_id} was handled already: settle each message once, and call ack(), "
+            "retry() or reject() inside of its block, or without one"
         )
         self.message_id = message_id
 

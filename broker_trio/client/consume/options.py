@@ -42,6 +42,7 @@ class SubscribeNames(TypedDict, total=False):
     suspend_s: float
     handle_timeout_s: float
     drain_s: float
+    handover: bool
     prefetch: Limits
     strategy: Strategy
     hold_s: float
@@ -95,6 +96,10 @@ class ConsumerOptions:
     the handler."""
     drain_s: float = 10.0
     """How long leaving the subscription waits for running handlers."""
+    handover: bool = False
+    """Whether a queue that moves to another member first finishes its running handlers, for up to
+    `drain_s`, so that a rebalance repeats no message. All members need it. Ordered consumers always
+    do this."""
     prefetch: Limits = field(default_factory=Limits)
     """How many messages and bytes all queues together may fetch ahead."""
     strategy: Strategy = average
@@ -137,6 +142,10 @@ class ConsumerOptions:
     @property
     def broadcast(self) -> bool:
         return self.mode == "broadcast"
+
+    @property
+    def hands_over(self) -> bool:
+        return self.handover and not self.ordered and not self.broadcast
 
     @property
     def topics(self) -> list[str]:

@@ -12,6 +12,7 @@ Unsettled messages then go to another member.
 """
 
 from collections.abc import Callable, Coroutine, Mapping
+from contextlib import suppress
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Self, final
@@ -20,6 +21,7 @@ import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
 from broker_trio.client.arguments import check_number, check_whole, wrong
+from broker_trio.client.background_context import BackgroundContext
 from broker_trio.client.consume.assignment import Assignment
 from broker_trio.client.consume.batches import Batches
 from broker_trio.client.consume.errors import NotSubscribed
@@ -27,6 +29,7 @@ from broker_trio.client.consume.group_calls import readable
 from broker_trio.client.consume.membership import Membership
 from broker_trio.client.consume.options import ConsumerOptions
 from broker_trio.client.consume.queues.delivered import Delivered
+from broker_trio.client.consume.queues.handover import QueueHandover
 from broker_trio.client.consume.queues.in_flight import InFlightMessages
 from broker_trio.client.consume.queues.lock_renewal import LockKeeper
 from broker_trio.client.consume.queues.offsets import MemberOffsets
@@ -44,11 +47,13 @@ from broker_trio.client.errors import (
     ClientError,
     InvalidArgument,
     NoPermission,
+    NoRoute,
     NotAllowed,
     NotSignedIn,
     TlsRefused,
 )
 from broker_trio.client.events import Rebalanced
+from broker_trio.client.routes.nameservers import read_queues
 from broker_trio.client.routes.session import OWN, ClientSession
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.route import MessageQueue
@@ -63,6 +68,7 @@ LOOK_AGAIN_S: Final = 1.0  # pause after an incomplete rebalance; doubles
 LOOK_AGAIN_MAX_S: Final = 5.0  # so that a late broker is found soon
 BEGIN_S: Final = 10.0  # how long joining waits for the offsets to begin at
 LOCK_S: Final = 2.0  # the same for ordered queues, whose locks another member may still hold
+CAUGHT_UP_S: Final = 0.05  # between two checks of `caught_up`
 FILTER_REFUSED: Final = (ResponseCode.SYSTEM_ERROR, ResponseCode.SUBSCRIPTION_PARSE_FAILED)
 """The answers of a broker that has SQL92 switched off, or cannot compile the expression."""
 
@@ -76,7 +82,8 @@ class Subscription:
                 async with message:
                     ...
 
-    Several tasks may iterate over one subscription: each message goes to one of them.
+    Several tasks may iterate over one subscription: each message goes to one of them. Where
+    different tasks open and close it, use `start` and `close` instead of `async with`.
     """
 
     def __init__(
@@ -86,7 +93,8 @@ class Subscription:
         self._session, self._consumers = session, consumers
         self._member = Membership(session, options)
         self._offsets = MemberOffsets(self._member)
-        self._assignment = Assignment(self._member)
+        self._handover = QueueHandover(self._member) if options.hands_over else None
+        self._assignment = Assignment(self._member, self._handover)
         self._locks = LockKeeper(self._member, self._lock_lost)
         self._in_flight = InFlightMessages(self._member, self._poke)
         self._pullers: dict[MessageQueue, QueuePuller] = {}
@@ -98,7 +106,8 @@ class Subscription:
         self._outer = anyio.create_task_group()  # belongs to the task that enters and leaves
         self._tasks: TaskGroup | None = None  # background tasks, which any task may end
         self._joining = anyio.CancelScope()
-        self._entered = self._left = False
+        self._context: BackgroundContext | None = None
+        self._entered = self._stopped = self._left = False
         self.ended = anyio.Event()
         """Set when the subscription has ended, also by closing the client."""
         self._leaving = anyio.Lock()
@@ -119,6 +128,62 @@ class Subscription:
     def positions(self) -> dict[MessageQueue, int]:
         """The smallest unresolved offset of each queue: a broadcast member may resume there."""
         return {held.queue: held.commit_offset for held in self._member.inbox}
+
+    @property
+    def paused(self) -> bool:
+        """Whether `pause` holds messages back."""
+        return self._in_flight.paused
+
+    def pause(self) -> None:
+        """Hand out no messages until `resume`. The member keeps its queues, commits what is
+        settled, and fetches no more than `prefetch`.
+        """
+        self._in_flight.paused = True
+
+    def resume(self) -> None:
+        """Hand out messages again after `pause`."""
+        self._in_flight.paused = False
+        self._member.changed()
+
+    async def start(self) -> Self:
+        """Join the group without `async with`; raises what entering raises. Any task may `close`
+        it, which waits up to `drain_s` for every message that is handed out and not yet settled.
+        """
+        context = BackgroundContext(self)
+        await context.enter()
+        self._context, self._in_flight.driven = context, True
+        if self._left:
+            await context.leave()
+        return self
+
+    async def close(self) -> None:
+        """End the loops over messages, wait for running handlers, commit and leave the group.
+
+        Any task may call it, also inside of `async with`. Closing it again does nothing.
+        """
+        if self._tasks is not None:
+            await self.end(calm=True)
+        if self._context is not None:
+            await self._context.leave()
+
+    async def caught_up(self) -> None:
+        """Wait until the group has settled the messages that its topics have now.
+
+        For tests and batch jobs. A failed message counts once a broker has it for its retry. Raises
+        a `ClientError` if the cluster cannot be asked, `ClientClosed` if the subscription ends.
+        """
+        aiter(self)
+        member, ends = self._member, dict[MessageQueue, int]()
+        for topic in self.options.topics:
+            with suppress(NoRoute):  # a topic that does not exist has no messages
+                route = await self._session.routes.get_new(topic)
+                for queue in read_queues(topic, route):
+                    ends[queue] = await member.calls.end(await member.address(queue), queue)
+        for queue, end in ends.items():
+            while not await self._offsets.has_reached(queue, end):
+                if self._stopped:
+                    raise ClientClosed("the subscription ended before its group had caught up")
+                await anyio.sleep(CAUGHT_UP_S)
 
     def __aiter__(self) -> Self:
         if not self._entered:
@@ -215,6 +280,8 @@ class Subscription:
         self._start_soon(self._in_flight.keep)
         if self.options.ordered:
             self._start_soon(self._locks.keep)
+        if self._handover is not None:
+            self._start_soon(self._handover.keep)
         with anyio.move_on_after(LOCK_S if self.options.ordered else BEGIN_S):
             for puller in list(self._pullers.values()):
                 await puller.begun.wait()
@@ -282,12 +349,16 @@ class Subscription:
     async def _rebalance(self) -> bool:
         """Take up and give up queues; returns whether all topics and members could be found."""
         found = await self._assignment.look()
+        if self._handover is not None:
+            self._start_soon(self._handover.release_vanished)
         for topic, mine in found.by_topic.items():
             held = [queue for queue in self._pullers if queue.topic == topic]
             moved = change(held, mine)
             for queue in moved.dropped:
                 self._give_up(queue)
             added = [queue for queue in moved.added if queue not in self._retiring]
+            if self._stopped and self._handover is not None:
+                added = []  # their locks would only delay the next member
             self._member.inbox.parts = len(self._pullers) + len(added)
             for queue in added:
                 self._take_up(queue)
@@ -298,7 +369,8 @@ class Subscription:
 
     def _take_up(self, queue: MessageQueue) -> None:
         late = self._assignment.is_late(queue)
-        puller = self._pullers[queue] = QueuePuller(self._member, self._offsets, queue, late=late)
+        puller = QueuePuller(self._member, self._offsets, queue, late=late, handover=self._handover)
+        self._pullers[queue] = puller
         self._start_soon(puller.run)
 
     def _give_up(self, queue: MessageQueue, *, lost: bool = False, to: int | None = None) -> None:
@@ -307,7 +379,7 @@ class Subscription:
         `to`: an operator reset the queue to this offset. `lost`: another member may have its lock.
         """
         self._pullers.pop(queue).scope.cancel()
-        held = self._member.inbox.remove(queue)
+        held = self._member.inbox.remove(queue, seal=self._handover is not None and to is None)
         self._retiring[queue] = ProcessQueue(queue, to) if to is not None else held
         if lost:
             self._retiring[queue] = None  # the lock's new owner may have committed more
@@ -318,13 +390,24 @@ class Subscription:
         """Commit and unlock. An ordered queue stays locked until its handler has ended."""
         if held is not None and self.options.ordered:
             await self._member.settled(held, self.options.handle_timeout_s)
+        elif held is not None and held.sealed:
+            with anyio.move_on_after(self.options.drain_s):
+                while held.is_busy:
+                    await self._member.wait()
+            held.drop()
         reached = self._retiring[queue]
         if reached is not None:
             await self._offsets.commit(reached)
-        if self.options.ordered and not lost:
-            await self._locks.unlock([queue])
+        if not lost:
+            await self._unlock([queue])
         del self._retiring[queue]
         self.nudge()
+
+    async def _unlock(self, queues: list[MessageQueue]) -> None:
+        if self._handover is not None:
+            self._handover.forget(queues)
+        if self.options.ordered or self._handover is not None:
+            await self._locks.unlock(queues)
 
     def _lock_lost(self, queue: MessageQueue, cause: str) -> None:
         if queue in self._pullers:
@@ -402,6 +485,7 @@ class Subscription:
                     await self._leave()
 
     def _stop(self) -> None:
+        self._stopped = True
         self._joining.cancel()
         for stop in self._stop_watching:
             stop()
@@ -420,6 +504,8 @@ class Subscription:
             self.ended.set()
             if self._tasks is not None:
                 self._tasks.cancel_scope.cancel()
+            if self._context is not None:
+                self._context.release()
 
     async def _unregister(self) -> None:
         """Commit before unlocking: a queue's next member begins at the committed offset."""
@@ -427,9 +513,6 @@ class Subscription:
             if reached is not None:
                 await self._offsets.commit(reached)
         await self._offsets.commit_all()
-        if self.options.ordered:
-            busy = self._in_flight.busy()
-            await self._locks.unlock(
-                [queue for queue in [*self._pullers, *self._retiring] if queue not in busy]
-            )
+        busy = self._in_flight.busy() if self.options.ordered else set()
+        await self._unlock([one for one in [*self._pullers, *self._retiring] if one not in busy])
         await self._session.heartbeat.remove(self.group)

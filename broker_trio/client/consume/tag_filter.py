@@ -5,7 +5,7 @@ tags themselves once more.
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import ClassVar, Final
 
@@ -80,10 +80,14 @@ def filter_of(given: str | SqlFilter) -> Filter:
 
 def filters_of(
     topics: str | Iterable[str],
-    filter: str | SqlFilter,  # noqa: A002 -- what our API calls it
+    filter: str | SqlFilter | Mapping[str, str | SqlFilter],  # noqa: A002 -- what our API calls it
 ) -> dict[str, Filter]:
-    """The same filter for each topic, in their order. Raises `InvalidArgument`."""
+    """The filter of each topic, in their order. Raises `InvalidArgument`."""
     names = texts_of("topics", topics)
     if not names:
         raise InvalidArgument("a subscription needs at least one topic")
-    return dict.fromkeys(names, filter_of(filter))
+    if not isinstance(filter, Mapping):
+        return dict.fromkeys(names, filter_of(filter))
+    if set(filter) != set(names):
+        raise InvalidArgument(f"filter names the topics {list(filter)}, and needs {list(names)}")
+    return {name: filter_of(filter[name]) for name in names}

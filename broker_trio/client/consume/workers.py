@@ -11,6 +11,7 @@ Stuck workers do not count against `concurrency`, up to `STUCK_MAX` of them.
 
 import inspect
 from collections.abc import AsyncIterator, Callable
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, final
@@ -31,9 +32,25 @@ REPORT_S: Final = 1.0  # at that limit for so long: cancelled handlers have had 
 
 @dataclass(slots=True)
 class _Worker:
+    threads: anyio.CapacityLimiter
     scope: anyio.CancelScope = field(default_factory=anyio.CancelScope)
     in_thread: bool = False
     overdue: bool = False
+
+
+_WORKER: Final[ContextVar[_Worker]] = ContextVar("broker_trio worker")
+
+
+async def call_in_thread(function: Callable[..., object], *args: object) -> object:
+    """Call a blocking function for a handler of `each`, within the limit of stuck workers."""
+    worker = _WORKER.get()
+    worker.in_thread = True
+    try:
+        return await anyio.to_thread.run_sync(
+            function, *args, abandon_on_cancel=True, limiter=worker.threads
+        )
+    finally:
+        worker.in_thread = False
 
 
 @final
@@ -44,7 +61,7 @@ class HandlerWorkers:
         self, member: Membership, messages: AsyncIterator[Delivered], handler: MessageHandler
     ) -> None:
         self._member, self._messages, self._handler = member, messages, handler
-        self._blocks = not _seems_async(handler)
+        self._blocks = not seems_async(handler)
         self._tasks_max = member.options.concurrency + STUCK_MAX
         self._threads = anyio.CapacityLimiter(self._tasks_max)
         self._active = self._stuck = 0
@@ -78,14 +95,15 @@ class HandlerWorkers:
                 )
 
     async def _work(self) -> None:
-        worker = _Worker()
+        worker = _Worker(self._threads)
+        _WORKER.set(worker)
         give_up = partial(self._give_up, worker)
         try:
             with worker.scope:
                 async for message in self._messages:
                     message.on_overdue = give_up
                     async with message:
-                        await self._call(worker, message)
+                        await self._call(message)
                     if worker.overdue:
                         return
                 self._exhausted = True
@@ -97,15 +115,9 @@ class HandlerWorkers:
             self._active -= not worker.overdue
             self._notify()
 
-    async def _call(self, worker: _Worker, message: Delivered) -> None:
+    async def _call(self, message: Delivered) -> None:
         if self._blocks:
-            worker.in_thread = True
-            try:
-                result = await anyio.to_thread.run_sync(
-                    self._handler, message, abandon_on_cancel=True, limiter=self._threads
-                )
-            finally:
-                worker.in_thread = False
+            result = await call_in_thread(self._handler, message)
         else:
             result = self._handler(message)
         self._blocks = not inspect.isawaitable(result)  # the result corrects the first guess
@@ -127,7 +139,7 @@ class HandlerWorkers:
         self._changed = anyio.Event()
 
 
-def _seems_async(handler: MessageHandler) -> bool:
+def seems_async(handler: Callable[..., object]) -> bool:
     """Whether to begin on the event loop. A lambda may need it to make its awaitable."""
     while isinstance(handler, partial):
         handler = handler.func

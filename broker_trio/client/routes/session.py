@@ -18,6 +18,7 @@ An exception of the `async with` body leaves the block as it is, never inside a 
 own tasks report failures as events, so that a group comes only from a bug.
 """
 
+import re
 from collections.abc import Callable, Coroutine, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVarTuple, final
@@ -34,7 +35,7 @@ from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.client.routes.route_table import KnownRoutes
 from broker_trio.model.codes import ResponseCode
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.runtime.ambient import fresh_entropy
+from broker_trio.runtime.ambient import fresh_entropy, host_name, process_id
 from broker_trio.wire.frames.command import Command
 
 if TYPE_CHECKING:
@@ -43,9 +44,23 @@ if TYPE_CHECKING:
 Hook = Callable[[str, Command], Command | None]
 Args = TypeVarTuple("Args")
 
+HOST_CHARS_MAX: Final = 64
 LOST_MAX: Final = 1_024  # addresses that are remembered as lost
 OWN: Final = (Exception, KeyboardInterrupt, SystemExit)
 """The exceptions of programs. Any other is a cancellation, which its scope must see."""
+
+
+def client_id_of(options: Options, bits: int) -> str:
+    """`name@host#pid#random`; the random part tells clients of one process or container apart.
+
+    With the option `entropy` a run must repeat on any machine, so host and pid are left out. The
+    host is ASCII, which every client sorts alike when the members share their queues.
+    """
+    name = options.instance_name or "python"
+    if options.entropy is not None:
+        return f"{name}@{bits:012x}"
+    host = re.sub(r"[^A-Za-z0-9.-]", "_", host_name()[:HOST_CHARS_MAX]) or "unknown"
+    return f"{name}@{host}#{process_id()}#{bits:012x}"
 
 
 @final
@@ -55,7 +70,7 @@ class ClientSession:
     def __init__(self, nameservers: Sequence[str], options: Options) -> None:
         self.options = options
         self.entropy = options.entropy or fresh_entropy()
-        self.client_id = f"{options.instance_name or 'python'}@{self.entropy.getrandbits(48):012x}"
+        self.client_id = client_id_of(options, self.entropy.getrandbits(48))
         self.events = Events(options.events_max, options.on_event)
         self.connect = connector(options)
         self.remoting = RemotingClient(

@@ -85,6 +85,15 @@ async def next_one(scene: Scene) -> None:
             pass
 
 
+async def drive(scene: Scene) -> None:
+    messages = scene.mq.subscribe(TOPIC, group="driven", handover=True)
+    try:
+        await messages.start()
+    finally:
+        with anyio.CancelScope(shield=True):
+            await messages.close()
+
+
 async def next_batch(scene: Scene) -> None:
     async with (
         scene.mq.subscribe(TOPIC, group="batches", start="first") as messages,
@@ -170,6 +179,8 @@ METHODS: dict[str, Call] = {
     "Subscription.__anext__": next_one,
     "Subscription.batches": next_batch,
     "Subscription.each": each,
+    "Subscription.start": drive,
+    "Client.ping": lambda s: s.mq.ping(),
     "Client.request": request,
     "Client.reply": reply,
     "Client.events": listen,

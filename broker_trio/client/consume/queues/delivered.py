@@ -6,6 +6,8 @@
             message.reject()           then, either way     to the dead letters
             message.retry(delay=30)                         tried again in 30 s
 
+Outside of a block, `ack`, `retry` and `reject` settle the message at once.
+
 Settling never waits. The subscription's own tasks send the request to the broker, and until it has
 accepted a failed message, the committed offset does not pass that message.
 """
@@ -20,7 +22,9 @@ from broker_trio.client.arguments import check_text
 from broker_trio.client.consume.errors import MessageSettled
 from broker_trio.client.consume.queues.process_queue import HeldMessage, ProcessQueue
 from broker_trio.client.consume.received import Received
+from broker_trio.client.errors import ClientError
 from broker_trio.client.produce.message import Delay, level_of
+from broker_trio.runtime.ambient import thread_id
 
 CAUSE_CHARS_MAX: Final = 200
 
@@ -81,23 +85,34 @@ Span = Callable[["Delivered"], AbstractContextManager[None]]
 
 @final
 class Delivered(Received, HandledInBlock[Outcome]):
-    """A message for a handler: enter it once by `async with`; read its fields at any time."""
+    """A message for a handler. Settle it once: by `async with`, or by `ack`, `retry` or `reject`.
+
+    Inside of the block these three take effect when it ends, with or without an exception. Without
+    a block they take effect at once, and belong on the event loop. Afterwards they raise
+    `MessageSettled`. The fields can be read at any time.
+    """
 
     __slots__ = (
-        "_around", "_entered", "_left", "_outcome", "_settle", "_span", "held", "on_overdue",
-        "source",
+        "_around", "_entered", "_left", "_settle", "_span", "_thread", "chosen", "held",
+        "on_overdue", "source",
     )  # fmt: skip
 
     def __init__(
-        self, source: ProcessQueue, held: HeldMessage, settle: Settle, span: Span | None = None
+        self,
+        source: ProcessQueue,
+        held: HeldMessage,
+        settle: Settle,
+        span: Span | None = None,
+        thread: int | None = None,
     ) -> None:
+        """`thread`: the event loop's, the only one that may call `settle`."""
         super().__init__(held.message, source.queue.broker_name, failed=held.failed)
         self.source, self.held, self._settle = source, held, settle
-        self._span = span
+        self._span, self._thread = span, thread
         self.on_overdue: Callable[[], None] | None = None
         self._around: AbstractContextManager[None] | None = None
         self._entered = self._left = False
-        self._outcome: Outcome | None = None
+        self.chosen: Outcome | None = None
 
     @property
     def revoked(self) -> bool:
@@ -106,20 +121,25 @@ class Delivered(Received, HandledInBlock[Outcome]):
 
     # ---- verdicts
 
-    def reject(self, cause: str = "") -> None:
-        """Make it a dead letter when the block ends, with or without an exception.
+    def ack(self) -> None:
+        """Acknowledge it: the next commit may pass it."""
+        if not self._entered and not self._is_on_loop():
+            raise ClientError(
+                "ack() without a block belongs on the event loop: from a thread use "
+                "loop.call_soon_threadsafe(message.ack), or the blocking client's handling()"
+            )
+        self._choose(Outcome(Verdict.ACKNOWLEDGED))
 
-        `cause` is stored with the dead letter, at most 200 characters of it. Raises
-        `MessageSettled` after the block.
-        """
+    def reject(self, cause: str = "") -> None:
+        """Make it a dead letter, which keeps at most 200 characters of `cause`."""
         check_text("cause", cause)
         self._choose(Outcome(Verdict.REJECTED, cause=cause))
 
     def retry(self, delay: Delay | None = None, cause: str = "") -> None:
-        """Have it redelivered when the block ends, with or without an exception.
+        """Have it redelivered.
 
         `delay` is one of the 18 that brokers know; None means longer with each attempt. Raises
-        `UnsupportedDelay`, and `MessageSettled` after the block.
+        `UnsupportedDelay`.
         """
         check_text("cause", cause)
         self._choose(Outcome(Verdict.RETRY, level_of(delay), cause))
@@ -127,7 +147,12 @@ class Delivered(Received, HandledInBlock[Outcome]):
     def _choose(self, outcome: Outcome) -> None:
         if self._left:
             raise MessageSettled(self.message_id)
-        self._outcome = outcome
+        self.chosen = outcome
+        if not self._entered and self._is_on_loop():  # else a block that follows settles it
+            self.settle(self.leave(None))
+
+    def _is_on_loop(self) -> bool:
+        return self._thread is None or self._thread == thread_id()
 
     @property
     def entered(self) -> bool:
@@ -148,7 +173,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
         if self._around is not None:
             trace = None if error is None else error.__traceback__
             self._around.__exit__(None if error is None else type(error), error, trace)
-        chosen = self._outcome
+        chosen = self.chosen
         if chosen is None:
             chosen = Outcome(Verdict.ACKNOWLEDGED if error is None else Verdict.RETRY)
         self._left = True

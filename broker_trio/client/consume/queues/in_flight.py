@@ -29,6 +29,7 @@ from broker_trio.client.errors import ClientError
 from broker_trio.client.produce.tracing import tracing_of
 from broker_trio.model.message import DELAY_LEVELS_S
 from broker_trio.model.route import MessageQueue
+from broker_trio.runtime.ambient import thread_id
 from broker_trio.runtime.root_task import is_failure
 
 if TYPE_CHECKING:
@@ -61,6 +62,9 @@ class InFlightMessages:
         self._full = False  # whether a task waits because of `concurrency`
         self._closed = False
         self._handed = 0
+        self.paused = False
+        self.driven = False  # whether the program keeps messages without entering them
+        self._thread = thread_id()
 
     # ---- handing out
 
@@ -73,12 +77,15 @@ class InFlightMessages:
             await anyio.lowlevel.checkpoint()
         member, limit = self._member, self._member.options.concurrency
         while not self._closed:
+            if self.paused:
+                await member.wait()
+                continue
             if len(self._out) >= limit:
                 await self._wait_for_place()
                 continue
             taken = member.inbox.take(anyio.current_time())
             if taken is not None:
-                message = Delivered(taken.source, taken.held, self.settle, self._span)
+                message = Delivered(taken.source, taken.held, self.settle, self._span, self._thread)
                 self._hand_out(message)
                 return message
             await member.wait(member.inbox.wake_at())
@@ -94,9 +101,9 @@ class InFlightMessages:
         await anyio.lowlevel.checkpoint()
         member, inbox = self._member, self._member.inbox
         while not self._closed:
-            if len(self._out) >= member.options.concurrency:
+            if len(self._out) >= member.options.concurrency and not self.paused:
                 await self._wait_for_place()
-            elif not inbox.waiting:
+            elif self.paused or not inbox.waiting:
                 await member.wait()
             else:
                 await self._gather(size, anyio.current_time() + wait_s)
@@ -114,9 +121,11 @@ class InFlightMessages:
     def _take(self, size: int) -> list[Delivered]:
         """Take them without waiting, so that a cancelled task has taken none."""
         found: list[Delivered] = []
+        if self.paused:
+            return found
         now = anyio.current_time()
         while not self._closed and len(found) < size and (taken := self._member.inbox.take(now)):
-            found.append(Delivered(taken.source, taken.held, self.settle))
+            found.append(Delivered(taken.source, taken.held, self.settle, None, self._thread))
             self._hand_out(found[-1])
         return found
 
@@ -136,11 +145,14 @@ class InFlightMessages:
         self._full = True
         with anyio.move_on_after(UNENTERED_S) as late:
             await self._member.wait()
-        if late.cancelled_caught and not any(each.entered for each in self._out.values()):
+        if late.cancelled_caught and not self.driven and not self._is_handling():
             raise ClientError(
                 f"{len(self._out)} messages are in flight (concurrency), and none of them was "
-                "entered: handle each inside `async with message`"
+                "entered: handle each inside `async with message`, or call its ack()"
             )
+
+    def _is_handling(self) -> bool:
+        return any(self.driven or each.entered for each in self._out.values())
 
     # ---- outcomes
 
@@ -205,7 +217,7 @@ class InFlightMessages:
         if source.ordered:
             self._member.inbox.mark(source)  # its next message was waiting for this one
         self._poke(source)
-        if self._full or self._closed or source.ordered or source.dropped:
+        if self._full or self._closed or source.ordered or source.dropped or source.sealed:
             self._full = False
             self._member.changed()
 
@@ -245,7 +257,7 @@ class InFlightMessages:
 
     def busy(self) -> set[MessageQueue]:
         """The queues of messages that handlers have entered."""
-        return {each.queue for each in self._out.values() if each.entered}
+        return {each.queue for each in self._out.values() if self.driven or each.entered}
 
     def close(self) -> None:
         """Hand out no more messages; `async for` loops end."""
@@ -255,5 +267,5 @@ class InFlightMessages:
     async def drain(self, within_s: float) -> None:
         """Wait until handlers have ended and failed messages are sent back, at most `within_s`."""
         with anyio.move_on_after(within_s):
-            while len(self._returns) or any(each.entered for each in self._out.values()):
+            while len(self._returns) or self._is_handling():
                 await self._member.wait()

@@ -84,11 +84,13 @@ class Inbox:
         self._queues[held.queue] = held
         self.mark(held)
 
-    def remove(self, queue: MessageQueue) -> ProcessQueue | None:
-        """Give a queue up: see `ProcessQueue.drop`."""
+    def remove(self, queue: MessageQueue, *, seal: bool = False) -> ProcessQueue | None:
+        """Give a queue up: see `ProcessQueue.drop`, or `ProcessQueue.seal`."""
         held = self._queues.pop(queue, None)
         self._resting.discard(queue)
-        if held is not None:
+        if held is not None and seal:
+            held.seal()
+        elif held is not None:
             held.drop()
         return held
 

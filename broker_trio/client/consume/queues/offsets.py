@@ -18,6 +18,7 @@ import anyio
 
 from broker_trio.client.consume.membership import Membership
 from broker_trio.client.consume.queues.process_queue import ProcessQueue
+from broker_trio.client.consume.tag_filter import EVERYTHING
 from broker_trio.client.consumer_events import CommitFailed
 from broker_trio.client.errors import ClientError
 from broker_trio.model.names import is_retry
@@ -70,6 +71,20 @@ class MemberOffsets:
         if not isinstance(start, str) and queue in start:
             return start[queue]
         return await calls.begin(address, queue)
+
+    async def has_reached(self, queue: MessageQueue, end: int) -> bool:
+        """Whether the group has settled a queue below `end`, whichever member reads it."""
+        member, calls = self._member, self._member.calls
+        held, address = member.inbox.get(queue), await member.address(queue)
+        offset = (
+            (await calls.committed(address, queue) or 0) if held is None else held.commit_offset
+        )
+        if offset >= end or held is None or len(held):
+            return offset >= end
+        # A broker does not end a waiting pull for messages that the filter skips.
+        wanted = member.options.filters.get(queue.topic, EVERYTHING)
+        rest = await calls.pull(address, queue, offset, filter=wanted, count=1, wait_ms=0)
+        return not rest.messages and rest.next_offset >= end
 
     # ---- committing
 

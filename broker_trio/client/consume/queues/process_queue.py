@@ -69,7 +69,7 @@ class ProcessQueue:
         assert offset >= 0, f"{queue} cannot begin at {offset}"
         self.queue, self.next_offset, self.ordered = queue, offset, ordered
         self.size = self.handed = self.resolved = 0
-        self.dropped = False
+        self.dropped = self.sealed = False
         self.resume = 0.0  # the end of an ordered queue's pause
         self._held: dict[int, HeldMessage] = {}  # by offset; offsets only ever grow
         self._waiting: deque[HeldMessage] = deque()
@@ -85,6 +85,11 @@ class ProcessQueue:
     @property
     def waiting(self) -> int:
         return len(self._waiting)
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a handler has one of its messages, or a failed one is not yet at the broker."""
+        return any(held.stage is not Stage.WAITING for held in self._held.values())
 
     def room(self, limits: Limits) -> int:
         """How many messages the next pull may ask for; 0: not now."""
@@ -165,6 +170,11 @@ class ProcessQueue:
             for held in self._held.values()
             if held.stage is Stage.HANDED and held.since < before
         ]
+
+    def seal(self) -> None:
+        """Hand out no more messages; those that handlers have are settled as usual."""
+        self.sealed = True
+        self._waiting.clear()
 
     def drop(self) -> None:
         """Give the queue up: drop waiting messages, and ignore the outcomes of the others."""

@@ -15,6 +15,7 @@ import anyio
 
 from broker_trio.client.consume.group_calls import Pulled
 from broker_trio.client.consume.membership import Backoff, Membership
+from broker_trio.client.consume.queues.handover import QueueHandover
 from broker_trio.client.consume.queues.offsets import MemberOffsets
 from broker_trio.client.consume.queues.process_queue import ProcessQueue
 from broker_trio.client.consume.tag_filter import EVERYTHING
@@ -32,8 +33,15 @@ class QueuePuller:
     """The task of one queue. `begun` is set when it has an offset to pull from."""
 
     def __init__(
-        self, member: Membership, offsets: MemberOffsets, queue: MessageQueue, *, late: bool
+        self,
+        member: Membership,
+        offsets: MemberOffsets,
+        queue: MessageQueue,
+        *,
+        late: bool,
+        handover: QueueHandover | None = None,
     ) -> None:
+        self._handover = handover
         self.queue, self.scope, self.begun = queue, anyio.CancelScope(), anyio.Event()
         self._member, self._offsets, self._late = member, offsets, late
         self._filter = member.options.filters.get(queue.topic, EVERYTHING)
@@ -47,6 +55,8 @@ class QueuePuller:
         with self.scope:
             if self._member.options.ordered:
                 await self._lock()
+            elif self._handover is not None:
+                await self._handover.take(self.queue)
             self._hold(await self._begin())
             while not self.scope.cancel_called:  # an answer may be here before the cancellation
                 await self._turn()

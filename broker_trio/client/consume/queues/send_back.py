@@ -110,7 +110,9 @@ class Returns:
     async def _give(self, one: Return) -> bool:
         """Try once; returns whether a broker has stored it."""
         member, message, broker = self._member, one.held.message, one.source.queue.broker_name
-        if one.level != REJECT and anyio.current_time() < self._silent.get(broker, 0.0):
+        # A plain send cannot make a dead letter, but always makes one while the group holds locks.
+        may_send = one.level != REJECT and not member.options.hands_over
+        if may_send and anyio.current_time() < self._silent.get(broker, 0.0):
             return await self._send_instead(one)  # one timeout is enough for all messages
         try:
             address = await member.session.broker_address(broker)
@@ -124,9 +126,9 @@ class Returns:
         except ClientError as error:
             if isinstance(error, NoAnswer | Unreachable):
                 self._silent[broker] = anyio.current_time() + SILENT_S
-            if one.level == REJECT or isinstance(error, NoAnswer):
-                self._note(message, error)  # A plain send cannot make a dead letter. And a request
-                return False  # without an answer may have been carried out, so it is repeated.
+            if not may_send or isinstance(error, NoAnswer):
+                self._note(message, error)
+                return False  # a request without an answer may have been carried out: repeat it
             return await self._send_instead(one)
         self._silent.pop(broker, None)
         self._failing = False
