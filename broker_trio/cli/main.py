@@ -32,6 +32,7 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
     "doctor": ("broker_trio.cli.doctor.command:doctor", "Diagnose problems and suggest fixes."),
     "produce": ("broker_trio.cli.produce.command:produce", "Send each line of stdin as a message."),
     "consume": ("broker_trio.cli.consume:consume", "Print the messages of a topic."),
+    "worker": ("broker_trio.cli.worker:worker", "Run the handlers of a Python application."),
     "message": ("broker_trio.cli.message:message", "Get, find, send and follow messages."),
     "timer": ("broker_trio.cli.timer:timer", "Count, list and cancel timer messages."),
     "topic": (

@@ -27,6 +27,7 @@ from broker_trio.metrics.families_nameserver import NAMESERVER_FAMILIES, SHARED_
 from broker_trio.metrics.families_pair import PAIR_FAMILIES
 from broker_trio.metrics.families_tls import TLS_FAMILIES
 from broker_trio.metrics.families_transactions import TRANSACTION_FAMILIES
+from broker_trio.metrics.families_worker import WORKER_FAMILIES
 
 SERIES_MAX: Final = 50_000
 """Series of one program at most, as in RocketMQ; beyond it the newest label sets are dropped."""
@@ -79,6 +80,7 @@ FAMILIES: Final[tuple[Family, ...]] = (
     *LIBRARY_FAMILIES,
     *DRILL_FAMILIES,
     *HOST_FAMILIES,
+    *WORKER_FAMILIES,
 )
 
 

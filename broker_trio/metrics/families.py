@@ -35,6 +35,7 @@ BROKER: Final = frozenset({"broker"})
 NAMESERVER: Final = frozenset({"nameserver"})
 BOTH: Final = BROKER | NAMESERVER
 DRILL: Final = frozenset({"drill"})
+WORKER: Final = frozenset({"worker"})
 HOST: Final = frozenset({"host"})
 
 

@@ -36,6 +36,7 @@ SECTIONS = (
     ("Process and Python", catalogue.LIBRARY_FAMILIES),
     ("Drills", catalogue.DRILL_FAMILIES),
     ("Hosts (through the node exporter)", catalogue.HOST_FAMILIES),
+    ("Workers", catalogue.WORKER_FAMILIES),
 )
 
 

@@ -17,6 +17,7 @@ from unittest.mock import Mock
 
 import broker_trio
 import broker_trio.testing
+import broker_trio.worker
 from broker_trio.client import blocking, consumer_events, events
 from broker_trio.client.admin.admin import Admin
 from broker_trio.client.consume.batches import Batch
@@ -30,9 +31,11 @@ The [client's guide](../client.md) and [Testing](../testing.md) have examples.""
 WIDTH = 88
 INTERNAL = {
     "Client": {"session"},
-    "ConsumerOptions": {"filters", "broadcast", "topics", "from_where", "subscriptions", "spent"},
+    "ConsumerOptions": {
+        "filters", "broadcast", "hands_over", "topics", "from_where", "subscriptions", "spent",
+    },
     "DeadLetters": {"of_queue", "done_with", "send", "check_not_dead_again"},
-    "Delivered": {"entered", "enter", "leave", "settle", "held", "source"},
+    "Delivered": {"entered", "enter", "leave", "settle", "held", "source", "chosen"},
     "Durability": {"of"},
     "Limits": {"shared"},
     "Options": {
@@ -42,6 +45,7 @@ INTERNAL = {
     "RocketMQ": {"parts", "start", "serving"},
     "SqlFilter": {"kind", "only", "subscription"},
     "Subscription": {"nudge", "reset", "running_info", "end"},
+    "Worker": {"report", "groups", "options", "abandoned"},
 }  # fmt: skip
 """Members that have no underscore only because other modules of the package use them."""
 Function = ast.FunctionDef | ast.AsyncFunctionDef
@@ -144,6 +148,7 @@ def page() -> str:
         "Blocking client: `broker_trio.client.blocking`": [
             blocking.connect, blocking.BlockingClient, blocking.BlockingSubscription,
         ],
+        "Workers: `broker_trio.worker`": exported(broker_trio.worker),
         "Test fixtures: `broker_trio.testing`": exported(broker_trio.testing),
     }  # fmt: skip
     blocks = [INTRODUCTION]

@@ -83,7 +83,7 @@ class ClusterUrl(Addresses):
         return super().convert(";".join(found), param, ctx)
 
 
-def target_of(ctx: click.Context, timeout_s: float) -> ClusterTarget:
+def target_of(ctx: click.Context, timeout_s: float, *, as_host: bool = True) -> ClusterTarget:
     """The cluster and the identity that a command's options name. Raises `Failure`."""
     names = ("nameservers", *IDENTITY_OPTIONS)
     given: dict[str, Any] = {n: ctx.params[n] for n in names if ctx.params.get(n) is not None}
@@ -98,7 +98,10 @@ def target_of(ctx: click.Context, timeout_s: float) -> ClusterTarget:
         if typed and "ca_file" not in given:  # the advice repeats the addresses without the scheme
             typed["tls"] = True
     nameservers, identity = find_identity(
-        given.pop("nameservers", ()), given.pop("profile", ""), cast("OptionNames", given)
+        given.pop("nameservers", ()),
+        given.pop("profile", ""),
+        cast("OptionNames", given),
+        as_host=as_host,
     )
     words = [
         word for name in IDENTITY_OPTIONS if name in typed for word in _words(name, typed[name])
@@ -114,14 +117,18 @@ def _words(name: str, value: str | bool) -> list[str]:
     return [f"--{name.replace('_', '-')}", value]
 
 
-def cluster_options(command: F) -> F:
-    """Add -n, --timeout and the options of an identity; the command gets them as `target`."""
+def cluster_options(command: F, *, as_host: bool = True) -> F:
+    """Add -n, --timeout and the options of an identity; the command gets them as `target`.
+
+    `as_host`: see `find_identity`.
+    """
 
     @functools.wraps(command)
     def call(*args: object, timeout_s: float, **values: object) -> object:
         for name in ("nameservers", *IDENTITY_OPTIONS):
             del values[name]
-        return command(*args, target=target_of(click.get_current_context(), timeout_s), **values)
+        target = target_of(click.get_current_context(), timeout_s, as_host=as_host)
+        return command(*args, target=target, **values)
 
     for name, (flags, kind, text) in reversed(IDENTITY_OPTIONS.items()):
         variable = f"BROKER_TRIO_{name.upper()}"

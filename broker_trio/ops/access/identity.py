@@ -47,11 +47,12 @@ class CommandIdentity:
 
 
 def find_identity(
-    nameservers: tuple[str, ...], profile: str, given: "OptionNames"
+    nameservers: tuple[str, ...], profile: str, given: "OptionNames", *, as_host: bool = True
 ) -> tuple[tuple[str, ...], CommandIdentity]:
     """The nameservers to ask, and the identity for them. Raises `Failure`.
 
-    The arguments are those that the user gave; each may be empty.
+    The arguments are those that the user gave; each may be empty. `as_host`: whether the
+    secret and the certificates of this host's servers may be used, which no application should.
     """
     from broker_trio.client.access.profiles import DEFAULT, read_profile  # noqa: PLC0415
     from broker_trio.model.errors import ConfigError  # noqa: PLC0415
@@ -63,7 +64,7 @@ def find_identity(
             saved = {}
         if given.get("user", saved.get("user")) != saved.get("user"):
             saved.pop("secret_file", None)
-        return nameservers, _identity({**saved, **given}, nameservers)
+        return nameservers, _identity({**saved, **given}, nameservers if as_host else ())
     except (ValueError, ConfigError) as error:
         raise Failure(str(error)) from error
 

@@ -16,6 +16,7 @@ from grafana.src.dashboards.builder import (
     states,
     steps,
 )
+from grafana.src.dashboards.workers import add_workers
 from grafana.src.recording import once
 
 TOPIC = Variable(
@@ -43,6 +44,7 @@ def dashboard() -> Dashboard:
     )
     _groups(board)
     _topics(board)
+    add_workers(board)
     return board
 
 

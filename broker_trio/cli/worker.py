@@ -1,0 +1,163 @@
+"""`broker-trio worker MODULE:APP` runs an application's handlers: see broker_trio/worker/."""
+
+import logging
+import os
+import re
+import sys
+from functools import partial
+from importlib.util import find_spec
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from broker_trio.cli.common.cluster_options import cluster_options
+from broker_trio.ops.access.advice import failure_of
+from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.errors import Failure, sole_error
+
+if TYPE_CHECKING:
+    from broker_trio.client.options import OptionNames
+    from broker_trio.worker.process import StopSignals
+
+WORKERS_MAX: Final = 256
+LOG_FORMAT: Final = "%(asctime)s %(levelname)s [%(process)d] %(name)s: %(message)s"
+NO_TLS: Final["OptionNames"] = {
+    "tls": None, "ca_file": "", "certificate_file": "", "tls_names": None,
+}  # fmt: skip
+
+
+def _checked_app(_ctx: click.Context, _param: click.Parameter, value: str) -> str:
+    if not re.fullmatch(r"\w+(\.\w+)*:\w+", value) or ".py:" in value:
+        raise click.BadParameter(f"{value!r}: write shop.jobs:app for app in the module shop.jobs")
+    return value
+
+
+def _address(_ctx: click.Context, _param: click.Parameter, value: Any) -> tuple[str, int] | None:
+    if not value:
+        return None
+    found = re.fullmatch(r"(?:\[?(.+?)\]?:)?([0-9]{1,5})", value)
+    if found is None or int(found[2]) > 65_535:
+        raise click.BadParameter(f"{value!r}: write PORT or HOST:PORT, such as 0.0.0.0:9464")
+    return found[1] or "127.0.0.1", int(found[2])
+
+
+@click.command()
+@click.argument("app", metavar="MODULE:APP", callback=_checked_app)
+@click.option(
+    "--workers",
+    type=click.IntRange(1, WORKERS_MAX),
+    default=1,
+    show_default=True,
+    envvar="BROKER_TRIO_WORKERS",
+    show_envvar=True,
+    help="Processes to run; one that dies is replaced.",
+)
+@click.option("--reload", is_flag=True, help="Restart when a Python file below here changes.")
+@click.option(
+    "--http",
+    metavar="[HOST:]PORT",
+    callback=_address,
+    envvar="BROKER_TRIO_WORKER_HTTP",
+    show_envvar=True,
+    help="Serve /livez, /readyz and /metrics; on loopback without HOST.",
+)
+@click.option(
+    "--drain",
+    "drain_s",
+    type=click.FloatRange(0, 86_400),
+    show_default="each handler's drain_s, 10",
+    help="Seconds that a stop waits for running handlers.",
+)
+@click.option(
+    "--loop",
+    type=click.Choice(["asyncio", "trio"]),
+    default="asyncio",
+    show_default=True,
+    help="The event loop of the handlers.",
+)
+@partial(cluster_options, as_host=False)
+def worker(
+    target: ClusterTarget,
+    app: str,
+    workers: int,
+    reload: bool,
+    http: tuple[str, int] | None,
+    drain_s: float | None,
+    loop: str,
+) -> None:
+    """Run the handlers of a Python application until SIGTERM or Ctrl-C.
+
+    APP is a broker_trio.worker.Worker in MODULE, which is imported from the current directory. On
+    a signal the worker stops fetching, waits for running handlers, commits and leaves its groups.
+
+    \b
+    Examples:
+      broker-trio worker billing:app --reload
+      broker-trio worker billing:app --workers 4 --http 0.0.0.0:9464
+    """
+    from broker_trio.client.connect import connect  # noqa: PLC0415
+    from broker_trio.worker.process import (  # noqa: PLC0415
+        REPORT_FD,
+        StopSignals,
+        load_app,
+        run_process,
+    )
+
+    signals, report_fd = StopSignals(), os.environ.pop(REPORT_FD, None)
+    if report_fd is None and (workers > 1 or reload):
+        _supervise(target, signals, workers, http, reload=reload)
+        return
+    loaded = load_app(app)
+    logging.basicConfig(level=logging.INFO, format=LOG_FORMAT)  # unless the application has
+    try:
+        run_process(
+            loaded,
+            connect(target.nameservers, **_options(loaded.options, target)),
+            signals,
+            http=http if report_fd is None else None,
+            drain_s=drain_s,
+            backend=loop,
+            report_fd=None if report_fd is None else int(report_fd),
+        )
+    except Exception as error:  # noqa: BLE001 -- raised again
+        sole = sole_error(error) if isinstance(error, ExceptionGroup) else error
+        raise failure_of(sole, target, changes=False) from sole.__cause__
+
+
+def _options(own: "OptionNames", target: ClusterTarget) -> "OptionNames":
+    """The application's options, with the account and the TLS settings of the command line."""
+    options: OptionNames = {"call_timeout_s": target.timeout_s, **own}
+    if target.identity.user:
+        options.update(target.identity.account)
+    if target.identity.connect is not None:
+        options.update(NO_TLS)
+        options["connect"] = target.identity.connect
+    return options
+
+
+def _supervise(
+    target: ClusterTarget,
+    signals: "StopSignals",
+    workers: int,
+    http: tuple[str, int] | None,
+    *,
+    reload: bool,
+) -> None:
+    import anyio  # noqa: PLC0415
+
+    from broker_trio.worker.supervisor import WorkerSupervisor  # noqa: PLC0415
+
+    if reload and find_spec("watchfiles") is None:
+        raise Failure("--reload needs the package watchfiles", "pip install watchfiles")
+    if target.identity.secret is not None:
+        raise Failure("--secret-file is a pipe, and each process must read it: give a file")
+    logging.basicConfig(level=logging.INFO, format=LOG_FORMAT)
+    logging.getLogger("watchfiles").setLevel(logging.WARNING)
+
+    async def has_failed() -> bool:
+        supervisor = WorkerSupervisor(sys.argv[1:], workers, reload=reload)
+        await supervisor.run(signals, http)
+        return supervisor.failed
+
+    if anyio.run(has_failed):
+        raise Failure("a worker process failed; its error is above")

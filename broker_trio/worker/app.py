@@ -1,0 +1,228 @@
+"""`Worker` collects an application's handlers, and runs them on a client.
+
+    start   lifespan begins ─▶ every group is joined ─▶ ready while the cluster responds to pings
+    stop    not ready ─▶ stop fetching ─▶ drain ─▶ commit ─▶ leave the groups ─▶ lifespan ends
+
+It runs in a task of its own, so that a framework or a fixture may start and stop it in any tasks.
+"""
+
+import logging
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, final
+
+import anyio
+
+from broker_trio.client.connect import Client
+from broker_trio.client.consume.error_log import one_line
+from broker_trio.client.consume.options import SubscribeNames
+from broker_trio.client.consume.sql_filter import SqlFilter
+from broker_trio.client.consume.subscribe import Subscription
+from broker_trio.client.errors import ClientClosed, ClientError, InvalidArgument
+from broker_trio.client.options import OptionNames, Options
+from broker_trio.client.produce.codecs import Codec
+from broker_trio.runtime.root_task import start_root_task
+from broker_trio.worker.handlers import DeclaredHandler, HandlerGroup
+from broker_trio.worker.stats import WorkerReport, metrics_of
+
+if TYPE_CHECKING:
+    from prometheus_client.core import Metric
+
+F = TypeVar("F", bound=Callable[..., object])
+Lifespan = Callable[[Client], AbstractAsyncContextManager[object]]
+
+LOG: Final = logging.getLogger("broker_trio.worker")
+PING_S: Final = 5.0
+PING_AGAIN_S: Final = 1.0  # after a failure
+
+
+@final
+class Worker:
+    """An application of message handlers, for `broker-trio worker module:app` or `running`.
+
+    `lifespan(mq)` returns an async context manager, which is entered before the first message and
+    left after the last. `options` are those of `connect`, for the client that the command makes.
+    """
+
+    def __init__(self, *, lifespan: Lifespan | None = None, **options: Unpack[OptionNames]) -> None:
+        Options(**options)  # a wrong one fails where it is written
+        self.options = options
+        self.groups: dict[str, HandlerGroup] = {}
+        self.abandoned = 0  # handlers that still ran after the last drain
+        self._lifespan: Lifespan = lifespan or nullcontext
+        self._run: _WorkerRun | None = None
+
+    def handler(
+        self,
+        topics: str | Iterable[str],
+        *,
+        group: str,
+        filter: str | SqlFilter = "*",  # noqa: A002 -- what RocketMQ calls it
+        codec: Codec[Any] | None = None,
+        **named: Unpack[SubscribeNames],
+    ) -> Callable[[F], F]:
+        """Declare an `async def` or a plain `def` as a handler; the function stays as it is.
+
+        A parameter annotated `Delivered` gets the message, one annotated `Client` the client, and
+        one other the payload, decoded by its type or by `codec`. The other arguments are those of
+        `Client.subscribe`, with `handover=True`. Raises `InvalidArgument` or `HandlerConflict`.
+        """
+
+        def declare(function: F) -> F:
+            if self._run is not None:
+                raise InvalidArgument("the worker is running: declare its handlers before that")
+            declared = DeclaredHandler(function, topics, group, filter, codec, named)
+            if group in self.groups:
+                self.groups[group].add(declared)
+            else:
+                self.groups[group] = HandlerGroup(declared)
+            return function
+
+        return declare
+
+    @asynccontextmanager
+    async def running(self, mq: Client, *, drain_s: float | None = None) -> AsyncIterator[Self]:
+        """Run the handlers on an open client until the block ends; then drain, commit and leave.
+
+        `drain_s` replaces that of the handlers. Entering raises what the lifespan or joining a
+        group raises. It does not wait for a cluster that is down, which `problems` reports.
+        """
+        if not self.groups:
+            raise InvalidArgument(
+                "the worker has no handlers: import the modules that declare them"
+            )
+        if self._run is not None:
+            raise InvalidArgument("the worker is running already")
+        run = self._run = _WorkerRun(mq, self.groups.values(), self._lifespan, drain_s)
+        start_root_task(run.main)
+        try:
+            await run.started.wait()
+            if not run.ended.is_set():
+                yield self
+        finally:
+            run.stop()
+            with anyio.CancelScope(shield=True):
+                await run.ended.wait()
+            self._run, self.abandoned = None, run.abandoned
+            if run.error is not None:
+                raise run.error
+
+    @property
+    def is_running(self) -> bool:
+        """Whether it is inside of `running`, and no error has ended it."""
+        return self._run is not None and not self._run.ended.is_set()
+
+    def problems(self) -> list[str]:
+        """Why it is not ready: it is starting or stopping, or the cluster does not respond."""
+        problem = "not running" if self._run is None else self._run.problem
+        return [problem] if problem else []
+
+    async def caught_up(self) -> None:
+        """Wait until every group has settled the messages that its topics have now, for tests.
+
+        The groups are checked in the order of their first handlers. See `Subscription.caught_up`.
+        """
+        if self._run is None:
+            raise ClientClosed("the worker is not running: use async with app.running(mq)")
+        for subscription in self._run.subscriptions.values():
+            await subscription.caught_up()
+
+    def report(self) -> WorkerReport:
+        stats = [one for group in self.groups.values() for one in group.stats]
+        return WorkerReport(self.problems(), stats)
+
+    def collect(self) -> "Iterator[Metric]":
+        """Its metrics, as a collector of prometheus-client: `REGISTRY.register(app)`."""
+        return metrics_of(self.report())
+
+
+@final
+class _WorkerRun:
+    """One run of a worker, from its start to its stop."""
+
+    def __init__(
+        self, mq: Client, groups: Iterable[HandlerGroup], lifespan: Lifespan, drain_s: float | None
+    ) -> None:
+        self._mq, self._lifespan = mq, lifespan
+        self.subscriptions = {group: group.subscribe(mq, drain_s) for group in groups}
+        self.problem = "starting"
+        self.abandoned = 0
+        self.error: BaseException | None = None
+        self.started, self.ended = anyio.Event(), anyio.Event()
+        self._stop, self._scope = anyio.Event(), anyio.CancelScope()
+        self._is_consuming = False
+
+    def stop(self) -> None:
+        self.problem = "stopping"
+        self._stop.set()
+        if not self._is_consuming:  # the lifespan may wait for something that never comes
+            self._scope.cancel()
+
+    async def main(self) -> None:
+        try:
+            with self._scope:
+                async with self._lifespan(self._mq):
+                    self._is_consuming = True
+                    await self._consume_all()
+        except anyio.get_cancelled_exc_class():
+            raise
+        except BaseException as error:  # noqa: BLE001 -- `running` raises it: a root task cannot
+            self.error = error
+            while isinstance(self.error, BaseExceptionGroup) and len(self.error.exceptions) == 1:
+                self.error = self.error.exceptions[0]
+            if self.started.is_set() and not self._stop.is_set():
+                LOG.error("stopped by %r", self.error)  # noqa: TRY400 -- raised later
+        finally:
+            self.problem = "stopped"
+            self.ended.set()
+            self.started.set()
+
+    async def _consume_all(self) -> None:
+        async with anyio.create_task_group() as tasks:
+            joined = {group: anyio.Event() for group in self.subscriptions}
+            for group, subscription in self.subscriptions.items():
+                tasks.start_soon(self._consume, group, subscription, joined[group])
+            tasks.start_soon(self._watch, joined.values())
+            await self._stop.wait()
+            LOG.info("stopping, with %d messages in handlers", self._in_flight())
+            async with anyio.create_task_group() as closing:
+                for subscription in self.subscriptions.values():
+                    closing.start_soon(subscription.close)
+            self.abandoned = self._in_flight()
+            if self.abandoned:
+                LOG.warning(
+                    "%d handlers still ran after the drain time; their messages will be "
+                    "redelivered",
+                    self.abandoned,
+                )
+            tasks.cancel_scope.cancel()
+
+    def _in_flight(self) -> int:
+        return sum(one.in_flight for group in self.subscriptions for one in group.stats)
+
+    async def _consume(
+        self, group: HandlerGroup, subscription: Subscription, joined: anyio.Event
+    ) -> None:
+        async with subscription:
+            joined.set()
+            await subscription.each(group.dispatcher(self._mq))
+
+    async def _watch(self, joined: Iterable[anyio.Event]) -> None:
+        """Keep `problem` current, and log its changes."""
+        for event in joined:
+            await event.wait()
+        while True:
+            problem = ""
+            try:
+                await self._mq.ping()
+            except ClientError as error:
+                problem = f"waiting for the cluster: {one_line(str(error))}"
+            if self._stop.is_set():
+                return
+            if problem != self.problem and problem:
+                LOG.warning("%s", problem)
+            elif problem != self.problem:
+                LOG.info("ready, in %s", ", ".join(f"group {g.name}" for g in self.subscriptions))
+            self.problem = problem
+            self.started.set()
+            await anyio.sleep(PING_AGAIN_S if problem else PING_S)

@@ -1,0 +1,103 @@
+"""Serves /livez, /readyz and /metrics of a worker, one request a connection.
+
+It runs on the worker's own event loop, so a blocked loop fails /livez. The brokers' HTTP server
+would bring Trio and a web framework into every worker.
+"""
+
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, suppress
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final, final
+
+import anyio
+from anyio.abc import SocketAttribute, SocketStream
+from anyio.streams.buffered import BufferedByteReceiveStream
+
+from broker_trio.model.errors import ConfigError
+from broker_trio.worker.app import LOG
+from broker_trio.worker.stats import WorkerReport, metrics_of
+
+if TYPE_CHECKING:
+    from prometheus_client.core import Metric
+
+CONNECTIONS_MAX: Final = 64
+HEAD_BYTES_MAX: Final = 16_384
+REQUEST_S: Final = 5.0
+TEXT: Final = "text/plain; version=0.0.4; charset=utf-8"
+BROKEN: Final = (anyio.BrokenResourceError, anyio.IncompleteRead, anyio.DelimiterNotFound)
+
+
+@final
+class WorkerProbes:
+    """Responds from `report`. With `own_process`, /metrics also has prometheus-client's default
+    registry: the process's metrics and the application's.
+    """
+
+    def __init__(self, report: Callable[[], WorkerReport], *, own_process: bool) -> None:
+        self._report, self._own_process = report, own_process
+        self._connections = 0
+
+    @asynccontextmanager
+    async def serving(self, address: tuple[str, int] | None) -> AsyncIterator[None]:
+        """Raises `ConfigError` if the address cannot be used."""
+        if address is None:
+            yield
+            return
+        host, port = address
+        try:
+            listener = await anyio.create_tcp_listener(local_host=host, local_port=port)
+        except OSError as error:
+            raise ConfigError(f"--http {host}:{port}: {error.strerror or error}") from error
+        async with listener, anyio.create_task_group() as tasks:
+            port = listener.extra(SocketAttribute.local_port)  # noqa: S610 -- not Django's
+            LOG.info("serving /livez, /readyz and /metrics on %s:%d", host, port)
+            tasks.start_soon(listener.serve, self._serve)
+            yield
+            tasks.cancel_scope.cancel()
+
+    async def _serve(self, stream: SocketStream) -> None:
+        self._connections += 1
+        try:
+            with suppress(*BROKEN), anyio.move_on_after(REQUEST_S):
+                if self._connections <= CONNECTIONS_MAX:
+                    reader = BufferedByteReceiveStream(stream)
+                    head = await reader.receive_until(b"\r\n\r\n", HEAD_BYTES_MAX)
+                    await stream.send(self._response(head))
+        finally:
+            self._connections -= 1
+            await anyio.aclose_forcefully(stream)
+
+    def _response(self, head: bytes) -> bytes:
+        method, _, rest = head.partition(b" ")
+        status, body = HTTPStatus.METHOD_NOT_ALLOWED, b"only GET and HEAD\n"
+        if method in {b"GET", b"HEAD"}:
+            try:
+                status, body = self._page(rest.partition(b" ")[0].partition(b"?")[0])
+            except Exception:  # noqa: BLE001 -- an application's collector must not end the worker
+                LOG.exception("cannot collect the metrics")
+                status, body = HTTPStatus.INTERNAL_SERVER_ERROR, b"see the worker's log\n"
+        return (
+            f"HTTP/1.1 {status.value} {status.phrase}\r\nContent-Type: {TEXT}\r\n"
+            f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n"
+        ).encode() + (b"" if method == b"HEAD" else body)
+
+    def _page(self, path: bytes) -> tuple[HTTPStatus, bytes]:
+        if path == b"/livez":
+            return HTTPStatus.OK, b"ok\n"
+        if path == b"/readyz":
+            problems = self._report().problems
+            status = HTTPStatus.SERVICE_UNAVAILABLE if problems else HTTPStatus.OK
+            return status, "".join(f"{line}\n" for line in problems or ["ready"]).encode()
+        if path == b"/metrics":
+            from prometheus_client import generate_latest  # noqa: PLC0415
+
+            return HTTPStatus.OK, generate_latest(self)
+        return HTTPStatus.NOT_FOUND, b"there are /livez, /readyz and /metrics\n"
+
+    def collect(self) -> "Iterator[Metric]":
+        from prometheus_client import REGISTRY  # noqa: PLC0415
+
+        ours = {metric.name: metric for metric in metrics_of(self._report())}
+        yield from ours.values()
+        if self._own_process:  # an application that also runs elsewhere has registered ours there
+            yield from (metric for metric in REGISTRY.collect() if metric.name not in ours)

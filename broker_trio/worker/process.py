@@ -1,0 +1,151 @@
+"""Runs a worker as a process: imports it, stops it on a signal, and reports to a supervisor."""
+
+import faulthandler
+import importlib
+import os
+import signal
+import sys
+import threading
+import traceback
+from contextlib import suppress
+from pathlib import Path
+from select import PIPE_BUF
+from types import FrameType
+from typing import Final, final
+
+import anyio
+import msgspec
+
+from broker_trio.client.connect import Client
+from broker_trio.client.errors import InvalidArgument
+from broker_trio.model.errors import ConfigError
+from broker_trio.worker.app import LOG, Worker
+from broker_trio.worker.probes import WorkerProbes
+
+REPORT_FD: Final = "BROKER_TRIO_WORKER_REPORT_FD"
+"""The variable by which a supervisor gives its child a pipe for lines of `WorkerReport`."""
+REPORT_S: Final = 1.0
+EXIT_S: Final = 15.0  # after the drain: to commit, to end the lifespan, and to exit
+
+
+@final
+class StopSignals:
+    """Handles SIGTERM and SIGINT from its creation on; PID 1 would ignore them without a handler.
+
+    Before `defer` a signal exits at once. Only a second SIGINT cuts a drain short: a second
+    SIGTERM is usual, since systemd and a supervisor both send one.
+    """
+
+    def __init__(self) -> None:
+        self._read, self._write = os.pipe()
+        self._is_deferred = self._was_interrupted = self.is_set = False
+        self._limit_s: float | None = None
+        for number in (signal.SIGTERM, signal.SIGINT):
+            signal.signal(number, self._caught)
+
+    def defer(self, limit_s: float | None) -> None:
+        """Let a signal end `wait`. `limit_s` later the process prints its stacks and exits with 1,
+        even if its event loop is blocked.
+        """
+        self._is_deferred, self._limit_s = True, limit_s
+
+    def _caught(self, number: int, _frame: FrameType | None) -> None:
+        if not self._is_deferred:
+            raise SystemExit(0)
+        if number == signal.SIGINT and self._was_interrupted:
+            os._exit(1)
+        self._was_interrupted |= number == signal.SIGINT
+        self.set()
+
+    def set(self) -> None:
+        if not self.is_set:
+            self.is_set = True
+            os.write(self._write, b"!")
+            if self._limit_s is not None:
+                faulthandler.dump_traceback_later(self._limit_s, exit=True, file=2)
+
+    async def wait(self) -> None:
+        await anyio.wait_readable(self._read)
+
+
+def load_app(where: str) -> Worker:
+    """Import `module:name`, also from the current directory. Raises `ConfigError`."""
+    module_name, _, name = where.partition(":")
+    sys.path.insert(0, str(Path.cwd()))
+    try:
+        module = importlib.import_module(module_name)
+    except (Exception, SystemExit) as error:
+        if isinstance(error, SystemExit) and not error.code:
+            raise  # a signal
+        missing = error.name if isinstance(error, ModuleNotFoundError) else None
+        if f"{module_name}.".startswith(f"{missing}."):
+            why = f"no module {missing} in {Path.cwd()} or among the installed packages"
+            raise ConfigError(f"cannot import {module_name}: {why}") from error
+        if not isinstance(error, InvalidArgument):
+            traceback.print_exception(error)
+        why = f"{type(error).__name__}: {error}"
+        raise ConfigError(f"cannot import {module_name}: {why}") from error
+    app = getattr(module, name, None)
+    if not isinstance(app, Worker):
+        others = [key for key, value in vars(module).items() if isinstance(value, Worker)]
+        hint = f"use {module_name}:{others[0]}" if others else f"write {name} = Worker() there"
+        what = "does not exist" if app is None else f"is a {type(app).__name__}, not a Worker"
+        raise ConfigError(f"{where} {what}; {hint}")
+    return app
+
+
+def run_process(
+    app: Worker,
+    mq: Client,
+    signals: StopSignals,
+    *,
+    http: tuple[str, int] | None,
+    drain_s: float | None,
+    backend: str,
+    report_fd: int | None,
+) -> None:
+    """Run the application until a signal. Raises what `Worker.running` raises, maybe in a group."""
+
+    async def run(stopping: anyio.CancelScope) -> None:
+        async with mq:
+            with stopping:
+                async with app.running(mq, drain_s=drain_s):
+                    while app.is_running:  # noqa: ASYNC110 -- only a bug ends it
+                        await anyio.sleep(REPORT_S)
+
+    async def stop_on_signal(stopping: anyio.CancelScope) -> None:
+        await signals.wait()
+        stopping.cancel()
+
+    async def main() -> None:
+        probes, stopping = WorkerProbes(app.report, own_process=True), anyio.CancelScope()
+        async with probes.serving(http), anyio.create_task_group() as tasks:
+            tasks.start_soon(stop_on_signal, stopping)
+            if report_fd is not None:
+                tasks.start_soon(_report, app, report_fd, signals)
+            await run(stopping)
+            tasks.cancel_scope.cancel()
+
+    drains_s = [group.first.options.drain_s for group in app.groups.values()]
+    signals.defer((max(drains_s, default=0) if drain_s is None else drain_s) + EXIT_S)
+    anyio.run(main, backend=backend)
+    LOG.info("stopped")
+    if app.abandoned and threading.active_count() > 1:  # Python would wait for their threads
+        sys.stdout.flush()
+        os._exit(0)
+
+
+async def _report(app: Worker, fd: int, signals: StopSignals) -> None:
+    """Write a line every second, and at once when readiness changes; stop without a supervisor."""
+    with suppress(BrokenPipeError):
+        while True:
+            report = app.report()
+            line = msgspec.json.encode(report) + b"\n"
+            while line:
+                await anyio.wait_writable(fd)
+                line = line[os.write(fd, line[:PIPE_BUF]) :]
+            with anyio.move_on_after(REPORT_S):
+                while app.problems() == report.problems:  # noqa: ASYNC110
+                    await anyio.sleep(REPORT_S / 5)
+    LOG.warning("the supervisor is gone")
+    signals.set()

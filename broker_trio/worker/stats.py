@@ -1,0 +1,69 @@
+"""Counts what handlers do in plain numbers, and turns them into Prometheus metrics at a scrape."""
+
+from collections.abc import Iterable, Iterator
+from itertools import accumulate
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from broker_trio.metrics.families_worker import HANDLER_SECONDS, WORKER_FAMILIES
+
+if TYPE_CHECKING:
+    from prometheus_client.core import Metric
+
+
+class HandlerStats(msgspec.Struct):
+    """The numbers of one topic in one group. The last bucket has no upper bound."""
+
+    group: str
+    topic: str
+    handled: int = 0
+    retried: int = 0
+    rejected: int = 0
+    in_flight: int = 0
+    seconds: float = 0.0
+    buckets: list[int] = msgspec.field(default_factory=lambda: [0] * (len(HANDLER_SECONDS) + 1))
+
+
+class WorkerReport(msgspec.Struct):
+    """The state of one process or of several. Without `problems` they are ready."""
+
+    problems: list[str]
+    stats: list[HandlerStats] = []
+
+
+def summed(stats: Iterable[HandlerStats]) -> list[HandlerStats]:
+    """One entry for each group and topic."""
+    sums: dict[tuple[str, str], HandlerStats] = {}
+    for one in stats:
+        total = sums.setdefault((one.group, one.topic), HandlerStats(one.group, one.topic))
+        total.handled += one.handled
+        total.retried += one.retried
+        total.rejected += one.rejected
+        total.in_flight += one.in_flight
+        total.seconds += one.seconds
+        total.buckets = [a + b for a, b in zip(total.buckets, one.buckets, strict=True)]
+    return list(sums.values())
+
+
+def metrics_of(report: WorkerReport) -> "Iterator[Metric]":
+    """The families of the catalogue, with the report's samples."""
+    from prometheus_client import core  # noqa: PLC0415 -- a client's installation may lack it
+
+    ready, handled, failed, in_flight, duration = (
+        getattr(core, f"{family.kind.title()}MetricFamily")(
+            family.name, family.help, labels=family.labels
+        )
+        for family in WORKER_FAMILIES
+    )
+    ready.add_metric([], not report.problems)
+    bounds = [*(str(float(bound)) for bound in HANDLER_SECONDS), "+Inf"]
+    for one in report.stats:
+        labels = [one.group, one.topic]
+        handled.add_metric(labels, one.handled)
+        failed.add_metric([*labels, "retry"], one.retried)
+        failed.add_metric([*labels, "rejected"], one.rejected)
+        in_flight.add_metric(labels, one.in_flight)
+        buckets = list(zip(bounds, accumulate(one.buckets), strict=True))
+        duration.add_metric(labels, buckets, one.seconds)
+    yield from (ready, handled, failed, in_flight, duration)

@@ -1,0 +1,237 @@
+"""`broker-trio worker` as real processes: signals, several workers, reloads and bad input."""
+
+import os
+import signal
+import socket
+import threading
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+
+import pytest
+
+from broker_trio import Message
+from broker_trio.client import blocking
+from broker_trio.testing.options import Options
+from broker_trio.testing.threaded import open_threaded
+from tests.interop.waiting import wait_for
+from tests.unit.worker.processes import Processes
+
+pytestmark = pytest.mark.slow
+
+NUMBERS = count()
+APP = """
+import os, sys, time
+import anyio
+from broker_trio.worker import Worker
+
+app = Worker()
+done = os.open("done", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+
+@app.handler("{name}", group="{name}", filter="async", start="first")
+async def on_loop(text: str):
+    if text == "block":
+        print("began", flush=True)
+        time.sleep(600)
+    await anyio.sleep(hash(text) % 50 / 1000)
+    os.write(done, f"{{text}}\\n".encode())
+
+@app.handler("{name}", group="{name}", filter="gate", start="first")
+def at_gate(text: str):
+    print("began", flush=True)
+    while not os.path.exists("gate"):
+        time.sleep(0.02)
+    os.write(done, f"{{text}}\\n".encode())
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with open_threaded(Options()) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def mq(cluster):
+    with blocking.connect(cluster.url) as client:
+        yield client
+
+
+@pytest.fixture
+def name(cluster):
+    """Of a new topic and its group."""
+    name = f"jobs-{next(NUMBERS)}"
+    cluster.create_topic(name, queues=8)
+    return name
+
+
+@pytest.fixture
+def run(cluster, name, tmp_path):
+    (tmp_path / "jobs.py").write_text(APP.format(name=name))
+    with Processes(tmp_path, cluster.url) as processes:
+        yield processes
+
+
+def committed(mq, name):
+    puller = mq.client.pull(name)
+    return sum(mq.wait(puller.committed, queue) or 0 for queue in mq.wait(puller.queues, name))
+
+
+def handled(worker, name):
+    series = f'brokertrio_worker_handled_total{{consumer_group="{name}",topic="{name}"}} '
+    return float(worker.get("/metrics")[1].partition(series)[2].split()[0])
+
+
+@pytest.mark.parametrize(
+    ("number", "loop", "as_pid_1"),
+    [(signal.SIGTERM, "asyncio", True), (signal.SIGINT, "trio", False)],
+)
+def test_a_signal_drains_commits_and_exits_with_0(run, mq, name, number, loop, as_pid_1):
+    before = ("unshare", "--map-root-user", "--pid", "--fork") if as_pid_1 else ()
+    worker = run.worker("jobs:app", "--http=0", "--drain=100", "--loop", loop, before=before)
+    worker.wait_for("ready, in")
+    assert ("[1] broker_trio.worker" in worker.output) is as_pid_1
+    assert worker.get("/readyz") == (200, "ready\n")
+    mq.send(name, "slow", tag="gate")
+    worker.wait_for("began")
+    os.kill(worker.children()[0] if as_pid_1 else worker.popen.pid, number)
+    worker.wait_for("stopping, with 1 messages")
+    assert (worker.get("/readyz"), worker.get("/livez")[0]) == ((503, "stopping\n"), 200)
+    mq.send(name, "too late", tag="async")
+    (run.folder / "gate").touch()
+    assert (worker.wait(), run.lines("done"), committed(mq, name)) == (0, ["slow"], 1)
+    assert "Traceback" not in worker.output
+
+
+def test_a_thread_that_outlasts_the_drain_does_not_keep_the_process(run, mq, name):
+    mq.send(name, "stuck", tag="gate")
+    worker = run.worker("jobs:app", "--drain=0.1").wait_for("began")
+    assert (worker.stop(), committed(mq, name)) == (0, 0)
+    assert "1 handlers still ran" in worker.output
+
+
+@pytest.mark.parametrize("second_ctrl_c", [False, True])
+def test_a_blocked_event_loop_does_not_keep_the_process(run, mq, name, second_ctrl_c):
+    with (run.folder / "jobs.py").open("a") as file:
+        exit_s = 600 if second_ctrl_c else 0.5
+        file.write(f"sys.modules['broker_trio.worker.process'].EXIT_S = {exit_s}\n")
+    mq.send(name, "block", tag="async")
+    worker = run.worker("jobs:app", "--drain=0").wait_for("began")
+    worker.popen.send_signal(signal.SIGINT)
+    while second_ctrl_c and worker.popen.poll() is None:  # two signals at once count as one
+        time.sleep(0.1)
+        worker.popen.send_signal(signal.SIGINT)
+    assert worker.wait() == 1
+    assert ("in on_loop" in worker.output) is not second_ctrl_c
+
+
+def test_workers_share_one_port_and_a_killed_one_is_replaced(run, mq, name):
+    supervisor = run.worker("jobs:app", "--workers=2", "--http=0")
+    wait_for(lambda: supervisor.get("/readyz")[0] == 200, "both are ready")
+    for number in range(16):
+        mq.send(name, str(number), tag="async")
+    wait_for(lambda: handled(supervisor, name) == committed(mq, name) == 16, "all are counted")
+    killed = supervisor.children()[0]
+    os.kill(killed, signal.SIGKILL)
+    supervisor.wait_for(f"process {killed} exited with code -9")
+    for number in range(16):
+        mq.send(name, str(number), tag="async")
+    wait_for(lambda: handled(supervisor, name) == 32, "the counter goes on")
+    wait_for(lambda: supervisor.get("/readyz")[0] == 200, "both are ready again")
+    assert [supervisor.get(*each)[0] for each in (("/x",), ("/livez", "POST"))] == [404, 405]
+    os.killpg(supervisor.popen.pid, signal.SIGINT)  # as a terminal does
+    assert (supervisor.wait(), committed(mq, name)) == (0, 32)
+    assert supervisor.output.count(": stopped") == 2
+
+
+def test_reload_outlives_a_syntax_error_and_its_child_follows_it_to_the_end(run):
+    source = run.folder / "jobs.py"
+    text = source.read_text()
+    supervisor = run.worker("jobs:app", "--reload").wait_for("ready, in")
+    source.write_text("def (")
+    supervisor.wait_for("SyntaxError").wait_for("waiting for a change")
+    source.write_text(text + "print('version 2', flush=True)")
+    supervisor.wait_for("version 2").wait_for("ready, in", 2)
+    supervisor.popen.kill()
+    wait_for(lambda: supervisor.output.count(": stopped") >= 2, "the orphan stops")
+    assert "the supervisor is gone" in supervisor.output
+
+
+CONFLICT = "app.handler('{name}', group='{name}', start='first')(on_loop)"
+
+
+@pytest.mark.parametrize(
+    ("words", "more", "code", "text"),
+    [
+        (["jobs.py"], "", 2, "write shop.jobs:app"),
+        (["job:app"], "", 1, "cannot import job: no module job in"),
+        (["jobs:application"], "", 1, "jobs:application does not exist; use jobs:app"),
+        (["jobs:app"], "import absent", 1, "    import absent\n"),
+        (["jobs:app"], CONFLICT, 1, "handlers on_loop and on_loop of group"),
+        (["jobs:app"], "app = Worker()", 1, "the worker has no handlers"),
+        (["jobs:app", "--workers=2"], "1 / 0", 1, "could not start: stopping"),
+    ],
+)
+def test_bad_input_ends_with_a_clear_error(run, name, words, more, code, text):
+    with (run.folder / "jobs.py").open("a") as file:
+        file.write(more.format(name=name))
+    worker = run.worker(*words)
+    assert (worker.wait(), text in worker.output) == (code, True), worker.output
+    assert ("Traceback" in worker.output) is (more in {"import absent", "1 / 0"})
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_a_taken_port_is_a_clear_error(run, workers):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        worker = run.worker("jobs:app", f"--http={port}", f"--workers={workers}")
+        assert worker.wait() == 1
+    assert f"--http 127.0.0.1:{port}: Address already in use" in worker.output
+
+
+def test_without_a_cluster_it_waits_is_not_ready_and_stops_cleanly(run):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        worker = run.worker("jobs:app", "--http=0", "-n", f"127.0.0.1:{closed.getsockname()[1]}")
+        worker.wait_for("waiting for the cluster: no nameserver responds")
+        assert worker.get("/readyz")[0] == 503
+        page = worker.get("/metrics")[1]
+        assert "brokertrio_worker_ready 0.0" in page
+        assert "process_cpu_seconds_total" in page
+        assert worker.stop() == 0
+
+
+def test_a_rolling_restart_of_four_workers_loses_and_repeats_nothing(run, mq, name):
+    """Under 500 messages a second; in turns the new worker starts first, or the old one stops."""
+    sent, finished = [], threading.Event()
+
+    def send():
+        began = time.monotonic()
+        while not finished.wait(0.02):
+            due = [str(n) for n in range(len(sent), int((time.monotonic() - began) * 500))]
+            if due:
+                mq.send_batch(name, [Message(text, tag="async") for text in due])
+                sent.extend(due)
+
+    def start():
+        return run.worker("jobs:app", "--drain=60")
+
+    workers = [one.wait_for("ready, in") for one in [start() for _ in range(4)]]
+    with ThreadPoolExecutor(1) as pool:
+        sending = pool.submit(send)
+        try:
+            for number, old in enumerate(list(workers)):
+                before = len(run.lines("done"))
+                wait_for(lambda: len(run.lines("done")) > before + 250, "load")  # noqa: B023
+                if number % 2:
+                    assert old.stop() == 0
+                workers[number] = start().wait_for("ready, in")
+                assert old.stop() == 0
+        finally:
+            finished.set()
+        sending.result()
+    wait_for(lambda: len(set(run.lines("done"))) == len(sent), "all are handled")
+    assert [one.stop() for one in workers] == [0] * 4
+    assert Counter(run.lines("done")) == Counter(sent)
+    assert committed(mq, name) == len(sent)
