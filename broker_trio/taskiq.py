@@ -1,0 +1,109 @@
+"""A broker for Taskiq, which keeps tasks in a topic. It needs the extra `taskiq`."""
+
+import logging
+from collections.abc import AsyncGenerator, Sequence
+from typing import Final, Unpack
+
+from taskiq import AckableMessage, AsyncBroker, BrokerMessage
+
+from broker_trio.client.connect import Client, connect
+from broker_trio.client.consume.error_log import one_line
+from broker_trio.client.consume.options import ConsumerOptions, SubscribeNames, check_names
+from broker_trio.client.consume.queues.delivered import Delivered
+from broker_trio.client.consume.subscribe import Subscription
+from broker_trio.client.consume.tag_filter import filters_of
+from broker_trio.client.errors import ClientClosed
+from broker_trio.client.options import Options
+
+LOG: Final = logging.getLogger("broker_trio.taskiq")
+DEFAULTS: Final[SubscribeNames] = {"start": "first", "concurrency": 100, "handover": True}
+
+
+class RocketMQBroker(AsyncBroker):
+    """Sends tasks to `topic`; Taskiq's workers share them as members of the consumer group `group`.
+
+    `nameservers` and `options` are those of `connect`. The other arguments are those of
+    `Client.subscribe`, here with `start="first"`, `concurrency=100` and `handover=True`. The label
+    `delay` of a task is in seconds. Raises `InvalidArgument`.
+    """
+
+    def __init__(
+        self,
+        nameservers: str | Sequence[str] = (),
+        *,
+        topic: str = "taskiq",
+        group: str | None = None,
+        options: Options | None = None,
+        **named: Unpack[SubscribeNames],
+    ) -> None:
+        super().__init__()
+        self.topic, self.group = topic, group or topic
+        self._named: SubscribeNames = {**DEFAULTS, **named}
+        check_names(named)
+        ConsumerOptions(group=self.group, filters=filters_of(topic, "*"), **self._named)
+        self._client = connect(nameservers, options=options)
+        self._is_open = False
+        self._subscription: Subscription | None = None
+
+    @property
+    def client(self) -> Client:
+        """The client, for `ping` and other calls. Raises `ClientClosed` before `startup`."""
+        if not self._is_open:
+            raise ClientClosed("the broker is not started: await broker.startup() first")
+        return self._client
+
+    async def startup(self) -> None:
+        """Open the client, and then run Taskiq's startup events, which may send tasks."""
+        if not self._is_open:
+            await self._client.start()
+            self._is_open = True
+        await super().startup()
+
+    async def shutdown(self) -> None:
+        """Commit and leave the group, run Taskiq's shutdown events, and close the client."""
+        try:
+            if self._subscription is not None:  # Taskiq has waited for its running tasks already
+                await self._subscription.end(calm=False)
+            await super().shutdown()
+        finally:
+            self._is_open, self._subscription = False, None
+            await self._client.close()
+
+    async def kick(self, message: BrokerMessage) -> None:
+        """Store a task, with its id as the message's key. Raises as `Client.send` does."""
+        delay = message.labels.get("delay")
+        await self.client.send(
+            self.topic,
+            message.message,
+            keys=message.task_id.split(),
+            delay=None if delay is None else float(delay),
+        )
+
+    async def listen(self) -> AsyncGenerator[AckableMessage, None]:
+        """Join the group and yield its tasks.
+
+        Taskiq closes this generator before its last tasks are acknowledged, so the subscription
+        lasts until `shutdown`.
+        """
+        if self._subscription is None:
+            subscription = self.client.subscribe(self.topic, group=self.group, **self._named)
+            self._subscription = await subscription.start()
+        async for message in self._subscription:
+            if self._is_runnable(message):
+                yield AckableMessage(data=message.body, ack=message.ack)
+
+    def _is_runnable(self, message: Delivered) -> bool:
+        """Settle what Taskiq would acknowledge without running it."""
+        try:
+            name = self.formatter.loads(message.body).task_name
+        except Exception as error:  # noqa: BLE001 -- a formatter's own
+            cause = one_line(f"not a Taskiq task: {error}")
+            LOG.warning("%s is now a dead letter: %s", one_line(repr(message)), cause)
+            message.reject(cause)
+            return False
+        if self.find_task(name) is None:  # during a deployment a newer worker may know it
+            cause = one_line(f"task {name} is not known to this worker")
+            LOG.warning("%s will be retried: %s", one_line(repr(message)), cause)
+            message.retry(cause=cause)
+            return False
+        return True

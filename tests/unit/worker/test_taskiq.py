@@ -1,0 +1,108 @@
+"""The Taskiq broker with Taskiq's real worker."""
+
+import asyncio
+import runpy
+import sys
+import time
+
+import pytest
+
+from broker_trio import ClientClosed
+from tests.interop.waiting import wait_for
+from tests.unit.worker.processes import Processes
+
+pytestmark = pytest.mark.slow
+
+TASKS = """
+import asyncio, os, time
+from taskiq import SmartRetryMiddleware
+from broker_trio.taskiq import RocketMQBroker
+
+broker = RocketMQBroker(os.environ["BROKER_TRIO_NAMESERVER"], topic="jobs", drain_s=1)
+broker.add_middlewares(SmartRetryMiddleware(default_delay=0.5))
+
+@broker.task("note", retry_on_error=True)
+async def note(text: str):
+    print("began", text, flush=True)
+    while text == "slow" and not os.path.exists("gate"):
+        await asyncio.sleep(0.02)
+    if text == "flaky" and not os.path.exists("failed"):
+        open("failed", "w").close()
+        raise ConnectionError("once")
+    with open("done", "a") as file:
+        print(text, time.time(), file=file)
+"""
+
+
+@pytest.fixture
+def run(rocketmq_threaded, tmp_path, monkeypatch):
+    rocketmq_threaded.create_topic("jobs")
+    (tmp_path / "jobs.py").write_text(TASKS)
+    monkeypatch.setenv("BROKER_TRIO_NAMESERVER", rocketmq_threaded.url)
+    with Processes(tmp_path, rocketmq_threaded.url) as processes:
+        yield processes
+
+
+def with_broker(run, work):
+    """Run `work(broker, note)` as an application that sends tasks."""
+    names = runpy.run_path(str(run.folder / "jobs.py"))
+
+    async def main():
+        await names["broker"].startup()
+        try:
+            return await work(names["broker"], names["note"])
+        finally:
+            await names["broker"].shutdown()
+
+    return asyncio.run(main())
+
+
+async def committed(broker, _note):
+    puller = broker.client.pull("jobs")
+    return await puller.committed(*await puller.queues("jobs"))
+
+
+def worker(run):
+    return run.start(sys.executable, "-m", "taskiq", "worker", "jobs:broker", "--workers=1")
+
+
+def done(run):
+    return {text: float(at) for text, at in map(str.split, run.lines("done"))}
+
+
+def test_tasks_run_with_delays_and_retries_and_none_is_dropped(run, rocketmq_threaded):
+    async def send(broker, note):
+        await note.kiq("now")
+        await note.kiq("flaky")
+        await broker.client.send("jobs", "no task")
+        await broker.register_task(lambda: None, "unknown").kiq()
+
+    async def delay(_broker, note):
+        await note.kicker().with_labels(delay=2).kiq("later")
+
+    with_broker(run, send)  # before the first worker of the group exists
+    running = worker(run).wait_for("task unknown is not known to this worker")
+    sent_at = time.time()
+    with_broker(run, delay)
+    wait_for(lambda: len(done(run)) == 3, "the tasks have run")
+    assert done(run)["later"] >= sent_at + 2
+    assert running.output.count("began flaky") == 2
+    assert running.stop() == 0
+    assert [one.body for one in rocketmq_threaded.dead_letters("jobs")] == [b"no task"]
+    assert with_broker(run, committed) == len(rocketmq_threaded.messages("jobs")) == 6
+
+
+def test_a_task_is_acknowledged_only_after_it_has_run(run):
+    with_broker(run, lambda _, note: note.kiq("slow"))
+    worker(run).wait_for("began slow").kill()
+    second = worker(run).wait_for("began slow")
+    second.popen.terminate()
+    second.wait_for("Waiting for 1 running tasks")
+    (run.folder / "gate").touch()
+    assert (second.wait(), list(done(run)), with_broker(run, committed)) == (0, ["slow"], 1)
+
+
+def test_sending_before_startup_names_the_missing_call(run):
+    broker = runpy.run_path(str(run.folder / "jobs.py"))["broker"]
+    with pytest.raises(ClientClosed, match=r"await broker\.startup"):
+        _ = broker.client
