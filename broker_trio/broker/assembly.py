@@ -259,7 +259,15 @@ class BrokerParts:
             ),
             GroupAdmin(groups, topics, offsets, stats, self.registrar),
             OffsetAdmin(
-                store, topics, groups, offsets, sessions, self.schedule, stats, self.identity
+                store,
+                topics,
+                groups,
+                offsets,
+                sessions,
+                self.schedule,
+                stats,
+                self.identity,
+                self.ages,
             ),
             ConnectionAdmin(store, sessions, topics, groups, offsets, self.identity),
             self.ha,

@@ -10,7 +10,7 @@ import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.guard import OrderGuard, guarded_command
-from broker_trio.cli.common.names import GroupName, TopicName
+from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
 from broker_trio.cli.common.output import (
     Column,
     Styled,
@@ -75,6 +75,7 @@ def show_offsets(*, group: str, topic: str, options: WatchOptions) -> None:
     "--to-offset", "number", type=click.IntRange(0), help="Reset to this offset; needs --queue."
 )
 @click.option("--queue", "queue_id", type=click.IntRange(0), help="Only this queue id.")
+@click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
 @guarded_command
 def reset(
     *,
@@ -84,6 +85,7 @@ def reset(
     time_ms: int | None,
     number: int | None,
     queue_id: int | None,
+    broker: str,
     guard: OrderGuard,
 ) -> None:
     """Reset the group's offsets in TOPIC. Online members follow with their next pull.
@@ -92,7 +94,9 @@ def reset(
     exits with 3.
     """
     to = place_of(end, time_ms, number, queue_id)
-    plan = run(guard.target, lambda cluster: plan_reset(cluster, group, topic, to, queue_id))
+    plan = run(
+        guard.target, lambda cluster: plan_reset(cluster, group, topic, to, queue_id, broker)
+    )
     if not guard.as_json:
         print_moves(plan.moves)
     guard.ask(f"nothing done yet: {plan.text}", plan.tree)

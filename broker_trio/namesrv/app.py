@@ -89,7 +89,7 @@ class NameserverApp:
             clock, self.table, self.kv, self.hot, self.stats, not_ready_s=not_ready_s
         )
         admin = AdminRequests(self.table, self.kv, self.hot, config, self.turns)
-        facts = FactsRequest(clock, disk, self.table, config)
+        facts = FactsRequest(clock, disk, self.table, self.stats, config)
         self.witnessing = Witnessing(clock, disk, config.witness)
         self.witnessing.on_owner.append(self.table.fence)
         self.table.owner_of = self._owner_of

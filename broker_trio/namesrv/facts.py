@@ -8,6 +8,7 @@ from typing import Any, final
 from broker_trio.model.codes import RequestCode
 from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.namesrv.routes.table import RouteTable
+from broker_trio.namesrv.stats import NameserverStats
 from broker_trio.remoting.dispatch import Request, Response, Route
 from broker_trio.remoting.host_facts import answer_facts
 from broker_trio.runtime.seams import Clock, Disk
@@ -19,10 +20,15 @@ class FactsRequest:
     """Answers HOST_FACTS from local state."""
 
     def __init__(
-        self, clock: Clock, disk: Disk, table: RouteTable, config: NameserverConfig
+        self,
+        clock: Clock,
+        disk: Disk,
+        table: RouteTable,
+        stats: NameserverStats,
+        config: NameserverConfig,
     ) -> None:
         self._clock, self._disk, self._table, self._config = clock, disk, table, config
-        self._started = clock.monotonic()
+        self._stats, self._started = stats, clock.monotonic()
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (Route(RequestCode.HOST_FACTS, None, self.facts),)
@@ -37,5 +43,6 @@ class FactsRequest:
             http_address=self._config.http.address,
             insecure=self._config.allow_insecure_listen,
             route_fingerprint=self._table.fingerprint,
+            unknown_topics=self._stats.unknown_topics(self._clock.monotonic()),
         )
         return answer_facts(request, facts, self._clock, self._disk)

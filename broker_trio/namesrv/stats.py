@@ -7,6 +7,9 @@ from broker_trio.model.histogram import PUT_SECONDS, Histogram
 EXPIRED_NAMES_MAX: Final = 1_024
 """Broker names counted apart; further ones share `OTHER`, so that labels stay bounded."""
 OTHER: Final = "(other)"
+MISSES_MAX: Final = 1_000  # the oldest go first
+MISS_S: Final = 90.0  # clients ask for their routes every 30 s
+MISS_CHARS_MAX: Final = 255  # no topic has a longer name
 
 
 @final
@@ -19,6 +22,26 @@ class NameserverStats:
         self.route_found = 0
         self.route_not_found = 0
         self.route_duration = Histogram(PUT_SECONDS)  # seconds from the frame's arrival
+        self._misses: dict[tuple[str, str], float] = {}  # by peer and topic; the latest is last
+
+    def missed(self, peer: str, topic: str, now: float) -> None:
+        """Count a request for an unknown topic, and remember who sent it, for `group why`."""
+        self.route_not_found += 1
+        if not topic.isprintable():  # a lone surrogate would make the report unencodable
+            return
+        key = peer, topic[:MISS_CHARS_MAX]
+        self._misses.pop(key, None)
+        self._misses[key] = now
+        if len(self._misses) > MISSES_MAX:
+            del self._misses[next(iter(self._misses))]
+
+    def unknown_topics(self, now: float) -> dict[str, list[str]]:
+        """By client address, the unknown topics that it asked for recently."""
+        found: dict[str, list[str]] = {}
+        for (peer, topic), asked in self._misses.items():
+            if now - asked < MISS_S:
+                found.setdefault(peer, []).append(topic)
+        return found
 
     def expired(self, broker_name: str) -> None:
         """Count one broker address that was dropped although it did not unregister."""

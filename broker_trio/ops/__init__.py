@@ -1,6 +1,7 @@
 """Engines of the operator's toolkit: the command line, the console and the playbooks run them.
 
-`views/` reads a cluster, `actions/` changes it, `doctor/` finds its problems.
+`views/` reads a cluster, `actions/` changes it, `doctor/` finds its problems, and `diagnosis/`
+those of a consumer group.
 `access/` runs work on a cluster, `ledger/` proves that no acknowledged message is lost, `drill/`
 breaks a cluster and measures its recovery, `lab/` boots a fleet of hosts on one machine.
 """

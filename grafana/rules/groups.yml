@@ -10,7 +10,7 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} is behind on topic {{ $labels.topic }}"
           description: "The oldest unconsumed message has waited {{ $value | humanizeDuration }}, and the lag is not shrinking."
-          next: "broker-trio group lag {{ $labels.consumer_group }} --queues"
+          next: "broker-trio group why {{ $labels.consumer_group }}"
           dashboard: bt-lag
           runbook_url: https://runbooks.example/ConsumerLagAge
       - alert: ConsumerLagHuge
@@ -20,7 +20,7 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} is {{ $value | humanize }} messages behind on topic {{ $labels.topic }}"
           description: "With this much lag, the broker reads its messages from disk."
-          next: "broker-trio group lag {{ $labels.consumer_group }} --queues"
+          next: "broker-trio group why {{ $labels.consumer_group }}"
           dashboard: bt-lag
           runbook_url: https://runbooks.example/ConsumerLagHuge
       - alert: ConsumerGroupEmpty
@@ -30,7 +30,7 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} has lag on topic {{ $labels.topic }} and no consumers"
           description: "{{ $value | humanize }} messages are waiting."
-          next: "broker-trio client consumers {{ $labels.consumer_group }}"
+          next: "broker-trio group why {{ $labels.consumer_group }}"
           dashboard: bt-lag
           runbook_url: https://runbooks.example/ConsumerGroupEmpty
       - alert: ConsumerSubscriptionsDiffer
@@ -60,6 +60,6 @@ groups:
         annotations:
           summary: "Messages of topic {{ $labels.topic }} will be deleted before group {{ $labels.consumer_group }} consumes them"
           description: "The oldest unconsumed message is older than 80% of the broker's retention."
-          next: "broker-trio group lag {{ $labels.consumer_group }} --queues"
+          next: "broker-trio group why {{ $labels.consumer_group }}"
           dashboard: bt-lag
           runbook_url: https://runbooks.example/RetentionEatsUnread

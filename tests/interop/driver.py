@@ -71,6 +71,10 @@ class Driver:
         self._reader.start()
         ready.result(READY_SECONDS)
 
+    @property
+    def pid(self) -> int:
+        return self._process.pid
+
     def start(self, cluster: HasNameserver, *words: object, **options: object) -> "Future[Any]":
         """Put the question; the answer will be a JSON value, or `ClientError` raised."""
         assert self._process.stdin is not None

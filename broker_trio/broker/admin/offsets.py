@@ -11,6 +11,7 @@ import trio
 from broker_trio.broker.admin.whole import whole
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.metrics.counters import BrokerStats
+from broker_trio.broker.metrics.message_ages import Ages
 from broker_trio.broker.produce.delays import Schedule
 from broker_trio.broker.registrar import BrokerIdentity
 from broker_trio.broker.tables.groups import BrokerGroups
@@ -65,10 +66,11 @@ class OffsetAdmin:
         schedule: Schedule,
         stats: BrokerStats,
         identity: BrokerIdentity,
+        ages: Ages,
     ) -> None:
         self._store, self._topics, self._groups, self._offsets = store, topics, groups, offsets
         self._sessions, self._schedule, self._stats = sessions, schedule, stats
-        self._identity = identity
+        self._identity, self._ages = identity, ages
 
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
@@ -146,19 +148,24 @@ class OffsetAdmin:
         if config is None:
             return {}
         queues, offsets = self._store.queues, self._offsets
-        with_starts = serialize is Serialize.CBOR  # other tools get Apache's fields only
+        is_ours = serialize is Serialize.CBOR  # other tools get Apache's fields only
         table: dict[MessageQueue, OffsetWrapper] = {}
         for queue_id in range(config.read_queue_nums):
             consumed = max(offsets.query(group, topic, queue_id), 0)
             at = 0
             if consumed > queues.min_offset(topic, queue_id):
                 at = await self._store.reader.store_time_at(topic, queue_id, consumed - 1)
+            skipped, skipped_at_ms = offsets.query_skipped(group, topic, queue_id)
+            stalled_ms = self._ages.stalled_ms(topic, group, queue_id, consumed)
             table[MessageQueue(topic, self._identity.broker_name, queue_id)] = OffsetWrapper(
                 broker_offset=max(queues.max_offset(topic, queue_id), 0),
                 consumer_offset=consumed,
                 pull_offset=max(consumed, offsets.query_pulled(group, topic, queue_id)),
                 last_timestamp=max(at, 0),
-                start_offset=(with_starts and offsets.start(group, topic, queue_id)) or None,
+                start_offset=(is_ours and offsets.start(group, topic, queue_id)) or None,
+                stalled_ms=stalled_ms if is_ours else None,
+                skipped=skipped if is_ours else None,
+                skipped_at_ms=skipped_at_ms if is_ours else None,
             )
         return table
 

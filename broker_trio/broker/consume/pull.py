@@ -320,6 +320,9 @@ class PullRequests:
         elif code is None:
             first = header.queue_offset == 0
             code = ResponseCode.PULL_NOT_FOUND if first else ResponseCode.PULL_OFFSET_MOVED
+        elif status is GetStatus.OFFSET_TOO_SMALL:
+            place = header.topic, header.queue_id, header.queue_offset
+            self._offsets.skipped(header.consumer_group, *place, next_begin)
         self._stats.totals.get_misses += 1
         ext = _ext(MASTER, next_begin, result.min_offset, result.max_offset)
         return Response(code, status.name, ext)

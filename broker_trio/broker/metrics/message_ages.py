@@ -44,7 +44,7 @@ class Ages:
         self._clock, self._store = clock, store
         self._oldest: UnreadMessage | None = None  # its offset is a commit-log offset
         self._marks = LogMarks()
-        self._places = Places(store, offsets)
+        self._places = Places(clock, store, offsets)
 
     # -- for a scrape ----------------------------------------------------------------------------
 
@@ -102,6 +102,17 @@ class Ages:
         if seen is None or seen.offset > offset:
             return since
         return seen.stored_ms if since is None else max(since, seen.stored_ms)
+
+    def stalled_ms(self, topic: str, group: str, queue_id: int, offset: int) -> int | None:
+        """A lower bound of the time for which the message at a committed offset has been the next.
+
+        It is None if no message waits, or if the queue is not in the cache.
+        """
+        seen = self._places.unconsumed.get(f"{topic}@{group}").get(queue_id)
+        queue = self._store.queues.get(topic, queue_id)
+        if seen is None or queue is None or (first := first_waiting(queue, offset)) is None:
+            return None
+        return int((self._clock.monotonic() - seen.seen_s) * 1_000) if seen.offset == first else 0
 
     # -- refreshing the caches -------------------------------------------------------------------
 

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple, final
 import trio
 
 from broker_trio.broker.tables.offsets import ConsumerOffsets
+from broker_trio.runtime.seams import Clock
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.store import Store
 
@@ -26,6 +27,7 @@ class UnreadMessage(NamedTuple):
 
     offset: int
     stored_ms: int
+    seen_s: float = 0.0  # monotonic: when it was first found to be the next one
 
 
 NOWHERE: Final[Mapping[int, UnreadMessage]] = {}
@@ -59,8 +61,8 @@ class SeenOffsets:
 class Places:
     """The first uncommitted and the first unpulled message of each group in each queue."""
 
-    def __init__(self, store: Store, offsets: ConsumerOffsets) -> None:
-        self._store, self._offsets = store, offsets
+    def __init__(self, clock: Clock, store: Store, offsets: ConsumerOffsets) -> None:
+        self._clock, self._store, self._offsets = clock, store, offsets
         self.unconsumed, self.unpulled = SeenOffsets(), SeenOffsets()
         self._to_come: list[str] = []  # keys of this round, the next one last
         self._room = 0  # store times that this round may still cache
@@ -110,7 +112,7 @@ class Places:
         if known is not None and known.offset == first:
             return known
         stored_ms = await self._store.reader.store_time_at(queue.topic, queue.queue_id, first)
-        return UnreadMessage(first, stored_ms) if stored_ms > 0 else None
+        return UnreadMessage(first, stored_ms, self._clock.monotonic()) if stored_ms > 0 else None
 
 
 def first_waiting(queue: ConsumeQueue, offset: int) -> int | None:

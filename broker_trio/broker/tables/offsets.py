@@ -68,6 +68,7 @@ class ConsumerOffsets:
         self.epoch: Epoch = NO_EPOCH  # the epoch in which the offsets are valid: see `enter`
         self._resets: dict[str, dict[int, int]] = {}
         self._pulled: dict[str, dict[int, int]] = {}
+        self._skipped: dict[str, dict[int, tuple[int, int]]] = {}  # only where offsets are
         self._clock = clock
         self._backwards_logged = float("-inf")
 
@@ -200,6 +201,19 @@ class ConsumerOffsets:
         """How far the group has pulled since the process started, or -1."""
         return self._pulled.get(f"{topic}@{group}", {}).get(queue_id, NONE)
 
+    def skipped(self, group: str, topic: str, queue_id: int, offset: int, first: int) -> None:
+        """Remember, in memory only, that a pull at `offset` found the queue's begin at `first`.
+
+        A group without a committed offset has lost nothing: it is looking for its start.
+        """
+        if 0 <= self.query(group, topic, queue_id) <= offset:
+            queues = self._skipped.setdefault(f"{topic}@{group}", {})
+            queues[queue_id] = first - offset, self._clock.wall_ms()
+
+    def query_skipped(self, group: str, topic: str, queue_id: int) -> tuple[int, int | None]:
+        """How many deleted messages the group last skipped in the queue, and when."""
+        return self._skipped.get(f"{topic}@{group}", {}).get(queue_id, (0, None))
+
     # -- resets --------------------------------------------------------------------------------
 
     def reset(self, group: str, topic: str, queue_id: int, offset: int) -> None:
@@ -269,6 +283,7 @@ class ConsumerOffsets:
                 self._count_reset(key, self.reset_counts.get(key, 0) + 1)
             self._resets.pop(key, None)
             self._pulled.pop(key, None)
+            self._skipped.pop(key, None)
             self.starts.forget(key)
             self._touched(key)
 

@@ -190,14 +190,17 @@ class Connections:
         if member is None:
             return None
         masters = await self._brokers.masters()
+        return await self.running_info_at(masters[member.brokers[0]], member, stacks=stacks)
+
+    async def running_info_at(
+        self, address: str, member: Member, *, stacks: bool = False
+    ) -> RunningInfo:
+        """The state of a member, asked through the broker at this address."""
         header = GetConsumerRunningInfoRequestHeader(
-            consumer_group=group, client_id=client_id, jstack_enable=stacks
+            consumer_group=member.group, client_id=member.client_id, jstack_enable=stacks
         )
         answer = await self._calls.ask(
-            masters[member.brokers[0]],
-            RequestCode.GET_CONSUMER_RUNNING_INFO,
-            header,
-            longer_s=RELAY_S,
+            address, RequestCode.GET_CONSUMER_RUNNING_INFO, header, longer_s=RELAY_S
         )
         # The broker forwards the consumer's body unchanged: it is always JSON.
         written = Serialize.JSON if answer.body[:1] == b"{" else answer.serialize

@@ -229,15 +229,19 @@ class Offsets:
     # -- changes -------------------------------------------------------------------------------
 
     async def plan_reset(
-        self, group: str, topic: str, to: Place, *, queue_id: int | None = None
+        self, group: str, topic: str, to: Place, *, queue_id: int | None = None, broker: str = ""
     ) -> list[Move]:
-        """The moves that a reset would make, for each queue or only for `queue_id`. Changes
-        nothing.
+        """The moves that a reset would make, for each queue or only for `queue_id`, on each broker
+        or only on `broker`. Changes nothing.
 
         Raises `NoRoute`, and `BadPlace` for an offset or a queue id that the topic does not have.
         """
-        moves = []
-        for queue, address in (await self.queues(topic, queue_id)).items():
+        moves, queues = [], await self.queues(topic, queue_id)
+        wanted = {queue: at for queue, at in queues.items() if broker in {"", queue.broker_name}}
+        if not wanted:
+            names = {queue.broker_name for queue in queues}
+            raise NoSuchBroker(f"{broker} is no master with such a queue of topic {topic}", names)
+        for queue, address in wanted.items():
             low, high = await self.bounds(queue, address)
             before = await self.committed(group, queue, address)
             if isinstance(to, AtTime):

@@ -301,7 +301,7 @@ class RouteRequests:
             floating=command.language != LanguageCode.PYTHON,
         )
         if found is None:
-            self._stats.route_not_found += 1
+            self._stats.missed(request.session.peer_address, header.topic, self._clock.monotonic())
             self._log_unknown(request, header.topic)
             response = Response(
                 ResponseCode.TOPIC_NOT_EXIST,

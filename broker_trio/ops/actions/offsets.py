@@ -19,14 +19,21 @@ class ResetPlan(NamedTuple):
 
 
 async def plan_reset(
-    cluster: Cluster, group: str, topic: str, to: "Place", queue_id: int | None = None
+    cluster: Cluster,
+    group: str,
+    topic: str,
+    to: "Place",
+    queue_id: int | None = None,
+    broker: str = "",
 ) -> ResetPlan:
     """Count the messages that a reset would repeat and skip. Changes nothing."""
     from broker_trio.client.admin.brokers import headless  # noqa: PLC0415
     from broker_trio.client.admin.offsets import AtTime  # noqa: PLC0415
 
-    moves = await cluster.admin.offsets.plan_reset(group, topic, to, queue_id=queue_id)
-    left = headless(await cluster.nameservers.route(topic))
+    moves = await cluster.admin.offsets.plan_reset(
+        group, topic, to, queue_id=queue_id, broker=broker
+    )
+    left = {} if broker else headless(await cluster.nameservers.route(topic))
     time_ms = to.timestamp_ms if isinstance(to, AtTime) else None
     again, skipped = sum(m.again for m in moves), sum(m.skipped for m in moves)
     text = f"{again} messages to be consumed again, {skipped} to be skipped"

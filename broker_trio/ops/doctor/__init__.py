@@ -1,5 +1,5 @@
 """Finds the problems of a running cluster, and the next command for each.
 
 `cluster_facts.py` asks every server, `judge.py`, `pairs.py` and `security.py` judge the responses,
-and `checkup.py` runs them all.
+`groups.py` diagnoses consumer groups, and `checkup.py` runs them all.
 """

@@ -9,6 +9,7 @@ from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget
 from broker_trio.ops.doctor.cluster_facts import ClusterSeen, look
 from broker_trio.ops.doctor.findings import Finding, FindingCounts
+from broker_trio.ops.doctor.groups import group_findings
 from broker_trio.ops.doctor.judge import judge
 from broker_trio.ops.doctor.security import security_findings
 
@@ -25,17 +26,24 @@ class Checkup(NamedTuple):
         return any(not each.error for each in self.seen.nameservers)
 
 
-async def check_cluster(cluster: Cluster, target: ClusterTarget) -> Checkup:
-    """Ask every server and judge the responses."""
+async def check_cluster(cluster: Cluster, target: ClusterTarget, *, groups: bool = True) -> Checkup:
+    """Ask every server and judge the responses. `groups`: diagnose the consumer groups with lag."""
     secured: list[Finding] = []
+    consuming: list[Finding] = []
+
+    async def look_at_groups() -> None:
+        consuming.extend(await group_findings(cluster, target))
 
     async def look_at_security() -> None:
         secured.extend(await security_findings(cluster))
 
     async with trio.open_nursery() as nursery:  # a silent server costs its timeout once
         nursery.start_soon(look_at_security)
+        if groups:
+            nursery.start_soon(look_at_groups)
         seen = await look(cluster, target.connecting_plain)
-    return Checkup(seen, [to_cluster(finding, target) for finding in (*judge(seen), *secured)])
+    findings = [to_cluster(finding, target) for finding in (*judge(seen), *secured)]
+    return Checkup(seen, [*findings, *consuming])
 
 
 def to_cluster(finding: Finding, target: ClusterTarget) -> Finding:

@@ -36,3 +36,4 @@ class HostFacts(msgspec.Struct, frozen=True, rename="camel"):
     nameservers: list[NameserverView] = []
     route_fingerprint: int | None = None  # equal in nameservers with equal route tables
     disagreements: dict[str, str] | None = None  # by group: how its members' subscriptions differ
+    unknown_topics: dict[str, list[str]] | None = None  # by client: recent requests without a route

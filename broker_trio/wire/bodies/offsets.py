@@ -22,6 +22,9 @@ class OffsetWrapper(msgspec.Struct, frozen=True, rename="camel"):
     pull_offset: int = 0
     last_timestamp: int = 0
     start_offset: int | None = None  # ours: where the group began, if it is known and above 0
+    stalled_ms: int | None = None  # ours: the next message has been the same for at least so long
+    skipped: int | None = None  # ours: deleted messages that the group last had to skip, or 0
+    skipped_at_ms: int | None = None  # ours: when it did
 
 
 class ConsumeStats(msgspec.Struct, frozen=True, rename="camel"):

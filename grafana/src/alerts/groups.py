@@ -7,6 +7,7 @@ GROUP = f'{BROKER},topic="orders",consumer_group="billing"'
 LAG = (
     "`broker-trio group lag billing --queues` shows whether all queues are behind or one is stuck."
 )
+WHY = "`broker-trio group why billing` names the cause, its evidence and the next command."
 SUBSCRIPTIONS = f'brokertrio_consumer_subscriptions{{{BROKER},consumer_group="billing"}}'
 GROUPS = (
     AlertRule(
@@ -21,6 +22,7 @@ GROUPS = (
         meaning="Messages wait for more than five minutes, and the group is not catching up.",
         affected="The group's application processes messages late.",
         steps=[
+            WHY,
             LAG,
             "`broker-trio client consumers billing` lists the connected consumers. Check that none is missing.",
             "If they cannot keep up, start more, up to the number of queues.",
@@ -50,6 +52,7 @@ GROUPS = (
         meaning="More than a million messages are waiting for the group.",
         affected="The group's application is late, and its reads slow down other clients of the same disk.",
         steps=[
+            WHY,
             LAG,
             "If the old messages are not needed, `broker-trio offset reset billing orders --to last` shows what a reset would skip.",
         ],
@@ -69,6 +72,7 @@ GROUPS = (
         meaning="The group has unconsumed messages, and none of its consumers is connected.",
         affected="The group's application does not process messages.",
         steps=[
+            WHY,
             "`broker-trio client consumers billing` shows whether a consumer is online.",
             "Start the consumers. If the group is no longer needed, `broker-trio group delete billing` shows what deleting it would do.",
         ],
@@ -132,6 +136,7 @@ GROUPS = (
         meaning="The broker is deleting old segments, and will soon reach messages that this group has not consumed.",
         affected="The group's application will lose these messages.",
         steps=[
+            WHY,
             LAG,
             "Extend the retention if the disk has space. `broker-trio cluster config broker-a` shows it as `fileReservedTime`.",
             "Add consumers, or accept the loss and reset the group's offsets.",

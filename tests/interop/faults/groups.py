@@ -111,7 +111,7 @@ GROUPS: Final = {
         do=nothing,
         load=SENDS,
         calm=nothing_waits,
-        finds={"ConsumerGroupEmpty": "no member of consumer group billing is online"},
+        finds={"ConsumerGroupEmpty": "no member is online: start a consumer"},
     ),
     "members_disagree": AlertFault(
         "two members of a group filter by different tags",

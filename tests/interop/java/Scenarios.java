@@ -140,7 +140,7 @@ public class Scenarios {
     /** Where to go, an identity of its own, and a look at the routes every second rather than every 30. */
     static void configure(ClientConfig c, Map<String, String> opt) {
         c.setNamesrvAddr(opt.get("namesrv"));
-        c.setInstanceName("interop" + System.nanoTime());
+        if (!opt.containsKey("pid")) c.setInstanceName("interop" + System.nanoTime());
         if (Account.NAMESPACE != null) c.setNamespace(Account.NAMESPACE);
         c.setEnableTrace(opt.containsKey("trace"));
         if (opt.containsKey("defaults")) return;
@@ -321,11 +321,11 @@ public class Scenarios {
         return s;
     }
 
-    /** subscribe NAME TOPIC [group=] [filter=A||B] [sql=HEX] [model=BROADCASTING] [ordered=] [fail=N] [level=] [max=] [reply=]. */
+    /** subscribe NAME TOPIC [group=] [filter=A||B] [sql=HEX] [model=BROADCASTING] [ordered=] [fail=N] [level=] [max=] [reply=] [last=] [hang=]. */
     static Object subscribe(String name, String topic, Map<String, String> opt) throws Exception {
         DefaultMQPushConsumer c = new DefaultMQPushConsumer(opt.get("group"), Account.HOOK);
         configure(c, opt);
-        c.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
+        if (!opt.containsKey("last")) c.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         if (opt.containsKey("model")) c.setMessageModel(MessageModel.valueOf(opt.get("model")));
         if (opt.containsKey("max")) c.setMaxReconsumeTimes(Integer.parseInt(opt.get("max")));
         if (opt.containsKey("sql")) c.subscribe(topic, MessageSelector.bySql(Filters.decoded(opt.get("sql"))));
@@ -343,6 +343,7 @@ public class Scenarios {
         } else {
             c.registerMessageListener((MessageListenerConcurrently) (ms, ctx) -> {
                 if (opt.containsKey("level")) ctx.setDelayLevelWhenNextConsume(Integer.parseInt(opt.get("level")));
+                while (opt.containsKey("hang") && GOT.containsKey(name)) java.util.concurrent.locks.LockSupport.parkNanos(100_000_000);
                 if (opt.containsKey("reply")) ms.forEach(m -> Replies.reply(m, opt));
                 boolean later = false;
                 for (MessageExt m : ms) { got.add(shown(m)); later |= m.getReconsumeTimes() < fail; }

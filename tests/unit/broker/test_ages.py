@@ -269,7 +269,7 @@ async def test_service_marks_each_second_and_polls_every_ten(
     assert rig.age() == 60_000
     assert rig.ages._places.unconsumed.get("orders@g") == {}
     await trio.sleep(10)
-    assert rig.ages._places.unconsumed.get("orders@g") == {0: (0, START_MS)}
+    assert rig.ages._places.unconsumed.get("orders@g")[0][:2] == (0, START_MS)
 
 
 async def test_retained_age_stays_consistent_with_lag_age_while_files_expire(

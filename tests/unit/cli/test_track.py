@@ -7,7 +7,9 @@ import pytest
 
 from broker_trio import sql
 from broker_trio.client import blocking
+from broker_trio.client.admin.connections import Member
 from broker_trio.model.names import TRACE_TOPIC
+from broker_trio.ops.diagnosis.stalls import process_text
 from broker_trio.wire.records.traces import TraceStep, encode_step
 
 from .live import Live, live
@@ -146,3 +148,35 @@ def test_track_takes_the_offset_id_of_a_dead_letter(cluster: Live) -> None:
         (dead,) = mq.wait(mq.client.admin.dead_letters.peek, "strict", 1)
     shown = cluster.run("message", "track", dead.offset_message_id).stdout
     assert shown.index("strict") < shown.index("dead letter") < shown.index("no price")
+
+
+def test_group_why_prints_cause_evidence_and_a_command_that_works(cluster: Live) -> None:
+    cluster.run("message", "send", "early", "x")
+    with blocking.connect(cluster.nameservers) as mq, mq.subscribe("early", group="late"):
+        summary, _, cause, evidence, advice = cluster.run(
+            "group", "why", "late"
+        ).stdout.splitlines()
+        assert summary == "group late has 1 problem: 1 member online, 0 messages waiting"
+        assert cause.startswith("warn  the group started behind 1 message of early")
+        assert evidence.endswith("it started at offset 1")
+        cluster.run(*shlex.split(advice)[2:], "--yes")
+        tree = cluster.json("group", "why", "late")
+        assert (tree["healthy"], tree["causes"]) == (True, [])
+        assert "early" in {one["topic"] for one in tree["holders"]}
+    assert "no consumer group lately" in cluster.run("group", "why", "lately", code=1).stderr
+    reset = ("offset", "reset", "late", "early", "--to", "first", "--broker", "broker-x")
+    assert "broker-x is no master" in cluster.run(*reset, code=1).stderr
+
+
+@pytest.mark.parametrize(
+    ("client_id", "place"),
+    [
+        ("a@b@web-1#4711#3fa2c1d09b7e", "host web-1, pid 4711"),
+        ("10.0.0.7@4711#8123456789012", "host 10.0.0.7, pid 4711"),
+        ("10.0.0.7@4711", "host 10.0.0.7, pid 4711"),
+        ("python@123456789012", "host 10.0.0.9, connected from 10.0.0.9:5000"),
+    ],
+)
+def test_a_member_is_named_with_host_and_pid(client_id: str, place: str) -> None:
+    member = Member("g", "consumer", client_id, "10.0.0.9:5000", "JAVA", 0, ())
+    assert f"{client_id} ({place})" == process_text(member)

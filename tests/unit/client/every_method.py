@@ -138,6 +138,14 @@ async def send_back(scene: Scene) -> None:
         pass
 
 
+async def report_of_a_member(scene: Scene) -> None:
+    connections = scene.admin.connections
+    async with scene.mq.subscribe("orders", group="reporting", wait_for_topic=False):
+        found = await connections.consumers("reporting")
+        for member in found.members if found else ():
+            await connections.running_info_at(scene.address, member)
+
+
 async def walk(scene: Scene) -> None:
     async for _ in scene.admin.messages.walk(QUEUE, scene.address, 0, 2):
         pass
@@ -239,6 +247,7 @@ METHODS: dict[str, Call] = {
     "Connections.consumers": lambda s: s.admin.connections.consumers(GROUP),
     "Connections.producers": lambda s: s.admin.connections.producers(),
     "Connections.running_info": lambda s: s.admin.connections.running_info(GROUP, "nobody"),
+    "Connections.running_info_at": report_of_a_member,
     "Connections.tracks": lambda s: s.admin.connections.tracks(s.message, [GROUP]),
     "Statistics.runtime": lambda s: s.admin.statistics.runtime("broker-a"),
     "Statistics.counter": lambda s: s.admin.statistics.counter("broker-a", "TOPIC_PUT_NUMS", TOPIC),

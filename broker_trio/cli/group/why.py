@@ -1,0 +1,56 @@
+"""`broker-trio group why`: prints why a consumer group gets no messages."""
+
+from typing import TYPE_CHECKING
+
+import click
+
+from broker_trio.cli.common.cluster_options import cluster_command
+from broker_trio.cli.common.names import GroupName
+from broker_trio.cli.common.output import answer
+from broker_trio.cli.common.times import Delay
+from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.text import one_line
+
+if TYPE_CHECKING:
+    from broker_trio.ops.diagnosis.causes import Diagnosis
+
+COLOURS = {"fail": "red", "warn": "yellow", "info": None}
+
+
+@click.command()
+@click.argument("name", type=GroupName())
+@click.option(
+    "--stuck-after",
+    "stuck_s",
+    type=Delay(),
+    default="30s",
+    show_default=True,
+    help="A queue without progress for this long is stuck.",
+)
+@cluster_command
+def why(*, name: str, stuck_s: float, target: ClusterTarget, as_json: bool) -> None:
+    """Find out why the group gets no messages.
+
+    Prints each cause with its evidence and the next command, or says that the group is healthy.
+    It changes nothing, and exits with 0 whatever it finds.
+    """
+    from broker_trio.ops.diagnosis.causes import diagnosis_tree  # noqa: PLC0415
+    from broker_trio.ops.diagnosis.diagnose import diagnose  # noqa: PLC0415
+
+    found = run(target, lambda cluster: diagnose(cluster, target, name, stuck_s=stuck_s))
+    answer(diagnosis_tree(found), *lines_of(found), as_json=as_json)
+
+
+def lines_of(found: "Diagnosis") -> list[str]:
+    """The diagnosis as text. Client ids, filters and errors come from clients."""
+    lines = [found.summary]
+    for cause in found.causes:
+        lines += [
+            "",
+            f"{click.style(cause.level, fg=COLOURS[cause.level])}  {one_line(cause.text)}",
+        ]
+        lines += [f"      - {one_line(line)}" for line in cause.evidence]
+        lines.append(f"      next: {one_line(cause.advice)}")
+    if found.unchecked:
+        lines += ["", *(one_line(f"not checked: {line}") for line in found.unchecked)]
+    return lines

@@ -1,0 +1,67 @@
+"""Diagnoses one consumer group, or those of a cluster that are furthest behind."""
+
+from collections.abc import Callable
+from typing import Final
+
+from broker_trio.client.admin.asking import ask_each
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.groups import is_hidden
+from broker_trio.client.admin.offsets import Lag
+from broker_trio.client.errors import ClientError
+from broker_trio.ops.access.advice import next_command
+from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.diagnosis.causes import Diagnosis
+from broker_trio.ops.diagnosis.facts import OBSERVE_S, STUCK_S, GroupFacts
+from broker_trio.ops.diagnosis.gather import Gathering
+from broker_trio.ops.diagnosis.judge import judge
+from broker_trio.ops.text import now_ms
+
+WORST_MAX: Final = 20
+
+
+async def diagnose(
+    cluster: Cluster,
+    target: ClusterTarget,
+    group: str,
+    *,
+    observe_s: float = OBSERVE_S,
+    stuck_s: float = STUCK_S,
+    wall_ms: Callable[[], int] = now_ms,
+) -> Diagnosis:
+    """Why the group gets no messages. A queue is stuck after `stuck_s` without progress.
+
+    Where a broker does not report that time, the offsets are read twice, `observe_s` apart.
+    Raises `NoSuchGroup` if nothing is known about the group, and other `ClientError`s.
+    """
+    facts = GroupFacts(group, wall_ms(), stuck_s)
+    gathering = Gathering(cluster, facts, observe_s)
+    await gathering.run()
+    found = judge(facts)
+    if gathering.unknown is not None and found.healthy:
+        raise gathering.unknown
+    causes = (one._replace(advice=next_command(one.advice, target)) for one in found.causes)
+    return found._replace(causes=tuple(causes))
+
+
+async def diagnose_worst(
+    cluster: Cluster, target: ClusterTarget, *, count: int = WORST_MAX, observe_s: float = OBSERVE_S
+) -> tuple[list[Diagnosis], int]:
+    """Diagnose `count` groups with lag, and count the others with lag.
+
+    Those that have stood longest come first, then those with most lag. Raises `ClientError`, also
+    if a master does not respond: every group would wait for it.
+    """
+    lags = await cluster.admin.offsets.everything()
+    for name, problem in next((lag.problems for lag in lags.values()), {}).items():
+        raise ClientError(f"no response from {name}: {problem}")
+    behind = [lag for lag in lags.values() if lag.messages and not is_hidden(lag.group)]
+    worst = {lag.group: lag.group for lag in sorted(behind, key=urgency, reverse=True)[:count]}
+    asked = await ask_each(worst, lambda name: diagnose(cluster, target, name, observe_s=observe_s))
+    found = list(asked.some().values())
+    return found, len(behind) - len(found)
+
+
+def urgency(lag: Lag) -> tuple[bool, bool, int]:
+    """A queue with a fetched message that stands has a member, so it is no abandoned group's."""
+    stuck = [one for one in lag.queues.values() if (one.stalled_ms or 0) >= STUCK_S * 1_000]
+    return any(one.pull_offset > one.consumer_offset for one in stuck), bool(stuck), lag.messages

@@ -1,0 +1,119 @@
+"""The facts about one consumer group, from which its diagnosis follows."""
+
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from broker_trio.client.admin.connections import ConsumerGroup
+from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.model.message import MessageExt
+from broker_trio.model.names import is_retry
+from broker_trio.model.route import MessageQueue, TopicRouteData
+from broker_trio.model.subscription import SubscriptionData
+from broker_trio.wire.access.reports import AccessGap
+from broker_trio.wire.bodies.offsets import OffsetWrapper
+from broker_trio.wire.bodies.running import RunningInfo
+from broker_trio.wire.bodies.topic_config import TopicOffset
+
+STUCK_S: Final = 30.0  # longer than a held pull and a commit take together
+OBSERVE_S: Final = 6.0  # clients commit every 5 s
+RETRIED_SHARE: Final = 0.1  # of all deliveries; fewer failures are ordinary
+
+
+class FilterSearch(NamedTuple):
+    """A search that found no message for a filter. `complete`: it covered all stored messages."""
+
+    searched: int
+    complete: bool
+    tags: frozenset[str]  # of the newest messages
+    properties: frozenset[str]  # the names that producers have set on them
+
+
+@dataclass(slots=True)
+class TopicFacts:
+    """One topic of the group. `no_route`: why it has no route. `similar`: names close to it."""
+
+    route: TopicRouteData | None = None
+    no_route: str = ""
+    similar: list[str] = field(default_factory=list)
+    bounds: dict[MessageQueue, TopicOffset] = field(default_factory=dict)
+    is_empty: bool = False  # no message was ever stored, on any of its brokers
+    unmatched: FilterSearch | None = None
+
+
+class Failures(NamedTuple):
+    """The deliveries of the last minute or hour, and how many of them were sent back."""
+
+    span: str
+    sent_back: int
+    delivered: int
+
+
+@dataclass(slots=True)
+class GroupFacts:
+    """What the cluster reported. A fact that could not be read is empty, and in `unchecked`."""
+
+    group: str
+    now_ms: int
+    stuck_s: float = STUCK_S
+    unchecked: list[str] = field(default_factory=list)
+
+    slaves_only: dict[str, list[str]] = field(default_factory=dict)
+    """By broker name, the addresses of its slaves, where no master is registered."""
+    silent_masters: dict[str, str] = field(default_factory=dict)
+    configs: dict[str, SubscriptionGroupConfig] = field(default_factory=dict)
+    offsets: dict[MessageQueue, OffsetWrapper] = field(default_factory=dict)
+    consumed_per_s: float = 0.0
+    topics: dict[str, TopicFacts] = field(default_factory=dict)
+
+    online: ConsumerGroup | None = None
+    reports: dict[str, RunningInfo] = field(default_factory=dict)
+    unreported: dict[str, str] = field(default_factory=dict)
+    """By client id, why a member that was asked gave no report."""
+    unseen: dict[str, list[str]] = field(default_factory=dict)
+    """By address, consumers that reached only a nameserver, and their unknown topics."""
+
+    heads: dict[MessageQueue, MessageExt] = field(default_factory=dict)
+    """The next message for the group, in some of the queues with lag."""
+    stalled_s: dict[MessageQueue, float] = field(default_factory=dict)
+    """The queues that are stuck, and for how long they are known not to have advanced."""
+    refusals: list[AccessGap] = field(default_factory=list)
+    barred: list[str] = field(default_factory=list)
+
+    failures: Failures | None = None
+    """Set only if at least `RETRIED_SHARE` of the deliveries failed."""
+    delayed_retries: int | None = None
+    last_failure: str = ""
+
+    @property
+    def is_broadcast(self) -> bool:
+        return self.online is not None and self.online.message_model == "BROADCASTING"
+
+    @property
+    def subscriptions(self) -> dict[str, SubscriptionData]:
+        """By topic, without the retry topic. A broker shows only those of the last heartbeat."""
+        every = [one for report in self.reports.values() for one in report.subscription_set]
+        every += self.online.subscriptions.values() if self.online else ()
+        return {one.topic: one for one in every if not is_retry(one.topic)}
+
+    @property
+    def holders(self) -> dict[MessageQueue, str]:
+        """The client id that holds each queue, by the members' own reports."""
+        return {
+            queue: client_id
+            for client_id, report in self.reports.items()
+            for queue, info in report.mq_table.items()
+            if not info.droped
+        }
+
+    def first_offset(self, queue: MessageQueue) -> int:
+        """The offset of the queue's oldest stored message; 0 if it is not known."""
+        bounds = self.topics[queue.topic].bounds if queue.topic in self.topics else {}
+        return bounds[queue].min_offset if queue in bounds else 0
+
+    def waiting(self, queue: MessageQueue) -> int:
+        """How many stored messages of the queue the group has not consumed."""
+        place = self.offsets[queue]
+        return max(place.broker_offset - max(place.consumer_offset, self.first_offset(queue)), 0)
+
+    def age_s(self, message: MessageExt) -> float:
+        return max(self.now_ms - message.store_timestamp_ms, 0) / 1_000

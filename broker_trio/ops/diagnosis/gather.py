@@ -1,0 +1,347 @@
+"""Asks a cluster for the facts about one consumer group. It changes nothing.
+
+    1  brokers    masters, and the group's settings, members and offsets
+    2  members    their reports       │  topics     routes, bounds, matches of the filter
+    3  stalls     next messages       │  retries    counters, then what waits
+    4  refusals   only if nobody is online or a queue is stuck
+
+Every step has a limit. A request that fails becomes a line of `unchecked`, because a diagnosis is
+wanted most when something is broken.
+"""
+
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
+from difflib import get_close_matches
+from functools import partial
+from typing import Any, Final, final
+
+import anyio
+
+from broker_trio.client.admin.asking import ask_each
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.connections import Member
+from broker_trio.client.admin.loss.pending import PendingCounts
+from broker_trio.client.admin.messages import TOOL_GROUP
+from broker_trio.client.admin.problems import NoSuchGroup
+from broker_trio.client.consume.group_calls import GroupCalls
+from broker_trio.client.consume.received import NOT_USERS
+from broker_trio.client.consume.sql_filter import SqlFilter
+from broker_trio.client.consume.tag_filter import EVERYTHING, Filter, TagFilter
+from broker_trio.client.errors import AccessRefused, ClientError, NoRoute
+from broker_trio.model.message import OUR_DLQ_CAUSE, MessageExt
+from broker_trio.model.names import is_retry, is_system_topic, retry_topic
+from broker_trio.model.route import MASTER_ID, MessageQueue
+from broker_trio.model.subscription import SQL92
+from broker_trio.ops.diagnosis.facts import (
+    RETRIED_SHARE,
+    Failures,
+    FilterSearch,
+    GroupFacts,
+    TopicFacts,
+)
+
+TOPICS_MAX: Final = 32
+MEMBERS_MAX: Final = 128  # that are asked for their reports
+HEADS_MAX: Final = 8  # queues whose next message is read
+SEARCH_QUEUES_MAX: Final = 16
+SEARCH_MESSAGES_MAX: Final = 1_000  # the newest of each queue
+SEARCH_PULLS_MAX: Final = 4  # in each queue; a broker scans some hundred messages for one
+REFUSED_MS: Final = 120_000  # clients try again within 30 s
+
+
+async def together(*steps: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    """Run steps at once, so that a silent server costs its timeout once."""
+    async with anyio.create_task_group() as tasks:
+        for step in steps:
+            tasks.start_soon(step)
+
+
+@final
+class Gathering:
+    """Fills `facts`. `observe_s`: between two readings, where a broker reports no stalls."""
+
+    def __init__(self, cluster: Cluster, facts: GroupFacts, observe_s: float) -> None:
+        self._cluster, self._admin, self._facts = cluster, cluster.admin, facts
+        self._observe_s, self._masters = observe_s, dict[str, str]()
+        self._pulls = GroupCalls(cluster.calls, TOOL_GROUP)
+        self.unknown: NoSuchGroup | None = None
+        """Set if no master has the group."""
+
+    async def run(self) -> None:
+        """Raises `ClientError` if the nameservers fail, or the account may not see the group."""
+        facts = self._facts
+        await self._brokers()
+        if not self._masters:
+            return
+        await (self._members() if facts.online else self._unseen())
+        unseen = (topic for topics in facts.unseen.values() for topic in topics)
+        names = {*facts.subscriptions, *(queue.topic for queue in facts.offsets), *unseen}
+        topics = sorted(name for name in names if not is_retry(name))
+        if len(topics) > TOPICS_MAX:
+            facts.unchecked.append(f"{len(topics) - TOPICS_MAX} of its {len(topics)} topics")
+        facts.topics = {name: TopicFacts() for name in topics[:TOPICS_MAX]}
+        await together(*(partial(self._topic, name) for name in facts.topics))
+        if facts.online and not facts.is_broadcast:
+            await together(self._stalls, self._retries)
+        if not facts.online or facts.stalled_s:
+            await together(self._refusals, self._bars)
+
+    @contextmanager
+    def _checking(self, what: str) -> Iterator[None]:
+        try:
+            yield
+        except ClientError as error:
+            self._facts.unchecked.append(f"{what}: {error}")
+
+    # -- brokers and members ---------------------------------------------------------------------
+
+    async def _brokers(self) -> None:
+        facts, admin = self._facts, self._admin
+        replicas = await admin.brokers.replicas()
+        masters = {one.broker_name: one.address for one in replicas if one.broker_id == MASTER_ID}
+        for one in replicas:
+            if one.broker_name not in masters:
+                facts.slaves_only.setdefault(one.broker_name, []).append(one.address)
+        if masters or not facts.slaves_only:
+            await self._group(masters)
+
+    async def _group(self, masters: dict[str, str]) -> None:
+        facts, admin = self._facts, self._admin
+
+        async def configs() -> None:
+            facts.configs = await admin.groups.configs(facts.group)
+
+        async def members() -> None:
+            facts.online = await admin.connections.consumers(facts.group)
+
+        async def offsets() -> None:
+            lag = await admin.offsets.lag(facts.group)
+            facts.offsets, facts.silent_masters = lag.queues, lag.problems
+            facts.consumed_per_s = lag.consumed_per_s
+
+        steps = {step.__name__: step for step in (configs, members, offsets)}
+        problems = (await ask_each(steps, lambda step: step())).problems
+        if isinstance(unknown := problems.pop("configs", None), NoSuchGroup):
+            self.unknown = unknown
+        for problem in problems.values():
+            if isinstance(problem, AccessRefused) or not masters:
+                raise problem
+            facts.silent_masters = dict.fromkeys(masters, str(problem))
+        self._masters = {
+            name: at for name, at in masters.items() if name not in facts.silent_masters
+        }
+        if facts.is_broadcast:
+            facts.offsets = {}  # left from a time in which the group shared its queues
+            facts.unchecked.append(
+                "lag and stuck members: broadcast members keep their own offsets"
+            )
+
+    async def _members(self) -> None:
+        facts, timeout_s = self._facts, self._cluster.calls.timeout_s
+        members = facts.online.members if facts.online else []
+
+        async def one(member: Member) -> None:
+            address = next((self._masters[b] for b in member.brokers if b in self._masters), None)
+            if address is None:
+                raise ClientError("its brokers do not respond")
+            with anyio.move_on_after(timeout_s):  # a broker would wait for 10 s
+                report = await self._admin.connections.running_info_at(address, member)
+                facts.reports[member.client_id] = report
+                return
+            raise ClientError(f"no response within {timeout_s:g} s")
+
+        asked = await ask_each({each.client_id: each for each in members[:MEMBERS_MAX]}, one)
+        facts.reports = dict(sorted(facts.reports.items()))
+        facts.unreported = {name: str(why) for name, why in asked.problems.items()}
+        if missing := len(members) - len(facts.reports):
+            why = next(iter(facts.unreported.values()), f"only {MEMBERS_MAX} are asked")
+            facts.unchecked.append(f"the queues of {missing} of {len(members)} members: {why}")
+
+    async def _unseen(self) -> None:
+        """A consumer without any route knows no broker. It also asks for its retry topic."""
+        facts, hosts = self._facts, self._admin.hosts
+        asked = await ask_each(
+            {address: address for address in hosts.nameservers},
+            lambda address: hosts.facts(address, lambda: facts.now_ms),
+        )
+        with self._checking("consumers that have reached no broker"):
+            for answer in filter(None, asked.some().values()):
+                for peer, topics in (answer[0].unknown_topics or {}).items():
+                    if retry_topic(facts.group) in topics:
+                        own = (t for t in topics if not (is_retry(t) or is_system_topic(t)))
+                        facts.unseen[peer] = sorted(own)
+
+    # -- topics ----------------------------------------------------------------------------------
+
+    async def _topic(self, name: str) -> None:
+        topic = self._facts.topics[name]
+        with self._checking(f"topic {name}"):
+            try:
+                topic.route = await self._cluster.nameservers.route(name)
+            except NoRoute as error:
+                topic.no_route = str(error)
+            else:
+                state = await self._admin.topics.state(name)
+                topic.bounds, topic.is_empty = state.queues, not (state.ever or state.problems)
+        if topic.no_route or topic.is_empty:
+            with self._checking(f"names similar to {name}"):
+                others = {t.lower(): t for t in await self._admin.topics.names() if t != name}
+                topic.similar = [
+                    others[t] for t in get_close_matches(name.lower(), others, 3, 0.75)
+                ]
+        elif self._filter(name) != EVERYTHING:
+            with self._checking(f"the filter for {name}"):
+                topic.unmatched = await self._search(topic)
+
+    def _filter(self, topic: str) -> Filter:
+        found = self._facts.subscriptions.get(topic)
+        if found is not None and found.expression_type == SQL92:
+            return SqlFilter(found.sub_string)
+        return (
+            TagFilter(found.sub_string, found.tags_set) if found and found.tags_set else EVERYTHING
+        )
+
+    async def _next(self, queue: MessageQueue, begin: int, end: int) -> MessageExt | int:
+        """The first message from `begin` on that passes the filter, or how far the search came."""
+        address, wanted = self._masters[queue.broker_name], self._filter(queue.topic)
+        for _ in range(SEARCH_PULLS_MAX):
+            pulled = await self._pulls.pull(address, queue, begin, filter=wanted, count=1)
+            if pulled.messages:
+                return pulled.messages[0]
+            begin = pulled.next_offset
+            if pulled.at_end or begin >= end:
+                break
+        return min(begin, end)
+
+    async def _search(self, topic: TopicFacts) -> FilterSearch | None:
+        """None if the filter matches a recent message, or if no message is stored."""
+        stored = {queue: b for queue, b in topic.bounds.items() if b.max_offset > b.min_offset}
+        readable = (queue for queue in stored if queue.broker_name in self._masters)
+        newest = sorted(readable, key=lambda queue: -stored[queue].last_update_timestamp)
+        searched, sample = 0, list[MessageExt]()
+        for queue in newest[:SEARCH_QUEUES_MAX]:
+            end = stored[queue].max_offset
+            begin = max(stored[queue].min_offset, end - SEARCH_MESSAGES_MAX)
+            found = await self._next(queue, begin, end)
+            if isinstance(found, MessageExt):
+                return None
+            searched += found - begin
+        for queue in newest[:2]:
+            begin = max(stored[queue].min_offset, stored[queue].max_offset - 16)
+            page = await self._admin.messages.read(queue, self._masters[queue.broker_name], begin)
+            sample += page.messages
+        if not searched:
+            return None
+        return FilterSearch(
+            searched,
+            searched == sum(b.max_offset - b.min_offset for b in stored.values()),
+            frozenset(message.tags for message in sample if message.tags),
+            frozenset(name for message in sample for name in message.properties) - NOT_USERS,
+        )
+
+    # -- stalls and retries ----------------------------------------------------------------------
+
+    async def _stalls(self) -> None:
+        facts, holders = self._facts, self._facts.holders
+        places = {
+            queue: place
+            for queue, place in facts.offsets.items()
+            if facts.waiting(queue) and queue.broker_name in self._masters
+        }
+        first = sorted(
+            places, key=lambda q: (-(places[q].stalled_ms or 0), places[q].last_timestamp)
+        )
+        with self._checking("the next messages"):
+            for queue in first[:HEADS_MAX]:
+                place = places[queue]
+                begin = max(place.consumer_offset, facts.first_offset(queue))
+                found = await self._next(queue, begin, place.broker_offset)
+                if isinstance(found, MessageExt):
+                    facts.heads[queue] = found
+                elif found == place.broker_offset:  # the filter passes none of those that wait
+                    del places[queue]
+        doubtful = []
+        for queue, place in places.items():
+            held = facts.reports[holders[queue]].mq_table[queue] if queue in holders else None
+            if held is not None and held.commit_offset > place.consumer_offset:
+                continue  # it has advanced since its last commit
+            if place.stalled_ms is None:
+                if queue in facts.heads and facts.age_s(facts.heads[queue]) >= facts.stuck_s:
+                    doubtful.append(queue)
+            elif place.stalled_ms >= facts.stuck_s * 1_000:
+                facts.stalled_s[queue] = place.stalled_ms / 1_000
+        if doubtful:
+            await self._observe(doubtful)
+
+    async def _observe(self, queues: list[MessageQueue]) -> None:
+        facts = self._facts
+        if not self._observe_s:
+            facts.unchecked.append("stuck members: the broker does not report how long they stand")
+            return
+        await anyio.sleep(self._observe_s)
+        with self._checking("stuck members"):
+            later = (await self._admin.offsets.lag(facts.group)).queues
+            for queue in later.keys() & queues:
+                if later[queue].consumer_offset == facts.offsets[queue].consumer_offset:
+                    facts.stalled_s[queue] = self._observe_s
+
+    async def _retries(self) -> None:
+        facts, retries = self._facts, retry_topic(self._facts.group)
+        with self._checking("retries"):
+            sent_back = await self._counted("SNDBCK_PUT_NUMS")
+            if not any(sent_back.values()):
+                return
+            delivered = await self._counted("GROUP_GET_NUMS")
+            spans = (Failures(span, count, delivered[span]) for span, count in sent_back.items())
+            failing = (one for one in spans if one.sent_back > one.delivered * RETRIED_SHARE)
+            facts.failures = next(failing, None)
+            if facts.failures is None:
+                return
+            # The broker reads all delayed messages for this count, so the counters come first.
+            count = partial(PendingCounts(self._cluster.calls).of, topic=retries)
+            counts = (await ask_each(self._masters, count)).all().values()
+            if any(place.skipped is not None for place in facts.offsets.values()):
+                facts.delayed_retries = sum(one.messages for each in counts for one in each)
+            for message in await self._admin.messages.newest(retries, 1):
+                facts.last_failure = message.properties.get(OUR_DLQ_CAUSE, "")
+
+    async def _counted(self, name: str) -> dict[str, int]:
+        """A counter of the group by span, summed over its topics and masters."""
+        group = self._facts.group
+        topics = (*self._facts.topics, retry_topic(group))
+        keys = [(address, f"{t}@{group}") for address in self._masters.values() for t in topics]
+        asked = await ask_each(
+            {key: key for key in keys},
+            lambda key: self._admin.statistics.counter(key[0], name, key[1]),
+        )
+        found = asked.all().values()
+        return {
+            "minute": sum(each.stats_minute.sum for each in found),
+            "hour": sum(each.stats_hour.sum for each in found),
+        }
+
+    # -- refusals --------------------------------------------------------------------------------
+
+    async def _refusals(self) -> None:
+        facts = self._facts
+        resources = {f"Group:{facts.group}", *(f"Topic:{topic}" for topic in facts.topics)}
+        asked = await self._admin.accounts.reports()
+        if not asked.answers and any(isinstance(p, AccessRefused) for p in asked.problems.values()):
+            facts.unchecked.append("refused accounts: that needs an administrator")
+        facts.refusals = [
+            gap
+            for report in asked.answers.values()
+            for gap in report.gaps
+            if report.mode == "enforcing"
+            and facts.now_ms - gap.last_ms < REFUSED_MS
+            and "Sub" in gap.action.split("|")
+            and (gap.resource in resources or gap.address in facts.unseen)
+        ]
+
+    async def _bars(self) -> None:
+        facts = self._facts
+        if facts.stalled_s:
+            with self._checking("barred topics"):
+                tables = (await self._admin.groups.tables()).some().values()
+                barred = {topic for one in tables for topic in one.barred.get(facts.group, ())}
+                facts.barred = sorted(barred & {queue.topic for queue in facts.stalled_s})

@@ -1,0 +1,290 @@
+"""Finds the causes in the facts about a consumer group. It asks nothing."""
+
+import math
+import re
+from collections.abc import Iterator
+from typing import Final, Literal, get_args
+
+from broker_trio.client.admin.problems import listed
+from broker_trio.client.routes.nameservers import read_queues
+from broker_trio.model.addresses import host_of
+from broker_trio.model.names import is_retry, retry_topic
+from broker_trio.model.subscription import SQL92
+from broker_trio.ops.diagnosis.causes import (
+    CauseKind,
+    Diagnosis,
+    GroupCause,
+    command,
+    counted,
+    queue_text,
+    some,
+)
+from broker_trio.ops.diagnosis.facts import GroupFacts
+from broker_trio.ops.diagnosis.stalls import process_text, stuck_queues, too_slow
+from broker_trio.ops.text import age_text
+from broker_trio.wire.access.reports import AccessGap
+
+LEVELS: Final = ("fail", "warn", "info")
+SKIPPED_WARN_MS: Final = 3_600_000  # an older loss is only a hint
+REFUSALS: Final = {
+    "right": "lacks the right Sub on",
+    "account": "is unknown or disabled, and asked for",
+    "signature": "has a wrong secret, and asked for",
+}
+
+
+def judge(facts: GroupFacts) -> Diagnosis:
+    """The diagnosis. Causes of one level are in the order of `CauseKind`: root causes first."""
+    causes = [*no_master(facts), *refused_accounts(facts), *forbidden(facts)]
+    if not causes:  # otherwise the members are not to blame
+        causes += stuck_queues(facts)
+    checks = (
+        unknown_topics, nobody_online, subscriptions_differ, deleted_unread, unmatched_filters,
+        started_behind, retries, too_slow, idle_members, empty_topics,
+    )  # fmt: skip
+    causes += [cause for check in checks for cause in check(facts)]
+    causes.sort(key=lambda one: (LEVELS.index(one.level), get_args(CauseKind).index(one.kind)))
+    return Diagnosis(
+        facts.group,
+        sum(map(facts.waiting, facts.offsets)),
+        len(facts.online.members) if facts.online else 0,
+        tuple(causes),
+        tuple(sorted(facts.unchecked)),
+        dict(sorted(facts.holders.items())),
+    )
+
+
+# -- brokers and rights --------------------------------------------------------------------------
+
+
+def no_master(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Brokers of the group's topics; any broker, if the others know no topic of the group."""
+    routes = [topic.route for topic in facts.topics.values() if topic.route is not None]
+    used = {data.broker_name for route in routes for data in route.broker_datas}
+    reasons = {
+        **{
+            name: f"only slaves are registered: {listed(at)}"
+            for name, at in facts.slaves_only.items()
+        },
+        **{name: f"its master fails: {why}" for name, why in facts.silent_masters.items()},
+    }
+    for name, reason in sorted(reasons.items()):
+        if name in used or not routes:
+            text = f"broker {name} has no working master, so its queues get no new messages"
+            yield GroupCause("no_master", "fail", text, (reason,), command("pair", "status", name))
+
+
+def refused_accounts(facts: GroupFacts) -> Iterator[GroupCause]:
+    gaps = sorted((g for g in facts.refusals if g.cause in REFUSALS), key=lambda g: -g.last_ms)
+    if not gaps:
+        return
+    evidence = some(dict.fromkeys(map(refusal_text, gaps)))
+    advice = command("account", "gaps")
+    if gaps[0].cause == "right" and gaps[0].user:
+        advice = command("account", "show", gaps[0].user)
+    text = "the servers refuse a client's requests for this group or its topics"
+    yield GroupCause("missing_right", "fail", text, evidence, advice)
+
+
+def refusal_text(gap: AccessGap) -> str:
+    if not gap.user:
+        return f"a client at {host_of(gap.address)} asked for {gap.resource} without an account"
+    return f"account {gap.user} at {host_of(gap.address)} {REFUSALS[gap.cause]} {gap.resource}"
+
+
+def forbidden(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Settings of the group or of a topic that make brokers refuse its pulls."""
+    group = facts.group
+
+    def cause(text: str, evidence: str, *words: str) -> GroupCause:
+        return GroupCause("missing_right", "fail", text, (evidence,), command(*words))
+
+    if names := [name for name, config in facts.configs.items() if not config.consume_enable]:
+        evidence = f"consumeEnable is false on {listed(names)}"
+        yield cause("the group is disabled", evidence, "group", "change", group, "--enable")
+    names = [name for name, config in facts.configs.items() if not config.consume_broadcast_enable]
+    if names and facts.is_broadcast:
+        evidence = f"consumeBroadcastEnable is false on {listed(names)}"
+        yield cause(
+            "the group may not broadcast", evidence, "group", "change", group, "--broadcast"
+        )
+    for name in facts.barred:
+        text = f"the group is barred from topic {name}"
+        yield cause(text, "its queues there do not advance", "group", "allow", group, name)
+    for name, topic in facts.topics.items():
+        queues = topic.route.queue_datas if topic.route else ()
+        if names := [data.broker_name for data in queues if not data.readable]:
+            text, evidence = f"topic {name} may not be read", f"no permission r on {listed(names)}"
+            yield cause(text, evidence, "topic", "change", name, "--perm", "rw")
+
+
+# -- members -------------------------------------------------------------------------------------
+
+
+def nobody_online(facts: GroupFacts) -> Iterator[GroupCause]:
+    """A group that no master knows, or whose consumers are known to be running, is not offline."""
+    asked_for = {name for names in facts.unseen.values() for name in names}
+    is_running = any(facts.topics[name].no_route for name in asked_for & facts.topics.keys())
+    if facts.online or not facts.configs or is_running:
+        return
+    waiting = sum(map(facts.waiting, facts.offsets))
+    evidence = [f"no consumer is connected to {listed(facts.configs)}"]
+    if waiting:
+        topics = {queue.topic for queue in facts.offsets if facts.waiting(queue)}
+        evidence.append(f"{counted(waiting, 'message')} waiting in {listed(topics)}")
+    if last_ms := max((place.last_timestamp for place in facts.offsets.values()), default=0):
+        evidence.append(f"the last consumed message was stored {age_text(last_ms, facts.now_ms)}")
+    if facts.consumed_per_s:
+        evidence.append("it fetched messages in the last minute: it has just left, or only pulls")
+    text = "no member is online: start a consumer, or check its group name and nameservers"
+    level: Final = "fail" if waiting else "warn"
+    yield GroupCause("nobody_online", level, text, tuple(evidence), command("client", "list"))
+
+
+def subscriptions_differ(facts: GroupFacts) -> Iterator[GroupCause]:
+    """By the broker's comparison, or by the members' reports where a broker makes none."""
+    variants: dict[frozenset[object], str] = {}
+    for client_id, report in facts.reports.items():
+        own = [one for one in report.subscription_set if not is_retry(one.topic)]
+        reads = listed(f"{one.topic} with filter {one.sub_string!r}" for one in own)
+        key = frozenset((one.topic, one.tags_set or one.sub_string.strip() or "*") for one in own)
+        if own:
+            variants.setdefault(key, f"{client_id} reads {reads}")
+    if facts.online and facts.online.disagreement:
+        evidence: tuple[str, ...] = (facts.online.disagreement,)
+    elif len(variants) > 1 and not facts.is_broadcast:
+        evidence = some(variants.values())
+    else:
+        return
+    text = "its members subscribe differently, so messages are skipped or not read"
+    advice = command("client", "consumers", facts.group)
+    yield GroupCause("subscriptions_differ", "fail", text, evidence, advice)
+
+
+def idle_members(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Each topic is shared on its own, so the one with most queues decides."""
+    if facts.online is None or facts.is_broadcast:
+        return
+    queues = {name: read_queues(name, t.route) for name, t in facts.topics.items() if t.route}
+    name = max(queues, key=lambda topic: len(queues[topic]), default="")
+    members = facts.online.members
+    busy = {holder for queue, holder in facts.holders.items() if not is_retry(queue.topic)}
+    if not name or not 0 < len(queues[name]) < len(members) or len(busy) == len(members):
+        return
+    idle = [one for one in members if one.client_id in facts.reports.keys() - busy]
+    text = (
+        f"{len(members)} members share {counted(len(queues[name]), 'queue')} of {name}, and a "
+        "queue has one reader: the others get nothing"
+    )
+    evidence = some(f"{process_text(member)} holds no queue" for member in idle)
+    each = math.ceil(len(members) / len({queue.broker_name for queue in queues[name]}))
+    advice = command("topic", "change", name, "--queues", each)
+    yield GroupCause("idle_members", "warn", text, evidence, advice)
+
+
+# -- topics and filters --------------------------------------------------------------------------
+
+
+def unknown_topics(facts: GroupFacts) -> Iterator[GroupCause]:
+    for name, topic in facts.topics.items():
+        if not topic.no_route:
+            continue
+        askers = (
+            f"a consumer at {at} asks for it" for at, own in facts.unseen.items() if name in own
+        )
+        if topic.similar:
+            text = f"topic {name} does not exist: is {' or '.join(topic.similar)} meant?"
+            advice = command("topic", "describe", topic.similar[0])
+        else:
+            text = f"topic {name} does not exist, or all its brokers are down"
+            advice = command("topic", "list")
+        yield GroupCause("unknown_topic", "fail", text, (topic.no_route, *some(askers)), advice)
+
+
+def empty_topics(facts: GroupFacts) -> Iterator[GroupCause]:
+    for name, topic in facts.topics.items():
+        if topic.is_empty:
+            similar = tuple(f"producers may be sending to {other}" for other in topic.similar)
+            text = f"no message has been sent to topic {name} yet"
+            yield GroupCause("empty_topic", "info", text, similar, command("client", "producers"))
+
+
+def unmatched_filters(facts: GroupFacts) -> Iterator[GroupCause]:
+    """A rare tag is missing among the newest messages too, so a partial search is only a hint."""
+    for name, topic in facts.topics.items():
+        if (search := topic.unmatched) is None:
+            continue
+        wanted = facts.subscriptions[name]
+        seen = [f"recent tags: {listed(search.tags)}"]
+        if wanted.expression_type == SQL92:
+            seen.append(f"recent properties: {listed(search.properties)}")
+        meant = re.split(r"[\s,;|]+", wanted.sub_string.lower())  # another case or separator
+        is_misspelt = any(tag.lower() in meant for tag in search.tags - wanted.tags_set)
+        is_sure = search.complete or (is_misspelt and wanted.expression_type != SQL92)
+        which = "stored" if search.complete else "recent"
+        text = (
+            f"the filter {wanted.sub_string!r} matches none of {search.searched} {which} messages "
+            f"of {name}"
+        )
+        advice = command("message", "peek", name)
+        level: Literal["warn", "info"] = "warn" if is_sure else "info"
+        yield GroupCause("filter_matches_nothing", level, text, tuple(seen), advice)
+
+
+# -- offsets -------------------------------------------------------------------------------------
+
+
+def started_behind(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Only until the group consumes something: from then on its start explains nothing."""
+    for name in facts.topics:
+        places = {queue: place for queue, place in facts.offsets.items() if queue.topic == name}
+        starts = {queue: place.start_offset or 0 for queue, place in places.items()}
+        before = {q: n for q in places if (n := starts[q] - facts.first_offset(q)) > 0}
+        if before and all(places[queue].consumer_offset == starts[queue] for queue in places):
+            text = (
+                f"the group started behind {counted(sum(before.values()), 'message')} of {name}, "
+                "and gets only newer ones"
+            )
+            evidence = some(f"{queue_text(q)}: it started at offset {starts[q]}" for q in before)
+            advice = command("offset", "reset", facts.group, name, "--to", "first")
+            yield GroupCause("started_behind", "warn", text, evidence, advice)
+
+
+def deleted_unread(facts: GroupFacts) -> Iterator[GroupCause]:
+    lost, evidence, newest_ms, broker = 0, [], 0, ""
+    for queue, place in facts.offsets.items():
+        first, at_ms = facts.first_offset(queue), place.skipped_at_ms or facts.now_ms
+        if first > place.pull_offset and first > place.consumer_offset:
+            count, at_ms = first - max(place.pull_offset, place.consumer_offset), facts.now_ms
+            line = f"begins at offset {first}, and the group is at {place.consumer_offset}"
+        elif count := place.skipped or 0:
+            line = f"made the group skip {count}, {age_text(at_ms, facts.now_ms)}"
+        else:
+            continue
+        evidence.append(f"{queue_text(queue)} {line}")
+        lost, newest_ms, broker = lost + count, max(newest_ms, at_ms), queue.broker_name
+    if lost:
+        text = f"retention deleted {counted(lost, 'message')} before the group read them"
+        level: Final = "warn" if facts.now_ms - newest_ms < SKIPPED_WARN_MS else "info"
+        advice = command("cluster", "config", broker)
+        hint = "see fileReservedTime, and whether the disk was full"
+        yield GroupCause("deleted_unread", level, text, (*some(evidence), hint), advice)
+
+
+def retries(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Failures whose retries have all been consumed are over."""
+    if facts.failures is None:
+        return
+    (span, sent_back, delivered), topic = facts.failures, retry_topic(facts.group)
+    due = sum(facts.waiting(queue) for queue in facts.offsets if queue.topic == topic)
+    evidence = [f"in the last {span}, {sent_back} of {delivered} deliveries failed"]
+    if facts.delayed_retries is not None:
+        if not due + facts.delayed_retries:
+            return
+        evidence.append(f"retries that wait for their delay: {facts.delayed_retries}, due: {due}")
+    elif span != "minute":
+        return
+    if facts.last_failure:
+        evidence.append(f"the latest retry failed with: {facts.last_failure}")
+    text = "handlers fail, and their messages come back after growing delays"
+    yield GroupCause("retries", "warn", text, tuple(evidence), command("message", "peek", topic))

@@ -1,0 +1,123 @@
+"""Judges the queues that do not advance, or too slowly, and names who holds them."""
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from broker_trio.client.admin.connections import Member
+from broker_trio.model.addresses import host_of
+from broker_trio.model.route import MessageQueue
+from broker_trio.ops.diagnosis.causes import GroupCause, command, counted, queue_text, some
+from broker_trio.ops.diagnosis.facts import GroupFacts
+from broker_trio.ops.text import span_text
+
+LATE_S: Final = 300.0  # the limit of the alert ConsumerLagAge
+ORDERED: Final = "PROP_CONSUMEORDERLY"  # Java reports every queue as locked, ordered or not
+CLIENT_IDS: Final = (
+    re.compile(r".*@([\w.-]+)#(\d+)#[0-9a-f]{12}"),  # ours
+    re.compile(r"([\w.:-]+)@(\d{1,7})(?:#-?\d+)?(?:@.*)?"),  # Java's and Go's
+)
+
+
+def process_text(member: Member) -> str:
+    """A member with its host and pid. A client id with a custom instance name has no pid."""
+    for pattern in CLIENT_IDS:
+        if found := pattern.fullmatch(member.client_id):
+            return f"{member.client_id} (host {found[1]}, pid {found[2]})"
+    return f"{member.client_id} (host {host_of(member.address)}, connected from {member.address})"
+
+
+def stuck_queues(facts: GroupFacts) -> Iterator[GroupCause]:
+    """One cause for each member with stuck queues, and for each blocked ordered queue."""
+    members = {each.client_id: each for each in (facts.online.members if facts.online else ())}
+    holders, by_holder = facts.holders, dict[str | None, list[MessageQueue]]()
+    for queue in sorted(facts.stalled_s):
+        holder = holders.get(queue)
+        place = facts.offsets[queue]  # Java's report leaves out the message in an ordered handler
+        is_fetched = place.pull_offset > place.consumer_offset and queue in facts.heads
+        if holder and is_fetched and facts.reports[holder].properties.get(ORDERED) == "true":
+            yield blocked_queue(facts, queue, members[holder])
+        else:
+            by_holder.setdefault(holder, []).append(queue)
+    for holder, queues in by_holder.items():
+        if holder:
+            yield stuck_member(facts, queues, members[holder])
+        else:
+            silent = [member for name, member in members.items() if name not in facts.reports]
+            yield without_holder(facts, queues, silent)
+
+
+def stall_text(facts: GroupFacts, queue: MessageQueue) -> str:
+    text = (
+        f"{queue_text(queue)} has stood at offset {facts.offsets[queue].consumer_offset} for at "
+        f"least {span_text(facts.stalled_s[queue])}, with {facts.waiting(queue)} waiting"
+    )
+    if head := facts.heads.get(queue):
+        text += f"; the next is {head.offset_message_id}, stored {span_text(facts.age_s(head))} ago"
+    return text
+
+
+def blocked_queue(facts: GroupFacts, queue: MessageQueue, member: Member) -> GroupCause:
+    head = facts.heads[queue]
+    skip = command(
+        *("offset", "reset", facts.group, queue.topic, "--broker", queue.broker_name),
+        *("--queue", queue.queue_id, "--to-offset", head.queue_offset + 1),
+    )
+    evidence = (
+        stall_text(facts, queue),
+        f"its tag is {head.tags or 'empty'}, its keys are {' '.join(head.keys) or 'empty'}",
+        f"held by {process_text(member)}, whose log may have the error",
+        f"to skip it: {skip}",
+    )
+    text = f"message {head.message_id} blocks an ordered queue: its handler fails or hangs"
+    advice = command("message", "get", head.offset_message_id)
+    return GroupCause("blocked_queue", "fail", text, evidence, advice)
+
+
+def stuck_member(facts: GroupFacts, queues: list[MessageQueue], member: Member) -> GroupCause:
+    table = facts.reports[member.client_id].mq_table
+    fetched = sum(table[queue].cached_msg_count for queue in queues)
+    why = (
+        f"it has fetched {counted(fetched, 'message')} and not acknowledged them: a handler hangs"
+        if fetched
+        else "it has fetched none of them: its pulls fail, or the application does not poll"
+    )
+    text = f"{process_text(member)} holds {counted(len(queues), 'queue')} and does not advance"
+    evidence = (*some(stall_text(facts, queue) for queue in queues), why)
+    advice = command("client", "info", facts.group, member.client_id, "--stacks")
+    return GroupCause("stuck_member", "fail", text, evidence, advice)
+
+
+def without_holder(
+    facts: GroupFacts, queues: list[MessageQueue], silent: list[Member]
+) -> GroupCause:
+    """No report names these queues. `silent`: the members that gave none."""
+    stalls, count = (
+        some(stall_text(facts, queue) for queue in queues),
+        counted(len(queues), "queue"),
+    )
+    advice = command("client", "consumers", facts.group)
+    if not silent:
+        text = f"no member holds {count}: members differ in their topics or allocation strategy"
+        return GroupCause("unassigned_queue", "fail", text, stalls, advice)
+    who = process_text(silent[0]) if len(silent) == 1 else f"one of {len(silent)} members"
+    text = f"{who} gives no report, and no other member holds {count} without progress"
+    reasons = (
+        f"{process_text(member)}: {facts.unreported.get(member.client_id, 'not asked')}"
+        for member in silent
+    )
+    return GroupCause("stuck_member", "fail", text, (*stalls, *some(reasons)), advice)
+
+
+def too_slow(facts: GroupFacts) -> Iterator[GroupCause]:
+    late = [
+        f"{queue_text(queue)} has {counted(facts.waiting(queue), 'message')}; the next was stored "
+        f"{span_text(facts.age_s(head))} ago"
+        for queue, head in facts.heads.items()
+        if queue not in facts.stalled_s and facts.age_s(head) >= LATE_S
+    ]
+    if late:
+        text = f"the group is more than {span_text(LATE_S)} behind"
+        evidence = (*some(late), f"it fetched {facts.consumed_per_s:.1f} messages a second lately")
+        advice = command("group", "lag", facts.group, "--watch")
+        yield GroupCause("too_slow", "warn", text, evidence, advice)

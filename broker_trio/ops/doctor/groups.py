@@ -1,0 +1,39 @@
+"""Reports the consumer groups with lag for `doctor`, by the diagnosis of `group why`."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.errors import ClientError
+from broker_trio.ops.access.advice import next_command
+from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.diagnosis.causes import Diagnosis, command, counted
+from broker_trio.ops.diagnosis.diagnose import diagnose_worst
+from broker_trio.ops.doctor.findings import Finding
+from broker_trio.ops.text import one_line
+
+CHECK: Final = "consumer group"
+
+
+async def group_findings(cluster: Cluster, target: ClusterTarget) -> list[Finding]:
+    """Warnings at most: an application's problem is no failure of the cluster."""
+    try:
+        diagnoses, others = await diagnose_worst(cluster, target)
+    except ClientError as error:
+        return [Finding("info", CHECK, "all", one_line(f"not checked: {error}"))]
+    findings = [finding for one in diagnoses for finding in findings_of(one, target)]
+    if others:
+        text = f"{counted(others, 'more group')} with lag, not diagnosed"
+        advice = next_command(command("group", "lag"), target)
+        findings.append(Finding("info", CHECK, "others", text, advice))
+    return findings or [Finding("ok", CHECK, "all", "no messages are waiting")]
+
+
+def findings_of(diagnosis: Diagnosis, target: ClusterTarget) -> Iterator[Finding]:
+    """One finding for a group, with its first cause."""
+    if diagnosis.healthy:
+        yield Finding("ok", CHECK, diagnosis.group, diagnosis.summary)
+        return
+    text = f"{counted(diagnosis.lag, 'message')} waiting; {diagnosis.causes[0].text}"
+    advice = next_command(command("group", "why", diagnosis.group), target)
+    yield Finding("warn", CHECK, diagnosis.group, one_line(text), advice)

@@ -1,0 +1,435 @@
+"""Stages each cause of `group why` with real brokers and clients, in virtual time."""
+
+import shlex
+from collections.abc import Callable
+
+import pytest
+import trio
+from msgspec.structs import replace
+
+from broker_trio import sql
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.problems import NoSuchGroup
+from broker_trio.client.connect import Client
+from broker_trio.client.consume.rebalance import fixed
+from broker_trio.client.errors import NotAllowed
+from broker_trio.namesrv.stats import MISS_S, MISSES_MAX, NameserverStats
+from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.actions.offsets import apply_reset, plan_reset
+from broker_trio.ops.diagnosis.causes import Diagnosis, GroupCause
+from broker_trio.ops.diagnosis.diagnose import diagnose, diagnose_worst
+from broker_trio.ops.doctor.groups import group_findings
+from broker_trio.sim.cluster.cluster import SMALL, SimCluster
+from broker_trio.sim.cluster.pair import MODES, Pair
+from broker_trio.sim.world import World
+from broker_trio.testing import RocketMQ
+from tests.simulated import simulated
+
+from .clients import TOPIC, Member, client, numbered, send, until, wall_clock
+
+TARGET = ClusterTarget(("ns0:9876",), 3.0)
+STUCK_S = 45  # the limit, and the broker's time to notice a message
+
+
+def asking(mq: Client) -> Cluster:
+    return Cluster(mq.session.calls, mq.session.nameservers)
+
+
+async def why(cluster: SimCluster, group: str = "g", **options: float) -> Diagnosis:
+    async with client(cluster, "operator") as mq:
+        return await diagnose(asking(mq), TARGET, group, wall_ms=wall_clock().wall_ms, **options)
+
+
+def only(found: Diagnosis, kind: str, level: str) -> GroupCause:
+    """The cause, which must be the only one."""
+    assert [(kind, level)] == [(one.kind, one.level) for one in found.causes], found
+    return found.causes[0]
+
+
+def words(cause: GroupCause) -> str:
+    return cause.advice.removeprefix("broker-trio ").removesuffix(" -n ns0:9876")
+
+
+async def create(cluster: SimCluster, queues: int = 1, topic: str = TOPIC) -> None:
+    async with client(cluster, "admin") as mq:
+        await mq.admin.topics.create(topic, {"read_queue_nums": queues, "write_queue_nums": queues})
+    await trio.sleep(1)
+
+
+async def reading(cluster: SimCluster, name: str = "c1", **options: object) -> Member:
+    return await Member(cluster, name, **{"start": "first", **options}).joined()
+
+
+def like_an_older_broker(monkeypatch: pytest.MonkeyPatch, cluster: SimCluster) -> None:
+    monkeypatch.setattr(type(cluster.parts("b0").ages), "stalled_ms", lambda *_: None)
+
+
+# -- healthy groups ------------------------------------------------------------------------------
+
+
+@simulated(1, brokers=2)
+async def test_a_group_under_load_is_healthy_at_every_moment(cluster: SimCluster) -> None:
+    """With a filter, a start behind old messages, a failure, and handlers that take seconds."""
+    await create(cluster, 2)
+    await send(cluster, numbered(8), tag="new")
+    options = {"filter": "new", "start": "last", "handle_s": 3.0, "fail": {"a3": 1}}
+    members = [await reading(cluster, name, **options) for name in ("c1", "c2")]
+    await send(cluster, numbered(24, "a"), tag="new")
+    await trio.sleep(10)
+    for _ in range(6):
+        await send(cluster, numbered(4), tag="new")
+        await send(cluster, numbered(4), tag="other")
+        await trio.sleep(7)
+        found = await why(cluster)
+        assert (found.causes, found.unchecked) == ((), ())
+    assert found.summary.startswith("group g is healthy: 2 members online")
+    assert sum(queue.topic == TOPIC for queue in found.holders) == 4
+    assert all(member.got for member in members)
+
+
+@simulated(2)
+async def test_a_broadcasting_group_is_not_judged_by_queues(cluster: SimCluster) -> None:
+    await create(cluster)
+    await send(cluster, ["m"])
+    for name in ("c1", "c2"):
+        await reading(cluster, name, mode="broadcast")
+    found = await why(cluster)
+    assert found.causes == ()
+    assert "healthy, as far as it could be checked" in found.summary
+
+
+@simulated(3)
+async def test_an_empty_topic_is_a_hint_that_names_a_similar_one(cluster: SimCluster) -> None:
+    await create(cluster, topic="orders")
+    await send(cluster, ["m"], "ordres")
+    await reading(cluster, topic="orders")
+    found = await why(cluster)
+    assert found.healthy
+    assert only(found, "empty_topic", "info").evidence == ("producers may be sending to ordres",)
+
+
+@simulated(4)
+async def test_an_unknown_group_raises(cluster: SimCluster) -> None:
+    with pytest.raises(NoSuchGroup):
+        await why(cluster, "nobody")
+
+
+# -- members and subscriptions -------------------------------------------------------------------
+
+
+@simulated(5)
+async def test_nobody_online_counts_the_waiting_messages(cluster: SimCluster) -> None:
+    await create(cluster)
+    await (await reading(cluster)).stop()
+    await send(cluster, numbered(3))
+    assert "3 messages waiting in t" in only(await why(cluster), "nobody_online", "fail").evidence
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+@simulated(6)
+async def test_a_misspelt_topic_names_the_right_one(cluster: SimCluster, is_new: bool) -> None:
+    """The consumer of a new group may reach no broker, so only a nameserver knows of it."""
+    await send(cluster, ["m"], "orders")
+    if not is_new:
+        async with client(cluster, "admin") as mq:
+            await mq.admin.groups.create("g", {})
+    Member(cluster, "c1", topic="Ordrs").node.start()
+    await trio.sleep(5)
+    cause = only(await why(cluster), "unknown_topic", "fail")
+    assert cause.text == "topic Ordrs does not exist: is orders meant?"
+    assert words(cause) == "topic describe orders"
+
+
+def test_a_nameserver_remembers_a_bounded_number_of_unknown_topics() -> None:
+    stats = NameserverStats()
+    for number in range(MISSES_MAX + 5):
+        stats.missed("peer", f"{number:<300}", 0.0)
+    stats.missed("peer", "\ud800", 0.0)
+    topics = stats.unknown_topics(1.0)["peer"]
+    assert (MISSES_MAX, f"{5:<255}") == (len(topics), topics[0])
+    assert stats.unknown_topics(MISS_S) == {}
+
+
+@simulated(7)
+async def test_members_with_different_filters_are_named(cluster: SimCluster) -> None:
+    await create(cluster, 2)
+    for tag in ("new", "paid"):
+        await send(cluster, ["m"], tag=tag)
+        await reading(cluster, tag, filter=tag)
+    (evidence,) = only(await why(cluster), "subscriptions_differ", "fail").evidence
+    assert "'new'" in evidence
+    assert "'paid'" in evidence
+
+
+@pytest.mark.parametrize(
+    ("wanted", "seen"), [("payed", "recent tags: paid"), (sql("prize > 1"), "properties: price")]
+)
+@simulated(8)
+async def test_a_filter_without_matches_shows_what_is_there(
+    cluster: SimCluster, wanted: object, seen: str
+) -> None:
+    """The messages that it skips are no stuck queue."""
+    await create(cluster, 2)
+    await reading(cluster, filter=wanted)
+    await send(cluster, numbered(5), tag="paid", properties={"price": "5"})
+    await trio.sleep(12)
+    cause = only(await why(cluster, stuck_s=1), "filter_matches_nothing", "warn")
+    assert "matches none of 5 stored messages" in cause.text
+    assert cause.evidence[-1].endswith(seen)
+
+
+@simulated(9)
+async def test_a_rare_tag_in_a_long_topic_is_only_a_hint(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("broker_trio.ops.diagnosis.gather.SEARCH_MESSAGES_MAX", 5)
+    await create(cluster)
+    await send(cluster, ["m"], tag="refund")
+    await send(cluster, numbered(6), tag="paid")
+    await reading(cluster, filter="refund")
+    assert "none of 5 recent" in only(await why(cluster), "filter_matches_nothing", "info").text
+    await reading(cluster, "c2", group="typo", filter="new,PAID")
+    only(await why(cluster, "typo"), "filter_matches_nothing", "warn")
+
+
+@simulated(10, brokers=2)
+async def test_more_members_than_queues_names_the_idle_one(cluster: SimCluster) -> None:
+    await create(cluster)
+    await send(cluster, ["m"])
+    for name in ("c1", "c2", "c3"):
+        await reading(cluster, name)
+    await trio.sleep(5)
+    found = await why(cluster)
+    cause = only(found, "idle_members", "warn")
+    (idle,) = cause.evidence
+    assert idle.split()[0] not in {who for q, who in found.holders.items() if q.topic == TOPIC}
+    assert words(cause) == "topic change t --queues 2"
+
+
+# -- queues that do not advance ------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("is_older", [False, True])
+@simulated(11)
+async def test_a_hanging_handler_names_its_member(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch, is_older: bool
+) -> None:
+    if is_older:
+        like_an_older_broker(monkeypatch, cluster)
+    await create(cluster)
+    await reading(cluster, handle_s=800)
+    await send(cluster, numbered(2))
+    await trio.sleep(15)
+    assert (await why(cluster)).causes == ()
+    await trio.sleep(STUCK_S)
+    began = trio.current_time()
+    found = await why(cluster)
+    assert is_older == (trio.current_time() - began > 5)
+    cause, holder = only(found, "stuck_member", "fail"), next(iter(found.holders.values()))
+    assert cause.text.startswith(f"{holder} (host ")
+    assert "fetched 2 messages and not acknowledged" in cause.evidence[-1]
+    assert ["client", "info", "g", holder, "--stacks"] == shlex.split(words(cause))
+
+
+@simulated(12)
+async def test_a_frozen_member_is_found_by_its_silence(cluster: SimCluster) -> None:
+    await create(cluster, 2)
+    await reading(cluster)
+    await reading(cluster, "c2")
+    await trio.sleep(5)
+    cluster.world.network.isolate("c2")
+    await send(cluster, numbered(4))
+    await trio.sleep(STUCK_S)
+    found = await why(cluster)
+    cause = only(found, "stuck_member", "fail")
+    assert "gives no report" in cause.text
+    assert cause.text.split()[0] not in found.holders.values()
+
+
+@simulated(13)
+async def test_a_queue_that_no_member_takes_is_named(cluster: SimCluster) -> None:
+    await create(cluster)
+    await (await reading(cluster)).stop()
+    await reading(cluster, "c2", strategy=fixed({}))
+    await send(cluster, ["m"])
+    await trio.sleep(STUCK_S)
+    assert "queue 0 of t at" in only(await why(cluster), "unassigned_queue", "fail").evidence[0]
+
+
+@simulated(14, brokers=2)
+async def test_the_advised_reset_skips_only_the_blocking_message(cluster: SimCluster) -> None:
+    await create(cluster)
+    member = await reading(cluster, ordered=True, fail={"bad": 999}, suspend_s=5.0)
+    await send(cluster, ["first", "bad", "next"], ordering_key="k", keys="order-7")
+    await trio.sleep(STUCK_S)
+    cause = only(await why(cluster), "blocked_queue", "fail")
+    assert "its keys are order-7" in cause.evidence[1]
+    *_, broker, _, queue_id, _, offset = shlex.split(cause.evidence[-1])
+    async with client(cluster, "admin") as mq:
+        assert (await mq.admin.messages.by_id(words(cause).split()[-1])).body == b"bad"
+        plan = await plan_reset(asking(mq), "g", TOPIC, int(offset), int(queue_id), broker)
+        assert [move.skipped for move in plan.moves] == [1]
+        await apply_reset(asking(mq), plan)
+    await until(lambda: "next" in member.bodies)
+    assert (await why(cluster)).healthy
+
+
+@pytest.mark.slow
+@simulated(15)
+async def test_a_slow_member_with_a_backlog_is_not_called_stuck(cluster: SimCluster) -> None:
+    await create(cluster)
+    await send(cluster, numbered(30))
+    await reading(cluster, handle_s=20, concurrency=1)
+    await trio.sleep(310)
+    only(await why(cluster), "too_slow", "warn")
+
+
+# -- offsets, retries and retention --------------------------------------------------------------
+
+
+@simulated(16)
+async def test_a_start_behind_the_messages_counts_them(cluster: SimCluster) -> None:
+    await create(cluster, 2)
+    await send(cluster, numbered(5))
+    await reading(cluster, start="last")
+    cause = only(await why(cluster), "started_behind", "warn")
+    assert "behind 5 messages of t" in cause.text
+    assert words(cause) == "offset reset g t --to first"
+
+
+@simulated(17)
+async def test_retries_are_reported_until_they_succeed(cluster: SimCluster) -> None:
+    await create(cluster)
+    member = await reading(cluster, fail=dict.fromkeys(numbered(3), 2))
+    await send(cluster, numbered(3))
+    await trio.sleep(25)
+    assert only(await why(cluster), "retries", "warn").evidence == (
+        "in the last minute, 6 of 6 deliveries failed",
+        "retries that wait for their delay: 3, due: 0",
+        "the latest retry failed with: ValueError: m2",
+    )
+    await until(lambda: len(member.got) == 9)
+    await trio.sleep(6)
+    assert (await why(cluster)).causes == ()
+
+
+@simulated(18, store=replace(SMALL, retention_hours=0, delete_when_hours=tuple(range(24))))
+async def test_deleted_messages_are_reported_also_after_the_skip(cluster: SimCluster) -> None:
+    """A group that starts later has lost nothing."""
+    await create(cluster)
+    member = await reading(cluster)
+    await member.stop()
+    await send(cluster, ["x" * 3_000] * 40)
+    queues = cluster.parts("b0").store.queues
+    await until(lambda: queues.min_offset(TOPIC, 0))
+    text = f"retention deleted {queues.min_offset(TOPIC, 0)} messages before the group read them"
+    offline, deleted = (await why(cluster)).causes
+    assert ("nobody_online", text) == (offline.kind, deleted.text)
+    await member.joined()
+    await reading(cluster, "c2", group="later")
+    await trio.sleep(6)
+    assert text == only(await why(cluster), "deleted_unread", "warn").text
+    assert (await why(cluster, "later")).causes == ()
+
+
+# -- rights and brokers --------------------------------------------------------------------------
+
+SECRET = "a secret that is long enough"
+OWN = ("Topic:orders", "Group:own")
+ACCOUNTS = [
+    {"name": "admin", "type": "Super", "secret": SECRET},
+    {
+        "name": "shop",
+        "secret": SECRET,
+        "allow": [{"resource": r, "actions": ["Sub", "Get"]} for r in OWN],
+    },
+]
+
+
+@pytest.mark.rocketmq(accounts=ACCOUNTS)
+async def test_a_missing_right_names_account_and_resource(rocketmq_simulated: RocketMQ) -> None:
+    """The refused heartbeat has not even created the group."""
+    rocketmq = rocketmq_simulated
+    await rocketmq.create_topic("orders")
+    async with rocketmq.connect(user="admin") as admin, rocketmq.connect(user="shop") as shop:
+        with pytest.raises(NotAllowed):
+            async with shop.subscribe("orders", group="billing"):
+                pass
+        found = await diagnose(asking(admin), TARGET, "billing", wall_ms=rocketmq.machines.wall_ms)
+        cause = only(found, "missing_right", "fail")
+        assert cause.evidence[0].startswith("account shop at ")
+        assert cause.evidence[0].endswith("lacks the right Sub on Group:billing")
+        async with shop.subscribe("orders", group="own"):
+            found = await diagnose(asking(shop), TARGET, "own")
+        assert found.healthy
+        assert any(line.startswith("retries: ") for line in found.unchecked)
+
+
+CLOSINGS: dict[str, Callable[[Client], object]] = {
+    "group change g --enable": lambda mq: mq.admin.groups.change(
+        "g", {"consume_enable": False}, accept_loss=True
+    ),
+    "topic change t --perm rw": lambda mq: mq.admin.topics.change(
+        TOPIC, {"perm": 2}, accept_loss=True
+    ),
+}
+
+
+@pytest.mark.parametrize("advice", CLOSINGS)
+@simulated(19)
+async def test_refused_pulls_are_not_blamed_on_the_member(cluster: SimCluster, advice: str) -> None:
+    await create(cluster)
+    await reading(cluster)
+    async with client(cluster, "admin") as mq:
+        await CLOSINGS[advice](mq)
+    await send(cluster, ["m"])
+    await trio.sleep(STUCK_S)
+    assert advice == words(only(await why(cluster), "missing_right", "fail"))
+
+
+@simulated(20)
+async def test_a_pair_without_a_master_points_to_its_status(world: World) -> None:
+    pair = Pair(world, MODES[0])
+    await pair.start()
+    await send(pair, ["m"])
+    await reading(pair)
+    await pair.end(pair.broker_names[0])
+    await trio.sleep(5)
+    cause = only(await why(pair), "no_master", "fail")
+    assert "only slaves are registered" in cause.evidence[0]
+    assert words(cause).startswith("pair status ")
+
+
+@simulated(21, brokers=2)
+async def test_a_silent_master_does_not_hide_the_rest(cluster: SimCluster) -> None:
+    await create(cluster)
+    await send(cluster, numbered(2))
+    await (await reading(cluster)).stop()
+    cluster.world.network.boot("operator")
+    cluster.world.network.cut("operator", "b1")
+    assert [one.kind for one in (await why(cluster)).causes] == ["no_master", "nobody_online"]
+
+
+# -- doctor --------------------------------------------------------------------------------------
+
+
+@simulated(22)
+async def test_doctor_diagnoses_a_limited_number_of_groups(cluster: SimCluster) -> None:
+    """A stuck member with one message comes before abandoned groups with many."""
+    await create(cluster)
+    await create(cluster, topic="small")
+    await reading(cluster, topic="small", handle_s=800)
+    await send(cluster, ["m"], "small")
+    await send(cluster, numbered(5))
+    async with client(cluster, "operator") as mq:
+        for name in numbered(22, "gone"):
+            await mq.admin.groups.create(name, {})
+            cluster.parts("b0").offsets.commit(name, TOPIC, 0, 0)
+        await trio.sleep(STUCK_S)
+        (first,), others = await diagnose_worst(asking(mq), TARGET, count=1)
+        assert (first.group, others) == ("g", 22)
+        *groups, rest = await group_findings(asking(mq), TARGET)
+    assert [one.level for one in groups] == ["warn"] * 20
+    assert "does not advance" in groups[0].text
+    assert groups[0].advice == "broker-trio group why g -n ns0:9876"
+    assert rest.text == "3 more groups with lag, not diagnosed"
