@@ -181,12 +181,12 @@ class HandlerGroup:
             handler = found and (found[1].get(None) or found[1].get(message.tag))
             if found is None or not handler:  # a retry that another version of the app sent back
                 raise LookupError(f"no handler for topic {message.topic} with tag {message.tag!r}")
-            stats, began = found[0], perf_counter()
+            stats, decode, began = found[0], handler.decode, perf_counter()
             stats.in_flight += 1
             returned = False
             try:
                 try:
-                    payload = handler.decode and handler.decode(message.body)
+                    payload = decode and decode(message.body)
                 except Exception as error:  # noqa: BLE001 -- a codec's own; no retry would fit
                     self._reject(message, handler, error)
                     return
