@@ -402,6 +402,108 @@ tests:
       - expr: "0 * (max by (topic, consumer_group) (broker:rocketmq_consumer_lag:seconds{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}) < 5) or sum by (topic, consumer_group) (broker:rocketmq_consumer_lag:messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}) / (-sum by (topic, consumer_group) (deriv(broker:rocketmq_consumer_lag:messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}[5m])) > 0) or 0 * sum by (topic, consumer_group) (broker:rocketmq_consumer_lag:messages{cluster=\"c\",node_id=~\".*\",topic=~\".*\",consumer_group=~\".*\"}) - 1"
         eval_time: 2m
         exp_samples: [{labels: "{consumer_group=\"g\",topic=\"t\"}", value: 0}]
+  - name: "Handled by workers: workers are added up"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_worker_handled_total{cluster=\"c\",topic=\"t\",consumer_group=\"g\",instance=\"w1\"}", values: "0+15x12"}
+      - {series: "brokertrio_worker_handled_total{cluster=\"c\",topic=\"t\",consumer_group=\"g\",instance=\"w2\"}", values: "0+15x12"}
+    promql_expr_test:
+      - expr: "sum by (consumer_group, topic) (rate(brokertrio_worker_handled_total{cluster=\"c\",topic=~\".*\",consumer_group=~\".*\"}[1m])) or on () label_replace(vector(0), \"consumer_group\", \"no workers\", \"\", \"\")"
+        eval_time: 2m
+        exp_samples: [{labels: "{consumer_group=\"g\",topic=\"t\"}", value: 2}]
+  - name: "Handler duration, p99: all take below a second"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_worker_handler_duration_seconds_bucket{cluster=\"c\",topic=\"t\",consumer_group=\"g\",le=\"1.0\",instance=\"w1\"}", values: "0+15x12"}
+      - {series: "brokertrio_worker_handler_duration_seconds_bucket{cluster=\"c\",topic=\"t\",consumer_group=\"g\",le=\"1.0\",instance=\"w2\"}", values: "0+15x12"}
+      - {series: "brokertrio_worker_handler_duration_seconds_bucket{cluster=\"c\",topic=\"t\",consumer_group=\"g\",le=\"+Inf\",instance=\"w1\"}", values: "0+15x12"}
+      - {series: "brokertrio_worker_handler_duration_seconds_bucket{cluster=\"c\",topic=\"t\",consumer_group=\"g\",le=\"+Inf\",instance=\"w2\"}", values: "0+15x12"}
+    promql_expr_test:
+      - expr: "histogram_quantile(0.99, sum by (le, consumer_group, topic) (rate(brokertrio_worker_handler_duration_seconds_bucket{cluster=\"c\",topic=~\".*\",consumer_group=~\".*\"}[1m]))) or on () label_replace(vector(0), \"consumer_group\", \"no workers\", \"\", \"\")"
+        eval_time: 2m
+        exp_samples: [{labels: "{consumer_group=\"g\",topic=\"t\"}", value: 0.99}]
+  - name: "In handlers: workers are added up"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_worker_in_flight_messages{cluster=\"c\",topic=\"t\",consumer_group=\"g\",instance=\"w1\"}", values: "3x12"}
+      - {series: "brokertrio_worker_in_flight_messages{cluster=\"c\",topic=\"t\",consumer_group=\"g\",instance=\"w2\"}", values: "3x12"}
+    promql_expr_test:
+      - expr: "sum by (consumer_group, topic) (brokertrio_worker_in_flight_messages{cluster=\"c\",topic=~\".*\",consumer_group=~\".*\"}) or on () label_replace(vector(0), \"consumer_group\", \"no workers\", \"\", \"\")"
+        eval_time: 2m
+        exp_samples: [{labels: "{consumer_group=\"g\",topic=\"t\"}", value: 6}]
+  - name: "Failed in workers: each outcome has its line"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_worker_failed_total{cluster=\"c\",topic=\"t\",consumer_group=\"g\",outcome=\"retry\",instance=\"w1\"}", values: "0+15x12"}
+      - {series: "brokertrio_worker_failed_total{cluster=\"c\",topic=\"t\",consumer_group=\"g\",outcome=\"retry\",instance=\"w2\"}", values: "0+15x12"}
+    promql_expr_test:
+      - expr: "sum by (consumer_group, topic, outcome) (rate(brokertrio_worker_failed_total{cluster=\"c\",topic=~\".*\",consumer_group=~\".*\"}[1m])) or on () label_replace(vector(0), \"consumer_group\", \"no workers\", \"\", \"\")"
+        eval_time: 2m
+        exp_samples: [{labels: "{consumer_group=\"g\",outcome=\"retry\",topic=\"t\"}", value: 2}]
+  - name: "Handled by workers: a cluster without workers"
+    interval: 15s
+    input_series:
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x12"}
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x12"}
+      - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",role=\"slave\"}", values: "1x12"}
+      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "0x12"}
+      - {series: "brokertrio_replication_replicas{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",state=\"in_sync\"}", values: "1x12"}
+    promql_expr_test:
+      - expr: "sum by (consumer_group, topic) (rate(brokertrio_worker_handled_total{cluster=\"c\",topic=~\".*\",consumer_group=~\".*\"}[1m])) or on () label_replace(vector(0), \"consumer_group\", \"no workers\", \"\", \"\")"
+        eval_time: 2m
+        exp_samples: [{labels: "{consumer_group=\"no workers\"}", value: 0}]
+  - name: "Failed in workers: a cluster without workers"
+    interval: 15s
+    input_series:
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x12"}
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x12"}
+      - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",role=\"slave\"}", values: "1x12"}
+      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "0x12"}
+      - {series: "brokertrio_replication_replicas{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",state=\"in_sync\"}", values: "1x12"}
+    promql_expr_test:
+      - expr: "sum by (consumer_group, topic, outcome) (rate(brokertrio_worker_failed_total{cluster=\"c\",topic=~\".*\",consumer_group=~\".*\"}[1m])) or on () label_replace(vector(0), \"consumer_group\", \"no workers\", \"\", \"\")"
+        eval_time: 2m
+        exp_samples: [{labels: "{consumer_group=\"no workers\"}", value: 0}]
+  - name: "Handler duration, p99: a cluster without workers"
+    interval: 15s
+    input_series:
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x12"}
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x12"}
+      - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",role=\"slave\"}", values: "1x12"}
+      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "0x12"}
+      - {series: "brokertrio_replication_replicas{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",state=\"in_sync\"}", values: "1x12"}
+    promql_expr_test:
+      - expr: "histogram_quantile(0.99, sum by (le, consumer_group, topic) (rate(brokertrio_worker_handler_duration_seconds_bucket{cluster=\"c\",topic=~\".*\",consumer_group=~\".*\"}[1m]))) or on () label_replace(vector(0), \"consumer_group\", \"no workers\", \"\", \"\")"
+        eval_time: 2m
+        exp_samples: [{labels: "{consumer_group=\"no workers\"}", value: 0}]
+  - name: "In handlers: a cluster without workers"
+    interval: 15s
+    input_series:
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x12"}
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x12"}
+      - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",role=\"slave\"}", values: "1x12"}
+      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "0x12"}
+      - {series: "brokertrio_replication_replicas{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",state=\"in_sync\"}", values: "1x12"}
+    promql_expr_test:
+      - expr: "sum by (consumer_group, topic) (brokertrio_worker_in_flight_messages{cluster=\"c\",topic=~\".*\",consumer_group=~\".*\"}) or on () label_replace(vector(0), \"consumer_group\", \"no workers\", \"\", \"\")"
+        eval_time: 2m
+        exp_samples: [{labels: "{consumer_group=\"no workers\"}", value: 0}]
   - name: "Connections: producers have no nameless line beside them"
     interval: 15s
     input_series:

@@ -86,6 +86,16 @@ def lag(panel: str, says: str, series: Series, value: float, **more: Any) -> Pan
     )
 
 
+def workers(metric: str, values: str, more: str = "") -> Series:
+    """Two workers of group `g`, whose targets have no label but the cluster."""
+    its = f'cluster="c",topic="t",consumer_group="g"{more}'
+    return tuple((f'brokertrio_worker_{metric}{{{its},instance="w{n}"}}', values) for n in (1, 2))
+
+
+DURATIONS = (
+    *workers("handler_duration_seconds_bucket", "0+15x12", ',le="1.0"'),
+    *workers("handler_duration_seconds_bucket", "0+15x12", ',le="+Inf"'),
+)
 WRITES, SYNC = "Writable brokers", "Slaves in sync"
 BEHIND, AGES, FLIES, READY = (
     f"rocketmq_consumer_{name}"
@@ -127,6 +137,18 @@ CASES: Final = (
     lag("All groups", "a group that stands still never catches up", groups(BEHIND, "9x12", "9x12", "9x12"), -1, query=3),
     lag("All groups", "the time to catch up is in seconds", groups(BEHIND, "1000-15x12", "1000-15x12", "0x12"), 880, query=3),
     lag("All groups", "a group that keeps up needs no time", (*groups(BEHIND, "9x12", "9x12", "9x12"), *groups(AGES, "900x12", "900x12", "0x12")[::2]), 0, query=3),
+    lag("Handled by workers", "workers are added up", workers("handled_total", "0+15x12"), 2),
+    lag("Handler duration, p99", "all take below a second", DURATIONS, 0.99),
+    lag("In handlers", "workers are added up", workers("in_flight_messages", "3x12"), 6),
+    PanelCase(
+        "each outcome has its line", "bt-lag", "Failed in workers",
+        workers("failed_total", "0+15x12", ',outcome="retry"'),
+        (('{consumer_group="g",outcome="retry",topic="t"}', 2),),
+    ),
+    *[
+        PanelCase("a cluster without workers", "bt-lag", panel, pair("a"), (('{consumer_group="no workers"}', 0),))
+        for panel in ("Handled by workers", "Failed in workers", "Handler duration, p99", "In handlers")
+    ],
     PanelCase(
         "producers have no nameless line beside them", "bt-broker", "Connections",
         ((f'rocketmq_producer_connections{{{labels("a", 1)},language="java"}}', "2x12"),),

@@ -1,7 +1,7 @@
 """docs/tutorial.md, from top to bottom: its files written, its commands typed, its outputs seen.
 
 Only ports differ: the page's cluster has 9876, the test's any free one. Programs that go on for
-ever get Ctrl-C when they have printed what the page shows.
+ever get SIGTERM when they have printed what the page shows.
 """
 
 import os
@@ -10,7 +10,6 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -62,9 +61,10 @@ class Reader:
         program, *words = command.split()
         if command == UP:
             return
-        if program == "python":
+        if program == "python" or words[0] == "worker":
             assert shown, f"{command} without its output"
-            self.see(words, shown.splitlines())
+            module = [] if program == "python" else ["-m", "broker_trio"]
+            self.see([*module, *words], shown.splitlines())
             return
         assert program == "broker-trio"
         done = subprocess.run(
@@ -86,22 +86,16 @@ class Reader:
             late.start()
             assert program.stdout is not None
             seen = [line.strip() for _, line in zip(expected, program.stdout, strict=False)]
-            if words[0] == "billing.py":
-                self.wait_until_acknowledged("billing")  # its last line comes before that
-                program.send_signal(signal.SIGINT)
+            if "worker" in words:
+                program.terminate()
             rest, complaints = program.communicate()
             late.cancel()
         assert by_customer(seen) == by_customer(expected), complaints
         assert rest == ""
-        assert program.returncode == 0 or words[0] == "billing.py", complaints
-
-    def wait_until_acknowledged(self, group: str) -> None:
-        """Until the group has committed everything that its topics hold."""
-        with blocking.connect(self.nameserver) as mq:
-            until = time.monotonic() + WITHIN_S
-            while lag := mq.wait(mq.client.admin.offsets.lag, group).messages:
-                assert time.monotonic() < until, f"{lag} messages wait after {WITHIN_S:g} s"
-                time.sleep(0.1)
+        assert program.returncode == 0, complaints
+        if "worker" in words:
+            with blocking.connect(self.nameserver) as mq:
+                assert mq.wait(mq.client.admin.offsets.lag, "billing").messages == 0
 
 
 def by_customer(lines: list[str]) -> dict[str, list[str]]:

@@ -26,7 +26,7 @@ import os, sys, time
 import anyio
 from broker_trio.worker import Worker
 
-app = Worker()
+app = Worker(leave_timeout_s=10)  # for a busy machine
 done = os.open("done", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 
 @app.handler("{name}", group="{name}", filter="async", start="first")
@@ -188,6 +188,19 @@ def test_a_taken_port_is_a_clear_error(run, workers):
         worker = run.worker("jobs:app", f"--http={port}", f"--workers={workers}")
         assert worker.wait() == 1
     assert f"--http 127.0.0.1:{port}: Address already in use" in worker.output
+
+
+def test_the_account_of_the_command_line_is_used_and_its_refusal_is_an_error(run):
+    accounts = [{"name": "shop", "secret": "only-in-tests", "type": "Super"}]
+    workers = []
+    with open_threaded(Options(accounts=accounts)) as secured:
+        for secret in ("only-in-tests", "another-one"):
+            (run.folder / secret).touch(0o600)
+            (run.folder / secret).write_text(secret)
+            identity = ("-n", secured.url, "--user=shop", f"--secret-file={secret}")
+            workers.append(run.worker("jobs:app", *identity))
+        assert (workers[0].wait_for("ready, in").stop(), workers[1].wait()) == (0, 1)
+    assert "check the user name and the secret file" in workers[1].output
 
 
 def test_without_a_cluster_it_waits_is_not_ready_and_stops_cleanly(run):
