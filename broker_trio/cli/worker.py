@@ -1,5 +1,6 @@
 """`broker-trio worker MODULE:APP` runs an application's handlers: see broker_trio/worker/."""
 
+import io
 import logging
 import os
 import re
@@ -107,6 +108,8 @@ def worker(
     if report_fd is None and (workers > 1 or reload):
         _supervise(target, signals, workers, http, reload=reload)
         return
+    if isinstance(sys.stdout, io.TextIOWrapper):  # a handler's print() belongs in the log at once
+        sys.stdout.reconfigure(line_buffering=True)
     loaded = load_app(app)
     logging.basicConfig(level=logging.INFO, format=LOG_FORMAT)  # unless the application has
     try:
