@@ -17,6 +17,7 @@ from broker_trio.broker.admin.facts import FactsAdmin
 from broker_trio.broker.admin.groups import GroupAdmin
 from broker_trio.broker.admin.ha import HaAdmin
 from broker_trio.broker.admin.offsets import OffsetAdmin
+from broker_trio.broker.admin.overview import OverviewAdmin
 from broker_trio.broker.admin.queues import QueueAdmin
 from broker_trio.broker.admin.runtime import RuntimeAdmin
 from broker_trio.broker.admin.topics import TopicAdmin
@@ -273,6 +274,7 @@ class BrokerParts:
             self.ha,
             FactsAdmin(disk, clock, self.registrar, sessions, stats, config, self.identity),
             QueueAdmin(store, clock, topics, offsets, sessions, self.identity),
+            OverviewAdmin(store, topics, groups, offsets, sessions, stats, config.cluster_name),
             self.runtime,
         )
 

@@ -170,6 +170,7 @@ class RequestCode(IntEnum):
     PAIR_PASS_CONSUMERS = 26_007  # ours: the same for consumers' offsets and queue locks
     HOST_FACTS = 26_100  # ours: clock, disk and limits of a program's host
     FORGET_CONSUMER_OFFSET = 26_101  # ours: deletes a group's offsets in one topic
+    OVERVIEW = 26_102  # ours: all topics, groups or consumers, see wire/overview.py
     LIST_TIMERS = 26_311  # ours: pending timers, see wire/timers.py
     ACCOUNTS = 26_201  # ours: programs compare and merge their tables of accounts
     ACCESS = 26_202  # ours, as 26_203: see wire/access/reports.py

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from broker_trio.model.compression import unpacked
+from broker_trio.model.compression import UNPACKED_MAX, unpacked
 from broker_trio.model.hosts import encode_host, message_id
 from broker_trio.model.names import group_of
 
@@ -146,8 +146,14 @@ class MessageExt(msgspec.Struct, frozen=True, kw_only=True):
         """The body as its producer gave it. Raises `BodyUnreadable`."""
         if not self.sys_flag & SysFlag.COMPRESSED:
             return self.stored_body
+        return self.body_within(UNPACKED_MAX)
+
+    def body_within(self, limit: int) -> bytes:
+        """The same, unless it unpacks to more than `limit` bytes. Raises `BodyUnreadable`."""
+        if not self.sys_flag & SysFlag.COMPRESSED:
+            return self.stored_body
         kind = (self.sys_flag & SysFlag.COMPRESSION_MASK) >> 8
-        return unpacked(self.stored_body, kind, self.message_id)
+        return unpacked(self.stored_body, kind, self.message_id, limit)
 
     @property
     def first_topic(self) -> str:

@@ -9,7 +9,7 @@ from typing import Any, Final, final
 import trio
 
 from broker_trio.broker.admin.whole import whole
-from broker_trio.broker.consume.sessions import Sessions
+from broker_trio.broker.consume.sessions import OnlineGroup, Sessions
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.metrics.message_ages import Ages
 from broker_trio.broker.produce.delays import Schedule
@@ -50,6 +50,19 @@ from broker_trio.wire.headers.offset import (
 ALL_QUEUES: Final = -1
 MINUTE_S: Final = 60.0
 GROUPS_A_SLICE: Final = 10  # in GET_BROKER_CONSUME_STATS, whose entries are long
+
+
+def topics_read(with_offsets: list[str], online: OnlineGroup | None) -> list[str]:
+    """The topics with a group's offsets; while it is online only those of its members.
+
+    If they disagree, a topic may have no offset because nobody reads its queues: it counts too.
+    """
+    if online is None:
+        return with_offsets
+    subscribed = online.topics
+    if online.disagrees and not online.is_broadcasting:
+        return sorted(subscribed)
+    return [topic for topic in with_offsets if topic in subscribed]
 
 
 @final
@@ -122,18 +135,7 @@ class OffsetAdmin:
         return later
 
     def _topics_of(self, group: str) -> list[str]:
-        """Topics with the group's offsets; while it is online only those of its members.
-
-        If they disagree, a topic may have no offset because nobody reads its queues: it counts too.
-        """
-        topics = self._offsets.topics_of(group)
-        online = self._sessions.consumer_group(group)
-        if online is None:
-            return topics
-        subscribed = online.topics
-        if online.disagrees and not online.is_broadcasting:
-            return sorted(subscribed)
-        return [topic for topic in topics if topic in subscribed]
+        return topics_read(self._offsets.topics_of(group), self._sessions.consumer_group(group))
 
     def _tps(self, group: str, topics: list[str]) -> float:
         spans = (

@@ -19,11 +19,11 @@ import anyio
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers, headless
 from broker_trio.client.admin.groups import Groups
-from broker_trio.client.admin.messages import TOOL_GROUP, Messages, Walk
+from broker_trio.client.admin.messages import Messages, Walk
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.problems import NoSuchGroup, reasons
 from broker_trio.client.admin.topics import Topics
-from broker_trio.client.errors import ClientError
+from broker_trio.client.errors import ClientError, NoRoute
 from broker_trio.client.produce.message import RESENT_FLAGS
 from broker_trio.client.produce.receipt import STORED
 from broker_trio.client.routes.calls import Calls
@@ -43,6 +43,7 @@ from broker_trio.model.message import (
 from broker_trio.model.names import (
     DLQ_PREFIX,
     TBW102,
+    TOOL_GROUP,
     dlq_topic,
     full_topic,
     is_dlq,
@@ -179,7 +180,9 @@ class DeadLetters:
     async def of(self, group: str) -> DeadGroup:
         """One group's dead letters, which may be none. Raises `NoSuchGroup`."""
         topic = dlq_topic(group)
-        if topic not in await self._nameservers.topics():
+        try:
+            await self._nameservers.route(topic)  # the list of topics needs a right on the cluster
+        except NoRoute:
             await self._groups.configs(group)
             return DeadGroup(group, [], 0)
         return await self._of_topic(topic)

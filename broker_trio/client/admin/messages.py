@@ -19,17 +19,17 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.hosts import decode_message_id
 from broker_trio.model.message import MessageExt
-from broker_trio.model.names import TRACE_TOPIC
+from broker_trio.model.names import TOOL_GROUP, TRACE_TOPIC
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.headers.query import QueryMessageRequestHeader, ViewMessageRequestHeader
 from broker_trio.wire.records.record import decode_record, decode_records
 from broker_trio.wire.records.traces import TraceStep, decode_steps, in_order
 
 LATEST_MS: Final = (1 << 63) - 1
-TOOL_GROUP: Final = "TOOLS_CONSUMER"  # exists on every broker
 PORT_MAX: Final = 65_535
 PAGE: Final = 32
 TRACES_MAX: Final = 512  # trace messages that are read for one message
+TRACE_BYTES_MAX: Final = 1 << 20  # of one, unpacked: any account may write there
 
 
 class Page(NamedTuple):
@@ -131,7 +131,7 @@ class Messages:
         steps: list[TraceStep] = []
         for found in await self.by_key(TRACE_TOPIC, message_id, count_max=TRACES_MAX):
             with suppress(BodyUnreadable):  # as `decode_steps` leaves out unreadable steps
-                steps += decode_steps(found.body, found.born_host)
+                steps += decode_steps(found.body_within(TRACE_BYTES_MAX), found.born_host)
         return in_order([step for step in steps if step.message_id == message_id])
 
     # -- by place and time ---------------------------------------------------------------------

@@ -7,7 +7,7 @@ bring the topic back. Every step may be repeated.
 A change that would lose messages is refused without `accept_loss`: see guard.py.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple, final
 
 import msgspec
@@ -29,6 +29,7 @@ from broker_trio.model.route import MessageQueue, TopicRouteData
 from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.group import decode_group_list
+from broker_trio.wire.bodies.route import ClusterInfo
 from broker_trio.wire.bodies.topic_config import (
     TopicConfigAndQueueMapping,
     TopicConfigSerializeWrapper,
@@ -66,6 +67,17 @@ class TopicState(NamedTuple):
         return sum(each.max_offset for each in self.queues.values())
 
 
+def users_topics(topics: Iterable[str], info: ClusterInfo) -> list[str]:
+    """The topics without those of the system, of retries and of dead letters."""
+    hidden = {*info.cluster_addr_table, *info.broker_addr_table}
+    hidden |= {f"{name}_REPLY_TOPIC" for name in info.cluster_addr_table}
+    return [
+        name
+        for name in topics
+        if not (is_system_topic(name) or is_retry(name) or is_dlq(name) or name in hidden)
+    ]
+
+
 @final
 class Topics:
     """The topics of one cluster."""
@@ -80,16 +92,7 @@ class Topics:
     async def names(self, *, system: bool = False) -> list[str]:
         """All topics, sorted; without `system` only those of users, and no retry or DLQ topics."""
         topics = await self._nameservers.topics()
-        if system:
-            return topics
-        info = await self._nameservers.cluster_info()
-        hidden = {*info.cluster_addr_table, *info.broker_addr_table}
-        hidden |= {f"{name}_REPLY_TOPIC" for name in info.cluster_addr_table}
-        return [
-            name
-            for name in topics
-            if not (is_system_topic(name) or is_retry(name) or is_dlq(name) or name in hidden)
-        ]
+        return topics if system else users_topics(topics, await self._nameservers.cluster_info())
 
     async def route(self, topic: str) -> TopicRouteData:
         """The topic's route, from the nameservers. Raises `NoRoute`."""

@@ -16,12 +16,12 @@ from functools import partial
 from typing import Any, Final, final
 
 import anyio
+from msgspec.structs import replace
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.connections import Member
 from broker_trio.client.admin.loss.pending import PendingCounts
-from broker_trio.client.admin.messages import TOOL_GROUP
 from broker_trio.client.admin.problems import NoSuchGroup
 from broker_trio.client.consume.group_calls import GroupCalls
 from broker_trio.client.consume.received import NOT_USERS
@@ -29,7 +29,7 @@ from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.consume.tag_filter import EVERYTHING, Filter, TagFilter
 from broker_trio.client.errors import AccessRefused, ClientError, NoRoute
 from broker_trio.model.message import OUR_DLQ_CAUSE, MessageExt
-from broker_trio.model.names import is_retry, is_system_topic, retry_topic
+from broker_trio.model.names import TOOL_GROUP, is_retry, is_system_topic, retry_topic
 from broker_trio.model.route import MASTER_ID, MessageQueue
 from broker_trio.model.subscription import SQL92
 from broker_trio.ops.diagnosis.facts import (
@@ -257,7 +257,7 @@ class Gathering:
                 begin = max(place.consumer_offset, facts.first_offset(queue))
                 found = await self._next(queue, begin, place.broker_offset)
                 if isinstance(found, MessageExt):
-                    facts.heads[queue] = found
+                    facts.heads[queue] = replace(found, stored_body=b"")  # each may have 4 MiB
                 elif found == place.broker_offset:  # the filter passes none of those that wait
                     del places[queue]
         doubtful = []

@@ -18,13 +18,14 @@ import msgspec
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.loss.pending import PendingCounts
-from broker_trio.client.admin.messages import LATEST_MS, TOOL_GROUP
+from broker_trio.client.admin.messages import LATEST_MS
 from broker_trio.client.consume.group_calls import GroupCalls
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model import names
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.message import DELAY_LEVELS_MAX, MessageExt
+from broker_trio.model.names import TOOL_GROUP
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.group import SubscriptionGroupWrapper

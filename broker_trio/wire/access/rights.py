@@ -159,6 +159,7 @@ _ROWS: Final[dict[str, Rule]] = {
     "CHECK_CLIENT_CONFIG GET_BROKER_CLUSTER_INFO": _always(),
     # The handlers of this row ask for rights themselves.
     "VIEW_MESSAGE_BY_ID END_TRANSACTION HEART_BEAT AUTH_GET_USER AUTH_GET_ACL ACCESS": _always(),
+    "OVERVIEW": _always(),  # lists only what the sender may inspect
     "GET_ROUTEINFO_BY_TOPIC": _route,
     "SEND_MESSAGE": _send("topic"),
     "SEND_MESSAGE_V2 SEND_BATCH_MESSAGE": _send("b"),

@@ -19,7 +19,7 @@ BODY = {
     "topicConfigList": [{"topicName": "t"}, {"topicName": "%DLQ%g"}],
 }
 OURS = {
-    (33, 34, 37, 46, 106, 3004, 3009, 26_202): "",
+    (33, 34, 37, 46, 106, 3004, 3009, 26_102, 26_202): "",
     (105,): "Pub|Sub|Get Topic:t",
     (29, 30, 31, 32, 26_321): "Sub|Get Topic:t",
     (14,): "Sub|Get Topic:t, Sub|Get Group:g",

@@ -1,0 +1,142 @@
+"""Lists all topics, groups or consumers with their figures, by one request to each broker.
+
+A cluster with a broker that lacks OVERVIEW (Apache's, or an older release) is asked name by name,
+which gives the same rows and takes longer.
+"""
+
+from collections.abc import Callable
+from typing import Generic, NamedTuple
+
+from broker_trio.client.admin.accounts.accounts import is_foreign
+from broker_trio.client.admin.asking import ask_each
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.connections import Member
+from broker_trio.client.admin.groups import is_hidden
+from broker_trio.client.admin.problems import reasons
+from broker_trio.client.admin.topics import users_topics
+from broker_trio.client.routes.nameservers import readable_address
+from broker_trio.model.codes import RequestCode
+from broker_trio.model.names import is_retry
+from broker_trio.wire.overview import (
+    TOPICS_NAMED_MAX,
+    ConsumerRow,
+    GroupRow,
+    OverviewRequestHeader,
+    R,
+    TopicRow,
+    decode_rows,
+)
+
+
+class Overview(NamedTuple, Generic[R]):
+    """The rows by name, and the brokers whose share they lack, with the reason."""
+
+    rows: list[R]
+    problems: dict[str, str]
+
+
+async def topic_rows(cluster: Cluster, *, system: bool = False) -> Overview[TopicRow]:
+    """The topics that this account may inspect; without `system` only those of users."""
+    rows: dict[str, TopicRow] = {}
+
+    def add(_broker: str, row: TopicRow) -> None:
+        if (total := rows.setdefault(row.name, row)) is not row:
+            total.queues += row.queues
+            total.messages += row.messages
+            total.in_per_s += row.in_per_s
+
+    problems = await _ask(cluster, "topics", TopicRow, add)
+    if problems is None:
+        return await topics_one_by_one(cluster, system=system)
+    names = rows if system else users_topics(rows, await cluster.nameservers.cluster_info())
+    return Overview([rows[name] for name in sorted(names)], problems)
+
+
+async def group_rows(cluster: Cluster) -> Overview[GroupRow]:
+    """The users' groups that this account may inspect."""
+    rows: dict[str, GroupRow] = {}
+
+    def add(_broker: str, row: GroupRow) -> None:
+        if (total := rows.setdefault(row.name, row)) is not row:
+            total.topics = tuple(sorted({*total.topics, *row.topics})[:TOPICS_NAMED_MAX])
+            total.lag += row.lag
+            total.out_per_s += row.out_per_s
+            total.members = max(total.members, row.members)
+            total.disagrees |= row.disagrees
+            total.dead_waiting += row.dead_waiting
+            total.dead_total += row.dead_total
+
+    problems = await _ask(cluster, "groups", GroupRow, add)
+    if problems is None:
+        return await groups_one_by_one(cluster)
+    return Overview([rows[name] for name in sorted(rows) if not is_hidden(name)], problems)
+
+
+async def consumer_rows(cluster: Cluster) -> tuple[list[Member], dict[str, str]]:
+    """The online members of the groups that this account may inspect, and the problems."""
+    members: dict[tuple[str, str], Member] = {}
+
+    def add(broker: str, row: ConsumerRow) -> None:
+        known = members.get((row.group, row.client_id))
+        brokers = tuple(sorted((*(known.brokers if known else ()), broker)))
+        members[row.group, row.client_id] = Member(
+            row.group, "consumer", row.client_id, row.address, row.language, row.version, brokers
+        )
+
+    problems = await _ask(cluster, "consumers", ConsumerRow, add)
+    if problems is not None:
+        return sorted(members.values()), problems
+    names = await cluster.admin.groups.names(system=True)
+    asked = await ask_each({name: name for name in names}, cluster.admin.connections.consumers)
+    return [one for group in asked.some().values() if group for one in group.members], {}
+
+
+async def _ask(
+    cluster: Cluster, kind: str, row_type: type[R], add: Callable[[str, R], None]
+) -> dict[str, str] | None:
+    """Give each broker's rows to `add`. Returns the problems; None if a broker lacks OVERVIEW."""
+    table = (await cluster.nameservers.cluster_info()).broker_addr_table
+    addresses = {name: at for name in sorted(table) if (at := readable_address(table[name]))}
+    header = OverviewRequestHeader(kind=kind)
+
+    async def one(name: str) -> None:
+        answer = await cluster.calls.ask(addresses[name], RequestCode.OVERVIEW, header)
+        for row in decode_rows(answer.body, row_type):
+            add(name, row)
+
+    asked = await ask_each({name: name for name in addresses}, one)
+    if any(map(is_foreign, asked.problems.values())):
+        return None
+    asked.some()
+    return reasons(asked.problems)
+
+
+async def topics_one_by_one(cluster: Cluster, *, system: bool) -> Overview[TopicRow]:
+    """`topic_rows` by Apache's requests."""
+    topics = cluster.admin.topics
+    asked = await ask_each({name: name for name in await topics.names(system=system)}, topics.state)
+    found = Overview[TopicRow]([], reasons(asked.problems))
+    for name, state in asked.some().items():
+        found.rows.append(TopicRow(name, len(state.queues), state.messages, state.puts_per_s))
+        found.problems.update(state.problems)
+    return found
+
+
+async def groups_one_by_one(cluster: Cluster) -> Overview[GroupRow]:
+    """`group_rows` by Apache's requests."""
+    admin, problems = cluster.admin, dict[str, str]()
+    dead = {one.group: one for one in await admin.dead_letters.groups()}
+
+    async def one(name: str) -> GroupRow:
+        lag, online = await admin.offsets.lag(name), await admin.connections.consumers(name)
+        problems.update(lag.problems)
+        named = [t for t in (online.subscriptions if online else lag.by_topic()) if not is_retry(t)]
+        row = GroupRow(name, tuple(named[:TOPICS_NAMED_MAX]), lag.messages, lag.consumed_per_s)
+        if online is not None:
+            row.members, row.disagrees = len(online.members), bool(online.disagreement)
+        if name in dead:
+            row.dead_waiting, row.dead_total = dead[name].waiting, dead[name].total
+        return row
+
+    asked = await ask_each({name: name for name in await admin.groups.names()}, one)
+    return Overview(list(asked.some().values()), problems | reasons(asked.problems))

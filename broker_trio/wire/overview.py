@@ -1,0 +1,63 @@
+"""Defines OVERVIEW (ours), with which a broker lists all its topics, groups or consumers at once.
+
+The body is a JSON array of rows, each an array, whatever the request's serialisation: 10,000 rows
+then take half a megabyte and a few milliseconds. A later release may append fields to a row.
+"""
+
+from typing import Final, TypeVar
+
+import msgspec
+
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.wire.headers.base import Header
+
+TOPICS_NAMED_MAX: Final = 3  # of one group
+
+
+class OverviewRequestHeader(Header, frozen=True, kw_only=True):
+    """OVERVIEW: `kind` is topics, groups or consumers."""
+
+    kind: str
+
+
+class TopicRow(msgspec.Struct, array_like=True, gc=False):
+    """A topic, with the figures of GET_TOPIC_STATS_INFO added up."""
+
+    name: str
+    queues: int = 0
+    messages: int = 0
+    in_per_s: float = 0.0
+
+
+class GroupRow(msgspec.Struct, array_like=True, gc=False):
+    """A consumer group, with the figures of GET_CONSUME_STATS added up, and its dead letters."""
+
+    name: str
+    topics: tuple[str, ...] = ()  # the first ones, without its retry topic
+    lag: int = 0
+    out_per_s: float = 0.0
+    members: int = 0
+    disagrees: bool = False
+    dead_waiting: int = 0
+    dead_total: int = 0
+
+
+class ConsumerRow(msgspec.Struct, array_like=True, gc=False):
+    """One client in one consumer group."""
+
+    group: str
+    client_id: str
+    address: str
+    language: str
+    version: int
+
+
+R = TypeVar("R", TopicRow, GroupRow, ConsumerRow)
+
+
+def decode_rows(body: bytes, kind: type[R]) -> list[R]:
+    """Raises `RemoteProtocolError`."""
+    try:
+        return msgspec.json.decode(body, type=list[kind])  # type: ignore[valid-type]
+    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+        raise RemoteProtocolError(f"an overview that cannot be read: {error}") from error
