@@ -82,6 +82,14 @@ def release_memory() -> None:
         trim(0)
 
 
+def release_large_blocks_at_once() -> None:
+    """Keep the C library of GNU from moving large blocks to its heap, where freed ones stay."""
+    import ctypes  # noqa: PLC0415
+
+    if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
+        mallopt(-3, 512 << 10)  # M_MMAP_THRESHOLD, which otherwise grows with the blocks
+
+
 def can_sync_file_system(descriptor: int) -> bool:
     """Whether syncfs is as good as an fsync of every file on this descriptor's file system.
 

@@ -11,7 +11,7 @@ from broker_trio.model.settings.since import split_since
 from tests.docs.markdown import page_of, paragraphs, prose, table
 
 INTRODUCTION = """\
-Every setting of brokers and nameservers, with its default. A name ends in its unit.
+Every setting of brokers, nameservers and the console, with its default. A name ends in its unit.
 [Configuration](../configuration.md) explains the files, the values and the environment variables.
 In an [inventory](../operating/inventory.md), put them into `broker_settings` or \
 `nameserver_settings`."""
@@ -41,7 +41,7 @@ def rows(config: msgspec.Struct) -> Iterator[list[str]]:
 
 def page() -> str:
     blocks, seen = [INTRODUCTION], []
-    for role in ("broker", "nameserver"):
+    for role in ("broker", "nameserver", "console"):
         for name, config in sections(struct_of(role)()):
             blocks.append(f"### `[{name}]`" if name else f"## {role.capitalize()}")
             if (name, config) in seen:

@@ -28,6 +28,7 @@ from broker_trio.ops.errors import Failure
 if TYPE_CHECKING:
     from types import ModuleType
 
+    import msgspec
     import trio
     from structlog.types import EventDict
 
@@ -42,6 +43,7 @@ APACHES_KEY: Final = re.compile(
     re.MULTILINE,
 )
 C = TypeVar("C", "BrokerConfig", "NameserverConfig")
+S = TypeVar("S", bound="msgspec.Struct")
 F = TypeVar("F", bound=Callable[..., Any])
 
 
@@ -79,7 +81,7 @@ check_option = click.option(
 child_option = click.option("--child", is_flag=True, hidden=True)
 
 
-def load_config(path: Path, kind: type[C], check: Callable[[C], list[str]]) -> C:
+def load_config(path: Path, kind: type[S], check: Callable[[S], list[str]]) -> S:
     """The file's settings with the environment's overrides. Raises `Failure` with all mistakes."""
     from broker_trio.model.errors import ConfigError  # noqa: PLC0415
     from broker_trio.model.parse.text_files import read_text  # noqa: PLC0415

@@ -25,11 +25,12 @@ FIELD: Final = re.compile(r"^    (\w+): .*?(?:  # (.*))?$", re.MULTILINE)
 HEADS: Final = {
     "broker": "A broker's configuration: broker-trio broker --config FILE",
     "nameserver": "A nameserver's configuration: broker-trio nameserver --config FILE",
+    "console": "The console's configuration: broker-trio console --config FILE",
 }
 
 
 def example_of(role: str) -> str:
-    """The whole file as text that ends in a newline. `role`: broker or nameserver."""
+    """The whole file as text that ends in a newline. `role`: a key of `HEADS`."""
     lines = [f"# {HEADS[role]}", "# Every key with its default; remove the # to change one.", ""]
     lines += section_lines(struct_of(role)(), "")
     return "\n".join(lines) + "\n"
@@ -41,6 +42,10 @@ def struct_of(role: str) -> type[msgspec.Struct]:
         from broker_trio.broker.config import BrokerConfig  # noqa: PLC0415
 
         return BrokerConfig
+    if role == "console":
+        from broker_trio.console.config import ConsoleConfig  # noqa: PLC0415
+
+        return ConsoleConfig
     from broker_trio.namesrv.config import NameserverConfig  # noqa: PLC0415
 
     return NameserverConfig

@@ -81,7 +81,12 @@ def waiting_advice(target: ClusterTarget, topic: str, message_id: str) -> str:
 
 
 async def way_of(
-    cluster: Cluster, target: ClusterTarget, message_id: str, topic: str | None
+    cluster: Cluster,
+    target: ClusterTarget,
+    message_id: str,
+    topic: str | None,
+    *,
+    groups_max: int | None = None,
 ) -> dict[str, Any]:
     """A trace names the topic, and outlasts a message that is not in it. Raises `Failure`."""
     admin, groups = cluster.admin, []
@@ -108,7 +113,8 @@ async def way_of(
         with suppress(NoRoute):
             found = await admin.messages.by_key(origin, unique_key, unique=True) or found
     for first in found[:1]:
-        tracks = await admin.connections.tracks(first, await admin.topics.groups_of(first.topic))
+        readers = await admin.topics.groups_of(first.topic)
+        tracks = await admin.connections.tracks(first, readers[:groups_max])
         place = {"queue_id": first.queue_id, "queue_offset": first.queue_offset}
         groups = [each._asdict() | place for each in tracks]
     return {

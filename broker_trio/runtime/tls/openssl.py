@@ -14,7 +14,7 @@ from broker_trio.model.tls.settings import TlsSection
 from broker_trio.runtime.ambient import wall_ms
 from broker_trio.runtime.tls.seam import NO_TLS, NOT_ADMITTED, TlsError, TlsIdentity
 
-__all__ = ["OpenSslClient", "SSLContext", "client_context", "load"]
+__all__ = ["OpenSslClient", "SSLContext", "browser_context", "client_context", "load"]
 
 CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"  # of TLS 1.2
 CURVE: Final = "prime256v1"  # every client has it, and a host's default may be much slower
@@ -177,6 +177,11 @@ class OpenSslClient:
 def client_context(ca_file: str = "", certificate_file: str = "") -> OpenSslClient:
     """A user's client. Without `ca_file` it trusts the system's CAs. Raises `ConfigError`."""
     return OpenSslClient(_context(ssl.PROTOCOL_TLS_CLIENT, ca_file, certificate_file))
+
+
+def browser_context(settings: TlsSection) -> SSLContext:
+    """The console's server, which asks for no certificate. Raises `ConfigError`."""
+    return _context(ssl.PROTOCOL_TLS_SERVER, settings.ca_file, settings.certificate_file)
 
 
 def load(settings: TlsSection, certificate_pem: bytes, ca_pem: bytes) -> TlsIdentity:

@@ -1,0 +1,118 @@
+"""`broker-trio console`: serves the web console in the foreground."""
+
+import os
+import sys
+from pathlib import Path
+from socket import socket
+from typing import TYPE_CHECKING, Final
+
+import click
+from click.core import ParameterSource
+
+from broker_trio.cli.common import streams
+from broker_trio.cli.common.cluster_options import ClusterUrl, target_of
+from broker_trio.cli.programs.command import (
+    Alone,
+    AsChild,
+    check_option,
+    example_option,
+    import_structlog_alone,
+    load_config,
+    log_to_stderr,
+)
+from broker_trio.ops.access.default_nameservers import ENVIRONMENT
+from broker_trio.ops.errors import Failure
+
+if TYPE_CHECKING:
+    from broker_trio.console.config import ConsoleConfig
+    from broker_trio.remoting.client import Connect
+
+GRACE_S: Final = 5.0
+
+
+@click.command()
+@click.option(
+    "--config",
+    "path",
+    type=click.Path(path_type=Path),
+    help="TOML; BROKER_TRIO__SECTION__KEY overrides a value.",
+)
+@check_option
+@example_option("console")
+@click.option(
+    "-n",
+    "--nameserver",
+    "nameservers",
+    type=ClusterUrl(),
+    envvar=ENVIRONMENT,
+    help="Without --config: host:port; separate several with ;",
+)
+@click.option(
+    "--profile",
+    envvar="BROKER_TRIO_PROFILE",
+    help="Without --config: take nameservers and TLS from this profile.",
+)
+@click.option(
+    "--ca-file",
+    type=click.Path(),
+    envvar="BROKER_TRIO_CA_FILE",
+    help="Without --config: the cluster's CAs, for TLS.",
+)
+@click.option("--listen", metavar="HOST:PORT", help="Without --config: a loopback address.")
+@click.option("--child", "inherited", type=int, hidden=True)  # of `up`: its listening socket
+def console(path: Path | None, *, check_only: bool, inherited: int | None, **given: object) -> None:
+    """Serve the web console in the foreground.
+
+    Without --config it listens on http://127.0.0.1:9880, and finds the cluster as the other
+    commands do. People sign in with their own accounts.
+    """
+    import_structlog_alone()
+    from broker_trio.console.config import ConsoleConfig, check  # noqa: PLC0415
+
+    source = click.get_current_context().get_parameter_source
+    if path is not None and ParameterSource.COMMANDLINE in map(source, given):
+        raise click.UsageError("--config names the cluster and the address: drop the other options")
+    config, connect = (load_config(path, ConsoleConfig, check), None) if path else _of_options()
+    log_to_stderr(as_json=config.log_json)
+    import trio  # noqa: PLC0415
+
+    from broker_trio.console.server import ConsoleApp  # noqa: PLC0415
+    from broker_trio.runtime.host import release_large_blocks_at_once  # noqa: PLC0415
+    from broker_trio.runtime.network import check_local  # noqa: PLC0415
+    from broker_trio.runtime.notify import Notifier  # noqa: PLC0415
+    from broker_trio.runtime.supervise import supervise  # noqa: PLC0415
+
+    app = ConsoleApp(config, connect, None if inherited is None else socket(fileno=inherited))
+    if check_only:
+        try:
+            check_local(config.listen)
+        except OSError as error:
+            raise Failure(f"listen: {error.strerror}") from error
+        click.echo(f"{path or 'the options'}: ok")
+        return
+    streams.serve()
+    release_large_blocks_at_once()
+    role = Alone(lambda: app) if inherited is None else AsChild(lambda: app)
+
+    async def main() -> int:  # not `run_role`: Hypercorn's cycles need Python's own collector
+        return await supervise("console", role, grace_s=GRACE_S, notifier=Notifier(os.environ))
+
+    sys.exit(trio.run(main))
+
+
+def _of_options() -> "tuple[ConsoleConfig, Connect]":
+    """The settings without a file. The account of a profile is not used: anybody may connect."""
+    from msgspec.structs import replace  # noqa: PLC0415
+
+    from broker_trio.console.config import ConsoleConfig  # noqa: PLC0415
+    from broker_trio.model.settings.load import load  # noqa: PLC0415
+    from broker_trio.ops.user_folders import user_folder  # noqa: PLC0415
+
+    context, config = click.get_current_context(), load(ConsoleConfig, "", os.environ)
+    target = target_of(context, config.timeout_s)
+    return replace(
+        config,
+        nameservers=target.nameservers,
+        listen=context.params["listen"] or config.listen,
+        drills=config.drills or str(user_folder(os.environ, "DATA") / "drills"),
+    ), target.connecting

@@ -1,0 +1,112 @@
+"""Checks each HTTP request before it is routed, and adds the security headers to each response.
+
+It refuses an unknown Host (DNS rebinding), a form from another site, and a large or slow body. It
+also cancels the work on a page whose browser has left.
+"""
+
+from collections.abc import Iterable
+from contextlib import AsyncExitStack
+from typing import Final, final
+from urllib.parse import parse_qsl
+
+import trio
+from starlette.datastructures import Headers, MutableHeaders
+from starlette.responses import PlainTextResponse, Response
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from broker_trio.model.addresses import is_loopback
+
+FORM_BYTES_MAX: Final = 128 << 10
+FORM_S_MAX: Final = 10.0
+PROBES: Final = ("/livez", "/readyz")  # load balancers send any Host
+HEADERS: Final = {
+    "content-security-policy": (
+        "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; "
+        "connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'; "
+        "require-trusted-types-for 'script'"
+    ),
+    "x-content-type-options": "nosniff",
+    "referrer-policy": "same-origin",
+    "cross-origin-resource-policy": "same-origin",
+    "cache-control": "no-store",
+}
+
+
+@final
+class Front:
+    """ASGI middleware. It puts `form`, and `held` for what lasts until the response is sent, into
+    the request's state.
+    """
+
+    def __init__(self, app: ASGIApp, hosts: Iterable[str]) -> None:
+        self._app = app
+        self._hosts = {host.strip("[]").lower() for host in hosts} - {"0.0.0.0", "::"}  # noqa: S104
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http":
+            await self._app(scope, receive, send)
+            return
+        form, working = await _read_form(receive), trio.CancelScope()
+        is_answering = False
+
+        async def send_secured(message: Message) -> None:
+            nonlocal is_answering
+            is_answering = True
+            if message["type"] == "http.response.start":
+                headers = MutableHeaders(scope=message)
+                for name, value in HEADERS.items():
+                    headers.setdefault(name, value)
+            await send(message)
+
+        async def watch() -> None:
+            """Hypercorn would also wait for ever if nobody took the rest of a refused body."""
+            while (await receive())["type"] != "http.disconnect":
+                pass
+            if not is_answering:
+                working.cancel()
+
+        async with trio.open_nursery() as nursery, AsyncExitStack() as held:
+            nursery.start_soon(watch)
+            scope["state"] = {"form": form, "held": held}
+            with working:
+                await (self._refusal(scope, form) or self._app)(scope, receive, send_secured)
+            nursery.cancel_scope.cancel()
+
+    def _refusal(self, scope: Scope, form: dict[str, str] | None) -> Response | None:
+        headers = Headers(scope=scope)
+        if scope["path"] not in PROBES and not self._is_known(headers.get("host", "")):
+            text = "this console does not serve that host name: add it to `hosts` in its settings\n"
+            return PlainTextResponse(text, 421)
+        if form is None:
+            text = f"a form may have {FORM_BYTES_MAX} bytes, and take {FORM_S_MAX:g} s\n"
+            return PlainTextResponse(text, 413)
+        if scope["method"] not in {"GET", "HEAD"} and _is_from_another_site(headers):
+            return PlainTextResponse("forms from other sites are refused\n", 403)
+        return None
+
+    def _is_known(self, header: str) -> bool:
+        """The port is not compared, so that tunnels work."""
+        name, colon, port = header.lower().rpartition(":")
+        host = name if colon and port.isdecimal() else header.lower()
+        return host.strip("[]") in self._hosts or is_loopback(f"{host}:1")
+
+
+def _is_from_another_site(headers: Headers) -> bool:
+    """Browsers send one of these two headers with a form; scripts send neither."""
+    if site := headers.get("sec-fetch-site"):
+        return site not in {"same-origin", "none"}
+    origin = headers.get("origin")
+    return origin is not None and origin.partition("://")[2] != headers.get("host")
+
+
+async def _read_form(receive: Receive) -> dict[str, str] | None:
+    """The fields of the request's body; None if that is too large, too slow or incomplete."""
+    body = bytearray()
+    with trio.move_on_after(FORM_S_MAX):
+        while (message := await receive())["type"] == "http.request":
+            body += message.get("body", b"")
+            if len(body) > FORM_BYTES_MAX:
+                break
+            if not message.get("more_body"):
+                return dict(parse_qsl(body.decode(errors="replace")))
+    return None

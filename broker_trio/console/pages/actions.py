@@ -1,0 +1,307 @@
+"""The five actions: a form, then the command's own plan and safety check, then a confirmation."""
+
+import shlex
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from typing import Final, NamedTuple
+
+import trio
+from starlette.responses import RedirectResponse, Response
+
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.guard import LossRefused
+from broker_trio.client.admin.offsets import AtTime, Place
+from broker_trio.client.errors import ClientError, NoRoute
+from broker_trio.console.changes import PlannedChange
+from broker_trio.console.render import link
+from broker_trio.console.visit import BadRequest, NotFound, Visit
+from broker_trio.model.names import check_group, check_topic
+from broker_trio.ops.access.advice import failure_of, nameserver_option
+from broker_trio.ops.actions.dead_letters import (
+    SendBackRequest,
+    SendBackTally,
+    apply_send_back,
+    plan_send_back,
+)
+from broker_trio.ops.actions.guard import attempt
+from broker_trio.ops.actions.offsets import apply_reset, plan_reset
+from broker_trio.ops.actions.send import receipt_text, send_message
+from broker_trio.ops.actions.timers import cancel_timers, cancelled_text
+from broker_trio.ops.actions.topics import create_topic
+from broker_trio.ops.errors import Failure, GuardRefused, sole_error
+from broker_trio.ops.text import time_text
+from broker_trio.ops.views.pending import due_first, timers_of
+
+WAIT_S: Final = 1.0  # for the result, before the page shows the progress instead
+QUEUES_MAX: Final = 65_536
+
+Work = Callable[[Cluster, PlannedChange], Awaitable[None]]
+
+
+class FormField(NamedTuple):
+    """One input. `choices` maps values to labels."""
+
+    name: str
+    label: str
+    hint: str = ""
+    is_required: bool = False
+    choices: Mapping[str, str] = {}
+
+
+class ConsoleAction(NamedTuple):
+    """An action's form, and the function that plans it."""
+
+    title: str
+    verb: str
+    plan: Callable[[Visit], Awaitable[PlannedChange]]
+    fields: tuple[FormField, ...]
+
+
+def _command(visit: Visit, words: str, *arguments: str, **options: object) -> str:
+    """The command line that does the same. Options that are None or empty are left out."""
+    given = [(name.replace("_", "-"), value) for name, value in options.items()]
+    named = [
+        word
+        for name, value in given
+        for one in (value if isinstance(value, list) else [value])
+        if one is not None and one != ""
+        for word in (f"--{name}", str(one))
+    ]
+    cluster = nameserver_option(visit.target)
+    if any(argument.startswith("-") for argument in arguments):
+        options_first = shlex.join(["broker-trio", *words.split(), *named])
+        return f"{options_first}{cluster} -- {shlex.join(arguments)}"
+    return shlex.join(["broker-trio", *words.split(), *arguments, *named]) + cluster
+
+
+def _name(visit: Visit, field: str) -> str:
+    """The topic or group of a form. Raises `BadRequest`."""
+    try:
+        (check_topic if field == "topic" else check_group)(visit.text(field))
+    except ValueError as error:
+        raise BadRequest(str(error)) from error
+    return visit.text(field)
+
+
+def _applying(visit: Visit, work: Work) -> Callable[[PlannedChange], Awaitable[None]]:
+    """`work` on a connection of its own, as the visitor. Its errors become a `Failure`."""
+    console, session, target = visit.console, visit.session, visit.target
+
+    async def apply(change: PlannedChange) -> None:
+        try:
+            async with console.open(session, is_patient=True) as cluster:
+                await work(cluster, change)
+        except ExceptionGroup as errors:
+            raise failure_of(sole_error(errors), target, changes=True) from errors
+
+    return apply
+
+
+async def _plan_send(visit: Visit) -> PlannedChange:
+    topic, target = _name(visit, "topic"), visit.target
+    body, tag = visit.raw("body").replace("\r\n", "\n"), visit.text("tag")
+    keys, pairs = visit.text("keys").split(), visit.text("properties").splitlines()
+    if not all("=" in pair[1:] for pair in pairs):
+        raise BadRequest("properties: write NAME=VALUE on each line")
+    properties = dict(pair.split("=", 1) for pair in pairs)
+    lines = [f"one message of {len(body.encode())} bytes would go to topic {topic}"]
+    try:
+        await visit.cluster.nameservers.route(topic)
+    except NoRoute:
+        lines.append(f"there is no topic {topic}: a broker that creates topics on first use will")
+
+    async def work(_cluster: Cluster, change: PlannedChange) -> None:
+        data = body.encode()
+        receipt = await send_message(target, topic, data, tag=tag, keys=keys, properties=properties)
+        change.result = [receipt_text(receipt)]
+        change.back = link("message", id=receipt.offset_message_id)
+
+    command = _command(visit, "message send", topic, body, tag=tag, key=keys, property=pairs)
+    command = f"printf - | {command}" if body == "-" else command  # the argument means stdin
+    audited = _command(visit, "message send", topic, "BODY", tag=tag, key=keys)
+    return PlannedChange(command, lines, _applying(visit, work), link("topics", topic), audited)
+
+
+async def _plan_topic(visit: Visit) -> PlannedChange:
+    name, queues = _name(visit, "topic"), visit.integer("queues", 1, QUEUES_MAX)
+    create = partial(create_topic, name=name, queues=queues)
+    planned = await attempt(visit.cluster, create, accept_loss=False, dry_run=True)
+    loses = isinstance(planned, LossRefused)
+
+    async def work(cluster: Cluster, change: PlannedChange) -> None:
+        made = await attempt(cluster, create, accept_loss=loses, dry_run=False)
+        if isinstance(made, LossRefused):  # a message came after the plan
+            raise GuardRefused(str(made), "plan it again")
+        change.result = made.lines
+
+    lines = [str(planned)] if isinstance(planned, LossRefused) else planned.lines
+    command = _command(visit, "topic create", name, queues=queues)
+    return PlannedChange(command, lines, _applying(visit, work), link("topics", name), loses=loses)
+
+
+async def _plan_reset(visit: Visit) -> PlannedChange:
+    group, topic, queue = _name(visit, "group"), _name(visit, "topic"), visit.integer("queue")
+    to: Place = "first" if visit.text("to") == "first" else "last"
+    options: dict[str, object] = {"to": to}
+    if visit.text("to") == "time" and (time_ms := visit.time_ms("value")) is not None:
+        to, options = AtTime(time_ms), {"to_time": f"{time_ms:013}"}
+    elif visit.text("to") == "offset" and queue is not None and visit.text("value"):
+        to = visit.integer("value") or 0
+        options = {"to_offset": to}
+    elif visit.text("to") not in {"first", "last"}:
+        raise BadRequest("give the time, or the offset and its queue")
+    planned = await plan_reset(visit.cluster, group, topic, to, queue)
+
+    async def work(cluster: Cluster, change: PlannedChange) -> None:
+        await apply_reset(cluster, planned)
+        change.result = [planned.text]
+
+    return PlannedChange(
+        _command(visit, "offset reset", group, topic, **options, queue=queue),
+        [planned.text],
+        _applying(visit, work),
+        link("groups", group),
+        loses=any(move.skipped for move in planned.moves),
+        moves=planned.tree["queues"],
+    )
+
+
+async def _plan_send_back(visit: Visit) -> PlannedChange:
+    group, rate = _name(visit, "group"), visit.integer("rate", 1, 100_000)
+    limit, cause, target = visit.integer("limit", 1), visit.text("cause"), visit.target
+    request = SendBackRequest(group, limit=limit, cause=cause)
+    request = request._replace(per_s=rate or request.per_s)
+    if visit.text("to") == "origin":
+        request = request._replace(to="origin")
+    planned, tally = await plan_send_back(visit.cluster, request), SendBackTally(group)
+    if not planned.wanted:
+        raise BadRequest(f"no dead letter of group {group} waits")
+
+    async def work(cluster: Cluster, change: PlannedChange) -> None:
+        def advance() -> None:
+            change.progress, change.result = change.progress + 1, tally.lines()
+
+        now = (await plan_send_back(cluster, request)).dead
+        if [one.place for one in now.queues] != [one.place for one in planned.dead.queues]:
+            raise GuardRefused("some of them have been sent back since this plan", "plan it again")
+        try:
+            await apply_send_back(cluster, planned, tally, advance)
+        except ClientError as error:
+            failure = failure_of(error, target, changes=True)
+            assert isinstance(failure, Failure)
+            raise tally.interrupted(failure, target) from error
+
+    to = "origin" if request.to == "origin" else None
+    return PlannedChange(
+        _command(visit, "dlq send-back", group, rate=rate, limit=limit, cause=cause, to=to),
+        [planned.text],
+        _applying(visit, work),
+        link("dead-letters", group),
+        total=planned.wanted,
+    )
+
+
+async def _plan_cancel(visit: Visit) -> PlannedChange:
+    topic, message_id, target = _name(visit, "topic"), visit.text("id"), visit.target
+    lists, _ = await timers_of(visit.cluster, topic, message_id, 100)
+    timers = [one for one in due_first(lists, 100) if one.message_id == message_id]
+    if not timers:
+        raise BadRequest(f"topic {topic} has no pending timer {message_id}")
+
+    async def work(cluster: Cluster, change: PlannedChange) -> None:
+        await cancel_timers(
+            cluster, target, topic, [message_id], lambda t: change.result.append(cancelled_text(t))
+        )
+
+    lines = [
+        f"{message_id} at {one.broker_name}, due {time_text(one.due_ms)}, would never be delivered"
+        for one in timers
+    ]
+    command = _command(visit, "timer cancel", topic, message_id)
+    return PlannedChange(command, lines, _applying(visit, work), link("timers"), loses=True)
+
+
+TOPIC: Final = FormField("topic", "Topic", is_required=True)
+GROUP: Final = FormField("group", "Consumer group", is_required=True)
+ACTIONS: Final = {
+    "send": ConsoleAction("Send a test message", "Send", _plan_send, (
+        TOPIC,
+        FormField("body", "Body", "Text, which is sent as UTF-8.", is_required=True),
+        FormField("tag", "Tag"),
+        FormField("keys", "Keys", "Separated by spaces."),
+        FormField("properties", "Properties", "NAME=VALUE on each line."),
+    )),
+    "create-topic": ConsoleAction("Create a topic", "Create", _plan_topic, (
+        TOPIC,
+        FormField("queues", "Queues", "On each master. Empty: 8, or as many as it has now."),
+    )),
+    "reset-offset": ConsoleAction("Reset an offset", "Reset", _plan_reset, (
+        GROUP,
+        TOPIC,
+        FormField("to", "Reset to", choices={
+            "time": "a time", "first": "the first message", "last": "the end",
+            "offset": "an offset of one queue",
+        }),
+        FormField("value", "Time or offset", "10m means ten minutes ago; or 2027-01-31T09:00."),
+        FormField("queue", "Queue", "Empty: all queues."),
+    )),
+    "send-back": ConsoleAction("Send dead letters back", "Send back", _plan_send_back, (
+        GROUP,
+        FormField("cause", "Cause contains", "Others are skipped, and no longer count as waiting."),
+        FormField("to", "Send to", choices={
+            "retry": "this group only", "origin": "their topics, for all groups",
+        }),
+        FormField("rate", "Messages per second", "Empty: 50."),
+        FormField("limit", "At most", "Empty: all that wait."),
+    )),
+    "cancel-timer": ConsoleAction("Cancel a timer", "Cancel the timer", _plan_cancel, (
+        TOPIC,
+        FormField("id", "Message id", is_required=True),
+    )),
+}  # fmt: skip
+
+
+def _action(visit: Visit) -> ConsoleAction:
+    if visit.name not in ACTIONS:
+        raise NotFound(f"there is no action {visit.name}; there are: {', '.join(ACTIONS)}")
+    return ACTIONS[visit.name]
+
+
+async def form(visit: Visit) -> Response:
+    return visit.render("action", action=_action(visit), failure=None)
+
+
+async def plan(visit: Visit) -> Response:
+    """Changes nothing. A refusal is shown beside the form, which keeps what was typed."""
+    action = _action(visit)
+    try:
+        planned = await action.plan(visit)
+    except (Failure, ClientError) as error:
+        failure = failure_of(error, visit.target, changes=False)
+        return visit.render("action", 400, action=action, failure=failure)
+    planned.action = visit.name
+    visit.console.changes.add(visit.session, planned)
+    return RedirectResponse(link("changes", planned.id), 303)
+
+
+def _change(visit: Visit) -> PlannedChange:
+    found = visit.console.changes.get(visit.session, visit.name)
+    if found is None:
+        raise NotFound("this plan has expired, or is another session's", "plan the action again")
+    return found
+
+
+async def change(visit: Visit) -> Response:
+    found = _change(visit)
+    return visit.render("change", change=found, action=ACTIONS[found.action])
+
+
+async def decide(visit: Visit) -> Response:
+    found = _change(visit)
+    if visit.text("do") == "confirm":
+        visit.console.changes.start(found, visit.session.user, visit.peer)
+    elif found.state == "running":
+        found.scope.cancel()
+    with trio.move_on_after(WAIT_S):
+        await found.ended.wait()
+    return RedirectResponse(link("changes", found.id), 303)

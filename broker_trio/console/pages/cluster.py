@@ -1,0 +1,140 @@
+"""The first page: the cluster as a picture, what `doctor` finds, and the last failovers."""
+
+from itertools import pairwise
+from typing import Final, NamedTuple
+
+from starlette.responses import Response
+
+from broker_trio.client.admin.pairs.verdict import verdict
+from broker_trio.client.admin.pairs.view import PairView, kept_of, label
+from broker_trio.client.admin.statistics import Summary
+from broker_trio.console.pages.groups import ranked
+from broker_trio.console.visit import Visit
+from broker_trio.model.pair import CAUSES, LEADING, PairState, ReplicationLag
+from broker_trio.model.route import MASTER_ID
+from broker_trio.ops.doctor.checkup import check_cluster
+from broker_trio.ops.doctor.cluster_facts import BrokerSeen, ClusterSeen
+from broker_trio.ops.doctor.findings import WEIGHT, lines_of
+from broker_trio.ops.views.overview import group_rows, topic_rows
+
+LISTED_MAX: Final = 5
+FAILOVERS_MAX: Final = 10
+VERBS: Final = {
+    "takeover": "took over",
+    "handover": "handed over",
+    "degrade": "went on degraded",
+    "restore": "restored its slave",
+    "renew": "renewed its epoch record",
+}
+
+
+class ReplicaBox(NamedTuple):
+    """One broker process in the picture."""
+
+    role: str
+    level: str
+    name: str
+    address: str
+    summary: Summary | None = None
+    lag: ReplicationLag | None = None
+
+
+class BrokerCard(NamedTuple):
+    """One broker name: its replicas, the master first, and the verdict on the pair."""
+
+    name: str
+    level: str
+    status: str
+    replicas: list[ReplicaBox]
+    text: str = ""
+    command: str = ""
+
+
+class FailoverRow(NamedTuple):
+    """One change of a pair. Replicas know the time only of their own automatic ones."""
+
+    time_ms: int
+    epoch: int
+    text: str
+    cause: str
+
+
+async def picture(visit: Visit) -> Response:
+    cluster = visit.cluster
+    if not await visit.may_inspect_cluster():
+        return visit.render("welcome")
+    seen, findings = await check_cluster(cluster, visit.target, groups=False)
+    topics = await visit.part("topics", topic_rows(cluster))
+    groups = await visit.part("groups", group_rows(cluster))
+    visit.missing |= topics.problems if topics else {}
+    cards = {view.broker_name: _card(seen, view) for view in seen.pairs}
+    for name in visit.console.missing_brokers(visit.info).keys() - cards.keys():
+        cards[name] = BrokerCard(name, "fail", "down", [], visit.missing[name])
+    failovers = [row for view in seen.pairs for row in _failovers(view)]
+    lines = lines_of(findings, show_all=False)
+    return visit.render(
+        "cluster",
+        nameservers=sorted(seen.nameservers, key=lambda one: one.address),
+        cards=[cards[name] for name in sorted(cards)],
+        findings=sorted(lines, key=lambda line: -WEIGHT[line.level]),
+        failovers=sorted(failovers, reverse=True)[:FAILOVERS_MAX],
+        topics=topics.rows if topics else [],
+        groups=groups.rows if groups else [],
+        worst=[one for one in ranked(groups.rows if groups else []) if one.is_bad][:LISTED_MAX],
+    )
+
+
+def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
+    name = view.broker_name
+    brokers = {one.address: one for one in seen.brokers if one.name == name}
+    if not view.replicas:
+        boxes = [_registered_box(one) for one in brokers.values()]
+        if any(box.role == "master" for box in boxes):
+            return BrokerCard(name, "ok", "serving", boxes)
+        return BrokerCard(name, "fail", "no master", boxes)
+    found, owner = verdict(view), view.owner
+    lags = {lag.replica_id: lag for lag in owner.slaves} if owner else {}
+    boxes = []
+    for address, status in sorted(view.replicas.items(), key=lambda one: one[1] is not owner):
+        role = "master" if status.state in LEADING else str(status.state).replace("owner", "master")
+        level = "ok" if status.state in {PairState.OWNER, PairState.SLAVE} else "warn"
+        summary = Summary.of(brokers[address].runtime) if address in brokers else None
+        lag = lags.get(status.replica_id)
+        boxes.append(ReplicaBox(role, level, label(status), address, summary, lag))
+    peers = {status.peer for status in view.replicas.values()} | brokers.keys()
+    boxes += [ReplicaBox("no response", "fail", name, at) for at in view.silent if at in peers]
+    if found.whole:
+        return BrokerCard(name, "ok", "healthy", boxes)
+    todo = found.instruction
+    level = "warn" if todo.verb == "ok" else "fail"
+    return BrokerCard(name, level, found.problem, boxes, todo.text, todo.command)
+
+
+def _registered_box(broker: BrokerSeen) -> ReplicaBox:
+    if broker.error:
+        return ReplicaBox("no response", "fail", broker.label, broker.address)
+    role = "master" if broker.broker_id == MASTER_ID else "slave"
+    return ReplicaBox(role, "ok", broker.label, broker.address, Summary.of(broker.runtime))
+
+
+def _failovers(view: PairView) -> list[FailoverRow]:
+    """The replicas' automatic actions, and other changes of the master from the epoch list."""
+    reasons = {str(cause): reason for cause, (_, reason) in CAUSES.items()}
+    rows = [
+        FailoverRow(
+            order.time_ms,
+            order.epoch,
+            f"{label(status)} {VERBS.get(order.verb, order.verb)}",
+            reasons.get(order.cause, order.cause),
+        )
+        for status in view.replicas.values()
+        for order in (status.takeover.orders if status.takeover else ())
+    ]
+    names = {kept_of(status).store_id: label(status) for status in view.replicas.values()}
+    epochs = [line.epoch for line in kept_of(view.owner).epochs] if view.owner else []
+    for before, epoch in pairwise(epochs):
+        counters = range(before.counter + 1, epoch.counter + 1)
+        if epoch.owner != before.owner and not any(row.epoch in counters for row in rows):
+            text = f"{names.get(epoch.owner, f'a replica of {view.broker_name}')} became the master"
+            rows.append(FailoverRow(0, epoch.counter, text, "by a command, or before a restart"))
+    return rows

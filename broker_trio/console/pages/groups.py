@@ -1,0 +1,122 @@
+"""Consumer groups, the worst first; one group with its diagnosis; and their dead letters."""
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+import trio
+from starlette.responses import Response
+
+from broker_trio.client.admin.dead_letters import cause_of, origin_topic
+from broker_trio.console.scan import TopicScan, row_of
+from broker_trio.console.visit import Visit
+from broker_trio.model.names import dlq_topic, is_retry
+from broker_trio.ops.diagnosis.diagnose import diagnose
+from broker_trio.ops.views.groups import lag_tree
+from broker_trio.ops.views.overview import group_rows
+from broker_trio.wire.overview import GroupRow
+
+BEHIND_S: Final = 60.0  # a group is behind if it needs longer for its lag
+COUNTED_MAX: Final = 1_000  # dead letters of one broker
+COUNT_S_MAX: Final = 2.0
+CAUSES_MAX: Final = 20
+DEAD_LETTERS_MAX: Final = 20
+LEVELS: Final = ("fail", "warn", "ok", "dim")
+
+
+class RankedGroup(NamedTuple):
+    """A group with a first impression of it; its own page has the diagnosis."""
+
+    row: GroupRow
+    level: str
+    status: str
+
+    @property
+    def is_bad(self) -> bool:
+        return self.level in {"fail", "warn"}
+
+
+def ranked(rows: Iterable[GroupRow]) -> list[RankedGroup]:
+    """The worst first."""
+    groups = [RankedGroup(row, *_status(row)) for row in rows]
+    return sorted(groups, key=lambda g: (LEVELS.index(g.level), -g.row.lag, -g.row.dead_waiting))
+
+
+def _status(row: GroupRow) -> tuple[str, str]:
+    if row.disagrees:
+        return "fail", "members disagree"
+    if row.lag and not row.members:
+        return "fail", "nobody online"
+    if row.lag > row.out_per_s * BEHIND_S:
+        return "warn", "behind"
+    if row.dead_waiting:
+        return "warn", "dead letters"
+    if not row.members:
+        return "dim", "offline"
+    return "ok", "consuming" if row.lag else "up to date"
+
+
+async def group_list(visit: Visit) -> Response:
+    found = await group_rows(visit.cluster)
+    visit.missing |= found.problems
+    groups = ranked(row for row in found.rows if visit.matches(row.name, *row.topics))
+    return visit.render("groups", groups=visit.paged(groups))
+
+
+async def group(visit: Visit) -> Response:
+    cluster, name = visit.cluster, visit.name
+    diagnosis = await diagnose(cluster, visit.target, name, observe_s=0)
+    lag = await cluster.admin.offsets.lag(name)
+    visit.missing |= lag.problems
+    tree = lag_tree({name: lag})["groups"][0]
+    queues = [
+        {**row, "holder": diagnosis.holders.get(queue, "")}
+        for queue, row in zip(lag.queues, tree["queues"], strict=True)
+        if row["lag"] or not is_retry(queue.topic)
+    ]
+    online = await visit.part("members", cluster.admin.connections.consumers(name))
+    return visit.render(
+        "group",
+        diagnosis=diagnosis,
+        lag=tree,
+        online=online,
+        held=Counter(row["holder"] for row in queues),
+        members=visit.paged(online.members if online else [], name="members"),
+        queues=visit.paged(sorted(queues, key=lambda row: -row["lag"])),
+        topics=[topic for topic in lag.by_topic() if not is_retry(topic)],
+    )
+
+
+async def dead_letter_list(visit: Visit) -> Response:
+    found = await group_rows(visit.cluster)
+    visit.missing |= found.problems
+    rows = [row for row in found.rows if row.dead_total and visit.matches(row.name)]
+    rows.sort(key=lambda row: -row.dead_waiting)
+    return visit.render("dead_letter_list", groups=visit.paged(rows))
+
+
+async def dead_letters(visit: Visit) -> Response:
+    admin, name = visit.cluster.admin, visit.name
+    dead, attempts = await admin.dead_letters.of(name), await admin.dead_letters.attempts_max(name)
+    await visit.read_bodies()
+    newest = [one._replace(place=max(one.place, one.high - COUNTED_MAX)) for one in dead.queues]
+    causes = None
+    with trio.move_on_after(COUNT_S_MAX):
+        causes = await admin.dead_letters.count(dead._replace(queues=newest), "cause")
+    scan = TopicScan(
+        admin.messages,
+        {one.queue.broker_name: one.address for one in dead.queues},
+        {one.queue: range(one.place, one.high) for one in dead.queues},
+        lambda one, at: row_of(one, at, f"{origin_topic(one)}: {cause_of(one, attempts)}"),
+        newest_first=True,
+    )
+    rows = await scan.step(DEAD_LETTERS_MAX, is_timed=False)
+    visit.missing |= {**dead.problems, **scan.problems}
+    return visit.render(
+        "dead_letters",
+        dead=dead,
+        topic=dlq_topic(name),
+        causes=causes.most_common(CAUSES_MAX) if causes is not None else None,
+        counted=causes.total() if causes else 0,
+        rows=rows,
+    )

@@ -1,0 +1,78 @@
+"""The pages that are one list each: timers, transactions, clients, accounts, and the search."""
+
+import re
+from collections import Counter
+from typing import Final
+
+from starlette.responses import RedirectResponse, Response
+
+from broker_trio.console.pages.groups import ranked
+from broker_trio.console.render import link
+from broker_trio.console.visit import ROWS_A_PAGE, NotFound, Visit
+from broker_trio.ops.views.accounts import merged_gaps, problems_of, reports_of
+from broker_trio.ops.views.overview import consumer_rows, group_rows, topic_rows
+from broker_trio.ops.views.pending import due_first, timers_of, undecided_of
+
+MESSAGE_ID: Final = re.compile(r"[0-9A-F]{32,}")
+MATCHES_MAX: Final = 10
+
+
+async def timers(visit: Visit) -> Response:
+    topic, key = visit.text("topic") or None, visit.text("key") or None
+    listed = await visit.part("the list", timers_of(visit.cluster, topic, key, ROWS_A_PAGE))
+    if listed is None and topic is None:  # only administrators may list those of all topics
+        listed = await visit.part("the counts", timers_of(visit.cluster))
+    lists, problems = listed or ({}, {})
+    visit.missing |= problems
+    counts = sum((Counter(one.pending) for one in lists.values()), Counter[str]())
+    return visit.render(
+        "timers",
+        timers=due_first(lists, ROWS_A_PAGE),
+        counts=counts.most_common(MATCHES_MAX),
+        total=counts.total(),
+        late_ms=max((one.late_ms for one in lists.values()), default=0),
+    )
+
+
+async def transactions(visit: Visit) -> Response:
+    found, problems = await undecided_of(visit.cluster, visit.text("group") or None)
+    visit.missing |= problems
+    return visit.render("transactions", transactions=visit.paged(found))
+
+
+async def clients(visit: Visit) -> Response:
+    members, problems = await consumer_rows(visit.cluster)
+    visit.missing |= problems
+    members += await visit.part("producers", visit.cluster.admin.connections.producers()) or []
+    found = [one for one in members if visit.matches(one.group, one.client_id, one.address)]
+    return visit.render("clients", clients=visit.paged(found))
+
+
+async def accounts(visit: Visit) -> Response:
+    """All accounts for an administrator, else the visitor's own. No secret reaches the template."""
+    every = visit.cluster.admin.accounts
+    me, found, gaps = await every.whoami(), [], None
+    if me.type == "Super":
+        found, reports = await every.all(), await reports_of(visit.cluster)
+        visit.missing |= problems_of(reports)
+        gaps = merged_gaps(reports.answers)[:ROWS_A_PAGE]
+    elif visit.session.user:
+        found = [await every.get(me.user)]
+    rows = [(a.name, a.type, a.status, a.entries) for a in found if visit.matches(a.name)]
+    return visit.render("accounts", me=me, accounts=visit.paged(rows), gaps=gaps)
+
+
+async def search(visit: Visit) -> Response:
+    if MESSAGE_ID.fullmatch(visit.text("q")):
+        return RedirectResponse(link("message", id=visit.text("q")), 303)
+    topics, groups = await topic_rows(visit.cluster), await group_rows(visit.cluster)
+    visit.missing |= topics.problems
+    return visit.render(
+        "search",
+        topics=[row for row in topics.rows if visit.matches(row.name)][:MATCHES_MAX],
+        groups=ranked(row for row in groups.rows if visit.matches(row.name))[:MATCHES_MAX],
+    )
+
+
+async def unknown(_visit: Visit) -> Response:
+    raise NotFound("the console has no page at this address")

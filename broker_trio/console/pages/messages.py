@@ -1,0 +1,189 @@
+"""Browses, follows and searches the messages of a topic, and tells the story of one."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from starlette.responses import RedirectResponse, Response
+
+from broker_trio.client.consume.sql_filter import sql
+from broker_trio.console import bodies
+from broker_trio.console.render import link
+from broker_trio.console.scan import (
+    MessageRow,
+    Ranges,
+    TopicScan,
+    read_ranges,
+    row_of,
+    write_ranges,
+)
+from broker_trio.console.visit import BadRequest, NotFound, Visit
+from broker_trio.model.message import MessageExt
+from broker_trio.model.sql.compiler import compile_sql
+from broker_trio.ops.errors import Failure
+from broker_trio.ops.views.messages import LATEST_MS
+from broker_trio.ops.views.tracking import MAY_WAIT, VERDICTS, by_any_id, way_of
+from broker_trio.wire.records.properties import format_properties
+
+ROWS_MAX: Final = 25
+QUEUES_MAX: Final = 256
+SEARCHED_MAX: Final = 100_000  # then a search asks whether to go on
+TRACKED_GROUPS_MAX: Final = 10  # each takes eight requests
+LIVE_MS: Final = 1_000
+
+Select = Callable[[MessageExt, str], MessageRow | None]
+
+
+async def browse(visit: Visit) -> Response:
+    if message_id := visit.text("id"):
+        return RedirectResponse(link("message", id=message_id, topic=visit.name), 303)
+    try:
+        select, since_ms, until_ms = _select(visit), visit.time_ms("since"), visit.time_ms("until")
+    except (BadRequest, ValueError) as error:  # shown beside the form, which keeps what was typed
+        return visit.render("messages", 400, rows=[], feed=None, problem=str(error))
+    await visit.read_bodies()
+    if not visit.text("key"):
+        return await _scan(visit, select, since_ms, until_ms)
+    admin, rows = visit.cluster.admin, list[MessageRow]()
+    by_key = partial(admin.messages.by_key, begin_ms=since_ms or 0, end_ms=until_ms or LATEST_MS)
+    # One broker at a time, since each may respond with 8 MiB.
+    for name, address in (await admin.brokers.readable_of_topic(visit.name)).items():
+        query = by_key(visit.name, visit.text("key"), brokers={name: address})
+        rows += [row for one in await visit.part(name, query) or () if (row := select(one, name))]
+    rows.sort(key=lambda row: -row.stored_ms)
+    return visit.render("messages", rows=rows, feed=None, problem="")
+
+
+def _select(visit: Visit) -> Select:
+    """The filter of the form. Raises `ValueError` for invalid SQL."""
+    tag, part, expression = visit.text("tag"), visit.raw("text").encode(), visit.text("sql")
+    selector = compile_sql(sql(expression).expression) if expression else None
+
+    def select(message: MessageExt, broker: str) -> MessageRow | None:
+        is_wanted = (
+            tag in {"", message.tags}
+            and (selector is None or selector.matches(format_properties(message.properties)))
+            and (not part or part in bodies.unpack(message)[0])
+        )
+        return row_of(message, broker) if is_wanted else None
+
+    return select
+
+
+async def _scan(
+    visit: Visit, select: Select, since_ms: int | None, until_ms: int | None
+) -> Response:
+    """One step through the topic, with the link to the next."""
+    admin, is_live = visit.cluster.admin, bool(visit.text("live"))
+    is_search = any(visit.raw(name) for name in ("tag", "text", "sql"))
+    addresses = await admin.brokers.readable_of_topic(visit.name)
+    stored = await _stored(visit, addresses)
+    try:
+        given = read_ranges(visit.name, visit.request.query_params.getlist("at"))
+    except ValueError as error:
+        raise BadRequest("this link is damaged: its offsets cannot be read") from error
+    if given:
+        both = [(queue, given[queue], now) for queue, now in stored.items() if queue in given]
+        ranges = {q: range(max(a.start, b.start), min(a.stop, b.stop)) for q, a, b in both}
+    else:
+        ranges = await _in_time(visit, addresses, stored, since_ms, until_ms)
+    newest_first = is_live or visit.text("order") != "oldest"
+    scan = TopicScan(admin.messages, addresses, ranges, select, newest_first=newest_first)
+    before, found = visit.integer("read") or 0, visit.integer("found", 0, ROWS_MAX - 1) or 0
+    rows = await scan.step(ROWS_MAX - found, is_timed=is_search)
+    visit.missing |= scan.problems
+    read, found = before + scan.read, found + len(rows)
+    feed = {"is_search": is_search, "read": read, "left": scan.left, "next": "", "auto_ms": None}
+    if is_live:
+        ends = {queue: range(now.stop, LATEST_MS) for queue, now in stored.items()}
+        feed |= {"next": visit.here(at=write_ranges(given | ends)), "auto_ms": LIVE_MS}
+        feed["left"] = scan.left if given else 0
+    elif scan.left:
+        goes_on = found < ROWS_MAX and read // SEARCHED_MAX == before // SEARCHED_MAX
+        left = write_ranges({queue: rest for queue, rest in scan.ranges.items() if rest})
+        feed["next"] = visit.here(at=left, read=read, found=found if goes_on else None)
+        feed["auto_ms"] = 0 if goes_on else None
+    return visit.render("messages", rows=rows, feed=feed, problem="")
+
+
+async def _stored(visit: Visit, addresses: dict[str, str]) -> Ranges:
+    """The offsets that the chosen queues hold now."""
+    state, queue_id = await visit.cluster.admin.topics.state(visit.name), visit.integer("queue")
+    visit.missing |= state.problems
+    chosen = [
+        (queue, range(each.min_offset, each.max_offset))
+        for queue, each in state.queues.items()
+        if queue.broker_name in addresses
+        and queue_id in {None, queue.queue_id}
+        and visit.text("broker") in {"", queue.broker_name}
+    ]
+    if len(chosen) > QUEUES_MAX:
+        text = f"only {QUEUES_MAX} of {len(chosen)} are read at a time; choose a queue"
+        visit.missing["queues"] = text
+    return dict(chosen[:QUEUES_MAX])
+
+
+async def _in_time(
+    visit: Visit,
+    addresses: dict[str, str],
+    stored: Ranges,
+    since_ms: int | None,
+    until_ms: int | None,
+) -> Ranges:
+    at_time, ranges = visit.cluster.admin.offsets.at_time, {}
+    for queue, now in stored.items():
+        start, stop, address = now.start, now.stop, addresses[queue.broker_name]
+        if now and since_ms is not None:
+            start = max(start, await at_time(queue, address, since_ms))
+        if now and until_ms is not None:
+            stop = min(stop, await at_time(queue, address, min(until_ms + 1, LATEST_MS)))
+        ranges[queue] = range(start, stop)
+    return ranges
+
+
+async def story(visit: Visit) -> Response:
+    """A message that is not stored may still have a trace, and the other way round."""
+    message_id, topic = visit.text("id"), visit.text("topic") or None
+    if topic and not message_id:
+        return RedirectResponse(link("topics", topic, "messages", key=visit.text("key")), 303)
+    if not message_id:
+        return visit.render("find_message", failure=None)
+    await visit.read_bodies()
+    cluster, target = visit.cluster, visit.target
+    tracking = way_of(cluster, target, message_id, topic, groups_max=TRACKED_GROUPS_MAX)
+    way, message = await visit.part("its story", tracking), None
+    try:
+        message = await _find(visit, message_id, topic, way["topic"] if way else None)
+    except NotFound as failure:
+        if way is None:
+            visit.missing.pop("its story")
+            return visit.render("find_message", 404, failure=failure)
+    return visit.render(
+        "message",
+        message=message,
+        body=message and bodies.shown(message),
+        way=way,
+        verdicts=VERDICTS,
+        may_wait=MAY_WAIT,
+        groups_max=TRACKED_GROUPS_MAX,
+    )
+
+
+async def _find(visit: Visit, message_id: str, *topics: str | None) -> MessageExt:
+    """By an offset id, or by a producer's id in one of the topics. Raises `NotFound`."""
+    failures = []
+    for topic in dict.fromkeys((None, *topics)):
+        try:
+            return (await by_any_id(visit.cluster, visit.target, message_id, topic))[0]
+        except Failure as failure:
+            failures.append((failure.message, failure.advice))
+    raise NotFound(*failures[-1])
+
+
+async def download(visit: Visit) -> Response:
+    await visit.read_bodies()
+    message = await _find(visit, visit.text("id"))
+    body, problem = bodies.unpack(message)
+    name = f"{message.offset_message_id}.{'compressed' if problem else 'bin'}"
+    headers = {"content-disposition": f'attachment; filename="{name}"'}
+    return Response(body, headers=headers, media_type="application/octet-stream")

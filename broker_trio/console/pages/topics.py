@@ -1,0 +1,41 @@
+"""The list of topics, and one topic with its queues and groups."""
+
+from operator import attrgetter
+from typing import Final
+
+from starlette.responses import Response
+
+from broker_trio.client.admin.asking import ask_each
+from broker_trio.client.admin.groups import readers_of
+from broker_trio.console.visit import Visit
+from broker_trio.ops.views.overview import topic_rows
+from broker_trio.ops.views.topics import route_tree, state_tree
+
+GROUPS_A_PAGE: Final = 20  # each takes a request
+
+
+async def topic_list(visit: Visit) -> Response:
+    found = await topic_rows(visit.cluster, system=bool(visit.text("system")))
+    visit.missing |= found.problems
+    rows = [row for row in found.rows if visit.matches(row.name)]
+    if visit.text("sort") in {"queues", "messages", "in_per_s"}:
+        rows.sort(key=attrgetter(visit.text("sort")), reverse=True)
+    return visit.render("topics", topics=visit.paged(rows))
+
+
+async def topic(visit: Visit) -> Response:
+    admin, name = visit.cluster.admin, visit.name
+    state = await admin.topics.state(name)
+    visit.missing |= state.problems
+    tree = state_tree(name, state)
+    readers = readers_of(name, await visit.part("groups", admin.topics.groups_of(name)) or ())
+    groups = visit.paged(readers, GROUPS_A_PAGE, "groups")
+    lags = await ask_each({g: g for g in groups.rows}, lambda group: admin.offsets.lag(group, name))
+    return visit.render(
+        "topic",
+        topic=tree,
+        queues=visit.paged(tree["queues"]),
+        brokers=route_tree(name, await admin.topics.route(name))["brokers"],
+        groups=groups,
+        lags=lags,
+    )

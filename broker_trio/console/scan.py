@@ -1,0 +1,151 @@
+"""Reads the queues of a topic in the order of time, in steps of bounded work.
+
+A step leaves the offsets that are still to be read, and the next URL carries them. So the console
+keeps nothing between two steps, and a search ends when nobody asks for its next step.
+"""
+
+import heapq
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final, NamedTuple, final
+
+import trio
+
+from broker_trio.client.admin.messages import PAGE, Messages
+from broker_trio.client.errors import AccessRefused, ClientError
+from broker_trio.console import bodies
+from broker_trio.model.message import MessageExt
+from broker_trio.model.route import MessageQueue
+
+STEP_S: Final = 0.2
+STEP_MESSAGES_MAX: Final = 5_000
+READ_BYTES: Final = 256 << 10  # wanted in one read, judged by the message before
+KEYS_CHARS_MAX: Final = 200
+
+Ranges = dict[MessageQueue, range]
+
+
+class MessageRow(NamedTuple):
+    """What a list shows of a message. It does not keep the body."""
+
+    id: str
+    stored_ms: int
+    broker: str
+    queue_id: int
+    offset: int
+    tag: str
+    keys: str
+    size: int
+    format: str
+    preview: str
+    note: str = ""
+
+
+def row_of(message: MessageExt, broker: str, note: str = "") -> MessageRow:
+    body, problem = bodies.unpack(message)
+    place = (broker, message.queue_id, message.queue_offset)
+    labels = ((message.tags or "")[:KEYS_CHARS_MAX], " ".join(message.keys)[:KEYS_CHARS_MAX])
+    return MessageRow(
+        message.offset_message_id,
+        message.store_timestamp_ms,
+        *place,
+        *labels,
+        len(body),
+        *bodies.preview(body, problem),
+        note[:KEYS_CHARS_MAX],
+    )
+
+
+def write_ranges(ranges: Ranges) -> list[str]:
+    """The ranges as values of a URL's parameter."""
+    return [f"{q.broker_name}.{q.queue_id}.{left.start}.{left.stop}" for q, left in ranges.items()]
+
+
+def read_ranges(topic: str, values: Iterable[str]) -> Ranges:
+    """Raises `ValueError`."""
+    parts = (value.rsplit(".", 3) for value in values)
+    return {
+        MessageQueue(topic, broker, int(queue)): range(int(start), int(stop))
+        for broker, queue, start, stop in parts
+    }
+
+
+@final
+class TopicScan:
+    """Merges queues. `ranges` shrinks as they are read; `problems` names brokers that failed.
+
+    `select` makes the row of a message, or None to leave it out.
+    """
+
+    def __init__(
+        self,
+        messages: Messages,
+        addresses: Mapping[str, str],
+        ranges: Ranges,
+        select: Callable[[MessageExt, str], MessageRow | None],
+        *,
+        newest_first: bool,
+    ) -> None:
+        self.ranges, self.read, self.problems = dict(ranges), 0, dict[str, str]()
+        self._messages, self._addresses, self._select = messages, addresses, select
+        self._sign = -1 if newest_first else 1
+        self._buffers: dict[MessageQueue, list[tuple[int, int, MessageRow | None]]] = {}
+        self._counts: dict[MessageQueue, int] = {}
+        self._heap: list[tuple[int, MessageQueue]] = []
+
+    @property
+    def left(self) -> int:
+        """How many messages remain at the brokers that respond."""
+        return sum(len(r) for q, r in self.ranges.items() if q.broker_name not in self.problems)
+
+    async def step(self, rows_max: int, *, is_timed: bool) -> list[MessageRow]:
+        """The next rows. With `is_timed` it ends early, so that a search can show its progress."""
+        rows: list[MessageRow] = []
+        for queue in self.ranges:
+            await self._offer(queue)
+        deadline = trio.current_time() + STEP_S
+        while self._heap:
+            _, queue = heapq.heappop(self._heap)
+            _, offset, row = self._buffers[queue].pop()
+            left = self.ranges[queue]
+            is_back = self._sign < 0
+            self.ranges[queue] = (
+                range(left.start, offset) if is_back else range(offset + 1, left.stop)
+            )
+            self.read += 1
+            rows += [row] if row else []
+            is_late = is_timed and trio.current_time() >= deadline
+            if len(rows) == rows_max or self.read == STEP_MESSAGES_MAX or is_late:
+                break
+            await self._offer(queue)
+        return rows
+
+    async def _offer(self, queue: MessageQueue) -> None:
+        """Put the queue on the heap by the time of its next message, if it has one."""
+        if queue.broker_name in self.problems or not self.ranges[queue]:
+            return
+        try:
+            buffer = self._buffers[queue] = self._buffers.get(queue) or await self._read(queue)
+        except AccessRefused:
+            raise
+        except ClientError as error:
+            self.problems[queue.broker_name] = str(error)
+            return
+        if buffer:
+            heapq.heappush(self._heap, (self._sign * buffer[-1][0], queue))
+        else:  # deleted meanwhile
+            self.ranges[queue] = range(0)
+
+    async def _read(self, queue: MessageQueue) -> list[tuple[int, int, MessageRow | None]]:
+        """Time, offset and row of the next messages, the very next one last."""
+        count, left = self._counts.get(queue, 1), self.ranges[queue]
+        wanted = left[-count:] if self._sign < 0 else left[:count]
+        address, at, found = self._addresses[queue.broker_name], wanted.start, []
+        while at < wanted.stop:
+            page = await self._messages.read(queue, address, at, wanted.stop - at)
+            for one in page.messages:
+                if one.queue_offset in wanted:
+                    row = self._select(one, queue.broker_name)
+                    found.append((one.store_timestamp_ms, one.queue_offset, row))
+                self._counts[queue] = min(max(READ_BYTES // one.size, 1), PAGE)
+            at = page.next_offset if page.next_offset > at else wanted.stop
+        return found if self._sign < 0 else found[::-1]

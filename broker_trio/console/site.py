@@ -1,0 +1,147 @@
+"""Routes URLs to pages, lets only valid sessions through, and turns errors into pages."""
+
+from collections.abc import Awaitable, Callable
+from hmac import compare_digest
+from importlib.resources import files
+from typing import Final
+
+import structlog
+import trio
+from starlette.applications import Starlette
+from starlette.requests import Request
+from starlette.responses import JSONResponse, PlainTextResponse, RedirectResponse, Response
+from starlette.routing import Route
+
+from broker_trio.client.admin.problems import NoSuchGroup
+from broker_trio.client.errors import AccessRefused, InvalidArgument, NoRoute, NotSignedIn
+from broker_trio.console.front import Front
+from broker_trio.console.pages import (
+    actions,
+    cluster,
+    drills,
+    groups,
+    lists,
+    messages,
+    sign_in,
+    topics,
+)
+from broker_trio.console.render import link
+from broker_trio.console.visit import BadRequest, Console, Forbidden, NotFound, Visit
+from broker_trio.model.addresses import host_of
+from broker_trio.ops.access.advice import failure_of, next_command
+from broker_trio.ops.errors import Failure, NobodyReached, sole_error
+
+PageHandler = Callable[[Visit], Awaitable[Response]]
+
+PAGE_S_MAX: Final = 30.0
+PAGES: Final[dict[str, PageHandler]] = {
+    "GET /": cluster.picture,
+    "GET /search": lists.search,
+    "GET /topics": topics.topic_list,
+    "GET /topics/{name}": topics.topic,
+    "GET /topics/{name}/messages": messages.browse,
+    "GET /message": messages.story,
+    "GET /message/body": messages.download,
+    "GET /groups": groups.group_list,
+    "GET /groups/{name}": groups.group,
+    "GET /dead-letters": groups.dead_letter_list,
+    "GET /dead-letters/{name}": groups.dead_letters,
+    "GET /timers": lists.timers,
+    "GET /transactions": lists.transactions,
+    "GET /clients": lists.clients,
+    "GET /accounts": lists.accounts,
+    "GET /drills": drills.drill_list,
+    "GET /drills/{name}": drills.report,
+    "GET /actions/{name}": actions.form,
+    "POST /actions/{name}": actions.plan,
+    "GET /changes/{name}": actions.change,
+    "POST /changes/{name}": actions.decide,
+}
+WITHOUT_SESSION: Final[dict[str, PageHandler]] = {
+    "GET /sign-in": sign_in.form,
+    "POST /sign-in": sign_in.sign_in,
+    "POST /sign-out": sign_in.sign_out,
+    "GET /{name:path}": lists.unknown,
+}
+STATIC: Final = {
+    "console.css": "text/css",
+    "console.js": "text/javascript",
+    "icon.svg": "image/svg+xml",
+}
+STATUSES: Final[tuple[tuple[int, tuple[type[Exception], ...]], ...]] = (
+    (400, (BadRequest, InvalidArgument)),
+    (403, (Forbidden, AccessRefused)),
+    (404, (NotFound, NoRoute, NoSuchGroup)),
+)
+
+log = structlog.get_logger("console")
+
+
+def application(console: Console) -> Front:
+    """The ASGI application."""
+    fixed = {
+        "/livez": PlainTextResponse("alive\n"),
+        "/readyz": JSONResponse({"ready": True, "reasons": [], "progress": {}}),
+    }
+    for name, kind in STATIC.items():
+        content = (files(__package__) / "static" / name).read_bytes()
+        headers = {"cache-control": "max-age=3600"}
+        fixed[f"/static/{name}"] = Response(content, headers=headers, media_type=kind)
+    routes = [Route(path, response, methods=["GET"]) for path, response in fixed.items()]
+    routes += [_route(console, key, _signed_in(page)) for key, page in PAGES.items()]
+    routes += [_route(console, key, page) for key, page in WITHOUT_SESSION.items()]
+    return Front(Starlette(routes=routes), [host_of(console.config.listen), *console.config.hosts])
+
+
+def _route(console: Console, key: str, page: PageHandler) -> Route:
+    method, path = key.split()
+
+    async def endpoint(request: Request) -> Response:
+        visit = Visit(console, request)
+        try:
+            with trio.move_on_after(PAGE_S_MAX):
+                return await page(visit)
+        except Exception as error:  # noqa: BLE001 -- shown, and logged if it is a defect
+            return _failed(visit, sole_error(error) if isinstance(error, ExceptionGroup) else error)
+        advice = visit.command("broker-trio doctor")
+        return _failed(visit, NobodyReached(f"no result within {PAGE_S_MAX:g} s", advice))
+
+    return Route(path, endpoint, methods=[method])
+
+
+def _signed_in(page: PageHandler) -> PageHandler:
+    """The cluster confirms the account for each page, so a session ends with its account."""
+
+    async def checked(visit: Visit) -> Response:
+        console, session = visit.console, visit.session
+        if not visit.is_in:
+            return _to_sign_in(visit)
+        is_form = visit.request.method == "POST"
+        if is_form and not compare_digest(visit.raw("token").encode(), session.token.encode()):
+            raise Forbidden("this form has expired", "go back, reload the page and send it again")
+        async with console.pages, console.open(session) as connected:
+            if await visit.enter(connected):
+                return await page(visit)
+        console.sessions.end(session)
+        return _to_sign_in(visit)
+
+    return checked
+
+
+def _to_sign_in(visit: Visit) -> Response:
+    back = visit.here() if visit.request.method == "GET" else "/"
+    return RedirectResponse(link("sign-in", next=None if back == "/" else back), 303)
+
+
+def _failed(visit: Visit, error: BaseException) -> Response:
+    if isinstance(error, NotSignedIn) and not visit.session.user:
+        return _to_sign_in(visit)
+    failure = failure_of(error, visit.target, changes=False)
+    if not isinstance(failure, Failure):
+        log.error("console.page_failed", path=visit.request.scope["path"], exc_info=error)
+        failure = Failure("the console has a defect", "its log has the traceback")
+        return visit.render("failure", 500, failure=failure, status=500)
+    if not visit.cluster_name and isinstance(failure, NobodyReached):  # the advice is for a shell
+        failure.advice = next_command("broker-trio doctor", visit.target)
+    status = next((code for code, kinds in STATUSES if isinstance(error, kinds)), 502)
+    return visit.render("failure", status, failure=failure, status=status)

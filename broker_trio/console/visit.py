@@ -1,0 +1,244 @@
+"""Gives a page its request, its visitor's session, and a connection to the cluster.
+
+Each page opens its own connections and closes them, so nothing that one account has read can reach
+another, and a page that is left costs nothing more.
+"""
+
+from collections.abc import AsyncIterator, Awaitable, Sequence
+from contextlib import asynccontextmanager
+from typing import Final, Generic, NamedTuple, TypeVar, final
+
+import trio
+from starlette.requests import Request
+from starlette.responses import HTMLResponse
+
+from broker_trio.client.admin.asking import ask_each
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.problems import reasons
+from broker_trio.client.errors import ClientError, NotSignedIn, RemoteProtocolError
+from broker_trio.client.routes.calls import Calls
+from broker_trio.client.routes.nameservers import Nameservers, readable_address
+from broker_trio.console.changes import PlannedChanges
+from broker_trio.console.config import ConsoleConfig
+from broker_trio.console.render import TEMPLATES, link
+from broker_trio.console.sessions import ConsoleSession, ConsoleSessions, SignInAttempts
+from broker_trio.model.parse.times import read_time
+from broker_trio.ops.access.advice import next_command
+from broker_trio.ops.access.identity import CommandIdentity
+from broker_trio.ops.access.run import ClusterTarget
+from broker_trio.ops.errors import Failure
+from broker_trio.ops.text import now_ms, time_text
+from broker_trio.ops.views.messages import LATEST_MS
+from broker_trio.remoting.bridge import through
+from broker_trio.remoting.client import ByteStream, Connect, RemotingClient
+from broker_trio.runtime.network import RealNetwork
+from broker_trio.wire.bodies.route import ClusterInfo
+
+ROWS_A_PAGE: Final = 50
+PAGES_AT_ONCE_MAX: Final = 8
+READERS_MAX: Final = 1  # of message bodies, each of which may take 4 MiB several times over
+GONE_MS_MAX: Final = 86_400_000  # a broker that has been gone for longer was probably removed
+
+T = TypeVar("T")
+
+
+class BadRequest(Failure):
+    """A parameter or a field of a form is invalid."""
+
+
+class NotFound(Failure):
+    """The URL names something that does not exist."""
+
+
+class Forbidden(Failure):
+    """The visitor may not see or do this."""
+
+
+@final
+class Console:
+    """The state that all requests share."""
+
+    def __init__(
+        self, config: ConsoleConfig, connect: Connect, nursery: trio.Nursery, port: int
+    ) -> None:
+        self.config, self._connect = config, connect
+        # Browsers share cookies between the ports of a host.
+        self.cookie = f"{'__Host-' if config.tls.is_on else ''}broker-trio-{port}"
+        self.sessions, self.attempts = ConsoleSessions(config.auth), SignInAttempts()
+        self.guest = ConsoleSession() if config.auth.mode == "disabled" else None
+        self.changes = PlannedChanges(nursery)
+        self.pages = trio.CapacityLimiter(PAGES_AT_ONCE_MAX)
+        self.readers = trio.CapacityLimiter(READERS_MAX)
+        self._answered = config.nameservers[0]
+        self._seen_ms: dict[str, int] = {}
+
+    def target_of(self, session: ConsoleSession) -> ClusterTarget:
+        identity = CommandIdentity(session.user, "", session.secret, self._connect)
+        plain = through(RealNetwork(via=self.config.via))  # for the ports that `doctor` tries
+        return ClusterTarget(self.config.nameservers, self.config.timeout_s, plain, identity)
+
+    @asynccontextmanager
+    async def open(
+        self, session: ConsoleSession, *, is_patient: bool = False
+    ) -> AsyncIterator[Cluster]:
+        """The cluster, as this account. Unless `is_patient`, a silent server is waited for once."""
+        timeout_s, first_tried = self.config.timeout_s, dict[str, float]()
+
+        async def connect(address: str) -> ByteStream:
+            now = trio.current_time()
+            if not is_patient and now - first_tried.setdefault(address, now) >= timeout_s * 0.9:
+                raise OSError(f"no response within {timeout_s:g} s")
+            return await self._connect(address)
+
+        async with RemotingClient(connect) as client:
+            credentials = self.target_of(session).identity.credentials()
+            calls = Calls(client, timeout_s=timeout_s, credentials=credentials)
+            in_turn = sorted(self.config.nameservers, key=lambda one: one != self._answered)
+            nameservers = Nameservers(calls, in_turn)
+            yield Cluster(calls, nameservers)
+            self._answered = nameservers.answered
+
+    def missing_brokers(self, info: ClusterInfo) -> dict[str, str]:
+        """The brokers without a master, and those that have gone: nameservers forget them."""
+        table, now = info.broker_addr_table, now_ms()
+        kept = {name: at for name, at in self._seen_ms.items() if now - at < GONE_MS_MAX}
+        self._seen_ms = kept | dict.fromkeys(table, now)
+        return {
+            name: "it has no master, so it accepts no messages and no changes"
+            if name in table
+            else f"it is not registered, last seen at {time_text(seen_ms)[:19]}"
+            for name, seen_ms in sorted(self._seen_ms.items())
+            if name not in table or not table[name].master
+        }
+
+
+class Paged(NamedTuple, Generic[T]):
+    """One page of a list. `first` counts from 1."""
+
+    rows: Sequence[T]
+    number: int
+    pages: int
+    first: int
+    total: int
+
+
+@final
+class Visit:
+    """One request. `missing` names what its page lacks, with the reason."""
+
+    cluster: Cluster
+    info: ClusterInfo
+
+    def __init__(self, console: Console, request: Request) -> None:
+        self.console, self.request = console, request
+        cookie = request.cookies.get(console.cookie, "")
+        self.is_in = console.sessions.use(cookie, trio.current_time()) or console.guest
+        self.session = self.is_in or ConsoleSession()
+        self.target = console.target_of(self.session)
+        self.peer = request.client.host if request.client else "unknown"
+        self.missing: dict[str, str] = {}
+        self.cluster_name = ""
+        self._values = request.state.form if request.method == "POST" else request.query_params
+
+    async def enter(self, cluster: Cluster) -> bool:
+        """Connect to the cluster. False if it does not accept the session's account.
+
+        Every broker is tried here, because some lists leave a silent one out without saying so.
+        """
+        self.cluster = cluster
+        try:
+            self.info = await cluster.nameservers.cluster_info()
+            user = self.session.user
+            if user and (await cluster.admin.accounts.whoami()).user != user:
+                return False
+        except NotSignedIn:
+            return False
+        self.cluster_name = ", ".join(sorted(self.info.cluster_addr_table))
+        table, calls = self.info.broker_addr_table, cluster.calls
+        addresses = {name: at for name in table if (at := readable_address(table[name]))}
+        reached = await ask_each(addresses, lambda address: calls.reach(address, calls.timeout_s))
+        self.missing = self.console.missing_brokers(self.info) | reasons(reached.problems)
+        return True
+
+    async def may_inspect_cluster(self) -> bool:
+        """Whether the account has the right Get on the cluster."""
+        accounts, user = self.cluster.admin.accounts, self.session.user
+        for name in self.info.cluster_addr_table or ["DefaultCluster"]:
+            if user and not (await accounts.test(user, "Get", f"Cluster:{name}")).allowed:
+                return False
+        return True
+
+    async def part(self, name: str, work: Awaitable[T]) -> T | None:
+        """A part of the page that may fail alone."""
+        try:
+            return await work
+        except (ClientError, RemoteProtocolError) as error:
+            self.missing[name] = str(error)
+        except Failure as failure:
+            self.missing[name] = failure.message
+        return None
+
+    async def read_bodies(self) -> None:
+        """Wait for this request's turn to hold message bodies in memory, until it is answered."""
+        await self.request.state.held.enter_async_context(self.console.readers)
+
+    # -- parameters
+
+    @property
+    def name(self) -> str:
+        """The topic, group or other name in the URL's path."""
+        return str(self.request.path_params["name"])
+
+    @property
+    def given(self) -> set[str]:
+        """The names of the parameters that are not empty."""
+        return {name for name, value in self._values.items() if value}
+
+    def raw(self, name: str) -> str:
+        return str(self._values.get(name, ""))
+
+    def text(self, name: str) -> str:
+        return self.raw(name).strip()
+
+    def integer(self, name: str, low: int = 0, high: int = LATEST_MS) -> int | None:
+        """None if the parameter is empty. Raises `BadRequest`."""
+        text = self.text(name)
+        if not text:
+            return None
+        if not (text.isdecimal() and len(text) < 20 and low <= int(text) <= high):
+            raise BadRequest(f"{name}: {text[:40]!r} is not a whole number from {low} to {high}")
+        return int(text)
+
+    def time_ms(self, name: str) -> int | None:
+        """None if the parameter is empty. Raises `BadRequest`."""
+        try:
+            text = self.text(name)[:60]
+            return min(max(read_time(text, now_ms()), 0), LATEST_MS) if text else None
+        except ValueError as error:
+            raise BadRequest(f"{name}: {error}") from error
+
+    def paged(self, rows: Sequence[T], size: int = ROWS_A_PAGE, name: str = "page") -> Paged[T]:
+        pages = max(-(-len(rows) // size), 1)
+        number = min(self.integer(name, 1) or 1, pages)
+        begin = (number - 1) * size
+        return Paged(rows[begin : begin + size], number, pages, begin + 1, len(rows))
+
+    def matches(self, *texts: str) -> bool:
+        """Whether one of the texts contains the parameter `q`, in any case."""
+        wanted = self.text("q").lower()
+        return not wanted or any(wanted in text.lower() for text in texts)
+
+    # -- responses
+
+    def here(self, **changes: object) -> str:
+        """This URL with some parameters changed."""
+        path = self.request.scope["path"].strip("/").split("/")
+        return link(*path, **{**self.request.query_params, **changes})
+
+    def command(self, text: str) -> str:
+        """A command with the option that makes it ask this cluster."""
+        return next_command(text, self.target)
+
+    def render(self, template: str, status: int = 200, /, **values: object) -> HTMLResponse:
+        text = TEMPLATES.get_template(f"{template}.html").render(visit=self, **values)
+        return HTMLResponse(text.encode(errors="replace"), status)

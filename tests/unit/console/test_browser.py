@@ -1,0 +1,303 @@
+"""Drives the console of one `up --secure` in Chromium, while a shop's traffic runs.
+
+BROKER_TRIO_SHOTS=DIRECTORY keeps a screenshot of every page.
+"""
+
+import json
+import os
+import shutil
+import signal
+import threading
+from contextlib import AsyncExitStack, contextmanager
+from pathlib import Path
+
+import cbor2
+import pytest
+import trio
+
+from broker_trio import connect
+from broker_trio.ops.drill.page import page as report_page
+from broker_trio.ops.drill.report import document
+from broker_trio.ops.drill.verdict import outcome_of
+from tests.unit.cli.test_up_real import running
+from tests.unit.ops.drills import Made
+
+from .served import SHOP
+
+pytestmark = pytest.mark.slow
+
+WAIT_MS = 120_000
+FLAGS = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
+         "--disable-component-update", "--disable-sync"]  # fmt: skip
+HOSTILE = "<img src=x onerror=alert(1)><script>alert(2)</script>"
+LOOKS = {"light": ("light", 1280), "dark": ("dark", 1280), "phone": ("light", 400)}
+
+
+def order(number):
+    items = [{"sku": "tea-sencha-100g", "count": 1 + number % 3}]
+    fields = {"order": f"o-{4700 + number}", "customer": ("ada", "grace", "edsger")[number % 3]}
+    return json.dumps(fields | {"total": 12.5 + number % 40, "paid": True, "items": items})
+
+
+class Shop:
+    """A cluster with a healthy group, an absent one, dead letters, timers and a transaction."""
+
+    def __init__(self, up):
+        self.up, self.ready = up, up.line()
+        self.url, self.ids = self.ready["console"], {}
+        self.secret = Path(self.ready["access"]["secret_file"]).read_text().strip()
+        self.filled, self.leaving = threading.Event(), threading.Event()
+
+    def connect(self, **options):
+        return connect(self.ready["nameservers"], **self.ready["access"], **options)
+
+    async def consume(self, subscription):
+        async for message in subscription:
+            async with message:
+                if message.tag == "refund":
+                    message.reject("no such invoice" if message.queue_offset % 3 else "too late")
+
+    async def fill(self, mq):
+        await mq.admin.accounts.apply([SHOP])
+        for topic in ("orders", "payments", "shipments", "clicks", "odd"):
+            await mq.admin.topics.create(topic, {"read_queue_nums": 2, "write_queue_nums": 2})
+        for number in range(24):
+            await mq.send("payments", order(number), tag="refund" if number % 2 else "charge")
+            await mq.send("shipments", cbor2.dumps({"parcel": number, "to": "Oslo"}))
+        for _ in range(12):
+            await mq.send_batch("clicks", [b"/products/tea"] * 1_000)
+        for hours in range(1, 5):
+            await mq.send(
+                "orders", "remind", tag="reminder", keys=[f"o-{hours}"], delay=f"{hours}h"
+            )
+        for name, body in {"hostile": HOSTILE, "large": bytes(range(256)) * (4 << 12)}.items():
+            receipt = await mq.send(
+                "odd", body, keys=HOSTILE.split(), properties={HOSTILE: HOSTILE}
+            )
+            self.ids[name] = receipt.offset_message_id
+        await mq.admin.groups.create("warehouse", {})
+        moves = await mq.admin.offsets.plan_reset("warehouse", "shipments", "first")
+        await mq.admin.offsets.reset("warehouse", moves)
+
+    async def run(self):
+        async def undecided(_message):
+            return None
+
+        async with AsyncExitStack() as stack:
+            mq = await stack.enter_async_context(self.connect(group="checkout"))
+            await self.fill(mq)
+            mq.answer_checks("orders", undecided, group="checkout")
+            await stack.enter_async_context(mq.transaction("orders", order(0)))
+            consumers = []
+            for group, topic in (
+                ("billing", "orders"),
+                ("billing", "orders"),
+                ("ledger", "payments"),
+            ):
+                member = await stack.enter_async_context(self.connect())
+                subscription = member.subscribe(topic, group=group, start="first")
+                consumers.append(await stack.enter_async_context(subscription))
+            nursery = await stack.enter_async_context(trio.open_nursery())
+            for subscription in consumers:
+                nursery.start_soon(self.consume, subscription)
+            while (await mq.admin.dead_letters.of("ledger")).waiting < 12:  # noqa: ASYNC110
+                await trio.sleep(0.2)
+            number = 0
+            while not self.leaving.is_set():
+                number += 1
+                named = {
+                    "tag": "paid",
+                    "keys": [f"o-{4700 + number}"],
+                    "properties": {"region": "eu"},
+                }
+                receipt = await mq.send("orders", order(number), timeout_s=120, **named)
+                self.ids.setdefault("order", receipt.offset_message_id)
+                self.filled.set()
+                await trio.sleep(0.25)
+            nursery.cancel_scope.cancel()
+
+
+@contextmanager
+def shop_in(folder):
+    """The drill's report is a made-up one, as in the tests of reports."""
+    run, made = folder / "broker-trio" / "drills" / "kill_master", Made().folder()
+    run.mkdir(parents=True)
+    (run / "report.json").write_text(json.dumps(document(made.run, outcome_of(made))))
+    (run / "report.html").write_text(report_page(made.run, outcome_of(made), None, []))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("XDG_DATA_HOME", str(folder))
+        with running(folder / "up", "--secure", "--pairs", "2", "--nameservers", "2") as up:
+            shop = Shop(up)
+            traffic = threading.Thread(target=trio.run, args=(shop.run,), daemon=True)
+            traffic.start()
+            try:
+                while not shop.filled.wait(1):
+                    assert traffic.is_alive()
+                yield shop
+            finally:
+                shop.leaving.set()
+                traffic.join(120)
+
+
+@pytest.fixture(scope="module")
+def browser():
+    api = pytest.importorskip("playwright.sync_api", reason="run: uv sync --group browser")
+    program = shutil.which("chromium") or pytest.skip("chromium is not on PATH")
+    api.expect.set_options(timeout=WAIT_MS)
+    with api.sync_playwright() as playwright:
+        chromium = playwright.chromium.launch(executable_path=program, args=FLAGS, timeout=WAIT_MS)
+        chromium.expect = api.expect
+        yield chromium
+        chromium.close()
+
+
+@pytest.fixture(scope="module")
+def shop(browser, tmp_path_factory):
+    with shop_in(tmp_path_factory.mktemp("shop")) as found:
+        yield found
+
+
+@contextmanager
+def opened(browser, shop, **options):
+    """A page that has signed in by keyboard. It fails at an error, a dialog or another host."""
+    context = browser.new_context(base_url=shop.url, ignore_https_errors=True, **options)
+    context.set_default_timeout(WAIT_MS)
+    page, problems = context.new_page(), []
+    page.on("pageerror", problems.append)
+    page.on("dialog", lambda dialog: (problems.append(dialog.message), dialog.dismiss()))
+    page.on("console", lambda line: "Policy" in line.text and problems.append(line.text))
+    page.on("request", lambda one: one.url.startswith(shop.url) or problems.append(one.url))
+    try:
+        page.goto("/topics")
+        page.get_by_label("Account").focus()
+        page.keyboard.type("admin")
+        page.keyboard.press("Tab")
+        page.keyboard.insert_text(shop.secret)
+        page.keyboard.press("Enter")
+        page.wait_for_url("/topics")
+        yield page
+        assert problems == []
+    finally:
+        context.close()
+
+
+@pytest.fixture
+def page(browser, shop):
+    with opened(browser, shop) as signed_in:
+        yield signed_in
+
+
+def look_at(page, name):
+    """Each look fits its width, and dark differs from light."""
+    backgrounds = {}
+    folder = os.environ.get("BROKER_TRIO_SHOTS")
+    for look, (scheme, width) in LOOKS.items():
+        width = width if folder else 400  # noqa: PLW2901 -- each resize makes Chromium draw the page
+        page.emulate_media(color_scheme=scheme)
+        page.set_viewport_size({"width": width, "height": 800})
+        assert page.evaluate("document.documentElement.scrollWidth") <= width, (name, look)
+        backgrounds[look] = page.evaluate("getComputedStyle(document.body).backgroundColor")
+        if folder:
+            page.screenshot(path=Path(folder, f"{name}-{look}.png"), full_page=True)
+    assert backgrounds["light"] != backgrounds["dark"], name
+
+
+def test_every_page_fits_a_phone_and_has_a_dark_look(page, shop):
+    for name, (path, expected) in {
+        "cluster": ("/", "in sync"),
+        "topics": ("/topics", "payments"),
+        "topic": ("/topics/orders", "billing"),
+        "messages": ("/topics/shipments/messages", '"parcel": 23'),
+        "live": ("/topics/orders/messages?live=1", "tea-sencha"),
+        "search": ("/topics/payments/messages?text=grace&since=1h", "Searched 24 of 24"),
+        "find": ("/message", "Message id"),
+        "message": (f"/message?id={shop.ids['order']}", '"customer": "grace"'),
+        "binary": (f"/message?id={shop.ids['large']}", "binary, 4.0 MiB"),
+        "hostile": (f"/message?id={shop.ids['hostile']}", HOSTILE),
+        "groups": ("/groups", "nobody online"),
+        "group": ("/groups/billing", "Held by"),
+        "group-absent": ("/groups/warehouse", "broker-trio"),
+        "dead-letter-list": ("/dead-letters", "ledger"),
+        "dead-letters": ("/dead-letters/ledger", "no such invoice"),
+        "timers": ("/timers", "o-4"),
+        "transactions": ("/transactions", "checkout"),
+        "clients": ("/clients", "producer"),
+        "accounts": ("/accounts", "Topic:orders"),
+        "drills": ("/drills", "kill_master"),
+        "report": ("/drills/kill_master", "slave is promoted"),
+        "matches": ("/search?q=in", "billing"),
+        "empty": ("/topics?q=absent", "Nothing matches"),
+        "failure": ("/topics/absent", "broker-trio topic list"),
+        "action": ("/actions/reset-offset?group=warehouse&topic=shipments&to=last", "Reset to"),
+    }.items():
+        page.goto(path)
+        assert expected in page.inner_text("main"), name
+        look_at(page, name)
+    page.get_by_role("button", name="Show the plan").click()
+    page.get_by_text("24 to be skipped").wait_for()
+    look_at(page, "plan")
+    page.get_by_role("button", name="Sign out").click()
+    page.wait_for_url("/sign-in")
+    look_at(page, "sign-in")
+
+
+def test_keyboard_reaches_the_search_and_skips_the_navigation(page):
+    page.keyboard.press("/")
+    page.keyboard.type("warehouse")
+    page.keyboard.press("Enter")
+    page.wait_for_url("/search?q=warehouse")
+    for key in ("Tab", "Enter", "Tab", "Tab", "Tab", "Enter"):  # skip, all matches, table, group
+        page.keyboard.press(key)
+    page.wait_for_url("/groups/warehouse")
+
+
+def test_following_adds_messages_as_text_and_pauses(browser, page, shop):
+    async def send():
+        async with shop.connect() as mq:
+            await mq.send("odd", HOSTILE, tag="just-now")
+
+    page.goto("/topics/odd/messages?live=1")
+    sender = threading.Thread(target=trio.run, args=(send,))
+    sender.start()
+    sender.join()
+    browser.expect(page.locator("#rows li").first).to_contain_text("just-now")
+    browser.expect(page.locator("#rows li").first.locator("code")).to_have_text(HOSTILE)
+    assert (page.locator("#rows li").count(), page.locator("#rows img").count()) == (3, 0)
+    page.get_by_role("button", name="Pause").click()
+    page.wait_for_function("() => loading === null")
+    asked = []
+    page.on("request", asked.append)
+    page.wait_for_timeout(1_500)  # longer than the script's interval
+    assert asked == []
+
+
+def test_search_goes_on_by_itself_and_more_is_loaded_in_place(browser, page):
+    page.goto("/topics/clicks/messages?text=coffee")
+    browser.expect(page.locator("#feed")).to_contain_text("Searched 12,000 of 12,000")
+    page.goto("/topics/clicks/messages")
+    page.get_by_role("link", name="Load more").click()
+    browser.expect(page.locator("#rows li")).to_have_count(50)
+
+
+def test_action_works_without_javascript(browser, shop):
+    with opened(browser, shop, java_script_enabled=False) as page:
+        page.goto("/actions/send?topic=greetings")
+        page.get_by_label("Body").fill("hello")
+        page.get_by_role("button", name="Show the plan").click()
+        page.get_by_role("button", name="Send").click()
+        page.get_by_role("link", name="Continue").click()
+        browser.expect(page.locator(".body")).to_have_text("hello")
+
+
+def test_cluster_page_shows_a_failover_and_the_missing_replica(page, shop):
+    option = [f"--{name.replace('_', '-')}={value}" for name, value in shop.ready["access"].items()]
+    option += ["-n", ";".join(shop.ready["nameservers"])]
+    assert shop.up.run("switchover", "broker-b/1", "broker-b/2", "--yes", *option).returncode == 0
+    master = next(one for one in shop.ready["brokers"] if one["name"] == "broker-a")
+    os.kill(master["pid"], signal.SIGKILL)
+    while page.goto("/") and "broker-a/2 took over" not in page.inner_text("main"):
+        page.wait_for_timeout(500)
+    text = page.inner_text("main")
+    assert "broker-b/2 became the master" in text
+    assert f"no response\nbroker-a\n{master['address']}" in text
+    look_at(page, "cluster-failover")

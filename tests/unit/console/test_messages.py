@@ -1,0 +1,182 @@
+"""Browsing, following and searching messages, and bodies of any content."""
+
+import tracemalloc
+import zlib
+from datetime import UTC, datetime
+
+import cbor2
+import pytest
+
+from broker_trio.console import bodies, scan
+from broker_trio.console.pages import messages
+from broker_trio.model.message import MessageExt, SysFlag
+from broker_trio.model.names import TRACE_TOPIC
+
+BROWSE = "/topics/orders/messages"
+HOSTILE = "\"'><script>alert(1)</script>{{7*7}}"
+
+
+async def fill(cluster, count):
+    """Message N is stored N seconds after the first, most of them in one queue."""
+    await cluster.topic("orders", 3)
+    times = []
+    for number in range(count):
+        cluster.rocketmq.machines.step_clocks(1_000)
+        times.append(cluster.rocketmq.machines.wall_ms())
+        named = {"tag": f"t{number % 2}", "key": f"k{number}", "uniq": f"U{number}"}
+        queue = 0 if number % 4 else number % 3
+        await cluster.send("orders", b"m%d" % number, queue=queue, price=str(number), **named)
+    return times
+
+
+async def all_pages(web, path):
+    answers = [await web.get(path)]
+    while answers[-1].next:
+        answers.append(await web.get(answers[-1].next))
+    return answers
+
+
+def numbers(*answers):
+    return [int(text[1:]) for answer in answers for text in answer.previews]
+
+
+async def test_browsing_shows_each_message_once_in_the_order_of_time(web, cluster):
+    await fill(cluster, 60)
+    pages = await all_pages(web, BROWSE)
+    assert [len(page.previews) for page in pages] == [25, 25, 10]
+    assert numbers(*pages) == list(range(59, -1, -1))
+    assert numbers(*await all_pages(web, f"{BROWSE}?order=oldest")) == list(range(60))
+    assert cluster.rocketmq.parts().offsets.table == {}
+
+
+async def test_messages_are_found_by_key_id_time_tag_text_and_sql(web, cluster):
+    times = await fill(cluster, 12)
+    for query, expected in {
+        "key=k7": [7],
+        f"since={times[3]}&until={times[6] - 1}": [5, 4, 3],
+        "tag=t1&text=m1": [11, 1],
+        "sql=price+BETWEEN+8+AND+9": [9, 8],
+        "queue=1": [4],
+    }.items():
+        assert numbers(*await all_pages(web, f"{BROWSE}?{query}")) == expected, query
+    assert "KEYS k7" in (await web.get(f"{BROWSE}?id=U7")).text
+    assert numbers(await web.get("/message?topic=orders&key=k7")) == [7]
+    message_id = await cluster.send("orders", b"by its offset id")
+    assert "by its offset id" in (await web.get(f"/search?q={message_id}")).text
+
+
+async def test_search_reports_progress_in_bounded_steps(web, cluster, monkeypatch):
+    monkeypatch.setattr(scan, "STEP_MESSAGES_MAX", 10)
+    monkeypatch.setattr(scan, "STEP_S", 3_600)
+    monkeypatch.setattr(messages, "SEARCHED_MAX", 20)
+    await fill(cluster, 35)
+    steps = await all_pages(web, f"{BROWSE}?sql=price%3D2")
+    assert [step.all(r"Searched (\d+) of 35")[0] for step in steps] == ["10", "20", "30", "35"]
+    assert ["data-auto" in step.html for step in steps] == [True, False, True, False]
+    assert numbers(*steps) == [2]
+
+
+async def test_following_shows_only_new_messages_and_counts_those_it_skips(web, cluster):
+    await fill(cluster, 2)
+    first = await web.get(f"{BROWSE}?live=1")
+    quiet = await web.get(first.next)
+    await cluster.send("orders", b"m2", queue=2)
+    second = await web.get(quiet.next)
+    assert [numbers(one) for one in (first, quiet, second)] == [[1, 0], [], [2]]
+    for _ in range(28):
+        await cluster.send("orders", b"m3")
+    assert "3 messages skipped to keep up" in (await web.get(second.next)).text
+
+
+async def test_story_goes_from_the_producer_to_each_group(web, cluster, rocketmq):
+    await cluster.topic("orders")
+    async with rocketmq.connect(group="checkout", message_traces=True) as producer:
+        receipt = await producer.send("orders", "o-17")
+    for group in ("billing", "audit"):
+        await cluster.admin.groups.create(group, {})
+        await cluster.admin.offsets.commit(group, cluster.queue("orders"), rocketmq.address, 1)
+    await cluster.kill_off("audit", receipt.offset_message_id, cause="no price")
+    text = (await web.get(f"/message?id={receipt.message_id}")).text
+    assert "sent by checkout" in text
+    assert "stored in queue 0 at offset 0" in text
+    assert "audit dead letter no price billing consumed" in text
+
+
+async def test_bodies_keys_properties_and_names_stay_text(web, cluster, rocketmq, mq):
+    await cluster.topic("orders")
+    await cluster.admin.groups.create("billing", {})
+    hostile = {"tag": HOSTILE, "key": HOSTILE, "uniq": HOSTILE, HOSTILE: HOSTILE}
+    message_id = await cluster.send("orders", HOSTILE.encode(), **hostile)
+    in_json = await cluster.send("orders", b'{"<script>": "<script>"}')
+    await cluster.kill_off("billing", message_id, cause=HOSTILE)
+    await mq.send("orders", "later", delay="1h", keys=[HOSTILE])
+    quoted = "%22%3E%3Cscript%3E"
+    async with rocketmq.connect(instance_name=HOSTILE) as odd, odd.subscribe("orders", group="odd"):
+        for path in (
+            BROWSE, f"/message?id={message_id}", f"/message?id={in_json}", "/dead-letters/billing",
+            "/timers", "/clients", "/groups/odd", f"/topics/{quoted}", f"/search?q={quoted}",
+            f"{BROWSE}?sql={quoted}", f"/actions/send?body={quoted}&tag={quoted}",
+            f"/sign-in?next={quoted}",
+        ):  # fmt: skip
+            page = (await web.get(path)).html
+            assert "&lt;script&gt;" in page, path
+            assert "<script>" not in page, path
+
+
+def shown(body, sys_flag=0):
+    place = {"queue_id": 0, "queue_offset": 0, "physical_offset": 0}
+    found = bodies.shown(MessageExt(topic="t", stored_body=body, sys_flag=sys_flag, **place))
+    return found.format, found.text or " ".join(o.key + o.value + o.comma for o in found.lines)
+
+
+@pytest.mark.parametrize(
+    ("body", "expected"),
+    [
+        (b'{"a": [1.10, 12345678901234567890123], "a": null}',
+         ("JSON", '{ "a": [ 1.10, 12345678901234567890123 ], "a": null }')),
+        (cbor2.dumps({"a": b"\x01", 2: [True]}), ("CBOR", "{ \"a\": h'01', 2: [ true ] }")),
+        (cbor2.dumps([datetime(2030, 1, 2, tzinfo=UTC)]),
+         ("CBOR", '[ tag 0 "2030-01-02T00:00:00Z" ]')),
+        (bytes.fromhex("d81c81d81d00"), ("CBOR", "tag 28 [ tag 29 0 ]")),  # a list inside itself
+        ("{grüße".encode(), ("text", "{grüße")),
+        (b"", ("text", "")),
+        (b"\x80\xff", ("binary", f"000000  {'80 ff':<47}  ..")),  # CBOR with a byte behind it
+        (b"a\0", ("binary", f"000000  {'61 00':<47}  a.")),
+    ],
+)  # fmt: skip
+def test_body_is_decoded_as_it_was_written(body, expected):
+    assert shown(body) == expected
+    assert shown(zlib.compress(body), SysFlag.COMPRESSED) == expected
+
+
+@pytest.mark.parametrize(
+    "body",
+    [b"[" * 100_000, b"[" * 500 + b"1," * 100_000 + b"1" + b"]" * 500, b"\x81" * 100_000,
+     b"\x9b" + b"\xff" * 8, "€".encode() * 1_000_000, b'["\\ud800"]'],
+    ids=["deep", "deep and wide", "deep CBOR", "huge length", "cut in a character", "surrogate"],
+)  # fmt: skip
+def test_hostile_document_gives_bounded_output(body):
+    assert 0 < len(shown(body)[1]) <= bodies.TEXT_BYTES_MAX
+
+
+async def test_large_binary_and_bomb_give_small_pages_in_little_memory(web, cluster):
+    await cluster.topic("orders")
+    packer = zlib.compressobj(1)
+    bomb = b"".join(packer.compress(bytes(1 << 20)) for _ in range(70)) + packer.flush()
+    large = bytes(range(256)) * (4 << 12)
+    large_id = await cluster.send("orders", large)
+    bomb_id = await cluster.send("orders", bomb, sys_flag=SysFlag.COMPRESSED, uniq="BOMB")
+    await cluster.send(TRACE_TOPIC, bomb, sys_flag=SysFlag.COMPRESSED, key="BOMB")
+    pages = [await web.get(path) for path in (BROWSE, f"/message?id={large_id}")]
+    tracemalloc.start()
+    try:
+        pages.append(await web.get(f"/message?id={bomb_id}"))
+        assert tracemalloc.get_traced_memory()[1] < 16 << 20
+    finally:
+        tracemalloc.stop()
+    assert max(len(page.body) for page in pages) < 30_000
+    assert "binary, 4.0 MiB" in pages[1].text
+    assert "more than 4194304 bytes unpacked" in pages[2].text
+    download = await web.get(f"/message/body?id={large_id}")
+    assert download.headers["content-disposition"].startswith("attachment")
+    assert download.body == large
