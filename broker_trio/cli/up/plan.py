@@ -2,6 +2,7 @@
 
     DIR/up.lock         pair.key
     DIR/nameserver-1/   config.toml  log  data/            port P      http P+2
+    DIR/console/        config.toml  log                   port P+4, or any free one
     DIR/broker-a-1/     config.toml  log  store/           port Q      vip Q-2   http Q+2
     DIR/broker-a-2/     …                                  port Q+10   …
     DIR/broker-b-1/     …                                  port Q+20   …
@@ -19,6 +20,7 @@ from typing import Final
 
 from broker_trio.cli.up.hosts import ON_LOOPBACK, UpHosts
 from broker_trio.cli.up.secure import SecureFiles
+from broker_trio.model.addresses import CONSOLE_PORT, NAMESERVER_PORT
 from broker_trio.ops.access.identity import CommandIdentity
 
 STEP: Final = 10
@@ -26,6 +28,7 @@ PAIRS_MAX: Final = 16
 NAMESERVERS_MAX: Final = 5
 NAMESERVER_OFFSETS: Final = (0, 2)
 BROKER_OFFSETS: Final = (-2, 0, 1, 2)  # VIP, remoting, replication, HTTP
+CONSOLE_OFFSET: Final = CONSOLE_PORT - NAMESERVER_PORT
 REPLICAS: Final = 2
 PORT_NAMES: Final = {-2: "the VIP channel", 0: "remoting", 1: "replication", 2: "HTTP"}
 SETTING: Final = "BROKER_TRIO__"
@@ -98,6 +101,7 @@ class UpPlan:
     nameservers: tuple[Process, ...]
     brokers: tuple[Process, ...]
     secure: SecureFiles | None = None
+    console_port: int = 0  # the wanted one; 0: any
 
     @property
     def hosts(self) -> UpHosts:
@@ -181,7 +185,9 @@ def make_plan(
         found_brokers.append(
             Process("broker", instance, name, replica_id, port, folder / instance, peer, hosts)
         )
-    return UpPlan(found_nameservers, tuple(found_brokers))
+    console_port = nameserver_port + CONSOLE_OFFSET
+    is_open = nameserver_port and console_port not in taken
+    return UpPlan(found_nameservers, tuple(found_brokers), None, console_port if is_open else 0)
 
 
 def toml_of(

@@ -7,6 +7,7 @@ import trio
 
 from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.cli.up.children import Child, Fleet
+from broker_trio.cli.up.console import UpConsole
 from broker_trio.cli.up.pairs import WatchedPairs
 from broker_trio.cli.up.plan import UpPlan
 from broker_trio.cli.up.scrape import Totals, totals_of
@@ -52,7 +53,7 @@ async def run(
         await nursery.start(_heed_signals, ending)
         async with trio.open_nursery() as watchers:
             try:
-                await _start_and_wait(fleet, view, ending, watchers)
+                await _start_and_wait(fleet, view, ending, watchers, environ)
                 with trio.move_on_after(2 * LOOK_S):
                     await WatchedPairs(plan).hold_still(view.missing)
             finally:
@@ -66,7 +67,7 @@ async def run(
 
 
 async def _start_and_wait(
-    fleet: Fleet, view: UpView, ending: Ending, watchers: trio.Nursery
+    fleet: Fleet, view: UpView, ending: Ending, watchers: trio.Nursery, environ: dict[str, str]
 ) -> None:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_end_when_asked, ending, nursery.cancel_scope)
@@ -77,7 +78,9 @@ async def _start_and_wait(
             return
         pairs = WatchedPairs(fleet.plan)
         await pairs.whole(view.missing)
-        view.ready(fleet.children, pairs.seen)
+        console = UpConsole(fleet.plan, environ)
+        await nursery.start(console.serve, view.console_died)
+        view.ready(fleet.children, pairs.seen, console.url)
         nursery.start_soon(pairs.watch, view.changed)
         if view.live:
             nursery.start_soon(_show_rates, fleet, view)

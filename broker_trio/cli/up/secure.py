@@ -49,13 +49,13 @@ class SecureFiles:
             if not path.exists():
                 _write(path, f"{secrets.token_hex(20)}\n")
 
-    def toml_lines(self) -> list[str]:
-        """The sections [auth] and [tls] of each program."""
+    def toml_lines(self, *, with_secret: bool = True) -> list[str]:
+        """The sections [auth] and [tls] of each program; the console gets no cluster secret."""
         inner, server, ca = (
             json.dumps(str(self.folder / name)) for name in ("inner.secret", "server.pem", "ca.pem")
         )
         return [
-            "[auth]", 'mode = "enforcing"', f"inner_file = {inner}", "",
+            "[auth]", 'mode = "enforcing"', *([f"inner_file = {inner}"] if with_secret else []), "",
             "[tls]", 'mode = "enforcing"', f"certificate_file = {server}", f"ca_file = {ca}", "",
         ]  # fmt: skip
 

@@ -2,10 +2,11 @@
 
 Both views get the same events. JSON: one line when all programs are ready, then one line an event:
 
-    {"nameservers": ["127.0.0.1:9876"], "brokers": [{"name": "broker-a", "id": 0, …}]}
+    {"nameservers": ["127.0.0.1:9876"], "brokers": [{"name": "broker-a", "id": 0, …}], …}
     {"event": "died", "name": "broker-a-1", "pid": 4711, "exit_code": -9, "restart_s": 30.0, …}
     {"event": "pair", "name": "broker-a-2", "role": "master", "id": 0, "state": "owner, epoch 3 …"}
     {"event": "restarted", "name": "broker-a-1", "pid": 4712}
+    {"event": "console_died", "exit_code": -9, "log_file": "…/console/log"}
     {"event": "stopping", "why": "SIGINT"}
     {"event": "stopped", "exit_code": 0}
 """
@@ -56,7 +57,9 @@ class UpView(Protocol):
 
     def missing(self, why: str) -> None: ...
 
-    def ready(self, children: Sequence["Child"], seen: Mapping[str, "ReplicaSeen"]) -> None: ...
+    def ready(
+        self, children: Sequence["Child"], seen: Mapping[str, "ReplicaSeen"], console: str
+    ) -> None: ...
 
     def rates(self, text: str) -> None: ...
 
@@ -65,6 +68,8 @@ class UpView(Protocol):
     def died(self, child: "Child", again_s: float) -> None: ...
 
     def restarted(self, child: "Child") -> None: ...
+
+    def console_died(self, exit_code: int, log: Path) -> None: ...
 
     def stopping(self, why: str) -> None: ...
 
@@ -123,8 +128,10 @@ class JsonView:
     def missing(self, why: str) -> None:
         """Print nothing, as above."""
 
-    def ready(self, children: Sequence["Child"], seen: Mapping[str, "ReplicaSeen"]) -> None:
-        print_json(described(children, seen) | self._access)
+    def ready(
+        self, children: Sequence["Child"], seen: Mapping[str, "ReplicaSeen"], console: str
+    ) -> None:
+        print_json(described(children, seen) | {"console": console} | self._access)
 
     def rates(self, text: str) -> None:
         """Print nothing."""
@@ -155,6 +162,9 @@ class JsonView:
 
     def restarted(self, child: "Child") -> None:
         print_json({"event": "restarted", "name": child.plan.instance, "pid": child.pid})
+
+    def console_died(self, exit_code: int, log: Path) -> None:
+        print_json({"event": "console_died", "exit_code": exit_code, "log_file": str(log)})
 
     def stopping(self, why: str) -> None:
         print_json({"event": "stopping", "why": why})
@@ -192,7 +202,9 @@ class UpScreen:
     def missing(self, why: str) -> None:
         click.echo(why)
 
-    def ready(self, children: Sequence["Child"], seen: Mapping[str, "ReplicaSeen"]) -> None:
+    def ready(
+        self, children: Sequence["Child"], seen: Mapping[str, "ReplicaSeen"], console: str
+    ) -> None:
         nameservers = [(c, 0, "nameserver") for c in children if c.plan.kind == "nameserver"]
         brokers = ordered(children, seen)
         rows = [
@@ -208,6 +220,7 @@ class UpScreen:
             for child, _, role in [*nameservers, *brokers]
         ]
         print_table("", COLUMNS, rows)
+        click.echo(f"\nConsole: {console}")
         masters = [child for child, _, role in brokers if role == "master"]
         width = min(shutil.get_terminal_size().columns, TEXT_WIDTH)
         modes = self._flush_disk_type, self._mode
@@ -256,6 +269,9 @@ class UpScreen:
 
     def restarted(self, child: "Child") -> None:
         self._say(f"{child.plan.instance} is back, pid {child.pid}")
+
+    def console_died(self, exit_code: int, log: Path) -> None:
+        self._say(f"the console exited: {ending(exit_code)}; a visit restarts it. Its log: {log}")
 
     def stopping(self, why: str) -> None:
         self._end_line()

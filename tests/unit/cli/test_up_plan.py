@@ -1,5 +1,6 @@
 """`up` before anything runs: which processes, ports and files."""
 
+import dataclasses
 import errno
 import os
 import random
@@ -9,6 +10,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
+import trio
 
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.config import check as check_broker
@@ -16,6 +18,7 @@ from broker_trio.cli.common.exits import CommandFailed
 from broker_trio.cli.up import ports
 from broker_trio.cli.up.children import write_key
 from broker_trio.cli.up.command import locked, temporary_folder
+from broker_trio.cli.up.console import UpConsole
 from broker_trio.cli.up.plan import UpPlan, environment_of, make_plan, toml_of
 from broker_trio.model.settings.load import load
 from broker_trio.namesrv.config import NameserverConfig
@@ -213,3 +216,15 @@ def test_free_block_skips_taken_ports() -> None:
     with pytest.raises(OSError, match="no free ports") as caught:
         ports.free_block((0,), range(20_000, 30_000), random.Random(1))
     assert caught.value.errno == errno.EADDRINUSE
+
+
+async def test_console_takes_another_port_if_its_own_is_taken(tmp_path: Path) -> None:
+    assert plan_of(tmp_path).console_port == 9880
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        console = UpConsole(dataclasses.replace(plan_of(tmp_path), console_port=port), {})
+        async with trio.open_nursery() as nursery:
+            await nursery.start(console.serve, print)
+            nursery.cancel_scope.cancel()
+    assert console.url.startswith("http://127.0.0.1:")
+    assert not console.url.endswith(f":{port}")

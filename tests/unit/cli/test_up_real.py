@@ -213,3 +213,25 @@ import rich.console
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False)
     assert done.returncode == 0, done.stderr.decode()
+
+
+def test_console_starts_at_a_visit_and_its_death_stops_nothing(tmp_path: Path) -> None:
+    def children() -> set[int]:
+        tasks = Path(f"/proc/{up.process.pid}/task").glob("*/children")
+        return {int(pid) for path in tasks for pid in path.read_text().split()}
+
+    def visit() -> int:
+        with urlopen(url, timeout=DEADLINE_S) as answer:
+            assert b"broker-a" in answer.read()
+        (pid,) = children() - servers
+        return pid
+
+    with running(tmp_path, "--single") as up:
+        url, servers = up.line()["console"], children()
+        assert len(servers) == 2
+        os.kill(visit(), signal.SIGKILL)
+        assert up.line()["event"] == "console_died"
+        again = visit()
+        up.process.send_signal(signal.SIGINT)
+        assert up.process.wait(DEADLINE_S) == 0
+    assert not alive(again)

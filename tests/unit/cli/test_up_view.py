@@ -39,6 +39,8 @@ rocketmq_consumer_lag_messages{topic="a"} 2.0
 brokertrio_connections 5.0
 """
 
+CONSOLE = "http://127.0.0.1:9880"
+
 
 class FakeProcess:
     """What a Child needs of trio.Process."""
@@ -93,7 +95,7 @@ def test_the_ready_line_is_the_design_s(
 ) -> None:
     """One line of JSON with everything that a script needs to go on."""
     nameserver, broker = child("nameserver"), child("broker")
-    JsonView().ready([nameserver, broker], {})
+    JsonView().ready([nameserver, broker], {}, CONSOLE)
     (line,) = capsys.readouterr().out.splitlines()
     assert json.loads(line) == {
         "nameservers": ["127.0.0.1:9876"],
@@ -108,6 +110,7 @@ def test_the_ready_line_is_the_design_s(
                 "pid": 4711,
             }
         ],
+        "console": CONSOLE,
     }
 
 
@@ -136,7 +139,7 @@ def test_views_show_the_addresses_that_a_variable_gave(
     moved = child()
     moved.reported = Ready("127.0.0.1:12000", "127.0.0.1:12002")
     for view in (UpScreen(live=False), JsonView()):
-        view.ready([child("nameserver"), moved], {})
+        view.ready([child("nameserver"), moved], {}, CONSOLE)
         text = capsys.readouterr().out
         assert "127.0.0.1:12000" in text
         assert "127.0.0.1:12002" in text
@@ -146,11 +149,12 @@ def test_views_show_the_addresses_that_a_variable_gave(
 def test_screen_shows_addresses_and_next_steps(
     child: Callable[..., Child], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    UpScreen(live=False).ready([child("nameserver"), child("broker")], {})
+    UpScreen(live=False).ready([child("nameserver"), child("broker")], {}, CONSOLE)
     text = capsys.readouterr().out
     for expected in (
         "127.0.0.1:10911",
         "http://127.0.0.1:10913/metrics",
+        f"Console: {CONSOLE}",
         "nameserver-1",
         "4711",
         "ASYNC_FLUSH",
@@ -243,7 +247,7 @@ def test_pair_is_healthy_when_master_writes_and_slave_is_in_sync(
     whole = seen(("slave", "owner"), ("A", "B"))
     assert why_not_whole(whole) == ""
     table = {one.process.instance: one for one in whole}
-    JsonView().ready([first, second], table)
+    JsonView().ready([first, second], table, CONSOLE)
     JsonView().changed(whole[1])
     ready, changed = map(json.loads, capsys.readouterr().out.splitlines())
     assert [(one["id"], one["role"], one["address"]) for one in ready["brokers"]] == [
@@ -253,7 +257,7 @@ def test_pair_is_healthy_when_master_writes_and_slave_is_in_sync(
     assert (changed["name"], changed["role"], changed["id"]) == ("broker-2", "master", 0)
     assert changed["state"] == "owner, epoch 2, 2 copies"
     screen = UpScreen(live=False)
-    screen.ready([child("nameserver"), first, second], table)
+    screen.ready([child("nameserver"), first, second], table, CONSOLE)
     screen.changed(whole[0])
     text = capsys.readouterr().out
     assert "broker-trio promote broker-a/1 --one-copy" in text
