@@ -20,7 +20,7 @@ OF_ANYIO = {"idna", "sniffio", "typing-extensions", "typing_extensions"}
 OF_SERVERS = {"trio", "outcome", "structlog", "prometheus_client", "starlette", "hypercorn"}
 CLIENT_LAYERS = {"client", "remoting", "wire", "runtime", "model", "native"}
 IMPORT_ALL = """
-import importlib, pkgutil, broker_trio.client as client
+import importlib, pkgutil, broker_trio.client as client, broker_trio.worker
 for module in pkgutil.walk_packages(client.__path__, "broker_trio.client."):
     importlib.import_module(module.name)
 """
