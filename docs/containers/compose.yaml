@@ -12,6 +12,7 @@ services:
       BROKER_TRIO__ALLOW_INSECURE_LISTEN: "true"
     ports:
       - 127.0.0.1:9876:9876 # nameserver
+      - 127.0.0.1:9880:9880 # console
       - 127.0.0.1:10911:10911 # broker-a/1
       - 127.0.0.1:10921:10921 # broker-a/2
     volumes:

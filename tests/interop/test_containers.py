@@ -52,6 +52,11 @@ def command(inside, *words, stdin=""):
     return done.stdout
 
 
+def fetch(inside, url, *options):
+    words = [*inside, "curl", "-s", "--noproxy", "*", "--max-time", str(WAIT_S), *options, url]
+    return subprocess.run(words, capture_output=True, text=True, check=False).stdout
+
+
 def mounts_of(service):
     return {
         Path(each["target"]): Path(each["source"])
@@ -62,6 +67,7 @@ def mounts_of(service):
 
 def test_java_client_outside_survives_a_failover_behind_dnat(net, tmp_path, topic, group):
     """Routes, message ids and the statuses of the pair name only the advertised host."""
+    cache.require("curl")
     net.publish(HOST, PORTS)
     cluster = SimpleNamespace(nameserver=f"{HOST}:9876")
     variables = {
@@ -82,6 +88,7 @@ def test_java_client_outside_survives_a_failover_behind_dnat(net, tmp_path, topi
         status = command(net.client, "pair", "status", "broker-a", "--json", "-n", HOST)
         assert "127.0.0.1" not in status
         assert json.loads(status)["silent"] == {}
+        wait_for(lambda: addresses[0] in fetch(net.client, up.ready["console"]), "the console")
 
         up.exec("sh", "-c", f"kill -9 {up.ready['brokers'][0]['pid']}")
         while up.line().get("role") != "master":
@@ -134,7 +141,7 @@ def test_compose_cluster_is_healthy_reachable_and_scraped(net, services, tmp_pat
     cache.run(["promtool", "check", "config", str(config)])
     config.write_text(config.read_text().replace('"cluster:', f'"{CONTAINER}:'))  # Compose's DNS
     prometheus = [*net.host, "prometheus", f"--config.file={config}"]
-    query = [*net.host, "curl", "-s", "--noproxy", "*", "127.0.0.1:9090/api/v1/query?query=sum(up)"]
+    query = "127.0.0.1:9090/api/v1/query?query=sum(up)"
     with (
         subprocess.Popen([*prometheus, f"--storage.tsdb.path={tmp_path / 'tsdb'}"]) as scraping,
         ExitStack() as stack,
@@ -143,10 +150,11 @@ def test_compose_cluster_is_healthy_reachable_and_scraped(net, services, tmp_pat
         up = stack.enter_context(container(net, tmp_path, service["environment"]))
         up.exec(*service["healthcheck"]["test"][1:])
         assert "replicated" in command(net.host, "produce", "hello", stdin="one\n")
-        wait_for(
-            lambda: b',"3"]' in subprocess.run(query, capture_output=True, check=False).stdout,
-            "the three servers are scraped",
-        )
+        console = up.ready["console"]
+        wait_for(lambda: "broker-a" in fetch(net.host, console), "the console shows the pair")
+        foreign = ("-H", "Host: other.example", "-o", os.devnull, "-w", "%{http_code}")
+        assert fetch(net.host, console, *foreign) == "421"
+        wait_for(lambda: ',"3"]' in fetch(net.host, query), "the three servers are scraped")
 
 
 def test_compose_provisions_all_dashboards_and_rules_on_loopback(services):
