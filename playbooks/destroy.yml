@@ -51,6 +51,59 @@
         destroy_silent: "{{ ansible_play_hosts_all | reject('in', hostvars | bt_answered) | list }}"
         destroy_stores: "{{ hostvars | bt_stores_of(ansible_play_hosts_all) }}"
 
+- name: Destroy consoles
+  hosts: "{{ 'consoles' if groups['consoles'] | default([]) else '!all' }}" # a missing group would cause a warning
+  gather_facts: false
+  any_errors_fatal: false
+  become: true
+  vars_files: [vars/cluster.yml]
+  vars: *destroy
+  tags: [destroy]
+  tasks:
+    - name: Fail unless the cluster name is confirmed # --limit may have left the first play without hosts
+      ansible.builtin.assert:
+        that: cluster | default('') == cluster_name
+        fail_msg: "this removes the console of {{ cluster_name }}: -e cluster={{ cluster_name }} confirms that"
+        quiet: true
+
+    - name: Check for the firewall unit
+      ansible.builtin.stat:
+        path: /etc/systemd/system/broker-trio-firewall.service
+      register: destroy_firewall
+      ignore_unreachable: true
+
+    - name: Leave an unreachable host to a second run
+      ansible.builtin.meta: end_host
+      when: destroy_firewall.stat is not defined
+
+    - name: Remove the console
+      ansible.builtin.import_tasks: tasks/remove_console.yml
+
+    - name: Remove the console's releases and certificate from a monitor, which keeps running
+      rmq_gone:
+        paths: ["{{ runtime_root | default('/opt/broker-trio') }}", /usr/local/bin/broker-trio, /etc/broker-trio/tls, /etc/broker-trio/secrets]
+      when: group_names | intersect(['nameservers', 'brokers', 'monitors']) == ['monitors']
+
+    - name: Clear a host that has only a console
+      when: group_names | intersect(['nameservers', 'brokers', 'monitors']) | length == 0
+      block:
+        - name: Stop the firewall unit
+          ansible.builtin.systemd_service:
+            name: broker-trio-firewall.service
+            state: stopped
+            enabled: false
+          when: destroy_firewall.stat.exists
+
+        - name: Remove releases, units and the certificate
+          rmq_gone:
+            paths: "{{ destroy_paths + ([] if destroy_keep_data | bool else ['/var/lib/broker-trio']) }}"
+
+        - name: Remove the user
+          ansible.builtin.user:
+            name: "{{ base_user | default('broker-trio') }}"
+            state: absent
+          when: not destroy_keep_data | bool
+
 - name: Destroy
   hosts: brokers:nameservers
   gather_facts: false

@@ -20,3 +20,6 @@
 
 - name: Monitoring
   ansible.builtin.import_playbook: monitoring.yml
+
+- name: Consoles
+  ansible.builtin.import_playbook: consoles.yml

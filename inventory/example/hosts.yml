@@ -1,5 +1,5 @@
 ---
-# Two pairs, three nameservers, one monitor. Copy this directory, change names and addresses, then
+# Two pairs, three nameservers, one monitor with the console. Copy this directory, change names and addresses, then
 #   broker-trio secure inventory/mine
 #   ansible-playbook -i inventory/mine playbooks/preflight.yml
 # A host's groups say what runs on it; a host may be in several. Host names have no meaning.
@@ -22,3 +22,8 @@ brokers:
 monitors:
   hosts:
     monitor1: {ansible_host: 10.20.0.31}
+
+# The web console. It may have a host of its own, or be left out.
+consoles:
+  hosts:
+    monitor1: {}

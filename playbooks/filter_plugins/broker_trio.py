@@ -8,6 +8,7 @@ PLAYBOOKS = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
 sys.path += [os.path.join(PLAYBOOKS, "plugin_utils"), os.path.join(PLAYBOOKS, "module_utils")]
 from rmq_inventory import (
     cluster,
+    consoles,
     drills,
     firewall,
     hosts,
@@ -30,6 +31,7 @@ from broker_trio.model.parse.addresses import join_address
 
 FILTERS = (
     cluster.blocking_problems, cluster.cluster_problems,
+    consoles.console_address, consoles.console_file,
     drills.drill_ends, drills.drill_hosts, drills.drill_ledger_host, drills.drill_steps,
     firewall.allowed, firewall.ip_of, firewall.names_to_ask,
     hosts.problems_of,
@@ -46,7 +48,8 @@ FILTERS = (
     programs.broker_file, programs.nameserver_file, programs.settings_left_out,
     rejoin.rejoin,
     releases.bundle_keeper, releases.common_previous, releases.common_release,
-    releases.hosts_to_ask, releases.kept_release, releases.newest_bundle, releases.plan_line,
+    releases.hosts_to_ask, releases.kept_release, releases.knows_console,
+    releases.newest_bundle, releases.plan_line,
     scale_out.added, scale_out.running, scale_out.scale_plan, scale_out.scale_problems,
     scale_out.scale_said, scale_out.strange_nameservers,
     status.pair_lines, status.pairs_told, status.status_lines, status.status_told,

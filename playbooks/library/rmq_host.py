@@ -59,6 +59,7 @@ DRAINING = ".draining"
 TAR = ".tar"
 STARTED = "/run/broker-trio/%s/started"
 OURS = re.compile(r"broker-trio-(nameserver|broker@[^.]+)\.service")
+CONSOLE = "broker-trio-console.service"  # not among `units`: nothing waits for it
 
 
 def volumes(paths):
@@ -113,7 +114,7 @@ def taken(ports):
     """The ports that other programs than ours listen on, each with its unit."""
     listening = listeners()
     owners = {port: owner_of(listening[port]) for port in ports if port in listening}
-    return {str(port): who for port, who in owners.items() if not OURS.search(who)}
+    return {str(p): who for p, who in owners.items() if not OURS.search(who) and who != CONSOLE}
 
 
 def units(module):

@@ -46,6 +46,7 @@ def addresses(clone: Path, lab: Lab) -> dict[str, str]:
         host["ansible_host"]: lab.plan.host(name).address
         for group in groups.values()
         for name, host in group["hosts"].items()
+        if host  # a host of several groups has its address once
     }
 
 
@@ -100,16 +101,20 @@ def type_page(clone: Path, lab: Lab, home: Path) -> str:
 
 @pytest.mark.usefixtures("lab_can_run")
 def test_install_page_deploys_a_secured_monitored_cluster(tmp_path: Path) -> None:
-    """A message is sent and read with TLS, all targets are up, and a second run changes nothing."""
+    """A message is sent and read with TLS, the console shows the cluster after a sign-in, all
+    targets are up, and a second run changes nothing."""
     began, clone = time.monotonic(), tmp_path / "clone"
     subprocess.run(["git", "clone", "--quiet", ROOT, clone], check=True)
     with booted("page", EXAMPLE) as lab:
         provision(lab)
         output = type_page(clone, lab, tmp_path)
         hosts = lab.plan.hosts
+        secrets = lab.execute("monitor1", "ls", "/etc/broker-trio/secrets").stdout
     figure("install page", seconds=round(time.monotonic() - began, 1))
 
     assert "first order" in output.splitlines()
+    assert {"broker-a", "broker-b"} <= set(output.splitlines()), "the console's first page"
+    assert not secrets.strip(), "the console's host has the cluster secret"
     targets = re.findall(r'"scrapeUrl": "(https?)://([\d.]+):.*\n *"health": "(\w+)"', output)
     assert {health for _, _, health in targets} == {"up"}, targets
     programs = {host.address for host in hosts if host.group != "monitors"}

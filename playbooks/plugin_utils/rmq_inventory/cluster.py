@@ -7,6 +7,7 @@ all other mistakes ─────────▶ reported together with those t
 import difflib
 from collections.abc import Sequence
 
+from rmq_inventory.consoles import console_problems
 from rmq_inventory.instances import (
     OURS,
     Groups,
@@ -126,6 +127,7 @@ def cluster_problems(hostvars: HostVars, groups: Groups, known: Known) -> list[s
     problems += address_problems(hostvars, groups, instances)
     problems += floating_problems(hostvars, groups)
     problems += mode_problems(hostvars, groups)
+    problems += console_problems(hostvars, groups)
     problems += key_problems(hostvars, instances)
     return problems + per_mistake(mistakes(hostvars, groups, known), groups)
 

@@ -17,7 +17,7 @@ Groups = Mapping[str, Sequence[str]]
 Facts = Mapping[str, Any]
 
 PROGRAMS = ("nameservers", "brokers")
-OURS = (*PROGRAMS, "monitors")
+OURS = (*PROGRAMS, "monitors", "consoles")
 
 NAMESERVER_UNIT = "broker-trio-nameserver.service"
 OF_INSTANCES = ("broker_name", "broker_id", "broker_port", "broker_data", "broker_address")
@@ -154,7 +154,7 @@ def role_now(hostvars: HostVars, host: str, roles: Mapping[str, str]) -> str:
 
 
 def ports_of(variables: Variables, groups: Sequence[str]) -> list[int]:
-    """TCP ports that a host's nameserver and brokers listen on."""
+    """TCP ports that a host's nameserver, brokers and console listen on."""
     found = []
     if "nameservers" in groups:
         port = nameserver_of(variables)["port"]
@@ -163,6 +163,8 @@ def ports_of(variables: Variables, groups: Sequence[str]) -> list[int]:
         found += [
             each["port"] + offset for each in instances_of(variables) for offset in (-2, 0, 1, 2)
         ]
+    if "consoles" in groups:
+        found.append(option(variables, "console_port"))
     return sorted(found)
 
 

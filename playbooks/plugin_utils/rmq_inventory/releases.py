@@ -23,6 +23,7 @@ Answer = Mapping[str, Any]
 """What `rmq_host` answered of a host: `facts`, or an error."""
 SETTINGS_FILE = Path(__file__).resolve().parents[2] / "vars/settings.yml"
 MANY_CONNECTIONS_SINCE = "0.7"
+CONSOLE_SINCE = "0.8"
 
 
 @functools.cache
@@ -49,6 +50,11 @@ def knows_takeover(release: str) -> bool:
 def knows_accounts(release: str) -> bool:
     """Whether a release has accounts and TLS."""
     return "auth" not in lacking_settings("broker", release)
+
+
+def knows_console(release: str) -> bool:
+    """Whether a release has the web console."""
+    return _is_at_least(release, CONSOLE_SINCE)
 
 
 def connection_limits(release: str) -> dict[str, Any]:

@@ -33,7 +33,7 @@ PREFIXES = (
     "node_exporter_", "prometheus_", "alertmanager_", "grafana_",
 )  # fmt: skip
 RUNS_ON = {
-    "nameserver": "nameservers", "broker": "brokers",
+    "nameserver": "nameservers", "broker": "brokers", "console": "consoles",
     "prometheus": "monitors", "alertmanager": "monitors", "grafana": "monitors",
 }  # fmt: skip
 """The group of each role; other roles run on all hosts."""
@@ -55,7 +55,8 @@ def unreadable(hostvars: HostVars, groups: Groups) -> list[Unread]:
         has_modes = not list(
             _refused(variables, ("allow_insecure_listen", "auth_mode", "tls_mode"))
         )
-        if host in hosts_of(groups, PROGRAMS) and (not has_modes or is_secured(variables)):
+        has_tls = host in hosts_of(groups, (*PROGRAMS, "consoles"))
+        if has_tls and (not has_modes or is_secured(variables)):
             names |= set(OF_SECURITY)
         found += [(host, *each) for each in _unreadable(variables, names)]
     return found

@@ -20,6 +20,7 @@ EXPOSURE_MAX = 15  # tenths: `systemd-analyze security --threshold`
 RENDERED = {
     'runtime_root | default("/opt/broker-trio")': "/opt/broker-trio",
     'base_user | default("broker-trio")': "broker-trio",
+    "console_program": "/opt/broker-trio/0.8.0-0a/bin/broker-trio",
     "nameserver_data": "/var/lib/broker-trio/nameserver",
     'nameserver_files | join(" ")': "/etc/broker-trio/nameserver.toml",
 }
@@ -152,7 +153,12 @@ def test_reading_commands_never_change_and_run_in_check_mode() -> None:
 
 
 @pytest.mark.parametrize(
-    "unit", ["nameserver/broker-trio-nameserver", "broker/broker-trio-broker@"]
+    "unit",
+    [
+        "nameserver/broker-trio-nameserver",
+        "broker/broker-trio-broker@",
+        "console/broker-trio-console",
+    ],
 )
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd-analyze is not here")
 def test_units_are_hardened(unit: str, tmp_path: Path) -> None:
@@ -169,7 +175,8 @@ def test_units_are_hardened(unit: str, tmp_path: Path) -> None:
         capture_output=True, text=True, timeout=20, check=False,
     )  # fmt: skip
     assert done.returncode == 0, (done.stdout[-400:], done.stderr)
-    assert {"Type=notify", "WatchdogSec=20", "RestartPreventExitStatus=74"} <= set(text.split("\n"))
+    assert {"Type=notify", "WatchdogSec=20"} <= set(text.split("\n"))
+    assert ("\nRestartPreventExitStatus=74\n" in text) == (role != "console")  # it has no store
     path.write_text(
         re.sub(r"^ExecStart=\S+", f"ExecStart={shutil.which('true')}", text, flags=re.MULTILINE)
     )

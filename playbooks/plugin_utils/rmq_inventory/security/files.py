@@ -65,6 +65,8 @@ def names_of(variables: Variables) -> list[str]:
     names = [variables["inventory_hostname"], *addresses_of(variables)]
     names += [str(variables.get("ansible_host") or "").strip(" []")]
     names += [option(variables, "tls_certificate_name"), *option(variables, "tls_more_names")]
+    if "consoles" in variables.get("group_names", ()):
+        names += option(variables, "console_names")
     return [name for name in names if name]
 
 

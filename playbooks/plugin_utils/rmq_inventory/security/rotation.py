@@ -12,6 +12,7 @@ from rmq_inventory.instances import (
     PROGRAMS,
     Groups,
     HostVars,
+    facts_of,
     hosts_of,
     instances_of,
     nameserver_of,
@@ -48,11 +49,13 @@ def rotation_problems(
     if what not in ("inner", "pair", "ca"):
         return ["name what to rotate: -e what=inner, -e what=pair or -e what=ca"]
     programs = hosts_of(groups, PROGRAMS)
-    if left_out := [host for host in programs if host not in hosts]:
+    consoles = groups.get("consoles", []) if what == "ca" else []
+    if left_out := [host for host in dict.fromkeys([*programs, *consoles]) if host not in hosts]:
         return [f"--limit leaves out {', '.join(left_out)}: a rotation needs every host"]
-    return per_mistake(
-        [(h, text) for h in programs for text in _problems(hostvars[h], what)], groups
-    )
+    found = [(h, text) for h in programs for text in _problems(hostvars[h], what)]
+    bare = [host for host in consoles if not facts_of(hostvars, host).get("has_etc")]
+    found += [(host, "its console was never deployed: run consoles.yml first") for host in bare]
+    return per_mistake(found, groups)
 
 
 def _problems(variables: Variables, what: str) -> Iterator[str]:

@@ -1,0 +1,4 @@
+---
+console_port: 9880
+console_names: []
+console_settings: {}
