@@ -180,9 +180,13 @@ class OffsetAdmin:
         async def later() -> Response:
             groups: list[dict[str, list[ConsumeStats]]] = []
             lag = inflight = 0
+            committed: dict[str, list[str]] = {}  # one pass: a search for each group is quadratic
+            for topic, group, _ in self._offsets.items():
+                committed.setdefault(group, []).append(topic)
             for group in sorted(self._groups.table):
                 stats: list[ConsumeStats] = []
-                for topic in self._topics_of(group):
+                online = self._sessions.consumer_group(group)
+                for topic in topics_read(sorted(committed.get(group, ())), online):
                     await trio.lowlevel.checkpoint()
                     config = self._topics.get(topic)
                     if config is None or (header.is_order and not config.order):
