@@ -2,10 +2,12 @@
 
 import json
 import os
+import ssl
 import subprocess
 import sys
 import tarfile
 from pathlib import Path
+from urllib.request import urlopen
 
 ROOT = Path(__file__).parents[2]
 WAIT_S = 300.0
@@ -54,7 +56,10 @@ def bundled(python: str | Path, source: Path, *options: str) -> list[Path]:
 
 
 def sends_and_reads(command: Path, folder: Path, *, secure: bool = False) -> None:
-    """A pair and its nameserver start; what one command sends, another one and a script read."""
+    """A pair and its nameserver start; what one command sends, another one and a script read.
+
+    The console shows a page, so its templates are installed.
+    """
     options = ["--nameserver-port", "0", "--broker-port", "0", *(["--secure"] if secure else [])]
     with subprocess.Popen(
         [command, "up", "--ephemeral", "--json", *options], stdout=subprocess.PIPE, text=True,
@@ -74,6 +79,9 @@ def sends_and_reads(command: Path, folder: Path, *, secure: bool = False) -> Non
             assert sorted(read.split()) == ["one", "two"]
             python = command.with_name("python")
             assert run(python, "-c", BATCH, there[1], json.dumps(access), cwd=folder) == "hello\n"
+            trusted = ssl.create_default_context(cafile=access["ca_file"]) if secure else None
+            with urlopen(f"{ready['console']}/topics/hello", timeout=120, context=trusted) as page:
+                assert (b"Sign in" if secure else b"readers") in page.read()
         finally:
             up.terminate()
             assert up.wait(60) == 0
