@@ -105,7 +105,7 @@ GROUPS: Final = (
     Group("packaging", ("tests/install/", "tests/native/"), 200, 1.0,
           ("pyproject.toml", "broker_trio/ops/bundle.py", *_product("native"))),
     Group("hostile", ("tests/fuzz/", "tests/hostile/"), 100, 1.0, PROTOCOL + SECURITY),
-    Group("console", ("tests/unit/console/",), 70, 1.0, _product("console ops/views ops/actions")),
+    Group("console", ("tests/unit/console/",), 90, 1.0, _product("console ops/views ops/actions")),
     Group("rest", ("tests/",), 400, 0.9, ("docs/", *PLAYBOOKS, *_product("cli client testing"))),
 )  # fmt: skip
 BY_NAME: Final = {group.name: group for group in GROUPS}

@@ -27,7 +27,7 @@ Ranges = dict[MessageQueue, range]
 class MessageRow(NamedTuple):
     """What a list shows of a message. It does not keep the body."""
 
-    id: str
+    ids: dict[str, str]
     stored_ms: int
     broker: str
     queue_id: int
@@ -40,12 +40,18 @@ class MessageRow(NamedTuple):
     note: str = ""
 
 
+def ids_of(message: MessageExt) -> dict[str, str]:
+    """The parameters of a link to the message."""
+    unique_key = (message.uniq_key or "")[:KEYS_CHARS_MAX]
+    return {"id": message.offset_message_id, "topic": message.topic, "uniq": unique_key}
+
+
 def row_of(message: MessageExt, broker: str, note: str = "") -> MessageRow:
     body, problem = bodies.unpack(message)
     place = (broker, message.queue_id, message.queue_offset)
     labels = ((message.tags or "")[:KEYS_CHARS_MAX], " ".join(message.keys)[:KEYS_CHARS_MAX])
     return MessageRow(
-        message.offset_message_id,
+        ids_of(message),
         message.store_timestamp_ms,
         *place,
         *labels,

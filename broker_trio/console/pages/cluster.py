@@ -63,13 +63,12 @@ async def picture(visit: Visit) -> Response:
     cluster = visit.cluster
     if not await visit.may_inspect_cluster():
         return visit.render("welcome")
+    down = {name: BrokerCard(name, "fail", "down", [], why) for name, why in visit.missing.items()}
     seen, findings = await check_cluster(cluster, visit.target, groups=False)
     topics = await visit.part("topics", topic_rows(cluster))
     groups = await visit.part("groups", group_rows(cluster))
     visit.missing |= topics.problems if topics else {}
-    cards = {view.broker_name: _card(seen, view) for view in seen.pairs}
-    for name in visit.console.missing_brokers(visit.info).keys() - cards.keys():
-        cards[name] = BrokerCard(name, "fail", "down", [], visit.missing[name])
+    cards = down | {view.broker_name: _card(seen, view) for view in seen.pairs}
     failovers = [row for view in seen.pairs for row in _failovers(view)]
     lines = lines_of(findings, show_all=False)
     return visit.render(

@@ -6,6 +6,7 @@ from typing import Final
 
 from starlette.responses import RedirectResponse, Response
 
+from broker_trio.client.admin.problems import ForeignMessageId
 from broker_trio.client.consume.sql_filter import sql
 from broker_trio.console import bodies
 from broker_trio.console.render import link
@@ -13,6 +14,7 @@ from broker_trio.console.scan import (
     MessageRow,
     Ranges,
     TopicScan,
+    ids_of,
     read_ranges,
     row_of,
     write_ranges,
@@ -143,24 +145,27 @@ async def _in_time(
 
 async def story(visit: Visit) -> Response:
     """A message that is not stored may still have a trace, and the other way round."""
-    message_id, topic = visit.text("id"), visit.text("topic") or None
-    if topic and not message_id:
-        return RedirectResponse(link("topics", topic, "messages", key=visit.text("key")), 303)
-    if not message_id:
+    if not visit.text("id"):
+        if topic := visit.text("topic") or None:
+            return RedirectResponse(link("topics", topic, "messages", key=visit.text("key")), 303)
         return visit.render("find_message", failure=None)
     await visit.read_bodies()
     cluster, target = visit.cluster, visit.target
+    message_id, topic = await _identify(visit)
     tracking = way_of(cluster, target, message_id, topic, groups_max=TRACKED_GROUPS_MAX)
     way, message = await visit.part("its story", tracking), None
+    if way and not topic and not await _is_offset_id(visit, message_id):
+        topic = way["topic"]  # its trace names it
     try:
-        message = await _find(visit, message_id, topic, way["topic"] if way else None)
-    except NotFound as failure:
+        message = (await by_any_id(cluster, target, message_id, topic))[0]
+    except Failure as failure:
         if way is None:
-            visit.missing.pop("its story")
+            del visit.missing["its story"]
             return visit.render("find_message", 404, failure=failure)
     return visit.render(
         "message",
         message=message,
+        ids=message and ids_of(message),
         body=message and bodies.shown(message),
         way=way,
         verdicts=VERDICTS,
@@ -169,20 +174,30 @@ async def story(visit: Visit) -> Response:
     )
 
 
-async def _find(visit: Visit, message_id: str, *topics: str | None) -> MessageExt:
-    """By an offset id, or by a producer's id in one of the topics. Raises `NotFound`."""
-    failures = []
-    for topic in dict.fromkeys((None, *topics)):
-        try:
-            return (await by_any_id(visit.cluster, visit.target, message_id, topic))[0]
-        except Failure as failure:
-            failures.append((failure.message, failure.advice))
-    raise NotFound(*failures[-1])
+async def _identify(visit: Visit) -> tuple[str, str | None]:
+    """An offset id, or a producer's id and its topic.
+
+    Links have both: an offset id names the master that stored the message, which may be gone.
+    """
+    if await _is_offset_id(visit, visit.text("id")):
+        return visit.text("id"), None
+    return visit.text("uniq") or visit.text("id"), visit.text("topic") or None
+
+
+async def _is_offset_id(visit: Visit, message_id: str) -> bool:
+    try:
+        await visit.cluster.admin.messages.place_of(message_id)
+    except ForeignMessageId:
+        return False
+    return True
 
 
 async def download(visit: Visit) -> Response:
     await visit.read_bodies()
-    message = await _find(visit, visit.text("id"))
+    try:
+        message = (await by_any_id(visit.cluster, visit.target, *await _identify(visit)))[0]
+    except Failure as failure:
+        raise NotFound(failure.message, failure.advice) from failure
     body, problem = bodies.unpack(message)
     name = f"{message.offset_message_id}.{'compressed' if problem else 'bin'}"
     headers = {"content-disposition": f'attachment; filename="{name}"'}

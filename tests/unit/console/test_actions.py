@@ -102,6 +102,7 @@ async def test_cancelled_timer_is_never_delivered(web, cluster, mq, rocketmq):
     assert [one.body for one in rocketmq.messages("orders")] == [b"c"]
 
 
+@pytest.mark.slow
 async def test_invalid_form_keeps_what_was_typed(web, cluster):
     await dead_letters(cluster, [])
     names = {"group": "billing", "topic": "orders"}

@@ -74,7 +74,7 @@ class Shop:
             receipt = await mq.send(
                 "odd", body, keys=HOSTILE.split(), properties={HOSTILE: HOSTILE}
             )
-            self.ids[name] = receipt.offset_message_id
+            self.ids[name] = f"{receipt.message_id}&topic=odd"
         await mq.admin.groups.create("warehouse", {})
         moves = await mq.admin.offsets.plan_reset("warehouse", "shipments", "first")
         await mq.admin.offsets.reset("warehouse", moves)
@@ -111,7 +111,7 @@ class Shop:
                     "properties": {"region": "eu"},
                 }
                 receipt = await mq.send("orders", order(number), timeout_s=120, **named)
-                self.ids.setdefault("order", receipt.offset_message_id)
+                self.ids.setdefault("order", f"{receipt.message_id}&topic=orders")
                 self.filled.set()
                 await trio.sleep(0.25)
             nursery.cancel_scope.cancel()
@@ -126,7 +126,8 @@ def shop_in(folder):
     (run / "report.html").write_text(report_page(made.run, outcome_of(made), None, []))
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_DATA_HOME", str(folder))
-        with running(folder / "up", "--secure", "--pairs", "2", "--nameservers", "2") as up:
+        options = ("--secure", "--pairs", "2", "--nameservers", "2", "--restart-after", "86400")
+        with running(folder / "up", *options) as up:
             shop = Shop(up)
             traffic = threading.Thread(target=trio.run, args=(shop.run,), daemon=True)
             traffic.start()

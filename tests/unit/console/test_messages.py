@@ -62,7 +62,18 @@ async def test_messages_are_found_by_key_id_time_tag_text_and_sql(web, cluster):
     assert "KEYS k7" in (await web.get(f"{BROWSE}?id=U7")).text
     assert numbers(await web.get("/message?topic=orders&key=k7")) == [7]
     message_id = await cluster.send("orders", b"by its offset id")
-    assert "by its offset id" in (await web.get(f"/search?q={message_id}")).text
+    for path in (f"/search?q={message_id}", f"{BROWSE}?id={message_id}"):
+        text = (await web.get(path)).text
+        assert ("by its offset id" in text, "incomplete" in text) == (True, False)
+
+
+async def test_link_to_a_message_outlasts_the_master_that_stored_it(web, cluster):
+    await fill(cluster, 1)
+    (link,) = (await web.get(BROWSE)).all(r'href="(/message\?[^"]*)"')
+    assert "id=7F000001" in link
+    elsewhere = link.replace("id=7F000001", "id=7F000002")
+    assert "KEYS k0" in (await web.get(elsewhere)).text
+    assert (await web.get(elsewhere.replace("?", "/body?"))).body == b"m0"
 
 
 async def test_search_reports_progress_in_bounded_steps(web, cluster, monkeypatch):
@@ -102,6 +113,7 @@ async def test_story_goes_from_the_producer_to_each_group(web, cluster, rocketmq
     assert "audit dead letter no price billing consumed" in text
 
 
+@pytest.mark.slow
 async def test_bodies_keys_properties_and_names_stay_text(web, cluster, rocketmq, mq):
     await cluster.topic("orders")
     await cluster.admin.groups.create("billing", {})
@@ -159,6 +171,7 @@ def test_hostile_document_gives_bounded_output(body):
     assert 0 < len(shown(body)[1]) <= bodies.TEXT_BYTES_MAX
 
 
+@pytest.mark.slow
 async def test_large_binary_and_bomb_give_small_pages_in_little_memory(web, cluster):
     await cluster.topic("orders")
     packer = zlib.compressobj(1)

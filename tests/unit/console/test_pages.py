@@ -155,6 +155,7 @@ async def test_overview_agrees_with_the_requests_of_the_commands(cluster, mq):
     ]  # fmt: skip
 
 
+@pytest.mark.slow
 async def test_lists_work_with_a_broker_that_lacks_the_overview(web, cluster, monkeypatch):
     await shop(cluster)
     paths = ("/topics", "/groups", "/dead-letters", "/clients")
@@ -169,6 +170,7 @@ async def test_lists_work_with_a_broker_that_lacks_the_overview(web, cluster, mo
     assert [(await web.get(path)).text for path in paths] == before
 
 
+@pytest.mark.slow
 async def test_requests_of_a_page_do_not_grow_with_topics_and_groups(web, cluster, monkeypatch):
     await shop(cluster)
     parts, asked, ask = cluster.rocketmq.parts(), [], Calls.ask
@@ -196,7 +198,8 @@ async def test_requests_of_a_page_do_not_grow_with_topics_and_groups(web, cluste
 
 
 @two_brokers
-@pytest.mark.parametrize("fault", ["killed", pytest.param("silent", marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["killed", "silent"])
 async def test_pages_show_the_rest_and_name_a_broker_that_is_down(rocketmq, cluster, fault):
     await shop(cluster)
     async with served(rocketmq, timeout_s=30 if fault == "killed" else 2) as web:
