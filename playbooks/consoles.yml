@@ -6,7 +6,7 @@
   gather_facts: false
   any_errors_fatal: true
   become: true
-  vars_files: [vars/cluster.yml, vars/settings.yml]
+  vars_files: [vars/cluster.yml]
   vars:
     # Computed; not for operators to set.
     secrets_moment: renew # the CA and the host's certificate, but not the cluster secret
@@ -40,8 +40,9 @@
             fail_msg: "{{ problems_here }}"
             quiet: true
           vars:
+            # Not all checks of the inventory: they would take the results that earlier plays registered for unknown variables.
             problems_here: >-
-              {{ hostvars | bt_cluster_problems(groups, known_settings)
+              {{ hostvars | bt_blocking_problems(groups) or hostvars | bt_console_problems(groups)
                  or host_tls_problems + hostvars | bt_problems_of(groups, [inventory_hostname], bundle if wanted_release == bundle.release else {}) }}
 
         - name: Show the plan

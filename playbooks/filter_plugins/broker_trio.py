@@ -31,7 +31,7 @@ from broker_trio.model.parse.addresses import join_address
 
 FILTERS = (
     cluster.blocking_problems, cluster.cluster_problems,
-    consoles.console_address, consoles.console_file,
+    consoles.console_address, consoles.console_file, consoles.console_problems,
     drills.drill_ends, drills.drill_hosts, drills.drill_ledger_host, drills.drill_steps,
     firewall.allowed, firewall.ip_of, firewall.names_to_ask,
     hosts.problems_of,

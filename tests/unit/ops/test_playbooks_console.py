@@ -107,3 +107,16 @@ def test_only_a_rotation_of_the_ca_needs_the_consoles() -> None:
     assert f.rotation_problems({"web": {}}, groups, [], "inner") == []
     assert "--limit leaves out web" in f.rotation_problems({"web": {}}, groups, [], "ca")[0]
     assert "run consoles.yml first" in f.rotation_problems({"web": {}}, groups, ["web"], "ca")[0]
+
+
+def test_results_of_earlier_plays_are_not_unknown_variables(folder: Path) -> None:
+    facts = {
+        "python": "3.11", "systemd": 252, "asked_at": 0, "volumes": {},
+        "has_address": True, "has_nft": True,
+    }  # fmt: skip
+    hosts = Rendered(folder, facts={"web": facts})
+    hosts.variables.set_nonpersistent_facts("ns1", {"base_effect": {}})  # site.yml registers it
+    (play,) = tree(PLAYBOOKS / "consoles.yml")
+    (task,) = [task for task in play["pre_tasks"][0]["block"] if "vars" in task]
+    given = {"host_tls_problems": [], "wanted_release": RELEASE}
+    assert hosts.say("web", "base", task["vars"]["problems_here"].strip("{}"), **given) == []
