@@ -82,7 +82,7 @@ def load_app(where: str) -> Worker:
             why = f"no module {missing} in {Path.cwd()} or among the installed packages"
             raise ConfigError(f"cannot import {module_name}: {why}") from error
         if not isinstance(error, InvalidArgument):
-            traceback.print_exception(error)
+            _print_import_error(error)
         why = f"{type(error).__name__}: {error}"
         raise ConfigError(f"cannot import {module_name}: {why}") from error
     app = getattr(module, name, None)
@@ -92,6 +92,16 @@ def load_app(where: str) -> Worker:
         what = "does not exist" if app is None else f"is a {type(app).__name__}, not a Worker"
         raise ConfigError(f"{where} {what}; {hint}")
     return app
+
+
+def _print_import_error(error: BaseException) -> None:
+    """Print the traceback from the user's module on."""
+    trace = error.__traceback__
+    while trace and trace.tb_frame.f_globals.get("__name__", "").startswith(
+        (__name__, "importlib")
+    ):
+        trace = trace.tb_next
+    traceback.print_exception(type(error), error, trace)
 
 
 def run_process(

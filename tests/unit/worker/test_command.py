@@ -179,6 +179,7 @@ def test_bad_input_ends_with_a_clear_error(run, name, words, more, code, text):
     worker = run.worker(*words)
     assert (worker.wait(), text in worker.output) == (code, True), worker.output
     assert ("Traceback" in worker.output) is (more in {"import absent", "1 / 0"})
+    assert "importlib" not in worker.output
 
 
 @pytest.mark.parametrize("workers", [1, 2])
