@@ -122,7 +122,8 @@ def test_a_slave_takes_over_and_the_old_master_returns(tmp_path: Path, takeover:
         while last["event"] != "stopped":
             last = up.line()
         assert last["exit_code"] == 0
-    with running(tmp_path) as up:
+    # With `auto`, a slave that starts before its master may take over.
+    with running(tmp_path, "--takeover", "manual") as up:
         brokers = up.line()["brokers"]
         assert [one["id"] for one in brokers] == [0, 1]
         assert brokers[0]["store"] == slave["store"]
