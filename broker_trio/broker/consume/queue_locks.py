@@ -18,6 +18,7 @@ from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.dispatch import Request, Response, Route
 from broker_trio.runtime.seams import Clock
 from broker_trio.wire.bodies.lock import (
+    HANDOVER_SUFFIX,
     LockRequest,
     decode_lock_request,
     encode_lock_result,
@@ -113,10 +114,13 @@ class Locks:
             del self._groups[group]
         return True
 
-    def group_holds_locks(self, group: str) -> bool:
+    def is_orderly(self, group: str) -> bool:
         """Whether the group consumes orderly now; its sends to the retry topic are dead letters."""
         now = self._clock.monotonic()
-        return any(now - lock.renewed <= LOCK_S for lock in self._groups.get(group, {}).values())
+        return any(
+            now - lock.renewed <= LOCK_S and not lock.client_id.endswith(HANDOVER_SUFFIX)
+            for lock in self._groups.get(group, {}).values()
+        )
 
     def handed(self) -> list[HandedLock]:
         """Return the locks that have not expired, for the next master."""

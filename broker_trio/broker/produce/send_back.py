@@ -2,8 +2,8 @@
 
     36 CONSUMER_SEND_MSG_BACK ── reconsumeTimes < max ─▶ %RETRY%<group>, after a delay level
                               └─ else, or level < 0   ─▶ %DLQ%<group>, at once
-    send to %RETRY%<group>    ── within max, no locks ─▶ as it is      (the client's way out when 36
-                              └─ else                 ─▶ %DLQ%<group>   fails, and orderly groups)
+    send to %RETRY%<group>    ── within max, not orderly ─▶ as it is    (the client's way out when
+                              └─ else                    ─▶ %DLQ%<group>   36 fails; orderly groups)
 
 The copy has the original's body, flags, born time and host, and properties. It adds 1 to
 reconsumeTimes, the original topic as RETRY_TOPIC and the first message's id as ORIGIN_MESSAGE_ID.
@@ -149,7 +149,7 @@ class Retry:
         group = draft.topic.removeprefix(names.RETRY_PREFIX)
         config = self._groups.require(group)
         allowed = config.retry_max_times if reconsume_max is None else reconsume_max
-        if draft.reconsume_times <= allowed and not self._locks.group_holds_locks(group):
+        if draft.reconsume_times <= allowed and not self._locks.is_orderly(group):
             return draft
         dlq = self._topics.ensure_dlq(group)
         kept = checked(format_properties({**properties, PROPERTY_DELAY: DELAY_OF_SENT}))

@@ -71,12 +71,13 @@ Filter = Callable[[MessageExt], bool]
 
 
 class OrderedGroup(ClientError):
-    """The group consumes in order, so that its broker refuses retries: a dead letter stays one."""
+    """The broker takes the group for an ordered one and refuses retries: a dead letter stays."""
 
     def __init__(self, group: str) -> None:
         super().__init__(
-            f"group {group} consumes in order and holds queue locks: its broker makes "
-            "every message to its retry topic a dead letter at once"
+            f"group {group} consumes in order, or uses handover with a broker that is Apache's or "
+            "older than 0.8.0: until its consumers stop, the broker makes every message to its "
+            "retry topic a dead letter at once"
         )
 
 
@@ -313,7 +314,8 @@ class DeadLetters:
         if high == dead.high:
             return
         page = await self._messages.read(dead.queue, dead.address, dead.high)
-        if any(again.uniq_key == message.uniq_key for again in page.messages):
+        untried = (again for again in page.messages if not again.reconsume_times)  # by no consumer
+        if any(again.uniq_key == message.uniq_key for again in untried):
             raise OrderedGroup(group)
 
 

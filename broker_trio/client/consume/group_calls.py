@@ -19,7 +19,12 @@ from broker_trio.model.route import MessageQueue, TopicRouteData
 from broker_trio.model.subscription import SubscriptionData
 from broker_trio.wire.bodies.client import CheckClientConfig, decode_consumer_list
 from broker_trio.wire.bodies.coding.codec import encode_body
-from broker_trio.wire.bodies.lock import LockRequest, decode_lock_result, encode_lock_request
+from broker_trio.wire.bodies.lock import (
+    HANDOVER_SUFFIX,
+    LockRequest,
+    decode_lock_result,
+    encode_lock_request,
+)
 from broker_trio.wire.headers.client import (
     GetConsumerListByGroupRequestHeader,
     GetConsumerListByGroupResponseHeader,
@@ -84,8 +89,11 @@ def readable(topic: str, route: TopicRouteData) -> dict[MessageQueue, str]:
 class GroupCalls:
     """The requests of one group. `client_id` names the member that holds locks."""
 
-    def __init__(self, calls: Calls, group: str, client_id: str = "") -> None:
+    def __init__(
+        self, calls: Calls, group: str, client_id: str = "", *, handover: bool = False
+    ) -> None:
         self._calls, self.group, self._client_id = calls, group, client_id
+        self._holder = client_id + HANDOVER_SUFFIX if handover else client_id
 
     # ---- offsets
 
@@ -245,4 +253,4 @@ class GroupCalls:
 
     def _locking(self, queues: Sequence[MessageQueue]) -> BodyOf:
         """Encodes the body once the broker's serialisation is known."""
-        return partial(encode_lock_request, LockRequest(self.group, self._client_id, list(queues)))
+        return partial(encode_lock_request, LockRequest(self.group, self._holder, list(queues)))

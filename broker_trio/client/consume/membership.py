@@ -49,7 +49,9 @@ class Membership:
 
     def __init__(self, session: ClientSession, options: ConsumerOptions) -> None:
         self.session, self.options = session, options
-        self.calls = GroupCalls(session.calls, options.group, session.client_id)
+        self.calls = GroupCalls(
+            session.calls, options.group, session.client_id, handover=options.hands_over
+        )
         self.inbox = Inbox(options.prefetch)
         self.locks = LockTable()
         self.log = ConsumerLog(options.group)

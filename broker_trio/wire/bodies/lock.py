@@ -4,11 +4,16 @@
 answered by {"lockOKMQSet":[…]}, the queues that are locked now. `mqSet` may be null.
 """
 
+from typing import Final
+
 import msgspec
 
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.bodies.coding.codec import decode_body, decode_request, encode_body
 from broker_trio.wire.frames.command import Serialize
+
+HANDOVER_SUFFIX: Final = "#broker-trio-handover"
+"""Ours: ends the `clientId` of a member that locks only to hand queues over, and is not orderly."""
 
 
 class LockRequest(msgspec.Struct, frozen=True, rename="camel"):

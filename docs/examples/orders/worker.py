@@ -19,8 +19,7 @@ def cancel_if_unpaid(event: OrderEvent) -> None:
     database.cancel_if_unpaid(event.order_id)
 
 
-# Without handover the group holds no queue locks, so `dlq send-back` works while it runs.
-@app.handler(ORDERS, group="shipping", filter="paid", start="first", retries_max=5, handover=False)
+@app.handler(ORDERS, group="shipping", filter="paid", start="first", retries_max=5)
 def ship(event: OrderEvent, message: Delivered) -> None:
     try:
         database.ship(event.order_id)

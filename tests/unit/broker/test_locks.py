@@ -38,15 +38,26 @@ def test_only_the_holder_gives_a_lock_back():
     assert locks.held == 1
 
 
-def test_a_group_holds_locks_only_while_they_are_young():
+def test_a_is_orderly_only_while_they_are_young():
     """Its plain sends to the retry topic are dead letters just so long."""
     clock = ManualClock()
     locks = Locks(clock)
-    assert not locks.group_holds_locks("G")
+    assert not locks.is_orderly("G")
     locks.try_lock("G", Q, "a", clock.monotonic())
-    assert locks.group_holds_locks("G")
+    assert locks.is_orderly("G")
     clock.advance(LOCK_S + 1)
-    assert not locks.group_holds_locks("G")
+    assert not locks.is_orderly("G")
+
+
+def test_only_the_locks_of_ordered_consumers_make_a_group_orderly():
+    """The suffix is spelt out, because clients and brokers of other versions must agree on it."""
+    clock = ManualClock()
+    locks, now = Locks(clock), clock.monotonic()
+    assert locks.try_lock("G", Q, "a#broker-trio-handover", now)
+    assert not locks.try_lock("G", Q, "b", now)
+    assert not locks.is_orderly("G")
+    locks.try_lock("G", MessageQueue("other", "broker-a", 0), "b", now)
+    assert locks.is_orderly("G")
 
 
 def test_expired_locks_make_room_at_the_limit():

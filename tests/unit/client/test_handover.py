@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from broker_trio import BrokerRefused, MessageQueue
+from broker_trio.client.admin.dead_letters import DeadLetters
 from broker_trio.client.consume.group_calls import GroupCalls
 
 QUEUES = [MessageQueue("orders", "broker-a", number) for number in range(4)]
@@ -97,7 +98,7 @@ async def test_a_lock_that_is_never_released_delays_a_queue_for_a_bounded_time(
 
 
 async def test_a_refused_send_back_makes_no_dead_letter(rocketmq, monkeypatch):
-    """Brokers make one of a plain send to the retry topic of a group that holds locks."""
+    """Apache's and older brokers would make one of a plain send to the retry topic."""
 
     async def refuse(_self, address, *_, **__):
         raise BrokerRefused(address, 1, "not now")
@@ -112,3 +113,42 @@ async def test_a_refused_send_back_makes_no_dead_letter(rocketmq, monkeypatch):
             assert rocketmq.dead_letters("g") == []
             with trio.fail_after(10):
                 assert (await anext(messages)).attempt == 2
+
+
+async def test_a_dead_letter_is_sent_back_while_a_member_holds_its_queues(rocketmq):
+    async with rocketmq.connect() as mq:
+        await mq.send("orders", "x")
+        async with mq.subscribe("orders", group="g", start="first", handover=True) as messages:
+            (await anext(messages)).reject("not yet")
+            await trio.sleep(2)
+            dead = await mq.admin.dead_letters.of("g")
+            sent = [one.topic async for one in mq.admin.dead_letters.send_back(dead, per_s=10)]
+            assert sent == ["%RETRY%g"]
+            with trio.fail_after(10):
+                again = await anext(messages)
+            again.ack()
+            assert (again.body, again.attempt) == (b"x", 1)
+    assert len(rocketmq.dead_letters("g")) == 1
+
+
+async def test_a_letter_that_is_rejected_again_at_once_does_not_end_the_sending(
+    rocketmq, nursery, monkeypatch
+):
+    check = DeadLetters.check_not_dead_again
+
+    async def check_late(*arguments):
+        await trio.sleep(2)
+        assert len(rocketmq.dead_letters("g")) == 2
+        await check(*arguments)
+
+    async def reject(message):
+        message.reject("still wrong")
+
+    monkeypatch.setattr(DeadLetters, "check_not_dead_again", check_late)
+    await nursery.start(member, rocketmq, reject, trio.Event())
+    async with rocketmq.connect() as mq:
+        await mq.send("orders", "x")
+        await trio.sleep(2)
+        dead = await mq.admin.dead_letters.of("g")
+        sent = [one.topic async for one in mq.admin.dead_letters.send_back(dead, per_s=10)]
+    assert sent == ["%RETRY%g"]

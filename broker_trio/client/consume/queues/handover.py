@@ -66,7 +66,7 @@ class QueueHandover:
         """Unlock in the name of members that are gone. A broker ignores it for others' locks."""
         member, vanished, self._vanished = self._member, self._vanished, {}
         for client_id, queues in sorted(vanished.items()):
-            calls = GroupCalls(member.session.calls, member.group, client_id)
+            calls = GroupCalls(member.session.calls, member.group, client_id, handover=True)
             for broker_name, theirs in _by_broker(queues).items():
                 with suppress(ClientError):  # then `take` waits for its limit
                     await calls.unlock(await member.session.broker_address(broker_name), theirs)

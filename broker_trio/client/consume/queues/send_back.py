@@ -110,7 +110,8 @@ class Returns:
     async def _give(self, one: Return) -> bool:
         """Try once; returns whether a broker has stored it."""
         member, message, broker = self._member, one.held.message, one.source.queue.broker_name
-        # A plain send cannot make a dead letter, but always makes one while the group holds locks.
+        # A plain send cannot ask for a dead letter. Apache's and older brokers always make one of
+        # it while the group holds locks, even those of a handover.
         may_send = one.level != REJECT and not member.options.hands_over
         if may_send and anyio.current_time() < self._silent.get(broker, 0.0):
             return await self._send_instead(one)  # one timeout is enough for all messages
