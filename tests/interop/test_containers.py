@@ -100,8 +100,12 @@ def test_java_client_outside_survives_a_failover_behind_dnat(net, tmp_path, topi
 
         wait_for(is_sent, "a send to the new master", WAIT_S)
         java.ask(cluster, "subscribe", group, topic, group=group)
-        bodies = {each["body"] for each in java.ask(cluster, "got", group, count=9)}
-        assert bodies == {"after0", *(f"before{number}" for number in range(8))}
+
+        def bodies():
+            return {each["body"] for each in java.ask(cluster, "got", group, count=9)}
+
+        wait_for(lambda: len(bodies()) >= 9, "all messages", WAIT_S)  # after0 may be stored twice
+        assert bodies() == {"after0", *(f"before{number}" for number in range(8))}
 
 
 def test_pid_one_reaps_orphans_and_stops_cleanly_on_sigterm(net, tmp_path):

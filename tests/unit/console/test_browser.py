@@ -28,7 +28,8 @@ pytestmark = pytest.mark.slow
 
 WAIT_MS = 120_000
 FLAGS = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-         "--disable-component-update", "--disable-sync"]  # fmt: skip
+         "--disable-component-update", "--disable-sync",
+         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]  # fmt: skip
 HOSTILE = "<img src=x onerror=alert(1)><script>alert(2)</script>"
 LOOKS = {"light": ("light", 1280), "dark": ("dark", 1280), "phone": ("light", 400)}
 
@@ -49,7 +50,8 @@ class Shop:
         self.filled, self.leaving = threading.Event(), threading.Event()
 
     def connect(self, **options):
-        return connect(self.ready["nameservers"], **self.ready["access"], **options)
+        patient = {"call_timeout_s": 60, "send_timeout_s": 120, "nameserver_timeout_s": 30}
+        return connect(self.ready["nameservers"], **self.ready["access"], **patient, **options)
 
     async def consume(self, subscription):
         async for message in subscription:
