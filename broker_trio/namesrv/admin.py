@@ -138,7 +138,7 @@ class AdminRequests:
     def add_write_perm(
         self, request: Request, header: headers.AddWritePermOfBrokerRequestHeader
     ) -> Response | Later:
-        """ADD_WRITE_PERM_OF_BROKER: make all topics of a broker writable."""
+        """ADD_WRITE_PERM_OF_BROKER: give back the write permission that was wiped."""
 
         def adding() -> Slices[Response]:
             count = yield from self._table.add_write_perm(header.broker_name)

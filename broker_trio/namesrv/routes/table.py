@@ -51,6 +51,7 @@ class RouteTable:
         self.topics = TopicTable()
         self.live = LiveBrokers()
         self.wiped: set[str] = set()  # broker names whose write permission an operator took away
+        self._write_taken: dict[str, set[str]] = {}  # by broker name, the topics that lost it
         self._config = config
         self._address_count = 0
         self._brokers_hash = 0
@@ -212,6 +213,7 @@ class RouteTable:
             if not self.clusters[cluster]:
                 del self.clusters[cluster]
         self.wiped.discard(name)
+        self._write_taken.pop(name, None)
 
     def clusters_of(self, broker_name: str) -> list[str]:
         return [cluster for cluster, names in self.clusters.items() if broker_name in names]
@@ -230,11 +232,13 @@ class RouteTable:
         if name in self.wiped and any(queue.writable for queue in queues.values()):
             self.wiped.discard(name)
         if everything:
+            self._write_taken.get(name, set()).difference_update(queues)
             for topic in queues.keys() & (new.mappings.keys() | table.mapped()):
                 table.put_mapping(topic, name, new.mappings.get(topic))
 
     def _put_queue(self, topic: str, queue: QueueData) -> None:
         self.topics.put(topic, queue)
+        self._write_taken.get(queue.broker_name, set()).discard(topic)
         if queue.perm & Perm.WRITE:
             self.wiped.discard(queue.broker_name)
 
@@ -279,7 +283,7 @@ class RouteTable:
         left = {key: value for key, value in data.broker_addrs.items() if value != broker_addr}
         self._replace(msgspec.structs.replace(data, broker_addrs=left))
         if left and data.enable_acting_master and MASTER_ID not in left:
-            at_once(self._change_perms(broker_name, lambda perm: perm & ~Perm.WRITE))
+            at_once(self._change_perms(broker_name, is_writable=False))
         return True
 
     def connection_closed(self, session_id: int) -> list[LiveBroker]:
@@ -340,39 +344,45 @@ class RouteTable:
 
     def wipe_write_perm(self, broker_name: str) -> Slices[int]:
         """Make a broker's topics read-only until it registers them anew; return their number."""
-        count = yield from self._change_perms(broker_name, lambda perm: perm & ~Perm.WRITE)
+        count = yield from self._change_perms(broker_name, is_writable=False)
         if count:
             self.wiped.add(broker_name)
         return count
 
     def add_write_perm(self, broker_name: str) -> Slices[int]:
-        """Make all topics of a broker readable and writable; return their number."""
-        count = yield from self._change_perms(broker_name, lambda _perm: Perm.READ | Perm.WRITE)
+        """Undo `wipe_write_perm`; return the number of the broker's topics.
+
+        RocketMQ sets every topic to read and write. That opens read-only topics, and the table
+        then differs from that of a nameserver with which the broker has registered since.
+        """
+        count = yield from self._change_perms(broker_name, is_writable=True)
         self.wiped.discard(broker_name)
+        self._write_taken.pop(broker_name, None)
         return count
 
-    def _change_perms(self, broker_name: str, change: Callable[[int], int]) -> Slices[int]:
+    def _change_perms(self, broker_name: str, *, is_writable: bool) -> Slices[int]:
         """Change the permission of all topics of a broker, in slices; return their number.
 
         The last slice goes over all topics again, for those that came meanwhile.
         """
         topics = self.topics.topics_of(broker_name)
         for at in range(0, len(topics), SLICE):
-            self._change_some(broker_name, topics[at : at + SLICE], change)
+            self._change_some(broker_name, topics[at : at + SLICE], is_writable=is_writable)
             yield
         topics = self.topics.topics_of(broker_name)
-        self._change_some(broker_name, topics, change)
+        self._change_some(broker_name, topics, is_writable=is_writable)
         return len(topics)
 
-    def _change_some(
-        self, broker_name: str, topics: list[str], change: Callable[[int], int]
-    ) -> None:
+    def _change_some(self, broker_name: str, topics: list[str], *, is_writable: bool) -> None:
+        taken = self._write_taken.get(broker_name, set())
         known = ((topic, self.topics.get(topic, broker_name)) for topic in topics)
         changed = {
-            topic: msgspec.structs.replace(queue, perm=change(queue.perm))
+            topic: msgspec.structs.replace(queue, perm=queue.perm ^ Perm.WRITE)
             for topic, queue in known
-            if queue is not None and queue.perm != change(queue.perm)
+            if queue and queue.writable != is_writable and (queue.writable or topic in taken)
         }
+        if changed and not is_writable:
+            self._write_taken.setdefault(broker_name, taken).update(changed)
         self.topics.put_all(broker_name, changed, {})
 
     def check_invariants(self) -> None:

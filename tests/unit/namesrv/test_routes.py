@@ -283,12 +283,23 @@ def test_wipe_of_one_broker_leaves_others(table: RouteTable) -> None:
     assert at_once(table.wipe_write_perm("broker-z")) == 0
 
 
-def test_add_write_perm_sets_six(table: RouteTable) -> None:
-    """327 makes every topic of the broker 6, whatever it was before."""
-    table.register(registration(TopicConfig("A", perm=7), TopicConfig("B", perm=1)), now=0.0)
+def test_undrain_restores_the_registered_permissions(table: RouteTable) -> None:
+    """Otherwise this nameserver disagrees with one that has restarted since, which pages."""
+    table.register(registration(TopicConfig("A", perm=7), TopicConfig("B", perm=4)), now=0.0)
+    registered = table.fingerprint
+    at_once(table.wipe_write_perm("broker-a"))
     at_once(table.wipe_write_perm("broker-a"))
     assert at_once(table.add_write_perm("broker-a")) == 2
-    assert (perm(table, "A"), perm(table, "B"), table.wiped) == (6, 6, set())
+    assert (perm(table, "A"), perm(table, "B"), table.wiped) == (7, 4, set())
+    assert table.fingerprint == registered
+
+
+def test_undrain_does_not_open_a_topic_made_read_only_meanwhile(table: RouteTable) -> None:
+    table.register(registration("A", "B"), now=0.0)
+    at_once(table.wipe_write_perm("broker-a"))
+    table.register(registration(TopicConfig("A", perm=4), "B", version=V2), now=1.0)
+    at_once(table.add_write_perm("broker-a"))
+    assert (perm(table, "A"), perm(table, "B")) == (4, 6)
 
 
 def test_delete_topic_in_one_cluster(table: RouteTable) -> None:
