@@ -23,6 +23,7 @@ from broker_trio.wire.records.properties import format_properties
 from broker_trio.wire.records.record import decode_records
 from tests.interop.clusters import Cluster
 from tests.interop.raw import Connection, connected
+from tests.interop.waiting import wait_for
 
 MESSAGES: Final = 10
 FIRST_TIME: Final = 1_500_000_000_000  # any larger number is a time in ms
@@ -87,6 +88,12 @@ def set_scene(side: Side) -> None:
         assert send(side, side.filled, b"body", properties=properties).code == 0
         assert send(side, side.spanned).code == 0
     assert heartbeat(side, side.group, side.filled).code == 0
+
+    def is_routed(topic: str) -> bool:
+        return not side.nameserver.ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, {"topic": topic}).code
+
+    topics = (side.filled, side.empty, side.spanned, f"%RETRY%{side.group}")
+    wait_for(lambda: all(map(is_routed, topics)), "the routes of the scene")
 
 
 def create_topic(side: Side, topic: str, **changes: object) -> Command:
