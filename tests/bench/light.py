@@ -15,6 +15,7 @@ from pathlib import Path
 from tests.bench import peers
 from tests.bench.turns import OURS, Effort, Row, Run, in_turns, median, timed
 from tests.interop import cache as builds
+from tests.ports import take_port
 
 PROGRAMS = ("go", "nats-server", "redis-server", "redis-cli", "redis-benchmark")
 
@@ -70,7 +71,7 @@ def start(name: str, folder: Path, stack: ExitStack) -> peers.Contender:
         stack.callback(server.stop)
         return server
     folder.mkdir()
-    port = peers.free_port()
+    port = take_port()
     if name == "nats":
         (folder / "nats.conf").write_text(
             f'listen: "127.0.0.1:{port}"\n'

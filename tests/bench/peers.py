@@ -19,6 +19,8 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from tests.ports import take_port
+
 ROOT = Path(__file__).parents[2]
 PEERS = Path(os.environ.get("BROKER_TRIO_PEERS", ROOT.parent / "shared" / "peers")) / "peers"
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
@@ -65,20 +67,6 @@ def begin(command: Sequence[object], folder: Path, **options: object) -> subproc
             stderr=out,
             **{"stdout": out, "env": environment(), **options},
         )
-
-
-def free_port() -> int:
-    """A port whose neighbours (−2 and +1, which Apache's broker takes too) are free as well."""
-    # From 32,768 on, an outgoing connection may take a port before the JVM has bound it.
-    for base in range(20_000 + os.getpid() % 10_000, 32_000, 10):
-        try:
-            for port in (base - 2, base, base + 1):
-                with socket.socket() as probe:
-                    probe.bind(("127.0.0.1", port))
-        except OSError:
-            continue
-        return base
-    raise RuntimeError("no free port")
 
 
 def cpu_s(pid: int) -> float:
@@ -171,12 +159,12 @@ def start_apache(folder: Path, java: str = "", **properties: object) -> Contende
     env = environment() | {"JDK_JAVA_OPTIONS": java}
     folder.mkdir(parents=True, exist_ok=True)
     began = time.monotonic()
-    ns_port = free_port()
+    ns_port = take_port()
     with ExitStack() as failed:
         nameserver = begin([PEERS, "namesrv", ns_port, folder / "ns"], folder, env=env)
         failed.callback(nameserver.kill)
         wait_port(ns_port, nameserver, 180)
-        port = free_port()
+        port = take_port()
         extra = [f"{key}={value}" for key, value in properties.items()]
         address = f"127.0.0.1:{ns_port}"
         broker = begin([PEERS, "broker", port, address, folder / "broker", *extra], folder, env=env)
@@ -223,7 +211,7 @@ def start_ours(folder: Path, *options: str, pair: bool = False) -> Contender:
 def start_nameserver(name: str, folder: Path) -> tuple[str, subprocess.Popen[bytes]]:
     """A nameserver of either make: its address and its process."""
     folder.mkdir(parents=True, exist_ok=True)
-    port = free_port()
+    port = take_port()
     address = f"127.0.0.1:{port}"
     if name == "apache":
         command: list[object] = [PEERS, "namesrv", str(port), folder / "ns"]
@@ -239,7 +227,7 @@ def start_nameserver(name: str, folder: Path) -> tuple[str, subprocess.Popen[byt
 def start_broker(name: str, nameserver: str, folder: Path) -> tuple[str, subprocess.Popen[bytes]]:
     """A broker of either make, just started: its address and its process. Nobody has waited."""
     folder.mkdir(parents=True, exist_ok=True)
-    port = free_port()
+    port = take_port()
     address = f"127.0.0.1:{port}"
     if name == "apache":
         command: list[object] = [PEERS, "broker", str(port), nameserver, folder / "broker"]

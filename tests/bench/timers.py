@@ -23,8 +23,9 @@ from pathlib import Path
 
 from broker_trio.model.codes import RequestCode
 from tests.interop import raw
-from tests.interop.clusters import Program, listens, ours, take_port
+from tests.interop.clusters import Program, listens, ours
 from tests.interop.waiting import wait_for
+from tests.ports import take_port
 from tests.unit.broker.test_burst import frame
 
 MILLION, AT_ONCE = 1_000_000, 50

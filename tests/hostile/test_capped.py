@@ -7,7 +7,8 @@ from urllib.request import urlopen
 from broker_trio.model.codes import ResponseCode
 from tests.hostile import asks
 from tests.interop import raw
-from tests.interop.clusters import Program, listens, ours, take_port
+from tests.interop.clusters import Program, listens, ours
+from tests.ports import take_port
 
 CAPS = {
     resource.RLIMIT_DATA: (512 << 20, 512 << 20),  # each thread's stack counts with 8 MiB

@@ -25,12 +25,13 @@ from grafana.src import limits
 from grafana.src.scrapes import TWO_SCRAPES
 from tests.interop import monitored
 from tests.interop.cache import give_up
-from tests.interop.clusters import Program, ours, take_port
+from tests.interop.clusters import Program, ours
 from tests.interop.metrics_page import MetricsPage
 from tests.interop.monitored import COMMAND, Monitored, Tested, child, target
 from tests.interop.pairs import NAME, Pair
 from tests.interop.relay import Relay
 from tests.interop.waiting import wait_for
+from tests.ports import take_port
 
 DISK_BYTES: Final = 160 << 20
 STORE: Final = {

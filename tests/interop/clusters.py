@@ -11,7 +11,7 @@ is ended by its own id; ours end by themselves too when the tests' process is go
 import json
 import os
 import queue
-import random
+import socket
 import subprocess
 import sys
 import threading
@@ -21,9 +21,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from broker_trio.cli.up.ports import free_block, is_free
 from broker_trio.model.codes import RequestCode
 from tests.interop import raw
+from tests.ports import take_port
 
 START_SECONDS: Final = 240.0
 STOP_SECONDS: Final = 90.0  # Apache's broker takes 12 s on an idle machine
@@ -34,12 +34,6 @@ LIKE_OURS: Final = (
     "enablePropertyFilter=true",
     "traceTopicEnable=true",
 )
-_PORTS: Final = random.SystemRandom()
-
-
-def take_port() -> int:
-    """A port p with p − 2, p + 1 and p + 2 free as well: a broker of either make takes those."""
-    return free_block((-2, 0, 1, 2), (), _PORTS)
 
 
 @dataclass
@@ -172,7 +166,8 @@ def start_broker(
         f"127.0.0.1:{port}",
         folder,
         environment,
-        lambda program: is_routed(nameserver, program.address),
+        # After kill -9 the nameserver can still have the route of the process before.
+        lambda program: listens(program) and is_routed(nameserver, program.address),
     ).start()
 
 
@@ -185,7 +180,10 @@ def ours(kind: str, folder: Path, config: dict[str, Any], http: str) -> list[str
 
 
 def listens(program: Program) -> bool:
-    return not is_free(int(program.address.rpartition(":")[2]))
+    """Tried by connecting: a probe that binds the port could take it from the server."""
+    host, _, port = program.address.rpartition(":")
+    with socket.socket() as probe:
+        return probe.connect_ex((host, int(port))) == 0
 
 
 def is_routed(nameserver: str, broker: str) -> bool:

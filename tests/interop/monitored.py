@@ -13,7 +13,6 @@ import json
 import math
 import re
 import shutil
-import socket
 import subprocess
 import sys
 import time
@@ -31,6 +30,7 @@ from broker_trio.ops.drill.report import exposition
 from grafana.src.__main__ import ROOT
 from tests.interop.cache import give_up
 from tests.interop.metrics_page import MetricsPage
+from tests.ports import take_port
 
 Labels = dict[str, str]
 COMMAND: Final = (sys.executable, "-m", "broker_trio")
@@ -61,13 +61,6 @@ def binary(name: str) -> str:
     """The path of a program that Debian packages."""
     package = PACKAGES.get(name, name)
     return shutil.which(name) or give_up(f"{name} is not on PATH (Debian package {package})")
-
-
-def free_port() -> int:
-    with socket.socket() as one:
-        one.bind(("127.0.0.1", 0))
-        port: int = one.getsockname()[1]
-        return port
 
 
 class Monitored:
@@ -152,7 +145,7 @@ def drill_figures() -> str:
 
 def node_exporter_command(folder: Path) -> tuple[list[str], str]:
     """The command that runs a node exporter with the pages in `textfile`, and its address."""
-    address, pages = f"127.0.0.1:{free_port()}", folder / "textfile"
+    address, pages = f"127.0.0.1:{take_port()}", folder / "textfile"
     pages.mkdir()
     command = [
         binary("prometheus-node-exporter"), f"--web.listen-address={address}",
@@ -177,7 +170,7 @@ SILENT: Final = '{"route": {"receiver": "none"}, "receivers": [{"name": "none"}]
 def alertmanager_command(folder: Path, config: str = SILENT) -> tuple[list[str], str]:
     """The command that runs an Alertmanager alone, and its address."""
     folder.mkdir()
-    file, address = folder / "config.yml", f"127.0.0.1:{free_port()}"
+    file, address = folder / "config.yml", f"127.0.0.1:{take_port()}"
     file.write_text(config)
     command = [
         binary("prometheus-alertmanager"), f"--config.file={file}", f"--storage.path={folder}/data",
@@ -237,7 +230,7 @@ def prometheus_command(
     """Writes the files of a Prometheus; the command that runs it, and its address."""
     folder.mkdir()
     rules(folder, tested.shorter, tested.smaller)
-    address = f"127.0.0.1:{free_port()}"
+    address = f"127.0.0.1:{take_port()}"
     if tested.itself:
         jobs = {**jobs, "monitors": [{"targets": [address]}]}
     for name, found in jobs.items():

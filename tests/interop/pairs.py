@@ -22,8 +22,9 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.pair import MemberStatus, PairState
 from broker_trio.wire.bodies import pair as bodies
 from tests.interop import raw
-from tests.interop.clusters import Cluster, Program, ours, take_port
+from tests.interop.clusters import Cluster, Program, ours
 from tests.interop.waiting import WAIT_S, wait_for
+from tests.ports import take_port
 
 NAME: Final = "broker-a"
 KEY: Final = bytes(range(32))
@@ -73,8 +74,6 @@ class Pair:
         self.key.write_bytes(KEY)
         self.nameserver = self._nameserver()
         first, second = take_port(), take_port()
-        while abs(first - second) < 10:
-            second = take_port()
         self.a = self._replica(1, first, second)
         self.b = self._replica(2, second, first)
         try:

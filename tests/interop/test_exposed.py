@@ -16,8 +16,9 @@ import pytest
 
 from grafana.src.upstream import DIFFERENCES, Difference
 from tests.interop import cache
-from tests.interop.clusters import Cluster, Place, start_broker, start_nameserver, take_port
+from tests.interop.clusters import Cluster, Place, start_broker, start_nameserver
 from tests.interop.exposed import Exposed, Labels, scrape, traffic
+from tests.ports import take_port
 
 pytestmark = pytest.mark.oracle  # it names Apache alone, and takes 20 s
 IDENTITY: Final = {"cluster": "DefaultCluster", "node_type": "broker", "node_id": "broker-a"}

@@ -28,10 +28,10 @@ from tests.interop.clusters import (
     Program,
     start_broker,
     start_nameserver,
-    take_port,
 )
 from tests.interop.differ import Side, batch, create_topic, ext, pull, send
 from tests.interop.raw import Connection, connected
+from tests.ports import take_port
 
 QUEUES: Final = 3
 MESSAGES: Final = 160  # of each writing: more than three queue files and a segment

@@ -25,10 +25,10 @@ from tests.interop.clusters import (
     Program,
     start_broker,
     start_nameserver,
-    take_port,
 )
 from tests.interop.driver import Driver
 from tests.interop.waiting import wait_for
+from tests.ports import take_port
 
 pytestmark = pytest.mark.slow
 SEGMENT = 1 << 20  # small: the log rolls many times

@@ -32,10 +32,10 @@ from tests.interop.clusters import (
     listens,
     start_broker,
     start_nameserver,
-    take_port,
 )
 from tests.interop.differ import Side, pull
 from tests.interop.waiting import wait_for
+from tests.ports import take_port
 from tests.seeds import drawn
 
 pytestmark = pytest.mark.slow

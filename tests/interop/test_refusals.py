@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.clusters import Cluster, Place, start_broker, start_nameserver, take_port
+from tests.interop.clusters import Cluster, Place, start_broker, start_nameserver
 from tests.interop.driver import ClientError, Driver
 from tests.interop.waiting import wait_for
+from tests.ports import take_port
 
 
 @pytest.mark.parametrize("name", ["SCHEDULE_TOPIC_XXXX", "RMQ_SYS_TRANS_HALF_TOPIC"])

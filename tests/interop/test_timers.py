@@ -12,11 +12,12 @@ from broker_trio.model.names import TIMER_TOPIC
 from broker_trio.wire.records.record import decode_records
 from broker_trio.wire.timers import encode_handles
 from tests.interop import cache
-from tests.interop.clusters import Place, start_broker, start_nameserver, take_port
+from tests.interop.clusters import Place, start_broker, start_nameserver
 from tests.interop.differ import create_topic, ext, pull, send, sides
 from tests.interop.raw import connected
 from tests.interop.test_files import APACHE, OURS, side_of
 from tests.interop.waiting import wait_for
+from tests.ports import take_port
 
 PATIENCE_S = 90.0
 STAMPS = ("TIMER_ENQUEUE_MS", "TIMER_DEQUEUE_MS")

@@ -14,9 +14,10 @@ from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS
 from broker_trio.model.codes import RequestCode as Code
 from broker_trio.wire.records.record import decode_records
 from tests.interop import cache
-from tests.interop.clusters import Cluster, Place, start_broker, start_nameserver, take_port
+from tests.interop.clusters import Cluster, Place, start_broker, start_nameserver
 from tests.interop.differ import Side, create_topic, ext, pull, send
 from tests.interop.raw import ask
+from tests.ports import take_port
 
 COMMIT, ROLLBACK = 8, 12
 PATIENCE_S = 120

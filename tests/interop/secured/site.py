@@ -10,9 +10,10 @@ from typing import Any, Final
 
 from broker_trio.cli.up.secure import SecureFiles
 from tests.interop import cache
-from tests.interop.clusters import Program, listens, ours, take_port
+from tests.interop.clusters import Program, listens, ours
 from tests.interop.monitored import COMMAND, child
 from tests.interop.waiting import wait_for
+from tests.ports import take_port
 from tests.unit.cli.secured import Secured
 
 HERE: Final = Path(__file__).parent

@@ -8,7 +8,7 @@ from broker_trio import NotAllowed, NotSignedIn
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.client import blocking
 from tests.interop import cache
-from tests.interop.clusters import APACHE, Program, listens, take_port
+from tests.interop.clusters import APACHE, Program, listens
 from tests.interop.driver import Driver
 from tests.interop.secured.site import (
     CASES,
@@ -25,6 +25,7 @@ from tests.interop.secured.site import (
     secured_up,
 )
 from tests.interop.waiting import wait_for
+from tests.ports import take_port
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ import pytest
 
 from broker_trio.client import blocking
 from tests.interop import cache
-from tests.interop.clusters import Program, listens, take_port
+from tests.interop.clusters import Program, listens
 from tests.interop.secured.site import (
     CLUSTER,
     JAVA,
@@ -27,6 +27,7 @@ from tests.interop.secured.site import (
     secured_site,
 )
 from tests.interop.waiting import wait_for
+from tests.ports import take_port
 
 MAIN = {"dashboard": "App", "exporter": "RocketMQExporterApplication"}
 COLLECTED = (

@@ -14,13 +14,13 @@ from grafana.src.__main__ import ROOT
 from grafana.src.alerts.security import SECURITY
 from tests.interop import monitored
 from tests.interop.breakable import SHORTER
-from tests.interop.clusters import take_port
 from tests.interop.error_panels import expand
 from tests.interop.faults.fault import repeating
 from tests.interop.runbooks import commands
 from tests.interop.secured.site import CLUSTER, SECRET, our_program, running, secured_up
 from tests.interop.seen_firing import record
 from tests.interop.waiting import wait_for
+from tests.ports import take_port
 
 pytestmark = pytest.mark.slow
 ALERTS = {alert.name for alert in SECURITY}
