@@ -39,6 +39,7 @@ STOP_S: Final = 85 * 60
 """When a required step that still runs is interrupted, so that it says where it hangs."""
 CLEAN_UP_S: Final = 45
 """What an interrupted step has to stop its clusters."""
+DIGEST_LINES: Final = 12
 RUN: Final = ("uv", "run", "--no-sync")
 README_COMMAND: Final = "pip install uv && uv run pytest"
 PYTHONS: Final = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text())
@@ -93,6 +94,8 @@ def fast_step(turn: str, environment: dict[str, str]) -> Step:
 def group_step(group: Group, environment: dict[str, str]) -> Step:
     """In the environment that is there: nothing is installed between the steps."""
     command = [*RUN, "pytest", "-q", "--group", group.name, "--durations=3"]
+    if seed := environment.get("BROKER_TRIO_SEED"):
+        command.append(f"--randomly-seed={seed}")  # so that a rerun has the same order
     return Step(group.name, command, group.seconds, group.cores, environment, group.is_required)
 
 
@@ -215,6 +218,16 @@ def steps_of(names: Sequence[str], record: Record, folder: Path) -> list[Step]:
     return longest_first([step for step in steps if step.name in names]) if names else steps
 
 
+def failures(results: dict[str, str], folder: Path) -> list[str]:
+    """The names and errors of the tests that failed, for readers of only the end of the output."""
+    found = []
+    for name in (name for name in results if results[name] == FAILED):
+        lines = (folder / f"{name}.log").read_text(errors="replace").splitlines()
+        errors = dict.fromkeys(line[:300] for line in lines if line.startswith((FAILURE, "E  ")))
+        found += [f"--- {name}", *(list(errors)[:DIGEST_LINES] or lines[-DIGEST_LINES:])]
+    return found
+
+
 def report(results: dict[str, str], record: Record, lacks: Sequence[str]) -> None:
     """The last lines of a run."""
     for result in (PASSED, LATE, FAILED):
@@ -246,6 +259,7 @@ def main() -> int:
             limits = (asked.began + total_s - CLEAN_UP_S, asked.began + STOP_S)
             print(f"within {total_s / 60:.0f} min: {', '.join(step.name for step in steps)}")
         results = run(steps, record, Path(name), slower, limits)
+        print("", *failures(results, Path(name)), sep="\n")
     print(f"\nall of it: {time.time() - asked.began:.0f}s")
     report(results, record, lacks)
     return int(FAILED in results.values())

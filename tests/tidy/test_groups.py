@@ -154,6 +154,15 @@ def test_failure_before_the_time_limit_is_not_excused(tmp_path, said, result):
     assert running.result(1.0) == result
 
 
+def test_end_of_the_output_repeats_each_error(tmp_path):
+    (tmp_path / "java.log").write_text(f"..\n{FAILURE} test_a\nsource\nE  refused\nE  refused\n")
+    (tmp_path / "sim.log").write_text("seed 7 lost a message\n")
+    results = {"check": steps.PASSED, "java": steps.FAILED, "sim": steps.FAILED}
+    assert steps.failures(results, tmp_path) == [
+        "--- java", f"{FAILURE} test_a", "E  refused", "--- sim", "seed 7 lost a message",
+    ]  # fmt: skip
+
+
 def test_run_notes_passes_only_and_names_the_longest_wait(record, tmp_path_factory, capsys):
     """A group that cannot end in time is not begun; a required step is."""
     good, bad = [sys.executable, "-c", ""], [sys.executable, "-c", "exit(1)"]
