@@ -24,6 +24,7 @@ from broker_trio.testing import ThreadedRocketMQ
 DOCS = Path(__file__).parents[2] / "docs"
 PAGES = {page.stem: page.read_text() for page in (DOCS / "client.md", *DOCS.glob("client/*.md"))}
 del PAGES["security"]  # needs a secured cluster, so test_account_pages.py runs it
+del PAGES["why"]  # has commands, and no Python
 del PAGES["workers"], PAGES["taskiq"]  # test_worker_pages.py runs their processes
 URL = "rocketmq://localhost:9876"
 SECTIONS = {
