@@ -19,6 +19,7 @@
       - -n
       - "{{ nameserver_addresses | join(';') }}"
       - --json
+    rejoin_replanned: "{{ rejoin_started.stdout | default('') | bt_rejoin(pair, pair_members, hostvars, rebuild | default('')) }}"
   tasks:
     - name: Find the replicas of the pair
       ansible.builtin.include_tasks: tasks/one_pair.yml
@@ -93,6 +94,10 @@
       ansible.builtin.command:
         argv: "{{ rejoin_status }}"
       register: rejoin_started
+      # For a moment the status names no master while that one restores its slave.
+      until: rejoin_replanned.problem | length == 0 or rejoin_started.attempts >= 5
+      retries: 5
+      delay: 1
       changed_when: false
       check_mode: false
       failed_when: false
@@ -101,7 +106,7 @@
 
     - name: Plan again with the store ids of the started replicas
       ansible.builtin.set_fact:
-        rejoin_todo: "{{ rejoin_started.stdout | default('') | bt_rejoin(pair, pair_members, hostvars, rebuild | default('')) }}"
+        rejoin_todo: "{{ rejoin_replanned }}"
       run_once: true
 
     - name: Fail if the new plan could lose a copy
