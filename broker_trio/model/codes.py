@@ -177,6 +177,8 @@ class RequestCode(IntEnum):
     ACCESS_REPORT = 26_203
     LIST_TRANSACTIONS = 26_301  # ours: the undecided transactions of a master
     COUNT_PENDING = 26_321  # ours: pending work, see broker/pending/register.py
+    PROXY_CLIENTS = 26_401  # ours: the clients of a proxy, see wire/pop/bodies.py
+    POP_DEAD_LETTER = 26_402  # ours: a leased message becomes a dead letter
     POP_MESSAGE = 200050
     ACK_MESSAGE = 200051
     PEEK_MESSAGE = 200052

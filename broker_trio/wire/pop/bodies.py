@@ -1,0 +1,164 @@
+"""Bodies of batch acks (200151), assignments (400 to 402), and a proxy's list of clients."""
+
+import binascii
+from base64 import b64decode, b64encode
+from collections.abc import Collection
+from typing import Final
+
+import msgspec
+
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.route import MessageQueue
+from broker_trio.model.subscription import SubscriptionData
+from broker_trio.wire.bodies.coding.codec import decode_request
+from broker_trio.wire.frames.command import Serialize
+from broker_trio.wire.pop.handles import stored_topic
+
+ACKS_MAX: Final = 4_096  # messages of one batch ack
+PROXY_CLIENTS_MAX: Final = 500  # of one part
+PULL: Final = "PULL"
+POP: Final = "POP"
+
+
+class BatchAck(msgspec.Struct, frozen=True, gc=False):
+    """Acknowledges offset `start_offset` + i for each bit i of `bits` (base64, lowest first).
+
+    `topic` is the popped one, and `retry` that of the messages' handles.
+    """
+
+    consumer_group: str = msgspec.field(name="c")
+    topic: str = msgspec.field(name="t")
+    queue_id: int = msgspec.field(name="q")
+    start_offset: int = msgspec.field(name="so")
+    bits: str = msgspec.field(default="AQ==", name="b")
+    retry: str = msgspec.field(default="0", name="r")
+    revive_qid: int = msgspec.field(default=0, name="rq")
+    pop_time: int = msgspec.field(default=0, name="pt")
+    invisible_time: int = msgspec.field(default=0, name="it")
+
+    @property
+    def stored_topic(self) -> str:
+        return stored_topic(self.consumer_group, self.topic, self.retry)
+
+    def offsets(self) -> list[int]:
+        """Raises `RemoteProtocolError`."""
+        if self.bits == "AQ==":
+            return [self.start_offset]
+        try:
+            data = b64decode(self.bits, validate=True)
+        except (binascii.Error, ValueError) as error:
+            raise RemoteProtocolError(f"the bits of a batch ack are no base64: {error}") from None
+        if (count := int.from_bytes(data, "little").bit_count()) > ACKS_MAX:
+            raise RemoteProtocolError(f"a batch ack of {count} messages, limit {ACKS_MAX}")
+        digits = f"{int.from_bytes(data, 'little'):b}"
+        found, at = [], len(digits)
+        while (at := digits.rfind("1", 0, at)) >= 0:
+            found.append(self.start_offset + len(digits) - 1 - at)
+        return found
+
+
+def ack_bits(start_offset: int, offsets: Collection[int]) -> str:
+    """The `bits` of a batch ack. They take a byte for eight offsets from `start_offset` on."""
+    bits = sum(1 << (offset - start_offset) for offset in set(offsets))
+    return b64encode(bits.to_bytes((bits.bit_length() + 7) // 8, "little")).decode()
+
+
+class BatchAckRequest(msgspec.Struct, frozen=True, rename="camel"):
+    """Request of BATCH_ACK_MESSAGE."""
+
+    broker_name: str = ""
+    acks: list[BatchAck] = []
+
+
+class _LongBatchAck(msgspec.Struct, frozen=True, rename="camel"):
+    consumer_group: str
+    topic: str
+    queue_id: int
+    start_offset: int
+    bit_set: str
+    retry: str = "0"
+
+
+class _LongBatchAckRequest(msgspec.Struct, frozen=True, rename="camel"):
+    acks: list[_LongBatchAck] = []
+
+
+def decode_batch_ack(data: bytes, serialize: Serialize) -> list[BatchAck]:
+    """Read the short names or the long ones. Raises `RemoteProtocolError`."""
+    try:
+        return decode_request(data, serialize, BatchAckRequest).acks
+    except RemoteProtocolError:
+        if b"bitSet" not in data:
+            raise
+    acks = decode_request(data, serialize, _LongBatchAckRequest).acks
+    return [BatchAck(*msgspec.structs.astuple(one)) for one in acks]
+
+
+class RefusedAck(msgspec.Struct, frozen=True, rename="camel"):
+    """The entry at `index` of a batch ack, with the code and remark that an ack would get."""
+
+    index: int
+    code: int
+    remark: str
+
+
+class BatchAckResult(msgspec.Struct, frozen=True, rename="camel"):
+    """Ours: answer to BATCH_ACK_MESSAGE. The body is empty if no entry was refused."""
+
+    refused: list[RefusedAck] = []
+
+
+class QueryAssignment(msgspec.Struct, frozen=True, rename="camel"):
+    """Request of QUERY_ASSIGNMENT."""
+
+    topic: str
+    consumer_group: str
+    client_id: str
+    strategy_name: str = "AVG"
+    message_model: str = "CLUSTERING"
+
+
+class QueueAssignment(msgspec.Struct, frozen=True, rename="camel"):
+    """A queue and how to consume it. In mode POP, queue id -1 means all queues of the broker."""
+
+    message_queue: MessageQueue
+    mode: str = PULL
+
+
+class QueueAssignments(msgspec.Struct, frozen=True, rename="camel"):
+    """Answer to QUERY_ASSIGNMENT. With None the client keeps the queues that it has."""
+
+    message_queue_assignments: list[QueueAssignment] | None = None
+
+
+class RequestMode(msgspec.Struct, frozen=True, rename="camel"):
+    """Request of SET_MESSAGE_REQUEST_MODE: whether a group's push consumers pull or pop a topic."""
+
+    topic: str
+    consumer_group: str
+    mode: str = PULL
+    pop_share_queue_num: int = 0
+
+
+class RequestModes(msgspec.Struct, frozen=True, rename="camel"):
+    """Answer to GET_ALL_MESSAGE_REQUEST_MODE, and messageRequestMode.json: topic, group, mode."""
+
+    message_request_mode_map: dict[str, dict[str, RequestMode]] = {}
+
+
+class ProxyClient(msgspec.Struct, frozen=True, rename="camel"):
+    """One client of a proxy. `language` is a LanguageCode; `topics` are those that it publishes."""
+
+    client_id: str
+    address: str
+    language: int
+    group: str | None = None
+    subscriptions: list[SubscriptionData] = []
+    topics: list[str] = []
+
+
+class ProxyClients(msgspec.Struct, frozen=True, rename="camel"):
+    """Request of PROXY_CLIENTS (ours). It replaces the same `part` from the same connection."""
+
+    clients: list[ProxyClient] = []
+    part: int = 0

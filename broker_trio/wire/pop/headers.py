@@ -1,0 +1,153 @@
+"""Typed headers of the requests that pop, acknowledge and wait for messages.
+
+Fields that are marked as ours are optional, and Apache's broker ignores them.
+"""
+
+from typing import Final
+
+from broker_trio.wire.headers.base import I32, I64, Header
+
+ANY_QUEUE: Final = -1
+POP_COUNT_MAX: Final = 32
+FROM_FIRST: Final = 0  # `init_mode`: where a group without an offset begins
+FROM_LAST: Final = 1
+ORDERED_REVIVE_QID: Final = 999  # marks the handles of an ordered pop
+
+
+class PopMessageRequestHeader(Header, frozen=True, kw_only=True):
+    """POP_MESSAGE: lease messages for `invisible_time`, and wait up to `poll_time` for one (ms).
+
+    A second pop with the same `attempt_id` gets the same messages. `holder` is ours: the id of a
+    proxy's client, whose leases last as long as it is connected. `max_attempts` is ours too, and
+    takes the place of the group's `retryMaxTimes` + 1.
+    """
+
+    consumer_group: str
+    topic: str
+    queue_id: I32
+    max_msg_nums: I32
+    invisible_time: I64
+    poll_time: I64
+    born_time: I64
+    init_mode: I32
+    exp_type: str | None = None
+    exp: str | None = None
+    order: bool = False
+    attempt_id: str | None = None
+    bname: str | None = None
+    holder: str | None = None
+    max_attempts: I32 | None = None
+
+
+class PopMessageResponseHeader(Header, frozen=True, kw_only=True):
+    """Answer to a pop or a peek; `handles.py` reads and writes the lists.
+
+    `rest_num`: messages that another pop could get now. `attempts` is ours: the attempt of each
+    message, in the order of the body.
+    """
+
+    pop_time: I64
+    invisible_time: I64
+    revive_qid: I32
+    rest_num: I64
+    start_offset_info: str | None = None
+    msg_offset_info: str | None = None
+    order_count_info: str | None = None
+    attempts: str | None = None
+
+
+class AckMessageRequestHeader(Header, frozen=True, kw_only=True):
+    """ACK_MESSAGE. `topic` is where the message is stored, and `extra_info` its handle."""
+
+    consumer_group: str
+    topic: str
+    queue_id: I32
+    extra_info: str
+    offset: I64
+    bname: str | None = None
+
+
+class ChangeInvisibleTimeRequestHeader(Header, frozen=True, kw_only=True):
+    """CHANGE_MESSAGE_INVISIBLETIME: the message comes again in `invisible_time` ms from now.
+
+    With `suspend` this delivery does not count as an attempt. Ours: `attempt` makes the request
+    fail if the message was delivered again since; with `back_off` the group's retry policy
+    chooses the time.
+    """
+
+    consumer_group: str
+    topic: str
+    queue_id: I32
+    extra_info: str
+    offset: I64
+    invisible_time: I64
+    suspend: bool | None = None
+    bname: str | None = None
+    attempt: I32 | None = None
+    back_off: bool | None = None
+
+
+class ChangeInvisibleTimeResponseHeader(Header, frozen=True, kw_only=True):
+    """The new values for the message's handle."""
+
+    pop_time: I64
+    invisible_time: I64
+    revive_qid: I32
+
+
+class DeadLetterRequestHeader(Header, frozen=True, kw_only=True):
+    """POP_DEAD_LETTER (ours): move a leased message to the group's dead letters."""
+
+    consumer_group: str
+    topic: str
+    queue_id: I32
+    offset: I64
+    cause: str | None = None
+
+
+class PeekMessageRequestHeader(Header, frozen=True, kw_only=True):
+    """PEEK_MESSAGE: the next messages that the group has never had, without a lease."""
+
+    consumer_group: str
+    topic: str
+    queue_id: I32
+    max_msg_nums: I32
+    bname: str | None = None
+
+
+class NotificationRequestHeader(Header, frozen=True, kw_only=True):
+    """NOTIFICATION: wait until a pop may find a message. `init_mode` is ours, as in a pop."""
+
+    consumer_group: str
+    topic: str
+    queue_id: I32
+    poll_time: I64
+    born_time: I64
+    order: bool = False
+    attempt_id: str | None = None
+    exp_type: str | None = None
+    exp: str | None = None
+    bname: str | None = None
+    init_mode: I32 | None = None
+
+
+class NotificationResponseHeader(Header, frozen=True, kw_only=True):
+    """`polling_full`: the request could not wait."""
+
+    has_msg: bool
+    polling_full: bool | None = None
+
+
+class PollingInfoRequestHeader(Header, frozen=True, kw_only=True):
+    """POLLING_INFO: count the pops of a group that wait at a queue."""
+
+    consumer_group: str
+    topic: str
+    queue_id: I32
+    bname: str | None = None
+
+
+class PollingInfoResponseHeader(Header, frozen=True, kw_only=True):
+    """The number of waiting pops."""
+
+    polling_num: I32
