@@ -10,7 +10,14 @@ from pathlib import Path
 import trio
 
 from grafana.src import __main__ as grafana
-from tests.docs import api_page, commands_page, compatibility, navigation, settings_page
+from tests.docs import (
+    api_page,
+    commands_page,
+    compatibility,
+    navigation,
+    permissions_page,
+    settings_page,
+)
 from tests.unit.ops import inventory_page, settings_keys
 
 ROOT = Path(__file__).parents[1]
@@ -26,6 +33,7 @@ def outputs() -> dict[Path, str | None]:
         inventory_page.PAGE: inventory_page.page(),
         ROOT / "docs/compatibility.md": trio.run(compatibility.page),
         ROOT / "docs/reference/settings.md": settings_page.page(),
+        ROOT / "docs/reference/permissions.md": permissions_page.page(),
         ROOT / "docs/reference/cli.md": commands_page.page(),
         ROOT / "docs/reference/api.md": api_page.page(),
         navigation.DECISIONS: navigation.decisions(),

@@ -25,6 +25,7 @@ from broker_trio.remoting.dispatch import Request, Response, Route, Session
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Clock, Disk, ReadFile
 from broker_trio.wire.access.reports import AccessConnection, AccessReport
+from broker_trio.wire.access.rights import ADMINISTRATORS, OWN_ACCOUNT
 from broker_trio.wire.bodies.coding.codec import encode_body
 
 TIDY_S: Final = 5.0
@@ -124,9 +125,11 @@ class AccessControl:
         asked = partial(answer_question, self.table, self._mode)
         routes = (
             *routes,
-            Route(RequestCode.ACCESS, None, asked, note="ours: `whoami`, `account test`"),
-            Route(RequestCode.ACCESS_REPORT, None, self._report, note="ours: `account gaps`"),
-        )
+            Route(RequestCode.ACCESS, None, asked, OWN_ACCOUNT, "reads",
+                  note="ours: `whoami`, `account test`"),
+            Route(RequestCode.ACCESS_REPORT, None, self._report, ADMINISTRATORS, "reads",
+                  note="ours: `account gaps`"),
+        )  # fmt: skip
         if self.gate is None:
             return routes
         users = UserRequests(self.file, self._spreading, self._clock)

@@ -26,6 +26,7 @@ from broker_trio.model.addresses import host_of, is_loopback
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.remoting.dispatch import (
+    AUDITED,
     PARKED,
     Later,
     Parked,
@@ -54,6 +55,10 @@ FAILURES_MAX: Final = 10  # in a row; then the connection is closed behind the l
 IGNORED_MAX: Final = 1_000  # requests that follow meanwhile; then it is closed at once
 LAST_ANSWER_S: Final = 0.1
 UNKNOWN_CHARS_SHOWN: Final = 3
+ALWAYS_ENFORCED: Final = frozenset(
+    {RequestCode.ACCOUNTS, *(code for code in RequestCode if code.name.startswith("AUTH_"))}
+)
+"""Refused under `permissive` too, or a stranger could make an account that outlasts that mode."""
 
 
 @final
@@ -127,14 +132,15 @@ class AccessGate:
         self.judge, self.is_enforcing = judge, is_enforcing
         self._file, self._audit, self._cluster = file, audit, cluster
         self._trusts_plaintext = trusts_plaintext
+        self._rules: dict[int, rights.Needs] = {}  # by request code
         self._failures: dict[int, int] = {}  # by connection
         self._changing: dict[int, dict[Request, partial[None]]] = {}  # not yet in the audit log
 
     def guarded(self, route: Route[Any]) -> Route[Any]:
         """The route with its check. A stranger does not hear of mistakes in the header."""
-        rule = rights.rule_of(route.code)
-        is_enforced = self.is_enforcing or route.code in rights.ALWAYS_ENFORCED
-        is_audited = route.code in rights.AUDITED
+        rule = self._rules[route.code] = route.rights.needs
+        is_enforced = self.is_enforcing or route.code in ALWAYS_ENFORCED
+        is_audited = route.effect in AUDITED
 
         def check(request: Request) -> Response | Parked | Later | None:
             command, session = request.command, request.session
@@ -203,7 +209,7 @@ class AccessGate:
             else:
                 return None
         self._believe(sender, active, session.is_tls)
-        sender.needs = rights.rule_of(RequestCode(command.code))(command, self._cluster)
+        sender.needs = self._rules[command.code](command, self._cluster)
         is_allowed = self.allows(sender, sender.needs)
         if self.is_enforcing and not is_allowed:
             return None
@@ -298,7 +304,7 @@ class AccessGate:
         else:
             sender.account = active.account
 
-    def _turn_away(self, request: Request, sender: RequestSender, rule: rights.Rule) -> Later:
+    def _turn_away(self, request: Request, sender: RequestSender, rule: rights.Needs) -> Later:
         command, session = request.command, request.session
         command.body, command.remark = b"", None  # a stranger's body is neither decoded nor kept
         # Only the first resource is noted, and a field may list very many.

@@ -22,6 +22,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
+from broker_trio.wire.access.rights import SERVERS
 from broker_trio.wire.access.rows import (
     BUCKETS,
     TableExchange,
@@ -61,7 +62,7 @@ class Spreading:
 
     def routes(self) -> tuple[Route[Any], ...]:
         note = "ours: servers merge their tables of accounts"
-        route: Route[None] = Route(RequestCode.ACCOUNTS, None, self._asked, note=note)
+        route = Route(RequestCode.ACCOUNTS, None, self._asked, SERVERS, "local", note=note)
         return (route,) if self._is_nameserver else ()
 
     async def run(self, client: RemotingClient) -> None:

@@ -30,7 +30,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock
-from broker_trio.wire.access.rights import ADMINISTRATION
+from broker_trio.wire.access.rights import ADMINISTRATION, ADMINISTRATORS, OWN_ACCOUNT
 from broker_trio.wire.access.users import (
     CHANGED,
     SUBJECT_PREFIX,
@@ -63,19 +63,20 @@ class UserRequests:
 
     def routes(self) -> tuple[Route[Any], ...]:
         code, change = RequestCode, self._change
-        writing = partial(Route, note="for administrators; applies to the whole cluster")
+        note = "for administrators; applies to the whole cluster"
+        writing = partial(Route, rights=ADMINISTRATORS, effect="configures", note=note)
         reading = partial(Route, note="without `password`, unless the reader has `sees_secrets`")
         return (
             writing(code.AUTH_CREATE_USER, UserHeader, partial(change, _created)),
             writing(code.AUTH_UPDATE_USER, UserHeader, partial(change, _updated)),
             writing(code.AUTH_DELETE_USER, UserHeader, partial(change, lambda *_: None)),
-            reading(code.AUTH_GET_USER, UserHeader, self._get_user),
-            reading(code.AUTH_LIST_USER, UserListHeader, self._list_users),
+            reading(code.AUTH_GET_USER, UserHeader, self._get_user, OWN_ACCOUNT, "reads"),
+            reading(code.AUTH_LIST_USER, UserListHeader, self._list_users, ADMINISTRATORS, "reads"),
             writing(code.AUTH_CREATE_ACL, SubjectHeader, partial(change, _with_entries)),
             writing(code.AUTH_UPDATE_ACL, SubjectHeader, partial(change, _with_entries)),
             writing(code.AUTH_DELETE_ACL, AclHeader, partial(change, _without_entries)),
-            Route(code.AUTH_GET_ACL, SubjectHeader, self._get_acl),
-            Route(code.AUTH_LIST_ACL, AclListHeader, self._list_acls),
+            Route(code.AUTH_GET_ACL, SubjectHeader, self._get_acl, OWN_ACCOUNT, "reads"),
+            Route(code.AUTH_LIST_ACL, AclListHeader, self._list_acls, ADMINISTRATORS, "reads"),
         )
 
     def _change(self, edit: Edit, request: Request, header: UserHeader | SubjectHeader) -> Later:

@@ -18,7 +18,6 @@ from broker_trio.remoting.dispatch import Hold, Later, Parked, Request, Response
 
 RELEASED_A_STEP: Final = 64
 HOLD_S: Final = 1.0
-PULLS: Final = frozenset({"pull", "lite_pull"})
 
 
 @final
@@ -36,7 +35,7 @@ class Announcer:
 
         Pulls are exempt: their answers may carry megabytes, and consumers send a heartbeat first.
         """
-        if route.processor in PULLS:
+        if route.effect == "pulls":
             return route
         handle, topics = route.handle, self._topics
 

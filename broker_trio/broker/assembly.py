@@ -68,7 +68,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import decode_host
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.remoting.dispatch import Dispatcher, Route, Session
+from broker_trio.remoting.dispatch import Dispatcher, Effect, Route, Session
 from broker_trio.runtime.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.runtime.supervise import Service
@@ -208,7 +208,7 @@ class BrokerParts:
             settings=self.settings,
             lag=self.loop_lag,
         )
-        offsets = self._offset_requests = OffsetRequests(
+        offsets = OffsetRequests(
             self.offsets, topics, groups, store, memory_bytes=config.pull.young_queue_bytes
         )
         return (self.send, pull, retry, offsets, self.sessions, self.locks, Query(store))
@@ -336,9 +336,8 @@ class BrokerParts:
         pairing, name = self.pairing, self.identity.broker_name
         replica, acks, autopilot = pairing.replica, pairing.replication.acks, pairing.autopilot
 
-        def receive(
-            code: RequestCode, routes: Iterable[Route[Any]], is_open: Callable[[], bool]
-        ) -> SendReplay:
+        def receive(code: RequestCode, is_open: Callable[[], bool], *effects: Effect) -> SendReplay:
+            routes: Iterable[Route[Any]] = [one for one in self._routes() if one.effect in effects]
             if self.access is not None and self.access.gate is not None:
                 routes = map(self.access.gate.passed_on, routes)
             replay = SendReplay(Dispatcher(routes), self.send, self.store)
@@ -351,15 +350,13 @@ class BrokerParts:
         forwarder = self.forwarder = ConsumerForwarder(
             replica, pairing.service, self.offsets, self.locks, link, clock
         )
-        routes = self._routes(self._offset_requests, self.locks)
-        replay = receive(code, routes, lambda: replica.machine.leads)
+        replay = receive(code, lambda: replica.machine.leads, "commits", "coordinates")
         self._passing += (partial(forwarder.run, replay),)
         if autopilot is None:
             return
         links = PassLink(client(), peer, keys, name), PassLink(client(), peer, keys, name)
         detour = self.detour = Detour(replica, acks, self.admission, autopilot.memory, links, clock)
-        routes = self._routes(self.send, self.retry, self.recalls, self.transactions.requests)
-        replay = receive(RequestCode.PAIR_PASS, routes, detour.stores_directly)
+        replay = receive(RequestCode.PAIR_PASS, detour.stores_directly, "sends", "repairs")
         self.lingering = Lingering(detour, forwarder, autopilot, self.stats, clock)
         self._passing += (partial(detour.run, replay), self.lingering.run)
 
@@ -395,7 +392,7 @@ class BrokerParts:
 
     def dispatcher(self) -> Dispatcher:
         """All routes of the broker."""
-        routes: Iterable[Route[Any]] = map(self.announcer.watched, self._routes(*self.requests))
+        routes: Iterable[Route[Any]] = map(self.announcer.watched, self._routes())
         gate = None
         if self.access is not None:
             routes, gate = self.access.guarded(routes), self.access.gate
@@ -408,8 +405,8 @@ class BrokerParts:
         dispatcher.reorder = self.transactions.reorder
         return dispatcher
 
-    def _routes(self, *services: RequestService) -> Iterable[Route[Any]]:
-        routes: Iterable[Route[Any]] = (route for one in services for route in one.routes())
+    def _routes(self) -> Iterable[Route[Any]]:
+        routes: Iterable[Route[Any]] = (route for one in self.requests for route in one.routes())
         replica = self.pairing or self.classic
         if replica is not None:
             routes = map(replica.service.guarded, routes)

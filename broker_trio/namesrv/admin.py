@@ -21,6 +21,13 @@ from broker_trio.namesrv.routes.turns import Turns
 from broker_trio.namesrv.shown import shown_settings
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.slices import Slices
+from broker_trio.wire.access.rights import (
+    ADMINISTRATORS,
+    GET_CLUSTER,
+    UPDATE,
+    UPDATE_CLUSTER,
+    named_cluster,
+)
 from broker_trio.wire.bodies.route import encode_kv_table
 from broker_trio.wire.files.java_properties import format_config, parse_config
 from broker_trio.wire.headers import route as headers
@@ -49,40 +56,24 @@ class AdminRequests:
     def routes(self) -> tuple[Route[Any], ...]:
         """The codes that tools send."""
         return (
-            Route(RequestCode.PUT_KV_CONFIG, headers.PutKVConfigRequestHeader, self.put_kv),
-            Route(RequestCode.GET_KV_CONFIG, headers.GetKVConfigRequestHeader, self.get_kv),
-            Route(
-                RequestCode.DELETE_KV_CONFIG, headers.DeleteKVConfigRequestHeader, self.delete_kv
-            ),
-            Route(
-                RequestCode.GET_KVLIST_BY_NAMESPACE,
-                headers.GetKVListByNamespaceRequestHeader,
-                self.get_kv_list,
-            ),
-            Route(
-                RequestCode.WIPE_WRITE_PERM_OF_BROKER,
-                headers.WipeWritePermOfBrokerRequestHeader,
-                self.wipe_write_perm,
-            ),
-            Route(
-                RequestCode.ADD_WRITE_PERM_OF_BROKER,
-                headers.AddWritePermOfBrokerRequestHeader,
-                self.add_write_perm,
-            ),
-            Route(
-                RequestCode.DELETE_TOPIC_IN_NAMESRV,
-                headers.DeleteTopicFromNamesrvRequestHeader,
-                self.delete_topic,
-            ),
-            Route(
-                RequestCode.UPDATE_NAMESRV_CONFIG,
-                None,
-                self.update_config,
-                support="partial",
-                note="switches of [hot] only",
-            ),
-            Route(RequestCode.GET_NAMESRV_CONFIG, None, self.get_config),
-        )
+            Route(RequestCode.PUT_KV_CONFIG, headers.PutKVConfigRequestHeader, self.put_kv,
+                  UPDATE_CLUSTER, "configures"),
+            Route(RequestCode.GET_KV_CONFIG, headers.GetKVConfigRequestHeader, self.get_kv,
+                  GET_CLUSTER, "reads"),
+            Route(RequestCode.DELETE_KV_CONFIG, headers.DeleteKVConfigRequestHeader, self.delete_kv,
+                  UPDATE_CLUSTER, "configures"),
+            Route(RequestCode.GET_KVLIST_BY_NAMESPACE, headers.GetKVListByNamespaceRequestHeader,
+                  self.get_kv_list, GET_CLUSTER, "reads"),
+            Route(RequestCode.WIPE_WRITE_PERM_OF_BROKER, headers.WipeWritePermOfBrokerRequestHeader,
+                  self.wipe_write_perm, UPDATE_CLUSTER, "configures"),
+            Route(RequestCode.ADD_WRITE_PERM_OF_BROKER, headers.AddWritePermOfBrokerRequestHeader,
+                  self.add_write_perm, UPDATE_CLUSTER, "configures"),
+            Route(RequestCode.DELETE_TOPIC_IN_NAMESRV, headers.DeleteTopicFromNamesrvRequestHeader,
+                  self.delete_topic, named_cluster(UPDATE), "configures"),
+            Route(RequestCode.UPDATE_NAMESRV_CONFIG, None, self.update_config, ADMINISTRATORS,
+                  "configures", support="partial", note="switches of [hot] only"),
+            Route(RequestCode.GET_NAMESRV_CONFIG, None, self.get_config, GET_CLUSTER, "reads"),
+        )  # fmt: skip
 
     def put_kv(self, _request: Request, header: headers.PutKVConfigRequestHeader) -> Later:
         """PUT_KV_CONFIG: set one value."""

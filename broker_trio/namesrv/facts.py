@@ -12,6 +12,7 @@ from broker_trio.namesrv.stats import NameserverStats
 from broker_trio.remoting.dispatch import Request, Response, Route
 from broker_trio.remoting.host_facts import answer_facts
 from broker_trio.runtime.seams import Clock, Disk
+from broker_trio.wire.access.rights import GET_CLUSTER
 from broker_trio.wire.bodies.facts import HostFacts
 
 
@@ -31,7 +32,7 @@ class FactsRequest:
         self._stats, self._started = stats, clock.monotonic()
 
     def routes(self) -> tuple[Route[Any], ...]:
-        return (Route(RequestCode.HOST_FACTS, None, self.facts),)
+        return (Route(RequestCode.HOST_FACTS, None, self.facts, GET_CLUSTER, "reads"),)
 
     def facts(self, request: Request, _header: None) -> Response:
         """HOST_FACTS (26100, ours): the report on this nameserver's host."""

@@ -14,7 +14,7 @@ the connection drops their answers.
 
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, Final, Generic, Protocol, TypeVar, final
+from typing import Any, Final, Generic, Literal, Protocol, TypeVar, final
 
 import msgspec
 import structlog
@@ -22,6 +22,7 @@ import structlog
 from broker_trio.model.access.policy import Need
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.wire.access.rights import Rule
 from broker_trio.wire.frames.command import Command, Ext
 from broker_trio.wire.headers.base import from_ext
 
@@ -170,11 +171,23 @@ log = structlog.get_logger("remoting")
 PARKED: Final = Parked()
 Later = Callable[[], Awaitable[Response | Parked]]
 H = TypeVar("H")
+Effect = Literal[
+    "reads",  # changes nothing
+    "local",  # concerns the server that is asked: heartbeats, registrations, relayed requests
+    "sends",  # appends to the commit log; a slave forwards it under automatic failover
+    "repairs",  # as "sends", and audited
+    "pulls",  # any replica serves it; a slave forwards the offset that it commits
+    "commits",  # stores a consumer's offset; a slave forwards it too
+    "coordinates",  # consumers must agree on the response, so a slave asks its master
+    "changes",  # topics, groups or their offsets: audited, and refused by a slave
+    "configures",  # settings, accounts or roles of any server: audited
+]
+AUDITED: Final[tuple[Effect, ...]] = ("repairs", "changes", "configures")
 
 
 @dataclass(frozen=True, slots=True)
 class Route(Generic[H]):
-    """A request code with the struct of its header and its handler.
+    """A request code with the struct of its header, its handler, its rights and its effect.
 
     `header` None: the handler reads `request.command` itself, and gets None. `support` ("full",
     "partial" or "refused") and `note` fill a row of docs/compatibility.md. `processor` names the
@@ -185,6 +198,8 @@ class Route(Generic[H]):
     code: RequestCode
     header: type[H] | None
     handle: Callable[[Request, H], "Response | Parked | Later"]
+    rights: Rule
+    effect: Effect
     support: str = "full"
     note: str = ""
     processor: str = "admin"

@@ -16,6 +16,7 @@ from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.remoting.tls.connect import with_tls
 from broker_trio.remoting.tls.network import RELOAD_S, TlsNetwork
+from broker_trio.wire.access.rights import ANY_ACCOUNT
 from broker_trio.wire.frames.command import Command
 from tests.simulated import simulated
 from tests.tls_files import RealFiles, SimFiles
@@ -37,7 +38,9 @@ async def serving(world, files, name="server", connections_max=100, **settings):
     node = world.node("server", trio.sleep_forever)
     network = files.network(world.network.host("server"), name, **settings)
     limits = RemotingLimits(connections_max=connections_max)
-    server = RemotingServer(network, Dispatcher([Route(CODE, None, echo)]), limits)
+    server = RemotingServer(
+        network, Dispatcher([Route(CODE, None, echo, ANY_ACCOUNT, "reads")]), limits
+    )
     async with trio.open_nursery() as nursery:
         nursery.start_soon(network.watch, node.clock)
         await nursery.start(server.serve, ADDRESS)

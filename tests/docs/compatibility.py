@@ -1,12 +1,17 @@
 """Generates docs/compatibility.md from the dispatch tables."""
 
 import random
-from typing import Final
+from functools import cache
+from typing import Any, Final
+from unittest.mock import Mock
+
+import trio
 
 from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.passing.receiver import FORWARDED
+from broker_trio.broker.pair.requests import PairRequests
+from broker_trio.broker.passing.receiver import FORWARDED, PassReceiver
 from broker_trio.model.access.config import AuthSection
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import encode_host
@@ -14,7 +19,7 @@ from broker_trio.namesrv.app import NameserverApp
 from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.remoting.dispatch import Dispatcher
+from broker_trio.remoting.dispatch import Dispatcher, Route
 from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.network import RealNetwork
 from broker_trio.sim.disk import SimDisk
@@ -30,16 +35,6 @@ TO_CLIENTS: Final = {
     RequestCode.CONSUME_MESSAGE_DIRECTLY: "relayed to the client that is named",
 }
 """Requests that the broker sends to its clients."""
-
-IN_PAIRS: Final = (
-    RequestCode.PAIR_CONFIRM,
-    RequestCode.PAIR_RECORD,
-    RequestCode.PAIR_STATUS,
-    RequestCode.PAIR_ORDER,
-    RequestCode.PAIR_PASS,
-    RequestCode.PAIR_PASS_CONSUMERS,
-)
-"""Requests that a broker answers where it is in a pair; the table here is of one that is not."""
 
 WHY_REFUSED: Final = {
     RequestCode.RESET_CONSUMER_CLIENT_OFFSET: "the broker applies resets (222), as by default in "
@@ -194,7 +189,21 @@ async def dispatchers() -> dict[str, Dispatcher]:
         return {"broker": parts.dispatcher(), "nameserver": nameserver.dispatcher}
 
 
-def row(code: RequestCode, tables: dict[str, Dispatcher]) -> str:
+def pair_routes() -> list[Route[Any]]:
+    """The routes that a broker has only in a pair."""
+    part, entropy = Mock(), random.Random(0)
+    receivers = [PassReceiver(code, part, part, part, "", entropy) for code in FORWARDED]
+    return [route for one in (PairRequests(part, part, part), *receivers) for route in one.routes()]
+
+
+@cache
+def all_routes() -> tuple[Route[Any], ...]:
+    """The routes of brokers, pairs and nameservers. A few codes have two."""
+    tables = trio.run(dispatchers).values()
+    return (*pair_routes(), *(route for table in tables for route in table.routes.values()))
+
+
+def row(code: RequestCode, tables: dict[str, Dispatcher], in_pairs: set[RequestCode]) -> str:
     """One line of the page."""
     who, support, notes = [], "refused", []
     for name, table in tables.items():
@@ -203,7 +212,7 @@ def row(code: RequestCode, tables: dict[str, Dispatcher]) -> str:
             who.append(name)
             support = route.support
             notes += [route.note] if route.note and route.note not in notes else []
-    if code in IN_PAIRS:
+    if code in in_pairs:
         who.insert(0, "broker of a pair")
         support = "full"
         notes = [FORWARDED.get(code, "ours: failover")]
@@ -221,7 +230,8 @@ def row(code: RequestCode, tables: dict[str, Dispatcher]) -> str:
 async def page() -> str:
     """The whole page."""
     tables = await dispatchers()
-    rows = [row(code, tables) for code in sorted(RequestCode)]
+    in_pairs = {route.code for route in pair_routes()}
+    rows = [row(code, tables, in_pairs) for code in sorted(RequestCode)]
     counts = {
         kind: sum(f"| {kind} |" in line for line in rows) for kind in ("full", "partial", "refused")
     }

@@ -3,13 +3,14 @@
 import base64
 import hmac
 import random
+from dataclasses import replace
 
 import pytest
 
 from broker_trio.access.table import AccountTable
 from broker_trio.broker.consume.known_pulls import IN_PULLS
 from broker_trio.model.errors import RemoteProtocolError
-from broker_trio.remoting.dispatch import Dispatcher, Request, Response, Route
+from broker_trio.remoting.dispatch import Dispatcher, Request, Response
 from broker_trio.sim.scenarios.access.secured import ADMIN, APP, acl_command, user_command
 from broker_trio.wire.access import rows
 from broker_trio.wire.forms.requests import cut_request, learn_form
@@ -47,7 +48,10 @@ async def test_a_mutated_frame_is_served_only_with_its_signature_and_right(world
     gate, (session,) = secured.access("b0").gate, secured.access("b0").connections.values()
     success = Response()
     dispatcher = Dispatcher(
-        gate.guarded(Route(code, None, lambda *_: success)) for code in (11, 310)
+        gate.guarded(replace(route, header=None, handle=lambda *_: success))
+        for part in secured.cluster.parts("b0").requests
+        for route in part.routes()
+        if route.code in {11, 310}
     )
     frames = [encode(AS_APP(send(serialize=kind))) for kind in Serialize]
     frames += [encode(AS_APP(one)) for one in (pull(), send("u"))]

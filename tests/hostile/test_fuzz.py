@@ -19,6 +19,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.remoting.dispatch import Response, Route
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
+from broker_trio.wire.access.rights import ANY_ACCOUNT
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.headers.offset import GetMinOffsetRequestHeader
 from tests.fuzz.mutate import mutate
@@ -156,7 +157,7 @@ def test_fuzzer_finds_a_planted_unchecked_field():
     def plant(app: BrokerApp) -> None:
         routes = app._server.dispatcher.routes
         code = RequestCode.GET_MIN_OFFSET
-        routes[code] = Route(code, GetMinOffsetRequestHeader, forgetful)
+        routes[code] = Route(code, GetMinOffsetRequestHeader, forgetful, ANY_ACCOUNT, "reads")
 
     def search() -> None:
         for seed in range(1, 6):

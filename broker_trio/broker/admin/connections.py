@@ -26,6 +26,7 @@ from broker_trio.model.hosts import decode_message_id
 from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import GET, GET_CLUSTER, READ, STORED_TOPIC, SUB, named
 from broker_trio.wire.bodies.client import ConsumerSubscription
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.bodies.connection import (
@@ -78,41 +79,23 @@ class ConnectionAdmin:
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
         return (
-            Route(
-                code.GET_CONSUMER_CONNECTION_LIST,
-                GetConsumerConnectionListRequestHeader,
-                self.consumers,
-            ),
-            Route(
-                code.GET_PRODUCER_CONNECTION_LIST,
-                GetProducerConnectionListRequestHeader,
-                self.producers,
-            ),
-            Route(code.GET_ALL_PRODUCER_INFO, None, self.all_producers),
-            Route(
-                code.QUERY_TOPICS_BY_CONSUMER, QueryTopicsByConsumerRequestHeader, self.topics_of
-            ),
-            Route(
-                code.QUERY_SUBSCRIPTION_BY_CONSUMER,
-                QuerySubscriptionByConsumerRequestHeader,
-                self.subscription_of,
-            ),
-            Route(
-                code.GET_CONSUMER_RUNNING_INFO,
-                GetConsumerRunningInfoRequestHeader,
-                self.running_info,
-            ),
-            Route(
-                code.INVOKE_BROKER_TO_GET_CONSUMER_STATUS,
-                GetConsumerStatusRequestHeader,
-                self.consumer_status,
-            ),
-            Route(
-                code.CONSUME_MESSAGE_DIRECTLY,
-                ConsumeMessageDirectlyResultRequestHeader,
-                self.consume_directly,
-            ),
-        )
+            Route(code.GET_CONSUMER_CONNECTION_LIST, GetConsumerConnectionListRequestHeader,
+                  self.consumers, named(READ, group="consumerGroup"), "reads"),
+            Route(code.GET_PRODUCER_CONNECTION_LIST, GetProducerConnectionListRequestHeader,
+                  self.producers, GET_CLUSTER, "reads"),
+            Route(code.GET_ALL_PRODUCER_INFO, None, self.all_producers, GET_CLUSTER, "reads"),
+            Route(code.QUERY_TOPICS_BY_CONSUMER, QueryTopicsByConsumerRequestHeader, self.topics_of,
+                  named(GET, group="group"), "reads"),
+            Route(code.QUERY_SUBSCRIPTION_BY_CONSUMER, QuerySubscriptionByConsumerRequestHeader,
+                  self.subscription_of, named(GET, "topic?", "group"), "reads"),
+            Route(code.GET_CONSUMER_RUNNING_INFO, GetConsumerRunningInfoRequestHeader,
+                  self.running_info, named(GET, group="consumerGroup"), "reads"),
+            Route(code.INVOKE_BROKER_TO_GET_CONSUMER_STATUS, GetConsumerStatusRequestHeader,
+                  self.consumer_status, named(GET, "topic", "group"), "reads"),
+            Route(code.CONSUME_MESSAGE_DIRECTLY, ConsumeMessageDirectlyResultRequestHeader,
+                  self.consume_directly, named(SUB, group="consumerGroup").then(STORED_TOPIC),
+                  "local"),
+        )  # fmt: skip
 
     # -- lists ---------------------------------------------------------------------------------
 

@@ -15,6 +15,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.remoting.dispatch import Request, Response, Route
 from broker_trio.remoting.host_facts import answer_facts
 from broker_trio.runtime.seams import Clock, Disk
+from broker_trio.wire.access.rights import GET_CLUSTER
 from broker_trio.wire.bodies.facts import HostFacts, NameserverView
 
 DISAGREEMENTS_MAX: Final = 100  # groups in one report
@@ -40,7 +41,7 @@ class FactsAdmin:
 
     def routes(self) -> tuple[Route[Any], ...]:
         note = "ours: clock, disk and limits of the host, for `doctor`"
-        return (Route(RequestCode.HOST_FACTS, None, self.facts, note=note),)
+        return (Route(RequestCode.HOST_FACTS, None, self.facts, GET_CLUSTER, "reads", note=note),)
 
     def facts(self, request: Request, _header: None) -> Response:
         """HOST_FACTS (26100, ours): the report on this broker's host."""

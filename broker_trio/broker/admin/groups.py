@@ -19,6 +19,15 @@ from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
+from broker_trio.wire.access.rights import (
+    DELETE,
+    GET,
+    GET_CLUSTER,
+    UPDATE,
+    create_group,
+    create_groups,
+    named,
+)
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.group import (
     GroupForbidden,
@@ -54,23 +63,19 @@ class GroupAdmin:
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
         return (
-            Route(code.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, None, self.put),
-            Route(code.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST, None, self.put_list),
-            Route(
-                code.GET_ALL_SUBSCRIPTIONGROUP_CONFIG,
-                GetAllSubscriptionGroupRequestHeader,
-                self.get_all,
-            ),
-            Route(
-                code.GET_SUBSCRIPTIONGROUP_CONFIG, GetSubscriptionGroupConfigRequestHeader, self.get
-            ),
-            Route(code.DELETE_SUBSCRIPTIONGROUP, DeleteSubscriptionGroupRequestHeader, self.delete),
-            Route(
-                code.UPDATE_AND_GET_GROUP_FORBIDDEN,
-                UpdateGroupForbiddenRequestHeader,
-                self.forbidden,
-            ),
-        )
+            Route(code.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, None, self.put, create_group,
+                  "changes"),
+            Route(code.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST, None, self.put_list, create_groups,
+                  "changes"),
+            Route(code.GET_ALL_SUBSCRIPTIONGROUP_CONFIG, GetAllSubscriptionGroupRequestHeader,
+                  self.get_all, GET_CLUSTER, "reads"),
+            Route(code.GET_SUBSCRIPTIONGROUP_CONFIG, GetSubscriptionGroupConfigRequestHeader,
+                  self.get, named(GET, group="group"), "reads"),
+            Route(code.DELETE_SUBSCRIPTIONGROUP, DeleteSubscriptionGroupRequestHeader, self.delete,
+                  named(DELETE, group="groupName"), "changes"),
+            Route(code.UPDATE_AND_GET_GROUP_FORBIDDEN, UpdateGroupForbiddenRequestHeader,
+                  self.forbidden, named(UPDATE, "topic", "group"), "changes"),
+        )  # fmt: skip
 
     def put(self, request: Request, _header: None) -> Later:
         """UPDATE_AND_CREATE_SUBSCRIPTIONGROUP (200): create or change one group."""

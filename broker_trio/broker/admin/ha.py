@@ -17,6 +17,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import GET_CLUSTER
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.stats import HAClientInfo, HAConnectionInfo, HARuntimeInfo
 
@@ -34,7 +35,7 @@ class HaAdmin:
         self.serving: ClassicMaster | None = None
 
     def routes(self) -> tuple[Route[Any], ...]:
-        return (Route(RequestCode.GET_BROKER_HA_STATUS, None, self.status),)
+        return (Route(RequestCode.GET_BROKER_HA_STATUS, None, self.status, GET_CLUSTER, "reads"),)
 
     def status(self, request: Request, _header: None) -> Later:
         """GET_BROKER_HA_STATUS (907): the offsets and speeds of replication."""

@@ -24,7 +24,7 @@ from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.slices import in_slices
 from broker_trio.store.store import Store
-from broker_trio.wire.access.rights import UPDATE, on_topic
+from broker_trio.wire.access.rights import GET_CLUSTER, UPDATE, consume_stats, named, on_topic
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.coding.in_parts import encode_in_parts
 from broker_trio.wire.bodies.offsets import (
@@ -88,28 +88,21 @@ class OffsetAdmin:
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
         return (
-            Route(code.GET_CONSUME_STATS, GetConsumeStatsRequestHeader, self.consume_stats),
-            Route(
-                code.GET_BROKER_CONSUME_STATS,
-                GetConsumeStatsInBrokerRequestHeader,
-                self.broker_consume_stats,
-            ),
-            Route(
-                code.INVOKE_BROKER_TO_RESET_OFFSET,
-                ResetOffsetRequestHeader,
-                self.reset,
-                note="in the broker; clients follow at their next pull",
-            ),
-            Route(code.CLONE_GROUP_OFFSET, CloneGroupOffsetRequestHeader, self.clone),
-            Route(
-                code.FORGET_CONSUMER_OFFSET,
-                ForgetConsumerOffsetRequestHeader,
-                self.forget,
-                note="ours: a group has left a topic, for `offset forget`",
-            ),
-            Route(code.GET_ALL_CONSUMER_OFFSET, None, self.all_offsets),
-            Route(code.GET_ALL_DELAY_OFFSET, None, self.all_delay_offsets),
-        )
+            Route(code.GET_CONSUME_STATS, GetConsumeStatsRequestHeader, self.consume_stats,
+                  consume_stats, "reads"),
+            Route(code.GET_BROKER_CONSUME_STATS, GetConsumeStatsInBrokerRequestHeader,
+                  self.broker_consume_stats, GET_CLUSTER, "reads"),
+            Route(code.INVOKE_BROKER_TO_RESET_OFFSET, ResetOffsetRequestHeader, self.reset,
+                  named(UPDATE, "topic", "group"), "changes",
+                  note="in the broker; clients follow at their next pull"),
+            Route(code.CLONE_GROUP_OFFSET, CloneGroupOffsetRequestHeader, self.clone,
+                  named(UPDATE, "topic?", "destGroup"), "changes"),
+            Route(code.FORGET_CONSUMER_OFFSET, ForgetConsumerOffsetRequestHeader, self.forget,
+                  named(UPDATE, "topic", "group"), "changes",
+                  note="ours: a group has left a topic, for `offset forget`"),
+            Route(code.GET_ALL_CONSUMER_OFFSET, None, self.all_offsets, GET_CLUSTER, "reads"),
+            Route(code.GET_ALL_DELAY_OFFSET, None, self.all_delay_offsets, GET_CLUSTER, "reads"),
+        )  # fmt: skip
 
     # -- progress ------------------------------------------------------------------------------
 

@@ -24,7 +24,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.slices import Slices, for_each, in_slices
 from broker_trio.store.store import Store
-from broker_trio.wire.access.rights import GET, READ, on_cluster, on_group, on_topic
+from broker_trio.wire.access.rights import GET, READ, by_handler, on_cluster, on_group, on_topic
 from broker_trio.wire.overview import (
     TOPICS_NAMED_MAX,
     ConsumerRow,
@@ -59,7 +59,11 @@ class OverviewAdmin:
 
     def routes(self) -> tuple[Route[Any], ...]:
         note = "ours: the lists of the console"
-        return (Route(RequestCode.OVERVIEW, OverviewRequestHeader, self.overview, note=note),)
+        return (
+            Route(RequestCode.OVERVIEW, OverviewRequestHeader, self.overview,
+                  by_handler("any account; it lists what the account may inspect"),
+                  "reads", note=note),
+        )  # fmt: skip
 
     def overview(self, request: Request, header: OverviewRequestHeader) -> Later:
         """OVERVIEW (26102, ours): the rows of one kind."""

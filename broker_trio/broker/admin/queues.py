@@ -21,6 +21,7 @@ from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.queues.units import UNIT
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import GET, compare_offsets, named
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.offsets import QueueTimeSpan, encode_consume_time_span
 from broker_trio.wire.bodies.queue import (
@@ -59,15 +60,14 @@ class QueueAdmin:
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
         return (
-            Route(code.QUERY_CONSUME_TIME_SPAN, QueryConsumeTimeSpanRequestHeader, self.time_spans),
-            Route(
-                code.QUERY_CORRECTION_OFFSET,
-                QueryCorrectionOffsetRequestHeader,
-                self.corrections,
-                note="deletes no offsets, as Apache does of the groups that are left out",
-            ),
-            Route(code.QUERY_CONSUME_QUEUE, QueryConsumeQueueRequestHeader, self.units),
-        )
+            Route(code.QUERY_CONSUME_TIME_SPAN, QueryConsumeTimeSpanRequestHeader, self.time_spans,
+                  named(GET, "topic", "group"), "reads"),
+            Route(code.QUERY_CORRECTION_OFFSET, QueryCorrectionOffsetRequestHeader,
+                  self.corrections, compare_offsets, "reads",
+                  note="deletes no offsets, as Apache does of the groups that are left out"),
+            Route(code.QUERY_CONSUME_QUEUE, QueryConsumeQueueRequestHeader, self.units,
+                  named(GET, "topic", "consumerGroup?"), "reads"),
+        )  # fmt: skip
 
     def time_spans(self, request: Request, header: QueryConsumeTimeSpanRequestHeader) -> Later:
         """QUERY_CONSUME_TIME_SPAN (303): store times of first, last and last consumed messages."""

@@ -26,6 +26,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import ADMINISTRATORS, GET_CLUSTER, UPDATE_CLUSTER
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.route import encode_kv_table
 from broker_trio.wire.bodies.stats import BrokerStatsData, BrokerStatsItem
@@ -78,14 +79,19 @@ class RuntimeAdmin:
         code = RequestCode
         nothing = "responds with 0; retention does this automatically"
         return (
-            Route(code.UPDATE_BROKER_CONFIG, None, self.update_config, note="the hot settings"),
-            Route(code.GET_BROKER_CONFIG, None, self.get_config),
-            Route(code.GET_BROKER_RUNTIME_INFO, None, self.runtime_info),
-            Route(code.VIEW_BROKER_STATS_DATA, ViewBrokerStatsDataRequestHeader, self.stats_data),
-            Route(code.CLEAN_EXPIRED_CONSUMEQUEUE, None, self.cleaned, "partial", nothing),
-            Route(code.CLEAN_UNUSED_TOPIC, None, self.cleaned, "partial", nothing),
-            Route(code.DELETE_EXPIRED_COMMITLOG, None, self.cleaned, "partial", nothing),
-        )
+            Route(code.UPDATE_BROKER_CONFIG, None, self.update_config, ADMINISTRATORS, "configures",
+                  note="the hot settings"),
+            Route(code.GET_BROKER_CONFIG, None, self.get_config, GET_CLUSTER, "reads"),
+            Route(code.GET_BROKER_RUNTIME_INFO, None, self.runtime_info, GET_CLUSTER, "reads"),
+            Route(code.VIEW_BROKER_STATS_DATA, ViewBrokerStatsDataRequestHeader, self.stats_data,
+                  GET_CLUSTER, "reads"),
+            Route(code.CLEAN_EXPIRED_CONSUMEQUEUE, None, self.cleaned, UPDATE_CLUSTER, "configures",
+                  "partial", nothing),
+            Route(code.CLEAN_UNUSED_TOPIC, None, self.cleaned, UPDATE_CLUSTER, "configures",
+                  "partial", nothing),
+            Route(code.DELETE_EXPIRED_COMMITLOG, None, self.cleaned, UPDATE_CLUSTER, "configures",
+                  "partial", nothing),
+        )  # fmt: skip
 
     # -- configuration -------------------------------------------------------------------------
 

@@ -26,6 +26,7 @@ from broker_trio.model.route import MessageQueue
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import CREATE, DELETE, GET, GET_CLUSTER, create_topics, named
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.group import encode_group_list
 from broker_trio.wire.bodies.route import encode_topic_list
@@ -76,17 +77,22 @@ class TopicAdmin:
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
         return (
-            Route(code.UPDATE_AND_CREATE_TOPIC, CreateTopicRequestHeader, self.put),
-            Route(code.UPDATE_AND_CREATE_TOPIC_LIST, None, self.put_list),
-            Route(code.DELETE_TOPIC_IN_BROKER, DeleteTopicRequestHeader, self.delete),
-            Route(code.GET_ALL_TOPIC_CONFIG, GetAllTopicConfigRequestHeader, self.get_all),
-            Route(code.GET_TOPIC_CONFIG, GetTopicConfigRequestHeader, self.get),
-            Route(code.GET_TOPIC_STATS_INFO, GetTopicStatsInfoRequestHeader, self.stats),
-            Route(code.GET_SYSTEM_TOPIC_LIST_FROM_BROKER, None, self.system_topics),
-            Route(
-                code.QUERY_TOPIC_CONSUME_BY_WHO, QueryTopicConsumeByWhoRequestHeader, self.consumers
-            ),
-        )
+            Route(code.UPDATE_AND_CREATE_TOPIC, CreateTopicRequestHeader, self.put,
+                  named(CREATE, "topic"), "changes"),
+            Route(code.UPDATE_AND_CREATE_TOPIC_LIST, None, self.put_list, create_topics, "changes"),
+            Route(code.DELETE_TOPIC_IN_BROKER, DeleteTopicRequestHeader, self.delete,
+                  named(DELETE, "topic"), "changes"),
+            Route(code.GET_ALL_TOPIC_CONFIG, GetAllTopicConfigRequestHeader, self.get_all,
+                  GET_CLUSTER, "reads"),
+            Route(code.GET_TOPIC_CONFIG, GetTopicConfigRequestHeader, self.get, named(GET, "topic"),
+                  "reads"),
+            Route(code.GET_TOPIC_STATS_INFO, GetTopicStatsInfoRequestHeader, self.stats,
+                  named(GET, "topic"), "reads"),
+            Route(code.GET_SYSTEM_TOPIC_LIST_FROM_BROKER, None, self.system_topics, GET_CLUSTER,
+                  "reads"),
+            Route(code.QUERY_TOPIC_CONSUME_BY_WHO, QueryTopicConsumeByWhoRequestHeader,
+                  self.consumers, named(GET, "topic"), "reads"),
+        )  # fmt: skip
 
     # -- changes -------------------------------------------------------------------------------
 

@@ -40,6 +40,7 @@ from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.runtime.supervise import Service
 from broker_trio.store import snapshot
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import ADMINISTRATORS, GET_CLUSTER
 from broker_trio.wire.bodies import pair as bodies
 
 STATE_PATH: Final = "broker_trio/classic.cbor"
@@ -171,9 +172,11 @@ class Classic:
         """Return the routes. Apache's broker has none of them."""
         note = "ours: following an Apache master"
         return (
-            Route(RequestCode.PAIR_STATUS, None, self.answer, note=note, processor="pair"),
-            Route(RequestCode.PAIR_ORDER, None, self.order, note=note, processor="pair"),
-        )
+            Route(RequestCode.PAIR_STATUS, None, self.answer, GET_CLUSTER, "reads", note=note,
+                  processor="pair"),
+            Route(RequestCode.PAIR_ORDER, None, self.order, ADMINISTRATORS, "configures", note=note,
+                  processor="pair"),
+        )  # fmt: skip
 
     def answer(self, request: Request, _header: object) -> Response:
         """PAIR_STATUS: answer with the status of this slave."""

@@ -11,6 +11,7 @@ from broker_trio.model.names import GROUP_LENGTH_MAX
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.store.queues.units import Unit, decode_unit
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import READ, SUB, UPDATE, named
 from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.headers.offset import (
     QueryConsumerOffsetRequestHeader,
@@ -38,19 +39,12 @@ class OffsetRequests:
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
-            Route(
-                RequestCode.QUERY_CONSUMER_OFFSET,
-                QueryConsumerOffsetRequestHeader,
-                self.query,
-                processor="offset",
-            ),
-            Route(
-                RequestCode.UPDATE_CONSUMER_OFFSET,
-                UpdateConsumerOffsetRequestHeader,
-                self.update,
-                processor="offset",
-            ),
-        )
+            Route(RequestCode.QUERY_CONSUMER_OFFSET, QueryConsumerOffsetRequestHeader, self.query,
+                  named(READ, "topic", "consumerGroup"), "coordinates", processor="offset"),
+            Route(RequestCode.UPDATE_CONSUMER_OFFSET, UpdateConsumerOffsetRequestHeader,
+                  self.update, named(SUB + UPDATE, "topic", "consumerGroup"), "commits",
+                  processor="offset"),
+        )  # fmt: skip
 
     def query(
         self, _request: Request, header: QueryConsumerOffsetRequestHeader

@@ -42,6 +42,7 @@ from broker_trio.runtime.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.log.reader import GetResult, GetStatus
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import SUB, named
 from broker_trio.wire.frames.command import Ext
 from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX
 from broker_trio.wire.headers.pull import PullMessageRequestHeader
@@ -117,8 +118,9 @@ class PullRequests:
             (RequestCode.PULL_MESSAGE, self._handle, "pull"),
             (RequestCode.LITE_PULL_MESSAGE, self._handle_lite, "lite_pull"),
         )
+        rights = named(SUB, "topic", "consumerGroup")
         return tuple(
-            Route(code, PullMessageRequestHeader, handle, processor=processor)
+            Route(code, PullMessageRequestHeader, handle, rights, "pulls", processor=processor)
             for code, handle, processor in handlers
         )
 

@@ -13,6 +13,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import READ, STORED_TOPIC, by_handler, named
 from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.headers.offset import (
     GetEarliestMsgStoretimeRequestHeader,
@@ -47,17 +48,19 @@ class Query:
         code = RequestCode
         route = partial(Route, processor="query")
         return (
-            route(code.QUERY_MESSAGE, QueryMessageRequestHeader, self.by_key),
-            route(code.VIEW_MESSAGE_BY_ID, ViewMessageRequestHeader, self.by_id),
-            route(code.SEARCH_OFFSET_BY_TIMESTAMP, SearchOffsetRequestHeader, self.offset_by_time),
-            route(code.GET_MAX_OFFSET, GetMaxOffsetRequestHeader, self.max_offset),
-            route(code.GET_MIN_OFFSET, GetMinOffsetRequestHeader, self.min_offset),
-            route(
-                code.GET_EARLIEST_MSG_STORETIME,
-                GetEarliestMsgStoretimeRequestHeader,
-                self.earliest_store_time,
-            ),
-        )
+            route(code.QUERY_MESSAGE, QueryMessageRequestHeader, self.by_key, named(READ, "topic"),
+                  "reads"),
+            route(code.VIEW_MESSAGE_BY_ID, ViewMessageRequestHeader, self.by_id,
+                  by_handler(STORED_TOPIC), "reads"),
+            route(code.SEARCH_OFFSET_BY_TIMESTAMP, SearchOffsetRequestHeader, self.offset_by_time,
+                  named(READ, "topic"), "reads"),
+            route(code.GET_MAX_OFFSET, GetMaxOffsetRequestHeader, self.max_offset,
+                  named(READ, "topic"), "reads"),
+            route(code.GET_MIN_OFFSET, GetMinOffsetRequestHeader, self.min_offset,
+                  named(READ, "topic"), "reads"),
+            route(code.GET_EARLIEST_MSG_STORETIME, GetEarliestMsgStoretimeRequestHeader,
+                  self.earliest_store_time, named(READ, "topic"), "reads"),
+        )  # fmt: skip
 
     def by_key(self, _request: Request, header: QueryMessageRequestHeader) -> Later:
         """QUERY_MESSAGE (12): the messages of a time range with the key in KEYS, UNIQ_KEY or TAGS.

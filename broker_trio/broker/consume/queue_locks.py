@@ -17,6 +17,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.dispatch import Request, Response, Route
 from broker_trio.runtime.seams import Clock
+from broker_trio.wire.access.rights import lock_queues
 from broker_trio.wire.bodies.lock import (
     HANDOVER_SUFFIX,
     LockRequest,
@@ -54,9 +55,11 @@ class Locks:
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
-            Route(RequestCode.LOCK_BATCH_MQ, None, self.lock_batch, processor="lock"),
-            Route(RequestCode.UNLOCK_BATCH_MQ, None, self.unlock_batch, processor="lock"),
-        )
+            Route(RequestCode.LOCK_BATCH_MQ, None, self.lock_batch, lock_queues, "coordinates",
+                  processor="lock"),
+            Route(RequestCode.UNLOCK_BATCH_MQ, None, self.unlock_batch, lock_queues, "coordinates",
+                  processor="lock"),
+        )  # fmt: skip
 
     def lock_batch(self, request: Request, _header: None) -> Response:
         """LOCK_BATCH_MQ (41): lock queues, and answer with those that the client now holds."""

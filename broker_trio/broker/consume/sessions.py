@@ -40,7 +40,7 @@ from broker_trio.model.subscription import SubscriptionData
 from broker_trio.remoting.dispatch import Caller, Request, Response, Route, Session
 from broker_trio.runtime.seams import Clock
 from broker_trio.runtime.slices import Slices, at_once, for_each, in_slices
-from broker_trio.wire.access.rights import SUB, on_group, on_topic
+from broker_trio.wire.access.rights import READ, SUB, by_handler, named, on_group, on_topic
 from broker_trio.wire.bodies.client import encode_consumer_list
 from broker_trio.wire.bodies.heartbeat import ConsumerData, decode_heartbeat
 from broker_trio.wire.frames.command import Command
@@ -153,20 +153,14 @@ class Sessions:
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
-            Route(RequestCode.HEART_BEAT, None, self.heartbeat, processor="heartbeat"),
-            Route(
-                RequestCode.UNREGISTER_CLIENT,
-                UnregisterClientRequestHeader,
-                self.unregister,
-                processor="heartbeat",
-            ),
-            Route(
-                RequestCode.GET_CONSUMER_LIST_BY_GROUP,
-                GetConsumerListByGroupRequestHeader,
-                self.consumer_list,
-                processor="heartbeat",
-            ),
-        )
+            Route(RequestCode.HEART_BEAT, None, self.heartbeat,
+                  by_handler("`Sub` on each group and its topics"), "local", processor="heartbeat"),
+            Route(RequestCode.UNREGISTER_CLIENT, UnregisterClientRequestHeader, self.unregister,
+                  named(SUB, group="consumerGroup?"), "local", processor="heartbeat"),
+            Route(RequestCode.GET_CONSUMER_LIST_BY_GROUP, GetConsumerListByGroupRequestHeader,
+                  self.consumer_list, named(READ, group="consumerGroup"), "reads",
+                  processor="heartbeat"),
+        )  # fmt: skip
 
     # -- requests ------------------------------------------------------------------------------
 

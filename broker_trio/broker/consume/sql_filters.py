@@ -21,6 +21,7 @@ from broker_trio.model.subscription import SQL92, TAG, SubscriptionData
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.store.log.reader import GetResult, StoreReader
 from broker_trio.store.log.sieve import WORK_MAX, Sieve, work_of
+from broker_trio.wire.access.rights import ANY_ACCOUNT
 from broker_trio.wire.bodies.client import decode_check_client_config
 
 KEPT_MAX: Final = 1_024  # compiled filters; a dropped one is compiled again when it is needed
@@ -48,7 +49,10 @@ class SqlFilters:
         self._line, self._cold = trio.Lock(), trio.Semaphore(COLD_MAX)
 
     def routes(self) -> tuple[Route[None], ...]:
-        return (Route(RequestCode.CHECK_CLIENT_CONFIG, None, self._check, processor="heartbeat"),)
+        return (
+            Route(RequestCode.CHECK_CLIENT_CONFIG, None, self._check, ANY_ACCOUNT, "reads",
+                  processor="heartbeat"),
+        )  # fmt: skip
 
     def _check(self, request: Request, _header: None) -> Response | Later:
         command = request.command

@@ -23,6 +23,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.message import PendingCount
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock
+from broker_trio.wire.access.rights import ADMINISTRATORS, GET_CLUSTER, SERVERS
 from broker_trio.wire.bodies import pair as bodies
 
 log = structlog.get_logger()
@@ -43,11 +44,15 @@ class PairRequests:
         """Return the routes. Apache's broker has none of them."""
         note = "ours: the master of a pair"
         return (
-            Route(RequestCode.PAIR_CONFIRM, None, self.confirm, note=note, processor="pair"),
-            Route(RequestCode.PAIR_RECORD, None, self.record, note=note, processor="pair"),
-            Route(RequestCode.PAIR_STATUS, None, self.status, note=note, processor="pair"),
-            Route(RequestCode.PAIR_ORDER, None, self.order, note=note, processor="pair"),
-        )
+            Route(RequestCode.PAIR_CONFIRM, None, self.confirm, SERVERS, "local", note=note,
+                  processor="pair"),
+            Route(RequestCode.PAIR_RECORD, None, self.record, SERVERS, "local", note=note,
+                  processor="pair"),
+            Route(RequestCode.PAIR_STATUS, None, self.status, GET_CLUSTER, "reads", note=note,
+                  processor="pair"),
+            Route(RequestCode.PAIR_ORDER, None, self.order, ADMINISTRATORS, "configures", note=note,
+                  processor="pair"),
+        )  # fmt: skip
 
     def confirm(self, request: Request, _header: object) -> Response:
         """PAIR_CONFIRM: confirm the owner's epoch as the other member (rule 4)."""

@@ -35,20 +35,6 @@ from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Rout
 REDIRECT_MS: Final = 500  # how long a slave holds a pull before it redirects it to the master
 LOADED_SHARE: Final = 16  # a loaded master redirects consumers that lag by `far` / 16
 STAY_SHARE: Final = 32  # a slave keeps consumers that lag by `far` / 32
-OWNERS_ONLY: Final = frozenset(
-    {
-        RequestCode.UPDATE_AND_CREATE_TOPIC,
-        RequestCode.UPDATE_AND_CREATE_TOPIC_LIST,
-        RequestCode.DELETE_TOPIC_IN_BROKER,
-        RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP,
-        RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST,
-        RequestCode.DELETE_SUBSCRIPTIONGROUP,
-        RequestCode.UPDATE_AND_GET_GROUP_FORBIDDEN,
-        RequestCode.INVOKE_BROKER_TO_RESET_OFFSET,
-        RequestCode.CLONE_GROUP_OFFSET,
-        RequestCode.FORGET_CONSUMER_OFFSET,
-    }
-)
 
 
 class Owning(Protocol):
@@ -118,7 +104,7 @@ class SlaveService:
 
     def guarded(self, route: Route[Any]) -> Route[Any]:
         """Wrap a route that changes topics, groups or offsets, so that a slave refuses it."""
-        if route.code not in OWNERS_ONLY:
+        if route.effect != "changes":
             return route
 
         def handle(request: Request, header: Any) -> Response | Parked | Later:

@@ -38,10 +38,6 @@ from broker_trio.wire.sends.passed import ROUND_SENDS_MAX, encode_send
 HANDOVER_S: Final = 2.0  # the time that a former master has to attach to the new one
 POLL_S: Final = 0.01
 BACK_OFF_S: Final = 1.0  # after a failed round
-ANSWERED_BY_MASTER: Final = frozenset(
-    {RequestCode.LOCK_BATCH_MQ, RequestCode.UNLOCK_BATCH_MQ, RequestCode.QUERY_CONSUMER_OFFSET}
-)
-PULLS: Final = frozenset({RequestCode.PULL_MESSAGE, RequestCode.LITE_PULL_MESSAGE})
 
 log = structlog.get_logger()
 
@@ -111,17 +107,16 @@ class ConsumerForwarder:
 
         def commit(request: Request, header: Any) -> Response | Parked | Later:
             result = route.handle(request, header)
-            if self._has_master and (route.code not in PULLS or header.sys_flag & COMMIT_OFFSET):
+            if self._has_master and (route.effect == "commits" or header.sys_flag & COMMIT_OFFSET):
                 queue = header.consumer_group, header.topic, header.queue_id
                 if (offset := self._offsets.query(*queue)) >= 0:
                     self._commits[queue] = offset, request.session.peer_address
                     self._note_use(request)
             return result
 
-        if route.code in ANSWERED_BY_MASTER:
+        if route.effect == "coordinates":
             return replace(route, handle=ask)
-        commits = route.code in PULLS or route.code == RequestCode.UPDATE_CONSUMER_OFFSET
-        return replace(route, handle=commit) if commits else route
+        return replace(route, handle=commit) if route.effect in {"pulls", "commits"} else route
 
     def _note_use(self, request: Request) -> None:
         """Our client needs no replica to stay, because it asks for a route when one has gone."""

@@ -19,6 +19,7 @@ from broker_trio.model.hosts import encode_host
 from broker_trio.remoting.connection import encode_answer
 from broker_trio.remoting.dispatch import PARKED, Parked, Request, Response, Route
 from broker_trio.runtime.seams import Entropy
+from broker_trio.wire.access.rights import SERVERS
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.replication import is_equal
 from broker_trio.wire.sends.passed import CHALLENGE, PROOF, decode_round, proof_of
@@ -76,9 +77,8 @@ class PassReceiver:
         self._nonce = f"{entropy.getrandbits(128):032x}"
 
     def routes(self) -> tuple[Route[Any], ...]:
-        return (
-            Route(self._code, None, self._handle, note=FORWARDED[self._code], processor="pair"),
-        )
+        code, note = self._code, FORWARDED[self._code]
+        return (Route(code, None, self._handle, SERVERS, "local", note=note, processor="pair"),)
 
     def _handle(self, request: Request, _header: object) -> Response | Parked:
         self._check_proof(request)

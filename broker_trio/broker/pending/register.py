@@ -23,6 +23,7 @@ from broker_trio.remoting.dispatch import Request, Response, Route
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.cancellations import cancellation_of
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import count_pending
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.headers.admin import CountPendingRequestHeader, PendingAnswer
 
@@ -116,13 +117,10 @@ class PendingWork:
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
-            Route(
-                RequestCode.COUNT_PENDING,
-                CountPendingRequestHeader,
-                lambda request, header: partial(self._count, request, header),
-                note="ours: pending work of all kinds",
-            ),
-        )
+            Route(RequestCode.COUNT_PENDING, CountPendingRequestHeader,
+                  lambda request, header: partial(self._count, request, header), count_pending,
+                  "reads", note="ours: pending work of all kinds"),
+        )  # fmt: skip
 
     async def _count(self, request: Request, header: CountPendingRequestHeader) -> Response:
         """COUNT_PENDING (26321)."""

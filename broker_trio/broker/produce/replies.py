@@ -34,6 +34,7 @@ from broker_trio.model.names import reply_topic
 from broker_trio.remoting.dispatch import Later, Request, Response, Route, Session
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.store import Draft
+from broker_trio.wire.access.rights import send_reply
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.headers.reply import NOT_PUSHED, ReplyMessageRequestHeader
@@ -79,7 +80,7 @@ class ReplyRelay:
         }
         note = "forwarded to the requester as 326; stored only in the cluster's reply topic"
         return tuple(
-            Route(code, kind, self._handle, note=note, processor="reply")
+            Route(code, kind, self._handle, send_reply, "local", note=note, processor="reply")
             for code, kind in kinds.items()
         )
 

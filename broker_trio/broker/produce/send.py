@@ -11,6 +11,7 @@ message is on disk (durability `disk`), unless the message says WAIT=false.
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, NamedTuple, final
 
 import msgspec
@@ -48,6 +49,7 @@ from broker_trio.store.batches import PackedBatch, message_ids
 from broker_trio.store.entry import Appended
 from broker_trio.store.log.appender import Appender
 from broker_trio.store.store import Draft, Store
+from broker_trio.wire.access.rights import send_message
 from broker_trio.wire.forms.requests import CutRequest
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.base import from_ext
@@ -113,10 +115,8 @@ class Send:
             RequestCode.SEND_MESSAGE_V2: SendMessageV2RequestHeader,
             RequestCode.SEND_BATCH_MESSAGE: SendMessageV2RequestHeader,
         }
-        return tuple(
-            Route(code, kind, self._handle, support="partial", note=note, processor="send")
-            for code, kind in kinds.items()
-        )
+        route = partial(Route, support="partial", note=note, processor="send")
+        return tuple(route(*kind, self._handle, send_message, "sends") for kind in kinds.items())
 
     def join_pair(self, pair: PairReceipts) -> None:
         """Let the pair answer sends from now on, so that answers can wait for the slave."""

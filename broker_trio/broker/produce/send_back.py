@@ -47,7 +47,7 @@ from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Entropy
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.store import Draft, Store
-from broker_trio.wire.access.rights import SUB, on_topic
+from broker_trio.wire.access.rights import STORED_TOPIC, SUB, named, on_topic
 from broker_trio.wire.headers.send import ConsumerSendMsgBackRequestHeader
 from broker_trio.wire.records.properties import format_properties, parse_properties
 from broker_trio.wire.records.record import decode_record
@@ -96,13 +96,10 @@ class Retry:
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
-            Route(
-                RequestCode.CONSUMER_SEND_MSG_BACK,
-                ConsumerSendMsgBackRequestHeader,
-                self.send_back,
-                processor="send",
-            ),
-        )
+            Route(RequestCode.CONSUMER_SEND_MSG_BACK, ConsumerSendMsgBackRequestHeader,
+                  self.send_back, named(SUB, group="group").then(STORED_TOPIC), "sends",
+                  processor="send"),
+        )  # fmt: skip
 
     # -- a plain send to a retry topic -----------------------------------------------------------
 

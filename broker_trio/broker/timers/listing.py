@@ -17,6 +17,7 @@ from broker_trio.model.names import TIMER_TOPIC
 from broker_trio.remoting.dispatch import Request, Response, Route
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import GET_CLUSTER, list_timers
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.records.record import decode_record
 from broker_trio.wire.timers import (
@@ -41,15 +42,12 @@ class TimerListing:
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
-            Route(
-                RequestCode.LIST_TIMERS,
-                ListTimersRequestHeader,
-                lambda request, header: partial(self._list, request, header),
-                note="ours: pending timers",
-            ),
-            Route(RequestCode.GET_TIMER_CHECK_POINT, None, self.checkpoint),
-            Route(RequestCode.GET_TIMER_METRICS, None, self.metrics),
-        )
+            Route(RequestCode.LIST_TIMERS, ListTimersRequestHeader,
+                  lambda request, header: partial(self._list, request, header), list_timers,
+                  "reads", note="ours: pending timers"),
+            Route(RequestCode.GET_TIMER_CHECK_POINT, None, self.checkpoint, GET_CLUSTER, "reads"),
+            Route(RequestCode.GET_TIMER_METRICS, None, self.metrics, GET_CLUSTER, "reads"),
+        )  # fmt: skip
 
     async def _list(self, request: Request, header: ListTimersRequestHeader) -> Response:
         """LIST_TIMERS (26311)."""

@@ -21,6 +21,7 @@ from broker_trio.model.hosts import encode_host
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import PUB, named
 from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.timers import (
     RecallMessageRequestHeader,
@@ -52,14 +53,10 @@ class Recalls:
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
-            Route(
-                RequestCode.RECALL_MESSAGE,
-                RecallMessageRequestHeader,
-                self.recall,
-                note="604 for a handle that names no pending timer",
-                processor="send",
-            ),
-        )
+            Route(RequestCode.RECALL_MESSAGE, RecallMessageRequestHeader, self.recall,
+                  named(PUB, "topic"), "sends", note="604 for a handle that names no pending timer",
+                  processor="send"),
+        )  # fmt: skip
 
     def recall(self, request: Request, header: RecallMessageRequestHeader) -> Later:
         """RECALL_MESSAGE (370): check the handle; a task looks the timer up."""

@@ -15,6 +15,7 @@ from broker_trio.model.message import PROPERTY_PGROUP
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.store import Store
+from broker_trio.wire.access.rights import GET_CLUSTER
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.headers.transaction import (
     ListTransactionsRequestHeader,
@@ -37,8 +38,9 @@ class TransactionList:
         self._clock, self._broker_name, self._host = clock, broker_name, host
 
     def routes(self) -> tuple[Route[Any], ...]:
-        code, note = RequestCode.LIST_TRANSACTIONS, "ours: undecided transactions"
-        return (Route(code, ListTransactionsRequestHeader, self._list, note=note),)
+        code, header = RequestCode.LIST_TRANSACTIONS, ListTransactionsRequestHeader
+        note = "ours: undecided transactions"
+        return (Route(code, header, self._list, GET_CLUSTER, "reads", note=note),)
 
     def _list(self, request: Request, header: ListTransactionsRequestHeader) -> Later:
         if not self._writer.is_loaded:

@@ -40,7 +40,7 @@ from broker_trio.remoting.dispatch import (
 )
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.store import Draft, Store
-from broker_trio.wire.access.rights import PUB, UPDATE, on_topic
+from broker_trio.wire.access.rights import PUB, UPDATE, by_handler, named, on_topic
 from broker_trio.wire.headers.transaction import (
     EndTransactionRequestHeader,
     ResumeCheckHalfMessageRequestHeader,
@@ -99,20 +99,14 @@ class TransactionRequests:
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
-            Route(
-                RequestCode.END_TRANSACTION,
-                EndTransactionRequestHeader,
-                self._end,
-                note="the first decision wins: its repetition gets 0, its opposite 604",
-                processor="transaction",
-            ),
-            Route(
-                RequestCode.RESUME_CHECK_HALF_MESSAGE,
-                ResumeCheckHalfMessageRequestHeader,
-                self._resume,
-                note="refuses a transaction that is decided, and any other message",
-            ),
-        )
+            Route(RequestCode.END_TRANSACTION, EndTransactionRequestHeader, self._end,
+                  by_handler("`Pub` on the half message's topic"), "sends",
+                  note="the first decision wins: its repetition gets 0, its opposite 604",
+                  processor="transaction"),
+            Route(RequestCode.RESUME_CHECK_HALF_MESSAGE, ResumeCheckHalfMessageRequestHeader,
+                  self._resume, named(UPDATE, "topic?").then("on the half message's"), "repairs",
+                  note="refuses a transaction that is decided, and any other message"),
+        )  # fmt: skip
 
     # -- deciding ---------------------------------------------------------------------------------
 

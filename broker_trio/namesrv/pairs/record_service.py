@@ -27,6 +27,7 @@ from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store import snapshot
+from broker_trio.wire.access.rights import ADMINISTRATORS, GET_CLUSTER, SERVERS
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command, Serialize
 
@@ -88,11 +89,12 @@ class Witnessing:
         """The requests of replicas and operators, which Apache's nameservers do not have."""
         note = "ours: the master of a pair"
         return (
-            Route(RequestCode.PAIR_CONFIRM, None, self.confirm, note=note),
-            Route(RequestCode.PAIR_RECORD, None, self.record, note=note),
-            Route(RequestCode.PAIR_STATUS, None, self.status, note=note),
-            Route(RequestCode.PAIR_ADOPT, None, self.adopt, note=note),
-        )
+            Route(RequestCode.PAIR_CONFIRM, None, self.confirm, SERVERS, "local", note=note),
+            Route(RequestCode.PAIR_RECORD, None, self.record, SERVERS, "local", note=note),
+            Route(RequestCode.PAIR_STATUS, None, self.status, GET_CLUSTER, "reads", note=note),
+            Route(RequestCode.PAIR_ADOPT, None, self.adopt, ADMINISTRATORS, "configures",
+                  note=note),
+        )  # fmt: skip
 
     def confirm(self, request: Request, _header: object) -> Response:
         """PAIR_CONFIRM: whether an epoch is that of the record on disk (rule 13)."""

@@ -29,7 +29,17 @@ from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.remoting.rate_limited_log import LogLimit
 from broker_trio.runtime.seams import Clock
 from broker_trio.runtime.slices import Slices, in_one
-from broker_trio.wire.access.rights import UPDATE, on_cluster
+from broker_trio.wire.access.rights import (
+    ANY_ACCOUNT,
+    GET,
+    GET_CLUSTER,
+    UPDATE,
+    UPDATE_CLUSTER,
+    find_route,
+    named_cluster,
+    on_cluster,
+    register_broker,
+)
 from broker_trio.wire.bodies import route as bodies
 from broker_trio.wire.bodies.coding import convert as shape
 from broker_trio.wire.bodies.register import read_register_body
@@ -71,26 +81,17 @@ class BrokerRequests:
     def routes(self) -> tuple[Route[Any], ...]:
         """The requests that brokers send."""
         return (
-            Route(RequestCode.REGISTER_BROKER, headers.RegisterBrokerRequestHeader, self.register),
-            Route(
-                RequestCode.UNREGISTER_BROKER,
-                headers.UnRegisterBrokerRequestHeader,
-                self.unregister,
-            ),
-            Route(
-                RequestCode.QUERY_DATA_VERSION,
-                headers.QueryDataVersionRequestHeader,
-                self.query_data_version,
-            ),
-            Route(
-                RequestCode.BROKER_HEARTBEAT, headers.BrokerHeartbeatRequestHeader, self.heartbeat
-            ),
-            Route(
-                RequestCode.REGISTER_TOPIC_IN_NAMESRV,
-                headers.RegisterTopicRequestHeader,
-                self.register_topic,
-            ),
-        )
+            Route(RequestCode.REGISTER_BROKER, headers.RegisterBrokerRequestHeader, self.register,
+                  register_broker, "local"),
+            Route(RequestCode.UNREGISTER_BROKER, headers.UnRegisterBrokerRequestHeader,
+                  self.unregister, register_broker, "configures"),
+            Route(RequestCode.QUERY_DATA_VERSION, headers.QueryDataVersionRequestHeader,
+                  self.query_data_version, named_cluster(GET), "local"),
+            Route(RequestCode.BROKER_HEARTBEAT, headers.BrokerHeartbeatRequestHeader,
+                  self.heartbeat, named_cluster(UPDATE), "local"),
+            Route(RequestCode.REGISTER_TOPIC_IN_NAMESRV, headers.RegisterTopicRequestHeader,
+                  self.register_topic, UPDATE_CLUSTER, "local"),
+        )  # fmt: skip
 
     def register(
         self, request: Request, header: headers.RegisterBrokerRequestHeader
@@ -260,31 +261,24 @@ class RouteRequests:
     def routes(self) -> tuple[Route[Any], ...]:
         """The requests that read the table."""
         return (
-            Route(
-                RequestCode.GET_ROUTEINFO_BY_TOPIC,
-                headers.GetRouteInfoRequestHeader,
-                self.route,
-                processor="route",
-            ),
-            Route(RequestCode.GET_BROKER_CLUSTER_INFO, None, self.cluster_info),
-            Route(RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER, None, self.all_topics),
-            Route(
-                RequestCode.GET_TOPICS_BY_CLUSTER,
-                headers.GetTopicsByClusterRequestHeader,
-                self.topics_of_cluster,
-            ),
-            Route(RequestCode.GET_SYSTEM_TOPIC_LIST_FROM_NS, None, self.system_topics),
-            Route(RequestCode.GET_UNIT_TOPIC_LIST, None, self.unit_topics),
-            Route(RequestCode.GET_HAS_UNIT_SUB_TOPIC_LIST, None, self.unit_sub_topics),
-            Route(
-                RequestCode.GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST, None, self.unit_sub_ununit_topics
-            ),
-            Route(
-                RequestCode.GET_BROKER_MEMBER_GROUP,
-                headers.GetBrokerMemberGroupRequestHeader,
-                self.member_group,
-            ),
-        )
+            Route(RequestCode.GET_ROUTEINFO_BY_TOPIC, headers.GetRouteInfoRequestHeader, self.route,
+                  find_route, "reads", processor="route"),
+            Route(RequestCode.GET_BROKER_CLUSTER_INFO, None, self.cluster_info, ANY_ACCOUNT,
+                  "reads"),
+            Route(RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER, None, self.all_topics,
+                  GET_CLUSTER, "reads"),
+            Route(RequestCode.GET_TOPICS_BY_CLUSTER, headers.GetTopicsByClusterRequestHeader,
+                  self.topics_of_cluster, GET_CLUSTER, "reads"),
+            Route(RequestCode.GET_SYSTEM_TOPIC_LIST_FROM_NS, None, self.system_topics, GET_CLUSTER,
+                  "reads"),
+            Route(RequestCode.GET_UNIT_TOPIC_LIST, None, self.unit_topics, GET_CLUSTER, "reads"),
+            Route(RequestCode.GET_HAS_UNIT_SUB_TOPIC_LIST, None, self.unit_sub_topics, GET_CLUSTER,
+                  "reads"),
+            Route(RequestCode.GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST, None, self.unit_sub_ununit_topics,
+                  GET_CLUSTER, "reads"),
+            Route(RequestCode.GET_BROKER_MEMBER_GROUP, headers.GetBrokerMemberGroupRequestHeader,
+                  self.member_group, named_cluster(GET), "reads"),
+        )  # fmt: skip
 
     def route(self, request: Request, header: headers.GetRouteInfoRequestHeader) -> Response:
         """GET_ROUTEINFO_BY_TOPIC. Old clients get bare numeric keys, see `wants_standard_json`."""

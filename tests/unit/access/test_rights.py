@@ -3,12 +3,11 @@
 import json
 
 import pytest
-import trio
 
 from broker_trio.model.codes import RequestCode
-from broker_trio.wire.access.rights import RULES, rule_of
+from broker_trio.remoting.dispatch import AUDITED
 from broker_trio.wire.frames.command import Command
-from tests.docs.compatibility import dispatchers
+from tests.docs.compatibility import all_routes
 from tests.unit.model.test_codes import spec  # noqa: F401 -- a fixture
 
 BODY = {
@@ -42,6 +41,10 @@ OURS = {
 BY_CODE = {code: text for codes, text in OURS.items() for code in codes}
 
 
+def rule_of(code):
+    return next(route.rights.needs for route in all_routes() if route.code == code)
+
+
 def needs_of(code, **ext):
     command = Command(code, ext=ext, body=json.dumps(BODY).encode())
     return [f"{'|'.join(need.actions)} {need.resource}" for need in rule_of(code)(command, "own")]
@@ -54,7 +57,7 @@ def test_rights_that_are_ours():
 
 def test_all_other_rights_are_those_of_apache(spec):  # noqa: F811
     rows = {row["code"]: row for row in spec["request_codes"]}
-    for code in RULES.keys() - BY_CODE.keys():
+    for code in {route.code for route in all_routes()} - BY_CODE.keys():
         row = rows[code]
         kinds = {
             one["name"]: one["resource"] for one in row["request_fields"] if one.get("resource")
@@ -65,9 +68,18 @@ def test_all_other_rights_are_those_of_apache(spec):  # noqa: F811
         assert set(needs_of(code, **{name: name for name in kinds})) == expected, code
 
 
-def test_no_route_is_for_administrators_by_oversight():
-    served = {code for table in trio.run(dispatchers).values() for code in table.routes}
-    assert served - RULES.keys() - BY_CODE.keys() == set()
+def test_brokers_and_nameservers_agree_on_a_shared_code():
+    declared = {(route.code, route.rights.text, route.effect) for route in all_routes()}
+    assert len(declared) == len({route.code for route in all_routes()})
+
+
+def test_audited_requests():
+    changes = {17, 18, 200, 207, 215, 222, 225, 314, 353, 26_101}
+    settings = {25, 100, 102, 104, 205, 216, 306, 316, 318, 323, 327, 329, 26_004, 26_005}
+    accounts = {3001, 3002, 3003, 3006, 3007, 3008}
+    assert {route.code for route in all_routes() if route.effect == "changes"} == changes
+    audited = {route.code for route in all_routes() if route.effect in AUDITED}
+    assert audited == changes | settings | accounts
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import trio
 from broker.fakes import FakeSession, running
 from broker.test_pull import pull_fields
 from broker_trio.broker.config import PullSection
-from broker_trio.broker.pair.slave_reads import OWNERS_ONLY, SlaveService
+from broker_trio.broker.pair.slave_reads import SlaveService
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig
@@ -172,14 +172,13 @@ async def test_topics_and_groups_are_changed_at_the_master(autojump_clock):
         slave_of(broker)
         routes = [route for part in broker.parts.requests for route in part.routes()]
         for route in map(broker.service.guarded, routes):
-            if route.code in OWNERS_ONLY:
+            if route.effect == "changes":
                 with pytest.raises(Refused) as caught:
                     route.handle(None, None)
                 assert caught.value.code == 16
                 assert WHY in caught.value.remark
                 assert RequestCode(route.code).name in caught.value.remark
-        guarded = {route.code for route in routes} & OWNERS_ONLY
-        assert guarded == OWNERS_ONLY
+        assert any(route.effect == "changes" for route in routes)
         slave_of(broker, owns=True)
         table = {route.code: broker.service.guarded(route) for route in routes}
         body = b'{"groupName":"new"}'

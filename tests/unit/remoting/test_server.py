@@ -14,6 +14,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import PARKED, Dispatcher, Response, Route
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.remoting.server import RemotingServer
+from broker_trio.wire.access.rights import ANY_ACCOUNT
 from broker_trio.wire.frames.command import ONEWAY, RESPONSE, Command, Serialize
 from broker_trio.wire.frames.serialize import encode
 from broker_trio.wire.headers.base import I32, Header
@@ -71,8 +72,8 @@ class Program:
             (RequestCode.VIEW_MESSAGE_BY_ID, None, self.park_later),
             (RequestCode.HEART_BEAT, None, self.refuse),
         )
-        admin = Route(RequestCode.GET_MAX_OFFSET, EchoHeader, self.echo)
-        return (*(Route(*kind, processor="test") for kind in kinds), admin)
+        admin = Route(RequestCode.GET_MAX_OFFSET, EchoHeader, self.echo, ANY_ACCOUNT, "reads")
+        return (*(Route(*kind, ANY_ACCOUNT, "reads", processor="test") for kind in kinds), admin)
 
     def echo(self, request, header):
         self.log.append(header.n)
@@ -421,7 +422,7 @@ async def test_stop_lets_queued_answers_out(autojump_clock: MockClock):
 
 def test_a_duplicate_route_is_a_defect():
     """Two handlers for one code end the process at start, not at the first request."""
-    route = partial(Route, RequestCode.SEND_MESSAGE, None)
+    route = partial(Route, RequestCode.SEND_MESSAGE, None, rights=ANY_ACCOUNT, effect="reads")
     with pytest.raises(AssertionError, match="two handlers"):
         Dispatcher([route(lambda *_: Response()), route(lambda *_: Response())])
 

@@ -179,4 +179,4 @@ async def test_bad_handles_cancel_and_store_nothing(autojump_clock):
 def test_a_list_needs_the_right_to_read_its_topic(fields, need):
     """The right on the cluster gives only the counts."""
     code = RequestCode.LIST_TIMERS
-    assert list(rights.rule_of(code)(Command(code, ext=fields), "c")) == [need]
+    assert rights.list_timers.needs(Command(code, ext=fields), "c") == [need]
