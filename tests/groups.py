@@ -47,7 +47,11 @@ def _product(folders: str) -> tuple[str, ...]:
 
 
 PLAYBOOKS: Final = ("playbooks/", "inventory/", *_product("ops/lab ops/security"))
-PAIRS: Final = _product("broker/pair broker/takeover broker/passing broker/address namesrv")
+PAIRS: Final = (
+    *_product("broker/pair broker/takeover broker/passing broker/address namesrv"),
+    "broker_trio/broker/pairing.py",
+    "broker_trio/broker/role.py",
+)
 ALERTS: Final = ("grafana/", *_product("metrics broker/metrics"))
 DRILLS: Final = ("playbooks/drills/", *_product("ops/drill"))
 PROTOCOL: Final = _product("broker namesrv wire remoting native")

@@ -6,6 +6,7 @@ produce/        sends; consume/: pulls and consumers; admin/: the requests of to
 pending/        the register of delayed messages, timers/ and transactions/
 learnt_forms.py the faster way of sends, batches and pulls that repeat their header
 tables/         topics, groups and consumer offsets; metrics/: counters and samples
+role.py         tells features whether this is the master; pairing.py: connects a pair's parts
 pair/           replication and failover; apache/: replication with an Apache broker
 takeover/       orders that a replica gives itself; passing/: holds sends and passes them on
 """

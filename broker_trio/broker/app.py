@@ -23,13 +23,13 @@ from broker_trio.broker.apache.samples import classic_samples
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.broker.metrics.memory import needed_blocks
+from broker_trio.broker.metrics.pair_samples import detour_samples, pair_samples
 from broker_trio.broker.metrics.remoting_samples import remoting_samples
 from broker_trio.broker.metrics.samples import broker_samples, process_samples, recovery_samples
-from broker_trio.broker.pair.pairing import Pairing
-from broker_trio.broker.pair.samples import detour_samples, pair_samples
+from broker_trio.broker.metrics.timer_samples import timer_samples
 from broker_trio.broker.pair.stream.keys import PairKeys, checked
 from broker_trio.broker.pair.stream.table_sync import Tables
-from broker_trio.broker.timers.samples import timer_samples
+from broker_trio.broker.pairing import Pairing
 from broker_trio.metrics import http
 from broker_trio.metrics.collector import Identity, MetricsCollector, Sample
 from broker_trio.metrics.exposition import Exposition
@@ -142,7 +142,7 @@ class BrokerApp:
                 await self._open_http(nursery)
             self._not_ready = ""
             self._say_hello()
-            if parts.classic is None or parts.classic.owns:
+            if parts.classic is None or parts.role.is_master():
                 parts.schedule.tell_foreign()
             task_status.started()
             await stopping.wait()

@@ -1,5 +1,6 @@
 """Creates a broker's tables, services and request handlers, and connects them.
 
+    role        master or slave, and who confirms writes
     tables      settings, topics, groups, consumer offsets
     services    delayed messages, sessions, queue locks, held pulls, registrar
     requests    send, pull, queries, administration
@@ -29,14 +30,14 @@ from broker_trio.broker.consume.known_pulls import PULL_CODES, KnownPulls
 from broker_trio.broker.consume.offset_requests import OffsetRequests
 from broker_trio.broker.consume.pull import PullRequests
 from broker_trio.broker.consume.query import Query
-from broker_trio.broker.consume.queue_locks import Locks
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.learnt_forms import LearntForms
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.metrics.message_ages import Ages
-from broker_trio.broker.pair.pairing import Pairing
+from broker_trio.broker.metrics.timer_samples import timer_runtime
 from broker_trio.broker.pair.stream.keys import PairKeys
+from broker_trio.broker.pairing import Pairing
 from broker_trio.broker.passing.consumers import ConsumerForwarder
 from broker_trio.broker.passing.detour import Detour
 from broker_trio.broker.passing.held import HOLD_S
@@ -53,14 +54,15 @@ from broker_trio.broker.produce.replies import ReplyRelay
 from broker_trio.broker.produce.send import Send
 from broker_trio.broker.produce.send_back import Retry
 from broker_trio.broker.registrar import BrokerIdentity, Registrar
+from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
+from broker_trio.broker.tables.queue_locks import Locks
 from broker_trio.broker.tables.table_file import Persister
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.broker.timers.intake import TimerIntake
 from broker_trio.broker.timers.listing import TimerListing
 from broker_trio.broker.timers.recalls import Recalls
-from broker_trio.broker.timers.samples import timer_runtime
 from broker_trio.broker.timers.service import TimerService
 from broker_trio.broker.transactions.service import BrokerTransactions
 from broker_trio.model.addresses import neighbour
@@ -97,6 +99,7 @@ class BrokerParts:
         client: RemotingClient,
     ) -> None:
         self.store, self._client = store, client
+        self.role = BrokerRole(store, config)
         self.access: AccessControl | None = None
         self.pairing: Pairing | None = None
         self.classic: Classic | None = None
@@ -150,11 +153,11 @@ class BrokerParts:
         self, clock: Clock, disk: Disk, entropy: Entropy, config: BrokerConfig
     ) -> None:
         self.admission = Admission(
-            self.store, self.settings, self.stats, config.store.message_size_max
+            self.store, self.role, self.settings, self.stats, config.store.message_size_max
         )
         self.schedule = Schedule(disk, self.store, self.admission, clock, self.topics)
         self.timers = TimerService(
-            disk, self.store, self.admission, clock, self.topics, config.store
+            disk, self.store, self.role, self.admission, clock, self.topics, config.store
         )
         self.pending = PendingWork(self.store, self.admission, clock)
         self.pending.join(DelayedWork(self.schedule, self.store))
@@ -190,11 +193,12 @@ class BrokerParts:
         store, topics, groups, stats = self.store, self.topics, self.groups, self.stats
         retry = self.retry = Retry(
             store, self.admission, topics, groups, self.sessions, self.offsets, self.locks, stats,
-            entropy, config.store,
+            entropy, self.role,
         )  # fmt: skip
         host = store.store_host
         self.send = Send(store, self.admission, topics, retry, stats, entropy, config, host)
         pull = self.pull = PullRequests(
+            role=self.role,
             store=store,
             clock=clock,
             topics=topics,
@@ -215,6 +219,7 @@ class BrokerParts:
 
     def _for_transactions(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
         self.transactions = BrokerTransactions(
+            role=self.role,
             store=self.store,
             admission=self.admission,
             topics=self.topics,
@@ -236,6 +241,7 @@ class BrokerParts:
         sessions, stats = self.sessions, self.stats
         self.ha = HaAdmin(store, clock, config)
         self.runtime = RuntimeAdmin(
+            role=self.role,
             disk=disk,
             store=store,
             clock=clock,
@@ -245,6 +251,7 @@ class BrokerParts:
             settings=self.settings,
             config=config,
             identity=self.identity,
+            timers=partial(timer_runtime, self.timers),
         )
         return (
             TopicAdmin(
@@ -281,9 +288,8 @@ class BrokerParts:
     def _for_timers(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
         timers = self.timers
         self.send.diversions[TIMER_TOPIC] = TimerIntake(timers, clock, self.stats, config)
-        self.runtime.timers = partial(timer_runtime, timers)
-        self.recalls = Recalls(timers, self.store, self.admission, self.topics, clock, config)
-        return self.recalls, TimerListing(timers, self.store, clock, config)
+        recalls = Recalls(timers, self.store, self.role, self.admission, self.topics, clock, config)
+        return recalls, TimerListing(timers, self.store, clock, config)
 
     def load(self, config: BrokerConfig) -> None:
         """Read every table, and reconcile it with the recovered commit log."""
@@ -302,31 +308,17 @@ class BrokerParts:
     def join_classic(self, classic: Classic) -> None:
         """Make this broker the slave of an Apache master, before its services start."""
         self.classic = self.ha.classic = classic
-        if not classic.owns:
-            self.admission.check_role = classic.check_role
+        self.role.attach(classic.service, classic.check_role)
         self.requests += (classic,)
-        self.transactions.is_master = lambda: classic.owns
-        self.pull.join_pair(classic.service)
         classic.slave.on_source.append(self.held.wake_all)
-        self.runtime.replica = classic.service
-        self.timers.owns = lambda: classic.owns
         classic.pending = self.pending.counts
 
     def join(self, pairing: Pairing) -> None:
         """Make this broker a replica of a pair, before its services start and it listens."""
         self.pairing = self.ha.pairing = pairing
         self.requests += (pairing,)
-        self.transactions.is_master = lambda: pairing.replica.owns
-        self.transactions.requests.acks = pairing.replication.acks
-        self.transactions.is_standby = True
-        pairing.replica.on_change.append(
-            lambda: self.transactions.role_changed(leads=pairing.replica.machine.leads)
-        )
-        pairing.join(self.admission, self.send, self.retry, self.registrar, self.pull, self.held)
-        self.runtime.replica = pairing.service
-        self.timers.owns = lambda: pairing.replica.owns
+        pairing.join(self.role, self.send, self.registrar, self.held)
         pairing.requests.pending = self.pending.counts
-        self.recalls.acks = pairing.replication.acks
 
     def pass_on(
         self, clock: Clock, client: Callable[[], RemotingClient], entropy: Entropy, keys: PairKeys
@@ -355,7 +347,7 @@ class BrokerParts:
         if autopilot is None:
             return
         links = PassLink(client(), peer, keys, name), PassLink(client(), peer, keys, name)
-        detour = self.detour = Detour(replica, acks, self.admission, autopilot.memory, links, clock)
+        detour = self.detour = Detour(replica, acks, self.role, autopilot.memory, links, clock)
         replay = receive(RequestCode.PAIR_PASS, detour.stores_directly, "sends", "repairs")
         self.lingering = Lingering(detour, forwarder, autopilot, self.stats, clock)
         self._passing += (partial(detour.run, replay), self.lingering.run)

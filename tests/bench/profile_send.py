@@ -127,7 +127,7 @@ def paired(parts, store):
     acks = Acks(store, role, followers, clock, slave_timeout_s=60.0, flush_timeout_s=60.0)
     follower = Follower(PARTNER, 2, "b:1", role.epoch, clock.monotonic())
     followers.table[PARTNER] = follower
-    parts.admission.check_role = acks.check
+    parts.role.checks = [acks.check]
     store.on_progress = acks.release
     parts.send.join_pair(PairReceipts(acks, role, store, parts.stats.receipts, "R", "true"))
     acks.role_changed()

@@ -12,7 +12,7 @@ from functools import partial
 import msgspec
 import trio
 
-from broker_trio.broker.config import Settings
+from broker_trio.broker.config import BrokerConfig, Settings
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.acks import AckOutcome, Acks
 from broker_trio.broker.pair.role import Claim
@@ -23,6 +23,7 @@ from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.delays import Schedule
+from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.topics import BrokerTopics
@@ -154,6 +155,9 @@ class ScriptedRole:
             self.durable.settled = truth
             self.changed()
 
+    def detached(self) -> None:
+        pass
+
     def may_ack(self, epoch: Epoch) -> bool:
         return self.settled == epoch == self.epoch
 
@@ -184,7 +188,10 @@ class Program:
         self.role = ScriptedRole(rig.durable[node.name], self.store)
         settings = Settings()
         stats = BrokerStats(clock)
-        self.admission = Admission(self.store, settings, stats, rig.config.message_size_max)
+        self.broker_role = BrokerRole(self.store, BrokerConfig())
+        self.admission = Admission(
+            self.store, self.broker_role, settings, stats, rig.config.message_size_max
+        )
         self.topics = BrokerTopics(disk, clock, settings)
         self.groups = BrokerGroups(disk, clock, settings)
         self.offsets = ConsumerOffsets(disk, clock)
@@ -208,7 +215,7 @@ class Program:
                 peers=peers, listen=f"0.0.0.0:{PORT}", flush_timeout_s=5.0,
             )  # fmt: skip
             await self.replication.open()
-            self.admission.check_role = self.replication.acks.check
+            self.broker_role.checks = [self.replication.acks.check]
             for service in (*self.replication.services(), self.schedule.run):
                 await nursery.start(service)
             rig.programs[node.name] = self

@@ -16,8 +16,9 @@ from typing import Any
 import pytest
 import trio
 
-from broker_trio.broker.pair import pairing, state_file
+from broker_trio.broker import pairing
 from broker_trio.broker.pair import replica as replicas
+from broker_trio.broker.pair import state_file
 from broker_trio.broker.pair.lease import Lease
 from broker_trio.broker.pair.machine import NEVER, Machine
 from broker_trio.broker.pair.stream import slave as slaves

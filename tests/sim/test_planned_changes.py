@@ -5,9 +5,9 @@ import json
 import pytest
 import trio
 
-from broker_trio.broker.consume.queue_locks import LOCK_S, Locks
 from broker_trio.broker.passing import consumers
 from broker_trio.broker.passing.lingering import QUIET_S
+from broker_trio.broker.tables.queue_locks import LOCK_S, Locks
 from broker_trio.broker.transactions.history import TransactionHistory
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.metrics.collector import sample

@@ -11,8 +11,8 @@ import pytest
 import structlog
 import trio
 
+from broker_trio.broker.metrics.pair_samples import counter_samples
 from broker_trio.broker.pair.acks import AckOutcome
-from broker_trio.broker.pair.samples import counter_samples
 from broker_trio.broker.pair.stream import connection as lines
 from broker_trio.broker.pair.stream.connection import ReplicationConnection, Who, greet_master
 from broker_trio.broker.pair.stream.refusals import RefusedPeerError

@@ -12,7 +12,7 @@ import trio
 from broker_trio.broker.apache.follower import Classic
 from broker_trio.broker.apache.master import ClassicMaster
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.pair.pairing import Pairing
+from broker_trio.broker.pairing import Pairing
 from broker_trio.model.codes import RequestCode
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock

@@ -17,9 +17,9 @@ from broker_trio.broker.admin import runtime_table
 from broker_trio.broker.admin.shown import shown_settings
 from broker_trio.broker.config import BrokerConfig, Settings
 from broker_trio.broker.metrics.counters import BrokerStats, Span
-from broker_trio.broker.pair.slave_reads import SlaveService
 from broker_trio.broker.produce.delays import Schedule
 from broker_trio.broker.registrar import BrokerIdentity
+from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
@@ -61,6 +61,7 @@ class RuntimeAdmin:
         *,
         disk: Disk,
         store: Store,
+        role: BrokerRole,
         clock: Clock,
         topics: BrokerTopics,
         schedule: Schedule,
@@ -68,12 +69,11 @@ class RuntimeAdmin:
         settings: Settings,
         config: BrokerConfig,
         identity: BrokerIdentity,
+        timers: Callable[[], dict[str, str]],
     ) -> None:
         self._disk, self._store, self._clock, self._topics = disk, store, clock, topics
-        self.timers: Callable[[], dict[str, str]] = dict  # returns the values about timers
         self._schedule, self._stats, self._settings = schedule, stats, settings
-        self._config, self._identity = config, identity
-        self.replica: SlaveService | None = None
+        self._config, self._identity, self._role, self._timers = config, identity, role, timers
 
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
@@ -98,7 +98,8 @@ class RuntimeAdmin:
     def properties(self) -> dict[str, str]:
         """The current settings under Apache's names."""
         levels_s = self._store.queues.delay_levels.seconds
-        return shown_settings(self._config, self._settings, self._identity, self.replica, levels_s)
+        replica = self._role.replica
+        return shown_settings(self._config, self._settings, self._identity, replica, levels_s)
 
     def get_config(self, _request: Request, _header: None) -> Response:
         """GET_BROKER_CONFIG (26): the settings as Java properties."""
@@ -149,7 +150,7 @@ class RuntimeAdmin:
                 **runtime_table.traffic(self._stats, self._store.stats.put_ms_max),
                 **runtime_table.storage(self._store, self._stats, self._disk.usage(), earliest),
                 **runtime_table.schedule(self._schedule.progress()),
-                **self.timers(),
+                **self._timers(),
             }
             return Response(body=encode_kv_table(table, serialize))
 

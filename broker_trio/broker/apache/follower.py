@@ -122,7 +122,7 @@ class Classic:
         return self.kept.promoted_ms > 0
 
     def check_role(self, _count: int, refusals: int) -> None:
-        """Refuse all messages until the promotion. See `Admission.check_role`."""
+        """Refuse all messages until the promotion. See `BrokerRole.check_write`."""
         if not self.owns:
             self.refused += refusals
             raise self._refusal()

@@ -2,7 +2,7 @@
 
 pull.py       pulls; held_pulls.py: long polling; offset_requests.py: consumer offsets
 known_pulls.py  pulls of a learnt form
-sessions.py   heartbeats and group members; queue_locks.py: locks for orderly consumers
+sessions.py   heartbeats and group members
 subscriptions.py  how the subscriptions of a group's members differ
 query.py      finds messages by key or id, and offsets by time
 """

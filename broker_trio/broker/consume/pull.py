@@ -30,6 +30,7 @@ from broker_trio.broker.pair.slave_reads import (
     STAY_SHARE,
     SlaveService,
 )
+from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.topics import BrokerTopics
@@ -95,6 +96,7 @@ class PullRequests:
         self,
         *,
         store: Store,
+        role: BrokerRole,
         clock: Clock,
         topics: BrokerTopics,
         groups: BrokerGroups,
@@ -110,8 +112,7 @@ class PullRequests:
         self._store, self._clock, self._topics, self._groups = store, clock, topics, groups
         self._offsets, self._sessions, self._held, self._stats = offsets, sessions, held, stats
         self._config, self._settings, self._sql = config.pull, settings, sql
-        self._slave_service: SlaveService | None = None
-        self._lag, self._cold_now = lag, 0
+        self._role, self._lag, self._cold_now = role, lag, 0
 
     def routes(self) -> tuple[Route[PullMessageRequestHeader], ...]:
         handlers = (
@@ -123,10 +124,6 @@ class PullRequests:
             Route(code, PullMessageRequestHeader, handle, rights, "pulls", processor=processor)
             for code, handle, processor in handlers
         )
-
-    def join_pair(self, service: SlaveService) -> None:
-        """Apply the rules of replicas from now on, since this broker may be a slave."""
-        self._slave_service = service
 
     def may_find_at_once(self, code: int, header: PullMessageRequestHeader) -> bool:
         """Whether this is a kind of pull that is switched on, and its header has no filter."""
@@ -297,7 +294,7 @@ class PullRequests:
 
     @property
     def _redirects(self) -> bool:
-        return self._slave_service is not None and self._slave_service.redirects
+        return self._role.replica is not None and self._role.replica.redirects
 
     def _found(self, header: PullMessageRequestHeader, result: GetResult) -> Response:
         return Response(ext=_ext(*self._count_found(header, result)), body=result.records)
@@ -309,14 +306,14 @@ class PullRequests:
         self._offsets.pulled(
             group, topic, header.queue_id, result.next_begin_offset, header.queue_offset
         )
-        service = self._slave_service
+        service = self._role.replica
         suggested = MASTER if service is None else self._suggest(service, header, result)
         return suggested, result.next_begin_offset, result.min_offset, result.max_offset
 
     def _missed(self, header: PullMessageRequestHeader, result: GetResult) -> Response:
         status, next_begin = result.status, result.next_begin_offset
         code = _CODE_OF.get(status)
-        service = self._slave_service
+        service = self._role.replica
         if service is not None and not service.owns and status in _NO_PLACE:
             code, next_begin = ResponseCode.PULL_NOT_FOUND, header.queue_offset
         elif code is None:

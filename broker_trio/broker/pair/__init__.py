@@ -8,7 +8,6 @@ lease     the owner's right to write for some seconds, given by its slave or by 
 
 docs/internals/failover-rules.md has the other terms, and the rules that the code cites by number.
 
-pairing.py      connects all of this to a broker; samples.py: its metrics
 machine.py      applies the rules; replica.py: saves and acts on its decisions; state_file.py
 lease.py        asks for leases and announces records; requests.py: answers, and obeys orders
 stream/         copies the commit log and the tables; role.py: what it asks of the replica

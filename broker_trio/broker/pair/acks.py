@@ -128,7 +128,7 @@ class Acks:
     # -- before an append -------------------------------------------------------------------------
 
     def check(self, count: int, refusals: int) -> None:
-        """Refuse sends by rule 5, or if no slave would copy them. See `Admission.check_role`.
+        """Refuse sends by rule 5, or if no slave would copy them. See `BrokerRole.check_write`.
 
         Raises `Refused` unless all `count` messages may wait, and counts `refusals` refusals.
         """

@@ -18,7 +18,6 @@ import structlog
 import trio
 
 from broker_trio.broker.consume.pull import COMMIT_OFFSET
-from broker_trio.broker.consume.queue_locks import Locks
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.broker.pair.slave_reads import SlaveService
@@ -26,6 +25,7 @@ from broker_trio.broker.passing.held import HeldSends
 from broker_trio.broker.passing.link import PassLink, RoundFailure
 from broker_trio.broker.passing.replay import SendReplay
 from broker_trio.broker.tables.offsets import ConsumerOffsets
+from broker_trio.broker.tables.queue_locks import Locks
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import PARKED, Later, Parked, Request, Response, Route

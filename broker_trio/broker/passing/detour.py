@@ -4,9 +4,9 @@
                               ├─ the other one is the master ──▶ passed on, with its answer
                               └─ neither within HOLD_S ────────▶ refused
 
-An ordinary send never comes here. While any send is on this detour, `Admission.check_role` is
-replaced so that all later ones queue behind it. Once a hold has been in vain, sends are refused at
-once until there is a master again, so that a broken pair does not slow clients that have others.
+An ordinary send never comes here. While any send is on this detour, all later ones queue behind it.
+Once a hold has been in vain, sends are refused at once until there is a master again, so that a
+broken pair does not slow clients that have others.
 
 A round is answered as a whole. So requests for which the master may have to read its log travel in
 a lane of their own, where they delay no send.
@@ -17,7 +17,7 @@ that it had until then. It closes them, and a client that still waits repeats it
 """
 
 from dataclasses import replace
-from typing import Any, Final, NoReturn, final
+from typing import Any, Final, final
 
 import structlog
 import trio
@@ -29,7 +29,7 @@ from broker_trio.broker.passing.held import HOLD_S, HeldSend, HeldSends
 from broker_trio.broker.passing.link import PassLink, RoundFailure
 from broker_trio.broker.passing.receiver import DistantSession
 from broker_trio.broker.passing.replay import SendReplay
-from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.takeover.memory import TakeoverMemory
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
@@ -82,18 +82,19 @@ class Detour:
         self,
         replica: PairReplica,
         acks: Acks,
-        admission: Admission,
+        role: BrokerRole,
         memory: TakeoverMemory,
         links: tuple[PassLink, PassLink],
         clock: Clock,
     ) -> None:
-        self._replica, self._acks, self._admission = replica, acks, admission
+        self._replica, self._acks = replica, acks
         self._memory, self._clock = memory, clock
         self._lanes = self._sends, self._reading = _Lane(links[0]), _Lane(links[1])
         self.counts = dict.fromkeys(OUTCOMES, 0)
         self.used_at = self._deposed_at = NEVER
         self._led = replica.machine.leads
-        self._is_closed = False
+        self._is_closed = self._is_queueing = False
+        role.checks.insert(0, self._queue_behind)
         acks.divert = self._take
         replica.on_change.append(self._role_changed)
 
@@ -151,10 +152,11 @@ class Detour:
         return PARKED
 
     def _set_gate(self) -> None:
-        self._admission.check_role = self._queue_behind if self.waiting_count else self._acks.check
+        self._is_queueing = self.waiting_count > 0
 
-    def _queue_behind(self, _count: int, _refusals: int) -> NoReturn:
-        raise Diverted(self._refusal(), self._take)
+    def _queue_behind(self, _count: int, _refusals: int) -> None:
+        if self._is_queueing:
+            raise Diverted(self._refusal(), self._take)
 
     def _refusal(self) -> Refused:
         return self._replica.may_write(self._clock.monotonic()) or Refused(

@@ -10,11 +10,11 @@ test checks that no other module of the broker takes it. A slave's commit log gr
 `Store.replica` instead, by records that the master has admitted.
 """
 
-from collections.abc import Callable
 from typing import final
 
 from broker_trio.broker.config import Settings
 from broker_trio.broker.metrics.counters import BrokerStats, TopicStats
+from broker_trio.broker.role import BrokerRole
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.names import is_retry
@@ -44,13 +44,13 @@ class SendTarget:
 class Admission:
     """Decides whether messages may enter the commit log, and counts the refused ones."""
 
-    def __init__(self, store: Store, settings: Settings, stats: BrokerStats, size_max: int) -> None:
+    def __init__(
+        self, store: Store, role: BrokerRole, settings: Settings, stats: BrokerStats, size_max: int
+    ) -> None:
         """`size_max` limits the bytes of one body and of a whole batch, as in RocketMQ."""
         self._appender, self._check_log = store.appender, store.log.check_writable
         self._settings, self._stats, self._size_max = settings, stats, size_max
-        self.check_role: Callable[[int, int], None] | None = None
-        """Set on replicas. Takes `count` and `refusals` of `admit`, and raises `Refused` on a slave
-        and on a master that is fenced, paused or lacks its in-sync slave."""
+        self._role = role
 
     def admit(
         self, target: SendTarget | None, count: int, size: int, refusals: int = 1
@@ -64,8 +64,7 @@ class Admission:
         A refusal counts as `refusals` refused messages. The caller must append before it awaits
         anything, because the decision may change afterwards.
         """
-        if self.check_role is not None:
-            self.check_role(count, refusals)
+        self._role.check_write(count, refusals)
         limit = self._size_max
         fits = size <= limit
         self._check_log(count * (size if fits else limit), refusals)  # too large must not be "busy"

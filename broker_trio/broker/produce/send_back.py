@@ -16,18 +16,18 @@ from functools import partial
 from typing import Any, Final, final
 
 import msgspec
-import trio
 
 from broker_trio.broker.consume.named_record import named_record
-from broker_trio.broker.consume.queue_locks import Locks
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.metrics.counters import BrokerStats
-from broker_trio.broker.pair.acks import REMARKS, AckOutcome, Acks
+from broker_trio.broker.pair.acks import REMARKS, AckOutcome
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.delays import copy_of, to_schedule
 from broker_trio.broker.produce.properties import checked
+from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
+from broker_trio.broker.tables.queue_locks import Locks
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model import names
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -45,7 +45,6 @@ from broker_trio.model.route import Perm
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Entropy
-from broker_trio.store.config import StoreConfig
 from broker_trio.store.store import Draft, Store
 from broker_trio.wire.access.rights import STORED_TOPIC, SUB, named, on_topic
 from broker_trio.wire.headers.send import ConsumerSendMsgBackRequestHeader
@@ -85,14 +84,11 @@ class Retry:
         locks: Locks,
         stats: BrokerStats,
         entropy: Entropy,
-        config: StoreConfig,
+        role: BrokerRole,
     ) -> None:
         self._store, self._admission, self._topics = store, admission, topics
         self._groups, self._locks, self._stats, self._entropy = groups, locks, stats, entropy
-        self._sessions, self._offsets = sessions, offsets
-        self._sync = config.flush_disk_type == "SYNC_FLUSH"
-        self._flush_timeout_s = config.flush_timeout_ms / 1000
-        self.acks: Acks | None = None  # of a broker in a pair
+        self._sessions, self._offsets, self._role = sessions, offsets, role
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
@@ -201,15 +197,9 @@ class Retry:
         stats = self._stats.group_topic(config.group_name, message.first_topic)
         stats.send_backs += 1
         stats.dead_letters += dead
-        if self.acks is not None:
-            outcome = await self.acks.confirmed(appended.next_physical_offset)
-            if outcome is not AckOutcome.OK:
-                raise Refused(ResponseCode.SYSTEM_ERROR, REMARKS[outcome])
-        elif self._sync and not await self._durable(appended.next_physical_offset):
-            raise Refused(
-                ResponseCode.SYSTEM_ERROR,
-                f"stored, but not on disk within {self._flush_timeout_s:g} s",
-            )
+        outcome = await self._role.confirmed(appended.next_physical_offset)
+        if outcome is not AckOutcome.OK:
+            raise Refused(ResponseCode.SYSTEM_ERROR, REMARKS[outcome])
         return Response()
 
     def _target(self, config: SubscriptionGroupConfig, *, dead: bool) -> TopicConfig:
@@ -233,12 +223,6 @@ class Retry:
         checked(draft.properties)
         draft.reconsume_times = min(message.reconsume_times + 1, RECONSUME_TIMES_MAX)
         return draft
-
-    async def _durable(self, physical_end: int) -> bool:
-        with trio.move_on_after(self._flush_timeout_s):
-            await self._store.wait_flushed(physical_end)
-            return True
-        return False
 
 
 def one_line(cause: str) -> str:

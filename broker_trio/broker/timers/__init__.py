@@ -5,6 +5,6 @@ progress.py     which timers are done, as a record in the commit log
 pending.py      the index of the others, in memory; sorted_numbers.py: its container
 tracker.py      builds both from the commit log, on masters and slaves
 service.py      the task that delivers; moving.py: when it copies old timers to the end of the log
-recalls.py      cancels timers; listing.py: shows them; samples.py: metrics
+recalls.py      cancels timers; listing.py: shows them
 apache_files.py reads and writes the files by which Apache's broker knows its timers
 """

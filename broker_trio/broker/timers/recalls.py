@@ -7,11 +7,10 @@ it succeeds until the message's time. A handle that names no pending timer store
 from functools import partial
 from typing import Any, final
 
-import trio
-
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.pair.acks import REMARKS, AckOutcome, Acks
+from broker_trio.broker.pair.acks import REMARKS, AckOutcome
 from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.broker.timers.records import TimerName, recall_of
 from broker_trio.broker.timers.service import TimerService
@@ -42,6 +41,7 @@ class Recalls:
         self,
         timers: TimerService,
         store: Store,
+        role: BrokerRole,
         admission: Admission,
         topics: BrokerTopics,
         clock: Clock,
@@ -49,7 +49,7 @@ class Recalls:
     ) -> None:
         self._timers, self._store, self._admission = timers, store, admission
         self._topics, self._clock, self._config = topics, clock, config
-        self.acks: Acks | None = None  # of a broker in a pair
+        self._role = role
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
@@ -60,7 +60,7 @@ class Recalls:
 
     def recall(self, request: Request, header: RecallMessageRequestHeader) -> Later:
         """RECALL_MESSAGE (370): check the handle; a task looks the timer up."""
-        if not self._timers.owns():
+        if not self._role.is_master():
             raise Refused(ResponseCode.SLAVE_NOT_AVAILABLE, "recall failed, this broker is a slave")
         if self._topics.get(header.topic) is None:
             text = f"recall failed, there is no topic {header.topic[:255]!r}"
@@ -98,14 +98,7 @@ class Recalls:
         return Response(ext=to_ext(fields))
 
     async def _durable(self, physical_end: int) -> None:
-        outcome = AckOutcome.OK
-        if self.acks is not None:
-            outcome = await self.acks.confirmed(physical_end)
-        elif self._store.is_sync:
-            with trio.move_on_after(self._config.store.flush_timeout_ms / 1_000) as waiting:
-                await self._store.wait_flushed(physical_end)
-            if waiting.cancelled_caught:
-                outcome = AckOutcome.NOT_FLUSHED
+        outcome = await self._role.confirmed(physical_end)
         if outcome is not AckOutcome.OK:
             text = f"the recall may not last, repeat it: {REMARKS[outcome]}"
             raise Refused(ResponseCode.SYSTEM_ERROR, text)

@@ -11,13 +11,13 @@
 """
 
 from collections import Counter, deque
-from collections.abc import Callable
 from typing import Final, NamedTuple, final
 
 import structlog
 import trio
 
 from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.broker.timers import apache_files, records
 from broker_trio.broker.timers.moving import MovingRule
@@ -66,6 +66,7 @@ class TimerService:
         self,
         disk: Disk,
         store: Store,
+        role: BrokerRole,
         admission: Admission,
         clock: Clock,
         topics: BrokerTopics,
@@ -73,7 +74,7 @@ class TimerService:
     ) -> None:
         self._disk, self._store, self._admission = disk, store, admission
         self._clock, self._topics, self._config = clock, topics, config
-        self.owns: Callable[[], bool] = lambda: True  # replaced on a replica
+        self.role = role
         self.stored, self.delivered = Counter[str](), Counter[str]()  # by topic
         self.events = Counter(recalled=0, moved=0, skipped=0)
         self._apaches: DoneBefore | None = None  # Apache's progress, while only its file has it
@@ -270,7 +271,7 @@ class TimerService:
 
     def _close_seconds(self) -> None:
         now_s, tracker = self._clock.wall_ms() // 1_000, self.tracker
-        if not self.owns():
+        if not self.role.is_master():
             self._closing, self._closed_s = None, 0
             return
         self._closed_s = min(self._closed_s, now_s)
@@ -285,7 +286,7 @@ class TimerService:
         tracker = self.tracker
         return (
             self._closed_s > 0
-            and self.owns()
+            and self.role.is_master()
             and not tracker.is_stale
             and tracker.has_cancelled
             and tracker.progress_end == tracker.end_of(PROGRESS)
@@ -402,7 +403,7 @@ class TimerService:
         newest = None
         while self._adopted and self._adopted[0][1] <= self._store.log.flushed_offset:
             newest = self._within_queue(self._adopted.popleft()[0])
-        if self.owns():
+        if self.role.is_master():
             self._adopted.clear()  # the deliveries that they count never arrived
         if newest is not None:
             self._apaches = newest

@@ -14,8 +14,8 @@ from typing import Any, Final, NamedTuple, final
 
 import trio
 
-from broker_trio.broker.pair.acks import REMARKS, AckOutcome, Acks
-from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.pair.acks import REMARKS
+from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.transactions import records
 from broker_trio.broker.transactions.history import TransactionFate, TransactionHistory
 from broker_trio.broker.transactions.records import TransactionKey
@@ -78,20 +78,19 @@ def check_sender(header: EndTransactionRequestHeader, key: TransactionKey) -> No
 
 @final
 class TransactionRequests:
-    """Answers the requests about transactions. `acks` is set in a pair."""
+    """Answers the requests about transactions."""
 
     def __init__(
         self,
         store: Store,
-        admission: Admission,
+        role: BrokerRole,
         writer: TransactionWriter,
         clock: Clock,
         timeout_ms: int,
     ) -> None:
-        self._store, self._admission, self._writer = store, admission, writer
+        self._store, self._role, self._writer = store, role, writer
         self._clock, self._timeout_ms = clock, timeout_ms
         self._history = TransactionHistory(store)
-        self.acks: Acks | None = None
         self._waiting: deque[WaitingRequest] = deque()
         self._awaited = Counter[int]()  # a later decision must not overtake one that waits
         self._waiting_bytes = 0
@@ -153,8 +152,8 @@ class TransactionRequests:
             count = len(drafts)
         except Refused:
             count = sum(not self._writer.table.is_open(one) for one in drafts)
-        if count and self.acks is not None:
-            self.acks.note_commit()
+        if count and self._role.acks is not None:
+            self._role.acks.note_commit()
         return Served(RequestCode.END_TRANSACTION, count, count * size, []) if count else ONE_BY_ONE
 
     def _ready(self, header: EndTransactionRequestHeader) -> OpenTransaction | None:
@@ -172,10 +171,8 @@ class TransactionRequests:
 
     def _check_role(self) -> None:
         """Refuse as Apache's slave does, unless the request can be passed on to the master."""
-        if self._admission.check_role is None:
-            return
         try:
-            self._admission.check_role(1, 0)
+            self._role.check_write(1, 0)
         except Refused as refusal:
             if isinstance(refusal, Diverted) or refusal.code != ResponseCode.NO_PERMISSION:
                 raise
@@ -198,8 +195,8 @@ class TransactionRequests:
         self._check_immunity(header, one)
         if header.commit_or_rollback == SysFlag.TRANSACTION_COMMIT:
             self._writer.commit(one, draft, header.commit_log_offset)
-            if self.acks is not None:
-                self.acks.note_commit()
+            if self._role.acks is not None:
+                self._role.acks.note_commit()
         else:
             self._writer.roll_back(one)
 
@@ -246,20 +243,12 @@ class TransactionRequests:
 
     def _answer(self, request: Request) -> Response | Parked:
         """Answer once the log is as durable as for a send."""
-        store = self._store
-        if request.command.is_oneway or (self.acks is None and not store.is_sync):
+        if request.command.is_oneway or (self._role.acks is None and not self._store.is_sync):
             return Response()
-
-        def done(outcome: AckOutcome) -> None:
-            request.answer(Response(outcome, REMARKS.get(outcome)))
-
-        if self.acks is not None:
-            self.acks.wait(store.log.max_offset, done)
-        else:
-            store.when_durable(
-                store.log.max_offset,
-                lambda durable: done(AckOutcome.OK if durable else AckOutcome.NOT_FLUSHED),
-            )
+        self._role.when_confirmed(
+            self._store.log.max_offset,
+            lambda outcome: request.answer(Response(outcome, REMARKS.get(outcome))),
+        )
         return PARKED
 
     # -- waiting ----------------------------------------------------------------------------------

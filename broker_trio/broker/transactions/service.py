@@ -10,7 +10,7 @@ Progress is also published as the offsets of group CID_RMQ_SYS_TRANS. Apache's b
 them, and retention stops at them, on a slave too.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Final, final
 
 import structlog
@@ -19,6 +19,7 @@ import trio
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.broker.transactions.checks import TransactionChecks
@@ -48,7 +49,7 @@ log = structlog.get_logger()
 
 @final
 class BrokerTransactions:
-    """Connects the parts. A replica sets `is_master` and `is_standby`, and calls `role_changed`."""
+    """Connects the parts, and runs them while this broker is the master."""
 
     kind = "transaction"
 
@@ -56,6 +57,7 @@ class BrokerTransactions:
         self,
         *,
         store: Store,
+        role: BrokerRole,
         admission: Admission,
         topics: BrokerTopics,
         offsets: ConsumerOffsets,
@@ -67,24 +69,21 @@ class BrokerTransactions:
         self._store, self._topics, self._offsets, self._clock = store, topics, offsets, clock
         self.writer = TransactionWriter(store, admission, topics, clock, config.transactions, host)
         self.requests = TransactionRequests(
-            store, admission, self.writer, clock, config.transactions.timeout_ms
+            store, role, self.writer, clock, config.transactions.timeout_ms
         )
         self.listing = TransactionList(store, self.writer, clock, config.broker_name, host)
         self.checks = TransactionChecks(store, admission, self.writer, sessions, clock, config)
-        self.is_master: Callable[[], bool] = lambda: True
-        self.is_standby = False  # as a slave it may become the master at any moment
+        self._role = role
         self._history, self._loader = TransactionHistory(store), TransactionLoader(store)
         self._term, self._changed = trio.CancelScope(), trio.Event()
         self._held_from = 0
         self._problem = ""
         topics.on_change.append(self._forget_deleted)
+        role.on_change.append(self._role_changed)
 
-    def role_changed(self, *, leads: bool = False) -> None:
-        """Stop at once if this broker is no longer the master, or begin if it has become one.
-
-        While it `leads`, no other broker changes the log, even if it may not write for a moment.
-        """
-        if not self.is_master() and not leads:
+    def _role_changed(self) -> None:
+        """Stop at once if this broker is no longer the master, or begin if it has become one."""
+        if not self._role.is_master() and not self._role.leads:
             self._term.cancel()
             self.writer.forget()
         self._changed.set()
@@ -98,7 +97,7 @@ class BrokerTransactions:
         task_status.started()
         while True:
             self._changed = trio.Event()
-            if self.is_master():
+            if self._role.is_master():
                 with trio.CancelScope() as self._term:
                     await self._lead()
             self.requests.turn_away()
@@ -128,7 +127,8 @@ class BrokerTransactions:
     async def _stand_by(self) -> None:
         """Read what has arrived from the master. On a full disk the queues may be incomplete."""
         end = self._store.queues.max_offset(HALVES, 0)
-        if self.is_standby and end and self._store.log.refusal is None:
+        may_take_over = self._role.acks is not None
+        if may_take_over and end and self._store.log.refusal is None:
             try:
                 await self._loader.read(end, self._published())
             except OSError as error:

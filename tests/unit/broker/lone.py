@@ -58,5 +58,8 @@ class Lone:
     async def level(self, fsynced_end: int) -> None:
         raise AssertionError("a broker without a pair follows nobody")
 
+    def detached(self) -> None:
+        pass
+
     def may_ack(self, epoch: Epoch) -> bool:
         return False

@@ -91,7 +91,7 @@ class Rig:
         self.follower = Follower(THEIRS, 2, "b:1", self.role.epoch, clock.monotonic())
         self.followers.table[THEIRS] = self.follower
         receipts = self.broker.parts.stats.receipts
-        self.broker.parts.admission.check_role = self.acks.check
+        self.broker.parts.role.checks = [self.acks.check]
         store.on_progress = self.acks.release
         self.broker.parts.send.join_pair(
             PairReceipts(self.acks, self.role, store, receipts, "DefaultRegion", "true")

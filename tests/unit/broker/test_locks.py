@@ -3,7 +3,7 @@
 import json
 
 from broker.fakes import ask
-from broker_trio.broker.consume.queue_locks import LOCK_S, SWEEP_MIN, Locks
+from broker_trio.broker.tables.queue_locks import LOCK_S, SWEEP_MIN, Locks
 from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.dispatch import Dispatcher
 from broker_trio.sim.clock import ManualClock

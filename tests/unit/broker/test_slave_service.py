@@ -32,8 +32,7 @@ def slave_of(broker, *, owns: bool = False, master: bool = False, in_sync: int =
     service = SlaveService(
         role, stream, 2, "sync", lambda: Refused(ResponseCode.NO_PERMISSION, WHY), lambda: in_sync
     )
-    broker.parts.pull.join_pair(service)
-    broker.parts.runtime.replica = service
+    broker.parts.role.replica = service
     broker.parts.topics.put_many([TopicConfig("T")])
     broker.service = service
     return stream

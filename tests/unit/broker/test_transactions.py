@@ -301,8 +301,8 @@ async def test_a_slave_answers_11(autojump_clock):
         half, parts = await shop.half(), shop.broker.parts
         await trio.sleep(2.5)
         waiting = shop.start(37, ending(half, COMMIT))
-        parts.admission.check_role, parts.transactions.is_master = refuse, lambda: False
-        parts.transactions.role_changed()
+        parts.role.checks, parts.role.is_master = [refuse], lambda: False
+        parts.role.changed(leads=False)
         await trio.sleep(5)
         assert (waiting[0].code, await shop.end(half, COMMIT), shop.session.codes()) == (
             11,
@@ -417,7 +417,7 @@ async def test_a_burst_of_commits_stops_with_the_role(autojump_clock, admitted, 
             raise Refused(ResponseCode.NO_PERMISSION, "a slave")
 
     def prepare(shop):
-        shop.broker.parts.admission.check_role = check_role
+        shop.broker.parts.role.checks = [check_role]
         shop.broker.parts.transactions.writer.table.by_offset[19].draft.sys_flag |= 2
 
     stored, results = await commit_twelve(lambda _: {}, prepare, bursts=True)
@@ -497,8 +497,8 @@ async def test_a_slave_holds_retention_by_its_master_s_offset(autojump_clock):
     """It has no table of its own, and must have the half message if it takes over."""
     async with opened() as shop:
         halves, parts = [await shop.half(key) for key in "KL"], shop.broker.parts
-        parts.transactions.is_master = lambda: False
-        parts.transactions.role_changed()
+        parts.role.is_master = lambda: False
+        parts.role.changed(leads=False)
         places = [half["commitLogOffset"] for half in halves]
         for offset, place in enumerate((*places, parts.store.log.max_offset)):
             parts.offsets.adopt(f"{HALVES}@{CHECKS_GROUP}", {0: offset}, 0)

@@ -3,9 +3,9 @@
 import pytest
 import trio
 
+from broker_trio.broker.metrics.pair_samples import pair_samples
 from broker_trio.broker.metrics.samples import broker_samples
 from broker_trio.broker.pair.machine import Wish
-from broker_trio.broker.pair.samples import pair_samples
 from broker_trio.broker.pair.stream.slave import FollowedMaster
 from broker_trio.runtime.seams import Usage
 from broker_trio.sim.cluster.cluster import SMALL

@@ -127,13 +127,13 @@ async def test_a_cut_of_the_log_takes_deliveries_and_recalls_back(autojump_clock
         timer(broker, 9, b"cut")
         await recall(broker, handle)
         await trio.sleep(4)
-        timers.owns = lambda: False
+        timers.role.is_master = lambda: False
         assert (bodies(broker), (await recall(broker, handle)).code) == ([b"a"], 11)
         await store.replica().cut(common)
         assert timers.tracker.needed_from() == 0
         await trio.sleep(9)
         assert (bodies(broker), pending(broker)) == ([], 2)
-        timers.owns = lambda: True
+        timers.role.is_master = lambda: True
         await trio.sleep(2)
         assert bodies(broker) == [b"a", b"b"]
 
@@ -177,14 +177,14 @@ async def test_a_follower_takes_progress_only_with_the_log(autojump_clock):
     """A delivery that Apache's master counted, and that never arrived here, is made again."""
     async with running("timers") as broker:
         timers = broker.parts.timers
-        timers.owns = lambda: False
+        timers.role.is_master = lambda: False
         stored(broker, b"a", -9), stored(broker, b"b", -5)
         end = broker.store.log.max_offset
         timers.adopt(apache_files.checkpoint_of(DoneBefore(START_S - 5, 0, 2)), end)
         timers.adopt(apache_files.checkpoint_of(DoneBefore(START_S, 0, 2)), end + 100)
         await trio.sleep(3)
         assert (bodies(broker), pending(broker)) == ([], 1)
-        timers.owns = lambda: True
+        timers.role.is_master = lambda: True
         await trio.sleep(2)
         assert bodies(broker) == [b"b"]
 
@@ -193,7 +193,7 @@ async def test_a_cut_forgets_the_progress_of_apache(autojump_clock, disk):
     """The master lost the tail with a delivery, and is gone before it has delivered again."""
     async with running("timers", disk=disk) as broker:
         timers, log = broker.parts.timers, broker.store.log
-        timers.owns = lambda: False
+        timers.role.is_master = lambda: False
         stored(broker, b"a", -9)
         common = log.max_offset
         send(broker, b"stands for its delivery")
@@ -203,7 +203,7 @@ async def test_a_cut_forgets_the_progress_of_apache(autojump_clock, disk):
         await timers.rewind(common)
         assert not disk.exists(apache_files.CHECKPOINT_PATH)
         await broker.store.replica().cut(common)
-        timers.owns = lambda: True
+        timers.role.is_master = lambda: True
         await trio.sleep(3)
         assert bodies(broker) == [b"a"]
 
@@ -212,7 +212,7 @@ async def test_progress_that_waits_for_a_lost_tail_is_dropped(autojump_clock):
     """Other records take the place of the deliveries that it counts."""
     async with running("timers") as broker:
         timers, log = broker.parts.timers, broker.store.log
-        timers.owns = lambda: False
+        timers.role.is_master = lambda: False
         stored(broker, b"a", -9)
         timers.adopt(apache_files.checkpoint_of(DoneBefore(START_S, 0, 1)), log.max_offset + 1)
         await timers.rewind(log.max_offset)

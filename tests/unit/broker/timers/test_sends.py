@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from broker_trio.broker.config import TimersSection
-from broker_trio.broker.timers.samples import timer_samples
+from broker_trio.broker.metrics.timer_samples import timer_samples
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.message import OUR_PREFER_TIMER
 from broker_trio.model.names import SCHEDULE_TOPIC, TIMER_TOPIC

@@ -9,7 +9,6 @@ from typing import Any, final
 
 from broker_trio.broker.config import BrokerConfig, ReplicationSection
 from broker_trio.broker.consume.held_pulls import HeldPulls
-from broker_trio.broker.consume.pull import PullRequests
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.lease import Lease
 from broker_trio.broker.pair.machine import Machine, Timing
@@ -23,11 +22,10 @@ from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pair.stream.limits import Streaming
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pair.stream.table_sync import Tables
-from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.delays import Schedule
 from broker_trio.broker.produce.send import Send
-from broker_trio.broker.produce.send_back import Retry
 from broker_trio.broker.registrar import Registrar
+from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.takeover.autopilot import Autopilot
 from broker_trio.broker.takeover.rules import TakeoverSettings
 from broker_trio.model.addresses import HA_OFFSET, neighbour
@@ -149,21 +147,12 @@ class Pairing:
         requests = PairRequests(role, clock, store.log)
         return cls(role, replication, receipts, service, requests, clock, autopilot)
 
-    def join(
-        self,
-        admission: Admission,
-        send: Send,
-        retry: Retry,
-        registrar: Registrar,
-        pull: PullRequests,
-        held: HeldPulls,
-    ) -> None:
+    def join(self, role: BrokerRole, send: Send, registrar: Registrar, held: HeldPulls) -> None:
         """Make sends wait for copies, and make pulls and registrations follow the role."""
-        pull.join_pair(self.service)
+        role.attach(self.service, self.replication.acks.check, self.replication.acks)
+        self.replica.on_change.append(lambda: role.changed(leads=self.replica.machine.leads))
         self.replication.slave.on_source.append(held.wake_all)
-        admission.check_role = self.replication.acks.check
         send.join_pair(self.receipts)
-        retry.acks = self.replication.acks
         self.replica.on_change.append(lambda: self._register(registrar))
         self.replica.on_taken.append(registrar.again)  # nameservers get a handover's record late
         self._register(registrar)
