@@ -72,6 +72,11 @@ from ansible.module_utils.rmq_pairs import (
 REFUSED, UNREACHABLE = 3, 4
 
 
+def settled_counter(replica):
+    kept = replica.get("kept")
+    return kept["settled"]["epoch"][0] if kept else 0
+
+
 def choose(pair, status, wanted):
     """The new and the old master, as NAME/ID; empty for one that does not answer.
 
@@ -80,7 +85,13 @@ def choose(pair, status, wanted):
     replica, a learner and a new store come last, since a promotion of theirs is refused.
     """
     names = named(status, pair)
-    ranked = [wanted, *with_state(status, pair, *SUCCESSORS), last_owner_of(status, pair), *names]
+    newest = max(map(settled_counter, names.values()), default=0)
+    successors = [  # without its master a learner is detached too, but has an older record
+        name
+        for name in with_state(status, pair, *SUCCESSORS)
+        if names[name]["state"] != "detached" or settled_counter(names[name]) == newest
+    ]
+    ranked = [wanted, *successors, last_owner_of(status, pair), *names]
     to = next(filter(None, ranked), "")
     left = [name for name in names if name != to]
     return to, (left or [""])[0]

@@ -75,6 +75,16 @@ async def test_a_pair_comes_up_by_itself_and_replicates(world: World) -> None:
     await same_logs(rig, "b0", "b1")
 
 
+@simulated(1)
+async def test_slave_without_a_master_reports_detached(world: World) -> None:
+    rig = SendersToPair(world)
+    await rig.pair.whole()
+    rig.pair.kill("b0")
+    await wait_for(lambda: rig.pair.replica("b1").status().state == "detached", 10)
+    await rig.pair.up("b0")
+    await wait_for(lambda: rig.is_whole("b0", "b1"), 60)
+
+
 async def promoted(world: World, power: bool) -> float:
     rig = SendersToPair(world)
     await rig.pair.whole()

@@ -78,7 +78,7 @@ class Machine:
         self.has_handed_over = False  # the last record of another store was a handover
         self.agreed = False  # the other member confirmed the current epoch (handover)
         self._witness_sent: dict[str, float] = {}
-        self._member_sent = NEVER
+        self._member_sent = self._leased_at = NEVER
         self.active_at: float | None = None
         self._writable_until = NEVER
         self.unleased: Epoch | None = None  # an operator said that the other host is off
@@ -225,6 +225,10 @@ class Machine:
             return float("inf")
         return max(self._member_sent + self.timing.lease_s, self.witnesses_until)
 
+    def leased_at(self, now: float) -> float:
+        """Return when the lease was last renewed, also if a proposal has ended it since."""
+        return max(self._leased_at, min(now, self.lease_until - self.timing.lease_s))
+
     def _majority_sent(self) -> float:
         """Return the latest time since which a majority of the witnesses has confirmed."""
         needed = pair.majority(len(self.witnesses))
@@ -235,7 +239,7 @@ class Machine:
 
     def tick(self, now: float) -> None:
         """Settle a proposal or end a pause, if its time has come."""
-        self._writable_until = NEVER
+        self._writable_until, self._leased_at = NEVER, self.leased_at(now)
         if not self.leads or self.unsaved is not None or now >= self.lease_until:
             return
         if self.active_at is None:

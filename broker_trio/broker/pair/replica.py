@@ -297,6 +297,9 @@ class PairReplica:
         while self.held_end < end:
             await self._progress.wait()
 
+    def detached(self) -> None:
+        self.machine.detached()
+
     def may_ack(self, epoch: Epoch) -> bool:
         """Return whether this slave's acks count in the epoch (rule 11)."""
         return self.machine.may_ack(epoch)

@@ -114,6 +114,10 @@ class PairRole(Protocol):
         """Note how far the log is fsynced, and settle the record if rule 11 allows it."""
         ...
 
+    def detached(self) -> None:
+        """Note that the connection to the master has ended."""
+        ...
+
     def may_ack(self, epoch: Epoch) -> bool:
         """Return whether acks count: the epoch is settled, and no higher one promised (rule 11)."""
         ...

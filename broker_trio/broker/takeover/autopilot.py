@@ -82,7 +82,7 @@ class Autopilot:
         self._orders: deque[AutomaticOrder] = deque(maxlen=ORDERS_KEPT)
         self._news = trio.Event()
         self._changed_at = self._owner_seen_at = self._looked_at = self._highest_at = now
-        self._peer_paused_until = self._peer_stopping_until = self._leased_at = NEVER
+        self._peer_paused_until = self._peer_stopping_until = NEVER
         self._peer_left: Cause | None = None
         self._is_withheld = False
         self._last_refusal = ""
@@ -301,10 +301,7 @@ class Autopilot:
     def vitals(self) -> Vitals:
         """T2: return how well this owner is. A record just proposed counts as a lease."""
         machine, now, end = self._machine, self._clock.monotonic(), self._slave.end
-        # The machine forgets its lease at a proposal, which counts only once it is saved.
-        renewed_at = min(now, machine.lease_until - machine.timing.lease_s)
-        self._leased_at = max(self._leased_at, renewed_at)
-        leased_at = max(self._changed_at, self._leased_at)
+        leased_at = max(self._changed_at, machine.leased_at(now))
         lacks = self._replication.master.counts.between(end, self._log.max_offset)
         return Vitals(
             lease_ms=_ms(now - leased_at),

@@ -250,3 +250,8 @@ def test_failover_prefers_the_slave_to_the_master() -> None:
     assert chosen("owner") == ("p/1", "")
     assert chosen("owner", "owner, no lease", wanted="p/2") == ("p/2", "p/1")
     assert chosen() == ("", "")
+    detached = {
+        f"h:{n}": {"replica_id": n, "state": "detached", "kept": {"settled": {"epoch": [n, "a"]}}}
+        for n in (2, 3)
+    }
+    assert choose("p", {"replicas": detached}, "") == ("p/3", "p/2")

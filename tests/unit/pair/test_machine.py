@@ -123,6 +123,14 @@ def test_permissions_of_each_state(row: Row):
     assert replica.may_ack(epoch) is row.acks
 
 
+def test_age_of_the_lease_outlasts_a_proposal():
+    found = machine(A)
+    found.must_renew = False
+    found.member_confirmed(B, E1, 4.0, 4.5)
+    found.propose(Wish("degrade"), log_end=100)
+    assert (found.lease_until, found.leased_at(5.0)) == (float("-inf"), 4.0)
+
+
 def test_lease_starts_at_the_request_and_needs_a_majority():
     found = machine(A)
     found.must_renew = False

@@ -186,6 +186,7 @@ class Slave:
         finally:
             followed = followed or self.source is not None
             self._scope = self._epoch = self.source = None
+            self._role.detached()
             idle, self._idle = self._idle, trio.Event()
             idle.set()
         return followed
