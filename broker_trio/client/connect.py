@@ -129,7 +129,8 @@ class Client:
         if self.options.message_traces:
             from broker_trio.client.trace_writer import TraceWriter  # noqa: PLC0415
 
-            session.traces = TraceWriter(session, self._sender())
+            send = self._sender().send
+            session.traces = TraceWriter(session.options, session.entropy, session.events, send)
             session.start_soon(session.traces.run)
         return self
 

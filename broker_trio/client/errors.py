@@ -28,7 +28,9 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import (
     BodyUnreadable,
     BrokerTrioError,
+    ClientClosed,
     ClientError,
+    InvalidArgument,
     RemoteProtocolError,
 )
 from broker_trio.remoting.client import TlsRefused, Unreachable
@@ -170,10 +172,6 @@ class NoPermission(NoRoute):
         self.want, self.brokers = want, tuple(sorted(brokers))
 
 
-class InvalidArgument(ClientError, ValueError):
-    """An argument is wrong, so the call cannot succeed; nothing was sent."""
-
-
 class InvalidName(InvalidArgument):
     """The name of a topic or group is illegal, or reserved for brokers."""
 
@@ -198,10 +196,6 @@ class BatchFailed(ClientError):
         missing = sum(receipt is None for receipt in self.receipts)
         super().__init__(f"{missing} of {len(self.receipts)} messages have no receipt: {cause}")
         self.retriable, self.unknown = cause.retriable, cause.unknown
-
-
-class ClientClosed(ClientError):
-    """The client is used outside of `async with connect(…)`, or in a forked process."""
 
 
 FORKED: Final = "this client belongs to the parent process: connect after os.fork(), in each child"

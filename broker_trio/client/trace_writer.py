@@ -5,14 +5,16 @@ Those that cannot be kept or stored are reported by the event `TracesDropped`.
 """
 
 from collections import deque
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Awaitable, Callable
+from typing import Final, final
 
 import anyio
 import msgspec
 
 from broker_trio.client.consume.queues.delivered import Delivered, Outcome, Verdict
 from broker_trio.client.errors import ClientError
-from broker_trio.client.events import TracesDropped
+from broker_trio.client.events import Events, TracesDropped
+from broker_trio.client.options import Options
 from broker_trio.client.produce.message import OutgoingMessage
 from broker_trio.client.produce.receipt import Receipt
 from broker_trio.model.message import (
@@ -25,16 +27,13 @@ from broker_trio.model.message import (
     SysFlag,
 )
 from broker_trio.model.names import TRACE_TOPIC
+from broker_trio.runtime.seams import Entropy
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.transaction import EndTransactionRequestHeader
 from broker_trio.wire.records import traces
 from broker_trio.wire.records.properties import parse_properties
 from broker_trio.wire.records.traces import TraceStep
 from broker_trio.wire.timers import decode_handle
-
-if TYPE_CHECKING:
-    from broker_trio.client.produce.producer import Producer
-    from broker_trio.client.routes.session import ClientSession
 
 COLLECT_S: Final = 0.2
 WAITING_BYTES_MAX: Final = 4 << 20
@@ -45,8 +44,14 @@ BODY_BYTES_MAX: Final = 24 << 10  # so that the keys of its steps fit into the p
 class TraceWriter:
     """The steps of one client that are not stored yet."""
 
-    def __init__(self, session: "ClientSession", producer: "Producer") -> None:
-        self._session, self._producer = session, producer
+    def __init__(
+        self,
+        options: Options,
+        entropy: Entropy,
+        events: Events,
+        send: Callable[..., Awaitable[Receipt]],
+    ) -> None:
+        self._options, self._entropy, self._events, self._send = options, entropy, events, send
         self._waiting: deque[tuple[bytes, list[str]]] = deque()
         self._waiting_bytes = self._overflowed = 0
         self._some, self._writing = anyio.Event(), anyio.Lock()
@@ -73,7 +78,7 @@ class TraceWriter:
             message_id=message.message_id,
             at_ms=began_ms,
             region=str(answer.ext.get(PROPERTY_MSG_REGION, "")),
-            group=self._session.options.group,
+            group=self._options.group,
             topic=message.topic,
             tag=properties.get(PROPERTY_TAGS, ""),
             keys=properties.get(PROPERTY_KEYS, ""),
@@ -91,7 +96,7 @@ class TraceWriter:
         step = TraceStep(
             kind="EndTransaction",
             message_id=header.msg_id,
-            at_ms=self._session.wall_ms(),
+            at_ms=self._options.wall_ms(),
             group=header.producer_group,
             topic=header.topic or "",
             broker=address,
@@ -105,7 +110,7 @@ class TraceWriter:
     def recalled(self, handle: str) -> None:
         timer = decode_handle(handle)
         topic, key = timer.topic, timer.key.decode(errors="replace")
-        now_ms, group = self._session.wall_ms(), self._session.options.group
+        now_ms, group = self._options.wall_ms(), self._options.group
         self._add(TraceStep(kind="Recall", message_id=key, at_ms=now_ms, group=group, topic=topic))
 
     def received(self, group: str, message: Delivered) -> TraceStep | None:
@@ -116,11 +121,11 @@ class TraceWriter:
         step = TraceStep(
             kind="SubBefore",
             message_id=message.message_id,
-            at_ms=self._session.wall_ms(),
+            at_ms=self._options.wall_ms(),
             region=properties.get(PROPERTY_MSG_REGION, ""),
             group=group,
             keys=properties.get(PROPERTY_KEYS, ""),
-            delivery_id=f"{self._session.entropy.getrandbits(64):016X}",
+            delivery_id=f"{self._entropy.getrandbits(64):016X}",
             retries=message.attempt - 1,
         )
         self._add(step)
@@ -132,7 +137,7 @@ class TraceWriter:
         step = msgspec.structs.replace(
             received,
             kind="SubAfter",
-            at_ms=self._session.wall_ms(),
+            at_ms=self._options.wall_ms(),
             took_ms=self._ms_since(received.at_ms),
             success=success,
             result_code=traces.HANDLED if success else failure,
@@ -141,7 +146,7 @@ class TraceWriter:
 
     def _ms_since(self, began_ms: int) -> int:
         """Apache's tools read 32 bits, and the clock may have stepped."""
-        return min(max(self._session.wall_ms() - began_ms, 0), 2**31 - 1)
+        return min(max(self._options.wall_ms() - began_ms, 0), 2**31 - 1)
 
     def _add(self, step: TraceStep) -> None:
         if self._waiting_bytes >= WAITING_BYTES_MAX:
@@ -164,7 +169,7 @@ class TraceWriter:
 
     async def close(self) -> None:
         """Write the rest within `leave_timeout_s`, also while the program is being cancelled."""
-        with anyio.move_on_after(self._session.options.leave_timeout_s, shield=True):
+        with anyio.move_on_after(self._options.leave_timeout_s, shield=True):
             await self._write_waiting()
         self._report(len(self._waiting) + self._overflowed, "the client was closed")
 
@@ -179,7 +184,7 @@ class TraceWriter:
 
     async def _write_one(self) -> int:
         """Send one trace message, and return the number of its steps."""
-        limit = min(BODY_BYTES_MAX, self._session.options.body_bytes_max)
+        limit = min(BODY_BYTES_MAX, self._options.body_bytes_max)
         body, keys, count = bytearray(), set[str](), 0
         for encoded, found_by in self._waiting:
             if body and len(body) + len(encoded) > limit:
@@ -188,7 +193,7 @@ class TraceWriter:
             keys.update(found_by)
             count += 1
         try:
-            receipt = await self._producer.send(TRACE_TOPIC, bytes(body), keys=sorted(keys))
+            receipt = await self._send(TRACE_TOPIC, bytes(body), keys=sorted(keys))
             if not receipt.complete:
                 self._report(count, f"the broker responded with {receipt.status}")
         except ClientError as error:
@@ -200,4 +205,4 @@ class TraceWriter:
 
     def _report(self, count: int, cause: str) -> None:
         if count:
-            self._session.events.emit(TracesDropped(count, cause))
+            self._events.emit(TracesDropped(count, cause))

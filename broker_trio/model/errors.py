@@ -35,6 +35,14 @@ class RemoteProtocolError(ClientError):
     unknown = True
 
 
+class InvalidArgument(ClientError, ValueError):
+    """An argument is wrong, so the call cannot succeed; nothing was sent."""
+
+
+class ClientClosed(ClientError):
+    """The client is used outside of `async with connect(…)`, or in a forked process."""
+
+
 class BodyUnreadable(ClientError):
     """A message's body cannot be unpacked, or not decoded by its codec."""
 

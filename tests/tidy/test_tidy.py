@@ -3,6 +3,7 @@
 import ast
 import collections
 import functools
+import graphlib
 import re
 from pathlib import Path
 
@@ -26,6 +27,22 @@ TOP_LEVEL = {
 def parsed(path):
     """The syntax tree of a file, which several tests look at."""
     return ast.parse(path.read_text())
+
+
+def test_no_import_cycles():
+    """Imports for types and imports inside functions count too."""
+    names = {".".join(path.relative_to(ROOT).with_suffix("").parts): path for path in SOURCES}
+    imports = {
+        name: names.keys()
+        & {
+            target
+            for node in ast.walk(parsed(path))
+            if isinstance(node, ast.ImportFrom)
+            for target in (node.module, *(f"{node.module}.{one.name}" for one in node.names))
+        }
+        for name, path in names.items()
+    }
+    assert len(list(graphlib.TopologicalSorter(imports).static_order())) == len(names)
 
 
 def test_no_file_grows_past_the_wall():

@@ -7,7 +7,7 @@ begin at the folder of that file.
 import shlex
 import stat
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Any, Final
 
 import msgspec
 
@@ -16,9 +16,6 @@ from broker_trio.model.parse.addresses import read_cluster_url
 from broker_trio.model.parse.text_files import read_text
 from broker_trio.model.parse.toml import read_toml
 from broker_trio.runtime.ambient import variable
-
-if TYPE_CHECKING:
-    from broker_trio.client.options import OptionNames
 
 DEFAULT: Final = "default"
 
@@ -45,8 +42,8 @@ def profiles_file() -> Path:
     return base / "broker-trio" / "profiles.toml"
 
 
-def read_profile(name: str, *, required: bool = True) -> "tuple[tuple[str, ...], OptionNames]":
-    """A profile's nameservers and options, or none if it is missing. Raises `ValueError`."""
+def read_profile(name: str, *, required: bool = True) -> tuple[tuple[str, ...], Any]:
+    """A profile's nameservers and `OptionNames`, or none if it is missing. Raises `ValueError`."""
     path = profiles_file()
     try:
         sections = read_toml(read_text(path))
@@ -70,7 +67,7 @@ def read_profile(name: str, *, required: bool = True) -> "tuple[tuple[str, ...],
         raise ValueError(f"{path}: [{name}]: {error}") from error
 
 
-def _options_of(profile: Profile, folder: Path) -> "tuple[tuple[str, ...], OptionNames]":
+def _options_of(profile: Profile, folder: Path) -> tuple[tuple[str, ...], Any]:
     def beside(name: str) -> str:
         return name and str(folder / Path(name).expanduser())
 

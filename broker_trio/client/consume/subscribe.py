@@ -15,7 +15,7 @@ from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final, Self, final
+from typing import Any, Final, Protocol, Self, final
 
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
@@ -61,9 +61,6 @@ from broker_trio.model.subscription import SubscriptionData
 from broker_trio.wire.bodies.heartbeat import ConsumerData
 from broker_trio.wire.bodies.running import QueueInfo, RunningInfo
 
-if TYPE_CHECKING:
-    from broker_trio.client.consume.consumers import Consumers
-
 LOOK_AGAIN_S: Final = 1.0  # pause after an incomplete rebalance; doubles
 LOOK_AGAIN_MAX_S: Final = 5.0  # so that a late broker is found soon
 BEGIN_S: Final = 10.0  # how long joining waits for the offsets to begin at
@@ -71,6 +68,11 @@ LOCK_S: Final = 2.0  # the same for ordered queues, whose locks another member m
 CAUGHT_UP_S: Final = 0.05  # between two checks of `caught_up`
 FILTER_REFUSED: Final = (ResponseCode.SYSTEM_ERROR, ResponseCode.SUBSCRIPTION_PARSE_FAILED)
 """The answers of a broker that has SQL92 switched off, or cannot compile the expression."""
+
+
+class SubscriptionRegistry(Protocol):
+    def join(self, subscription: "Subscription") -> None: ...
+    def left(self, subscription: "Subscription") -> None: ...
 
 
 @final
@@ -87,7 +89,7 @@ class Subscription:
     """
 
     def __init__(
-        self, session: ClientSession, consumers: "Consumers", options: ConsumerOptions
+        self, session: ClientSession, consumers: SubscriptionRegistry, options: ConsumerOptions
     ) -> None:
         self.options = options
         self._session, self._consumers = session, consumers

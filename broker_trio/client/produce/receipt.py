@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable
 from enum import StrEnum
 from typing import Final, NamedTuple, Self
 
-from broker_trio.client.errors import ClientClosed, InvalidArgument
 from broker_trio.model.codes import ResponseCode
+from broker_trio.model.errors import ClientClosed, InvalidArgument
 
 STORED: Final = frozenset(
     {

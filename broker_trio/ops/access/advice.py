@@ -17,7 +17,7 @@ from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown
 if TYPE_CHECKING:
     from broker_trio.client.admin.cluster import Cluster
     from broker_trio.model.errors import BrokerTrioError
-    from broker_trio.ops.access.run import ClusterTarget
+    from broker_trio.ops.access.target import ClusterTarget
 
 ADVICE: Final = {
     17: "broker-trio topic list",

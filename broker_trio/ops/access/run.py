@@ -7,45 +7,22 @@ An error of the client becomes the `Failure` that a command ends with: see advic
 """
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.advice import failure_of, no_route
-from broker_trio.ops.access.identity import CommandIdentity
+from broker_trio.ops.access.target import (
+    ClusterTarget as ClusterTarget,  # noqa: PLC0414 -- `run` takes it
+)
 from broker_trio.ops.errors import Failure, sole_error
 
 if TYPE_CHECKING:
     from broker_trio.client.connect import Client
     from broker_trio.client.options import OptionNames
-    from broker_trio.remoting.client import Connect
 
 T = TypeVar("T")
 
 ADMITTED_S: Final = 2.0  # a refusal of an account takes one second
-
-
-@dataclass(frozen=True, slots=True)
-class ClusterTarget:
-    """Which cluster is asked, and how long one question may take. `connect` None: over TCP."""
-
-    nameservers: tuple[str, ...]
-    timeout_s: float
-    connect: "Connect | None" = None
-    identity: CommandIdentity = field(default_factory=CommandIdentity)
-    identity_words: tuple[str, ...] = ()  # the options that give another command this identity
-
-    @property
-    def connecting(self) -> "Connect":
-        """Opens a connection to an address of the cluster."""
-        return self.identity.connect or self.connecting_plain
-
-    @property
-    def connecting_plain(self) -> "Connect":
-        """The same without TLS."""
-        from broker_trio.remoting.client import connect_tcp  # noqa: PLC0415
-
-        return self.connect or connect_tcp
 
 
 def run(
