@@ -1,4 +1,4 @@
-"""Puts together what a broker or a nameserver needs for accounts, in any mode of [auth]."""
+"""Puts together what a server needs for accounts, in any mode of [auth]."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
@@ -55,7 +55,7 @@ class AccessControl:
     def __init__(
         self,
         clock: Clock,
-        disk: Disk,
+        disk: Disk | None,
         network: TlsNetwork,
         read_file: ReadFile,
         config: AccessSettings,

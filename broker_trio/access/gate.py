@@ -8,7 +8,7 @@ a program without accounts have no check.
 """
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from hmac import compare_digest
@@ -157,7 +157,7 @@ class AccessGate:
             if sender.account is None and is_enforced:
                 return self._turn_away(request, sender, rule)
             sender.needs = rule(command, self._cluster)
-            self._admit(sender, 1)
+            self.admit(sender, 1)
             if is_audited:
                 self._log_outcome(request, sender)
             return None
@@ -219,19 +219,25 @@ class AccessGate:
 
     def count_burst(self, burst: BurstSender, count: int) -> None:
         """Count the requests of a burst, once they are served."""
-        self._admit(burst.sender, count, is_allowed=burst.is_allowed)
+        self.admit(burst.sender, count, is_allowed=burst.is_allowed)
+
+    def sender_by(
+        self, user: str, is_proven: Callable[[Secret], bool], peer: str, is_tls: bool
+    ) -> RequestSender:
+        """The sender of a request in another protocol, which has its own proof of a secret."""
+        sender, active = RequestSender(self, user, peer), self.judge.active(user or ANONYMOUS)
+        sender.secret = (
+            next((one for one, _ in active.keys if is_proven(one)), None) if active else None
+        )
+        self._believe(sender, active, is_tls)
+        return sender
 
     def admits_reader(self, user: str, secret: str, peer: str, is_tls: bool) -> bool:
         """Whether HTTP may show metrics to the sender of this Basic authentication."""
-        sender, given = RequestSender(self, user, peer), Secret(secret)
-        active = self.judge.active(user or ANONYMOUS)
-        sender.secret = (
-            next((one for one, _ in active.keys if one == given), None) if active else None
-        )
-        self._believe(sender, active, is_tls)
+        sender = self.sender_by(user, lambda one: one == Secret(secret), peer, is_tls)
         sender.needs = [rights.on_cluster(rights.GET, self._cluster)]
         try:
-            self._admit(sender, 1)
+            self.admit(sender, 1)
         except Refused:
             return False
         return True
@@ -266,7 +272,8 @@ class AccessGate:
             return name
         return f"{name[:UNKNOWN_CHARS_SHOWN]}…"
 
-    def _admit(self, sender: RequestSender, count: int, *, is_allowed: bool = False) -> None:
+    def admit(self, sender: RequestSender, count: int, *, is_allowed: bool = False) -> None:
+        """Count requests with the sender's `needs`. Raises `Refused` as `decide` does."""
         if is_allowed or self.decide(sender, sender.needs, count):
             self._audit.results["ok" if sender.claimed else "anonymous"] += count
         if sender.has_old_secret:

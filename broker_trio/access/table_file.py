@@ -30,9 +30,12 @@ class SavedAccounts(msgspec.Struct, frozen=True):
 
 @final
 class AccountFile:
-    """The table with the day, counted from 1970, on which it last was the cluster's."""
+    """The table with the day, counted from 1970, on which it last was the cluster's.
 
-    def __init__(self, disk: Disk, clock: Clock) -> None:
+    Without a disk it is kept in memory only.
+    """
+
+    def __init__(self, disk: Disk | None, clock: Clock) -> None:
         self.table = AccountTable()
         self.met_day: int | None = None
         self.problem = ""  # why the last save failed
@@ -51,15 +54,15 @@ class AccountFile:
         self.met_day = self._clock.wall_ms() // DAY_MS
 
     def load(self) -> None:
-        if self._disk.exists(PATH) and (problem := self._read()):
+        if self._disk and self._disk.exists(PATH) and (problem := self._read(self._disk)):
             self._disk.rename(PATH, REFUSED_PATH)
             advice = (
                 "the other servers send their copies; site.yml recreates the inventory's accounts"
             )
             log.error("accounts.file_refused", problem=problem, kept=REFUSED_PATH, advice=advice)
 
-    def _read(self) -> str:
-        saved = snapshot.load(self._disk, PATH, SavedAccounts)
+    def _read(self, disk: Disk) -> str:
+        saved = snapshot.load(disk, PATH, SavedAccounts)
         if saved is None:
             return "it is damaged"
         if saved.met_day is not None:
@@ -78,7 +81,7 @@ class AccountFile:
         """Write what has changed. A failure sets `problem`, and the next call tries again."""
         async with self._saving:
             state = (self.table.version, self.met_day)
-            if state == self._saved:
+            if state == self._saved or self._disk is None:
                 return
             saved = SavedAccounts(self.met_day, [row.data for row in self.table.rows()])
             try:

@@ -116,7 +116,7 @@ def collect(source: Path, house: Path, python: str, platforms: tuple[str, ...]) 
     fetch += ["--disable-pip-version-check", "--only-binary", ":all:", "--python-version", python]
     for tag in platforms and (*accepted_tags(platforms), our_tag):
         fetch += ["--platform", tag]
-    call([*fetch, str(ours), "pip", *required(uv, source, python)], {})
+    call([*fetch, f"{ours}[proxy]", "pip", *required(uv, source, python)], {})
 
 
 def builder(uv: str, python: str) -> str:
@@ -139,6 +139,7 @@ def required(uv: str, source: Path, python: str) -> list[str]:
     """
     resolve = [uv, "pip", "compile", "--quiet", "--no-header", "--no-annotate"]
     resolve += ["--python", sys.executable, "--python-version", f"3.{minor_of(python)}"]
+    resolve += ["--extra", "proxy"]
     pins = call([*resolve, "--python-platform", "linux", str(source / "pyproject.toml")], {})
     return re.findall(r"^([\w.-]+)==", pins, re.MULTILINE)
 

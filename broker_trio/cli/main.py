@@ -28,6 +28,7 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
         "Run a nameserver in the foreground.",
     ),
     "broker": ("broker_trio.cli.programs.command:broker", "Run a broker in the foreground."),
+    "proxy": ("broker_trio.cli.programs.proxy:proxy", "Run the gRPC proxy in the foreground."),
     "console": ("broker_trio.cli.programs.console:console", "Serve the web console."),
     "address": ("broker_trio.cli.programs.address:address", "Hold a pair's floating address."),
     "doctor": ("broker_trio.cli.doctor.command:doctor", "Diagnose problems and suggest fixes."),

@@ -12,20 +12,20 @@ from collections.abc import Iterable
 from typing import Final
 
 from broker_trio.metrics.families import (
-    BOTH,
     DRILL,
     HOST,
+    SERVERS,
     Family,
     FamilyStatus,
     counter,
     gauge,
     table,
 )
-from broker_trio.metrics.families_access import ACCESS_FAMILIES
+from broker_trio.metrics.families_access import ACCESS_FAMILIES, TLS_FAMILIES
 from broker_trio.metrics.families_broker import BROKER_FAMILIES, NATIVE_FAMILIES
 from broker_trio.metrics.families_nameserver import NAMESERVER_FAMILIES, SHARED_FAMILIES
 from broker_trio.metrics.families_pair import PAIR_FAMILIES
-from broker_trio.metrics.families_tls import TLS_FAMILIES
+from broker_trio.metrics.families_proxy import PROXY_FAMILIES
 from broker_trio.metrics.families_transactions import TRANSACTION_FAMILIES
 from broker_trio.metrics.families_worker import WORKER_FAMILIES
 
@@ -43,7 +43,7 @@ LIBRARY_FAMILIES: Final = table(
     counter("python_gc_objects_collected_total", "Objects collected.", "generation"),
     counter("python_gc_objects_uncollectable_total", "Uncollectable objects found.", "generation"),
     counter("python_gc_collections_total", "Collections done.", "generation"),
-    roles=BOTH, identity=(),
+    roles=SERVERS, identity=(),
 )
 
 DRILL_FAMILIES: Final = table(
@@ -77,6 +77,7 @@ FAMILIES: Final[tuple[Family, ...]] = (
     *TRANSACTION_FAMILIES,
     *PAIR_FAMILIES,
     *NAMESERVER_FAMILIES,
+    *PROXY_FAMILIES,
     *LIBRARY_FAMILIES,
     *DRILL_FAMILIES,
     *HOST_FAMILIES,

@@ -83,8 +83,8 @@ def sample(name: str, value: float | Histogram | Distribution, *labels: str) -> 
 class Identity(NamedTuple):
     """The first labels of each of our series, which say what program it comes from.
 
-    `node_type` is `broker` or `nameserver`; `node_id` the broker name (equal for the replicas of a
-    pair, as RocketMQ has it) or the nameserver's own name.
+    `node_type` is `broker`, `nameserver` or `proxy`; `node_id` the broker name (equal for the
+    replicas of a pair, as RocketMQ has it) or the server's own name.
     """
 
     cluster: str

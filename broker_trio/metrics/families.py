@@ -33,7 +33,9 @@ IDENTITY: Final = ("cluster", "node_type", "node_id")
 
 BROKER: Final = frozenset({"broker"})
 NAMESERVER: Final = frozenset({"nameserver"})
+PROXY: Final = frozenset({"proxy"})
 BOTH: Final = BROKER | NAMESERVER
+SERVERS: Final = BOTH | PROXY
 DRILL: Final = frozenset({"drill"})
 WORKER: Final = frozenset({"worker"})
 HOST: Final = frozenset({"host"})

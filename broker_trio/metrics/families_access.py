@@ -1,8 +1,8 @@
-"""Lists the metrics of accounts, which a program has unless `auth.mode` is `disabled`."""
+"""Lists the metrics of accounts and of TLS, which a program has unless the mode is `disabled`."""
 
 from typing import Final
 
-from broker_trio.metrics.families import BOTH, counter, gauge, table
+from broker_trio.metrics.families import SERVERS, counter, gauge, table
 
 # fmt: off
 ACCESS_FAMILIES: Final = table(
@@ -17,6 +17,18 @@ ACCESS_FAMILIES: Final = table(
     gauge("brokertrio_accounts", "Accounts that this server knows."),
     gauge("brokertrio_accounts_fingerprint",
         "Hash of the accounts and their permissions; equal on servers that agree."),
-    roles=BOTH,
+    roles=SERVERS,
+)
+
+TLS_FAMILIES: Final = table(
+    gauge("brokertrio_tls_certificate_expiry_timestamp_seconds",
+        "When the certificate in use (server) or its CA (ca) expires.", "role"),
+    gauge("brokertrio_tls_reload_success",
+        "0 while the TLS files fail to load and the previous ones are in use."),
+    counter("brokertrio_tls_handshakes_total",
+        "Connections on any port that started TLS, or were refused for not using it.", "result"),
+    gauge("brokertrio_connections_tls", "Open connections of clients that use TLS."),
+    gauge("brokertrio_tls_plaintext_networks", "Entries of tls.plaintext_from."),
+    roles=SERVERS,
 )
 # fmt: on

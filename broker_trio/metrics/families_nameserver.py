@@ -1,4 +1,4 @@
-"""Lists the metric families of the nameserver, and those that broker and nameserver share.
+"""Lists the metric families of the nameserver, and those that all servers share.
 
 RocketMQ's nameserver has no metrics. Nameservers never talk to each other, so only the fingerprint
 of their route tables shows that two of them hand out different routes.
@@ -9,6 +9,7 @@ from typing import Final
 from broker_trio.metrics.families import (
     BOTH,
     NAMESERVER,
+    SERVERS,
     FamilyStatus,
     counter,
     gauge,
@@ -32,7 +33,7 @@ _SHARED_NOW: Final = table(
         "Connections refused, by the limit that was reached.",
         "reason", "connections connections_per_address"),
     counter("brokertrio_network_bytes_total",
-        "Bytes of the remoting connections.", "direction", "in out"),
+        "Bytes of the remoting connections; at a proxy, of gRPC.", "direction", "in out"),
     histogram("brokertrio_event_loop_lag_seconds",
         "How late timers of the event loop fire.", buckets=LOOP_LAG_SECONDS),
     gauge("brokertrio_event_loop_longest_step_seconds",
@@ -43,7 +44,7 @@ _SHARED_NOW: Final = table(
         "Series dropped because of the limit on series."),
     gauge("brokertrio_insecure",
         "1 if allow_insecure_listen permits clients without authentication and TLS."),
-    roles=BOTH,
+    roles=SERVERS,
 )
 
 _SHARED_LATER: Final = table(

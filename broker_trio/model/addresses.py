@@ -8,6 +8,7 @@ from broker_trio.model.parse.addresses import split_address
 
 NAMESERVER_PORT: Final = 9_876
 BROKER_PORT: Final = 10_911
+PROXY_PORT: Final = 8_081
 CONSOLE_PORT: Final = 9_880
 VIP_OFFSET: Final = -2  # clients of the "VIP channel" connect two ports below a broker's own
 HA_OFFSET: Final = 1  # replication listens on the port above

@@ -8,6 +8,7 @@ from typing import Final
 
 INSTALL_CRYPTOGRAPHY: Final = "pip install cryptography, or in a checkout: uv sync --extra ops"
 """It must not name our own package: that is in no index, so anybody could publish one there."""
+INSTALL_PROXY: Final = "pip install h2 protobuf, or in a checkout: uv sync --extra proxy"
 
 
 class Failure(Exception):

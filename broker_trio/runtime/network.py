@@ -176,6 +176,9 @@ class TcpListener(Listener):
         name = sock.getsockname()
         self.address = join_address(name[0], name[1])
 
+    def fileno(self) -> int:
+        return self._listener.socket.fileno()
+
     async def accept(self) -> TcpStream:
         """The next connection. After an `OSError` such as EMFILE, wait a little and go on."""
         return TcpStream(await self._listener.accept())

@@ -83,6 +83,8 @@ class LoopbackMachines:
             self._add(name, self._nameserver)
         for name in options.broker_names:
             self._add(name, self._broker)
+        for name in options.proxy_names:
+            self._add(name, self._proxy)
 
     def _add(self, name: str, build: Build) -> None:
         def serving(app: App) -> None:
@@ -122,6 +124,10 @@ class LoopbackMachines:
             read_file=read_inner_secret,
             accounts=self.options.first_accounts,
         )
+
+    def _proxy(self, program: Program) -> App:
+        nameservers = tuple(map(self.address, self.options.nameserver_names))
+        return self.options.proxy(self._clock, program.network, program.address, nameservers)
 
     async def close(self) -> None:
         """Kill all programs and free their ports."""

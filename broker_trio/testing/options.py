@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Final, Literal, Protocol, Self, final
+from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, Self, TypeAlias, final
 
 import msgspec
 
@@ -23,10 +23,14 @@ from broker_trio.client.options import OptionNames
 from broker_trio.model.access.account import Account
 from broker_trio.model.access.config import AuthSection
 from broker_trio.model.errors import BrokerTrioError
+from broker_trio.model.tls.settings import TlsSection
 from broker_trio.namesrv.app import NameserverApp
 from broker_trio.namesrv.config import NameserverConfig, NameserverHttp
+from broker_trio.proxy import has_packages
+from broker_trio.proxy.config import ProxyConfig, ProxyHttp
 from broker_trio.remoting.client import ByteStream
 from broker_trio.remoting.limits import RemotingLimits
+from broker_trio.runtime.seams import Clock, Network
 from broker_trio.store.batches import PackedBatch
 from broker_trio.store.config import KIB, MIB, StoreConfig
 from broker_trio.store.entry import Appended
@@ -35,7 +39,10 @@ from broker_trio.store.store import Draft, Store
 from broker_trio.wire.records.burst_records import MessageRun
 from broker_trio.wire.records.record import decode_record
 
-App = BrokerApp | NameserverApp
+if TYPE_CHECKING:
+    from broker_trio.proxy.app import ProxyApp
+
+App: TypeAlias = "BrokerApp | NameserverApp | ProxyApp"
 Serving = Callable[[str, App], None]
 """Called with a program's name and app each time that the program begins to serve."""
 
@@ -82,6 +89,8 @@ class Options:
     """The number of brokers, each a master: `broker-a`, `broker-b`, …"""
     nameservers: int = 1
     """The number of nameservers: `nameserver-1`, …; every broker registers with all of them."""
+    proxies: int = 0
+    """The number of gRPC proxies: `proxy-1`, …. They need the extra `proxy`."""
     queues: int = 4
     """The queues of a topic that its first message creates. Clients ask for 4 at most."""
     sync_flush: bool = False
@@ -94,10 +103,12 @@ class Options:
     """Accounts as an inventory lists them, which are then enforced. None: no accounts."""
 
     def __post_init__(self) -> None:
-        for what in ("brokers", "nameservers"):
+        for what, least in (("brokers", 1), ("nameservers", 1), ("proxies", 0)):
             count = getattr(self, what)
-            if not 1 <= count <= PROGRAMS_MAX:
-                raise ValueError(f"{what}={count}, allowed 1 to {PROGRAMS_MAX}")
+            if not least <= count <= PROGRAMS_MAX:
+                raise ValueError(f"{what}={count}, allowed {least} to {PROGRAMS_MAX}")
+        if self.proxies and not has_packages():
+            raise ValueError(f"proxies={self.proxies} needs two packages: pip install h2 protobuf")
         for account in self.first_accounts:
             check_complete(account)
 
@@ -125,6 +136,27 @@ class Options:
     @property
     def nameserver_names(self) -> list[str]:
         return [f"nameserver-{number + 1}" for number in range(self.nameservers)]
+
+    @property
+    def proxy_names(self) -> list[str]:
+        return [f"proxy-{number + 1}" for number in range(self.proxies)]
+
+    def proxy(
+        self, clock: Clock, network: Network, listen: str, nameservers: tuple[str, ...]
+    ) -> "ProxyApp":
+        """A proxy, which accepts accounts in plaintext from all of the test's machines."""
+        from broker_trio.proxy.app import ProxyApp  # noqa: PLC0415 -- its packages are optional
+
+        config = ProxyConfig(
+            listen=listen,
+            nameservers=nameservers,
+            allow_insecure_listen=listen.startswith("0.0.0.0:"),
+            stop_grace_s=LIMITS.stop_grace_s,
+            http=ProxyHttp(address=""),
+            tls=TlsSection(plaintext_from=("0.0.0.0/0",)),
+            auth=self.auth,
+        )
+        return ProxyApp(clock, network, config, read_file=read_inner_secret)
 
     def store_config(self) -> StoreConfig:
         """Settings of a store for some thousand messages, which never deletes to make room."""

@@ -54,8 +54,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers",
-        "rocketmq(brokers=1, nameservers=1, queues=4, sync_flush=False, auto_create=True, "
-        "storage='memory', seed=None): how the rocketmq fixtures start their cluster",
+        "rocketmq(brokers=1, nameservers=1, proxies=0, queues=4, sync_flush=False, "
+        "auto_create=True, storage='memory', seed=None): how the rocketmq fixtures start their "
+        "cluster",
     )
 
 

@@ -2,6 +2,7 @@
 
     async with rocketmq.connect() as mq: …       the Python client
     rocketmq.url, .nameserver, .address          for any other client
+    rocketmq.proxy                               for gRPC clients, with the option proxies=1
     rocketmq.messages("orders")                  what is stored, for assertions
     await rocketmq.create_topic("orders", queues=1)
     await rocketmq.jump()                        to the time of the next timer
@@ -33,6 +34,7 @@ from broker_trio.model.names import dlq_topic
 from broker_trio.model.parse.times import read_duration
 from broker_trio.model.route import Perm
 from broker_trio.model.topic import TopicConfig
+from broker_trio.namesrv.app import NameserverApp
 from broker_trio.testing.options import (
     App,
     Duplicates,
@@ -44,6 +46,7 @@ from broker_trio.testing.options import (
 )
 
 JUMP_S_MAX: Final = 3_650 * 86_400
+READY_S: Final = 5.0
 
 
 @final
@@ -74,6 +77,20 @@ class RocketMQ:
     @property
     def nameservers(self) -> list[str]:
         return [self.machines.address(name) for name in self.options.nameserver_names]
+
+    @property
+    def proxy(self) -> str:
+        """host:port of the first proxy, for gRPC clients. It needs the option `proxies`."""
+        return self.machines.address(self._proxy(0))
+
+    @property
+    def proxies(self) -> list[str]:
+        return [self.machines.address(name) for name in self.options.proxy_names]
+
+    def _proxy(self, number: int) -> str:
+        if not 0 <= number < self.options.proxies:
+            raise ValueError(f"there is no such proxy: pytest.mark.rocketmq(proxies={number + 1})")
+        return self.options.proxy_names[number]
 
     @property
     def url(self) -> str:
@@ -110,17 +127,19 @@ class RocketMQ:
         """The group's dead letters: messages that its consumers rejected or gave up."""
         return self.messages(dlq_topic(group))
 
-    async def create_topic(self, topic: str, *, queues: int = 1) -> None:
+    async def create_topic(self, topic: str, *, queues: int = 1, message_type: str = "") -> None:
         """Create or change a topic on every broker, with `queues` queues on each.
 
         Messages keep their order within a queue, so a topic of one queue has one order. Returns
         when the nameservers know the topic. Raises `Refused` for an illegal name or number.
+        With a `message_type`, such as FIFO, gRPC clients may send only that type.
         """
         config = TopicConfig(
             topic,
             read_queue_nums=queues,
             write_queue_nums=queues,
             perm=Perm.READ | Perm.WRITE,
+            attributes={"message.type": message_type} if message_type else {},
         )
         for name in self.options.broker_names:
             self.parts(name).topics.put(config)
@@ -186,6 +205,16 @@ class RocketMQ:
         """Start everything: nameservers first, so that brokers find them."""
         for name in (*self.options.nameserver_names, *self.options.broker_names):
             await self.machines.start(name)
+        for name in self.options.proxy_names:
+            await self._start_proxy(name)
+
+    async def _start_proxy(self, name: str) -> None:
+        await self.machines.start(name)
+        app = self.machines.app(name)
+        assert not isinstance(app, BrokerApp | NameserverApp)
+        with trio.move_on_after(READY_S):  # a test may have killed the nameservers
+            while app.problems():  # noqa: ASYNC110 -- milliseconds
+                await trio.sleep(0.002)
 
     def serving(self, name: str, app: App) -> None:
         """Prepare a program that has just begun to serve; `Machines` calls this."""
@@ -222,6 +251,15 @@ class RocketMQ:
         """Restart a nameserver. It comes back empty; brokers register again within seconds."""
         await self.kill_nameserver(number)
         await self.machines.start(self.options.nameserver_names[number])
+
+    async def kill_proxy(self, number: int = 0) -> None:
+        """Kill a proxy as `kill -9` does; numbers count from 0, as in `proxies`."""
+        await self.machines.kill(self._proxy(number), power=False)
+
+    async def restart_proxy(self, number: int = 0) -> None:
+        """Kill a proxy if it runs and start it again, with the same address."""
+        await self.kill_proxy(number)
+        await self._start_proxy(self._proxy(number))
 
     # ---- faults
 

@@ -20,7 +20,7 @@ from trio.testing import MockClock
 
 from broker_trio.broker.app import BrokerApp
 from broker_trio.client.options import OptionNames
-from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT
+from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT, PROXY_PORT
 from broker_trio.namesrv.app import NameserverApp
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import ByteStream
@@ -113,6 +113,8 @@ class SimulatedMachines:
             world.node(name, partial(self._live, self._nameserver))
         for name in options.broker_names:
             world.node(name, partial(self._live, self._broker))
+        for name in options.proxy_names:
+            world.node(name, partial(self._live, self._proxy))
 
     async def _live(self, build: Callable[[Node], App], node: Node) -> None:
         app = build(node)
@@ -159,10 +161,15 @@ class SimulatedMachines:
             accounts=self.options.first_accounts,
         )
 
+    def _proxy(self, node: Node) -> App:
+        nameservers = tuple(map(self.address, self.options.nameserver_names))
+        return self.options.proxy(node.clock, node.network, f"0.0.0.0:{PROXY_PORT}", nameservers)
+
     # ---- Machines
 
     def address(self, name: str) -> str:
         port = BROKER_PORT if name in self.options.broker_names else NAMESERVER_PORT
+        port = PROXY_PORT if name in self.options.proxy_names else port
         return f"{self.world.nodes[name].network.ip}:{port}"
 
     def app(self, name: str) -> App:
@@ -226,7 +233,7 @@ class SimulatedMachines:
 
 def _lag_of(app: App) -> LoopLag:
     """The task that measures timer delays: in virtual time there are none, so it runs seldom."""
-    if isinstance(app, NameserverApp):
+    if not isinstance(app, BrokerApp):
         return app.lag
     assert app.parts is not None
     return app.parts.loop_lag

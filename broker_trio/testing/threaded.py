@@ -162,7 +162,11 @@ class ThreadedRocketMQ:
         self.options = rocketmq.options
         self.address, self.nameserver = rocketmq.address, rocketmq.nameserver
         self.addresses, self.nameservers = rocketmq.addresses, rocketmq.nameservers
-        self.url = rocketmq.url
+        self.url, self.proxies = rocketmq.url, rocketmq.proxies
+
+    @property
+    def proxy(self) -> str:
+        return self._rocketmq.proxy
 
     def connect(self, **options: Unpack[OptionNames]) -> Client:
         """A client for the test's own event loop: `broker_trio.connect(rocketmq.url, …)`.
@@ -177,8 +181,9 @@ class ThreadedRocketMQ:
     def dead_letters(self, group: str) -> list[Received]:
         return self._loop.call(lambda: self._rocketmq.dead_letters(group))
 
-    def create_topic(self, topic: str, *, queues: int = 1) -> None:
-        self._loop.wait(lambda: self._rocketmq.create_topic(topic, queues=queues))
+    def create_topic(self, topic: str, *, queues: int = 1, message_type: str = "") -> None:
+        create = self._rocketmq.create_topic
+        self._loop.wait(lambda: create(topic, queues=queues, message_type=message_type))
 
     def now(self) -> datetime:
         return self._rocketmq.now()
@@ -200,6 +205,12 @@ class ThreadedRocketMQ:
 
     def restart_nameserver(self, number: int = 0) -> None:
         self._loop.wait(lambda: self._rocketmq.restart_nameserver(number))
+
+    def kill_proxy(self, number: int = 0) -> None:
+        self._loop.wait(lambda: self._rocketmq.kill_proxy(number))
+
+    def restart_proxy(self, number: int = 0) -> None:
+        self._loop.wait(lambda: self._rocketmq.restart_proxy(number))
 
     def partition(self, broker: str | None = None) -> Fault:
         return self._fault(lambda: self._rocketmq.partition(broker))

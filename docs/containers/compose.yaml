@@ -11,6 +11,7 @@ services:
       BROKER_TRIO_UP_ADVERTISE: ${BROKER_TRIO_UP_ADVERTISE:-127.0.0.1}
       BROKER_TRIO__ALLOW_INSECURE_LISTEN: "true"
     ports:
+      - 127.0.0.1:8081:8081 # gRPC proxy
       - 127.0.0.1:9876:9876 # nameserver
       - 127.0.0.1:9880:9880 # console
       - 127.0.0.1:10911:10911 # broker-a/1

@@ -25,7 +25,7 @@ Labels and values match those of Apache RocketMQ 5.4.0, as `tests/interop/test_e
 """
 
 SECTIONS = (
-    ("Brokers and nameservers", catalogue.SHARED_FAMILIES),
+    ("All servers", catalogue.SHARED_FAMILIES),
     ("Accounts", catalogue.ACCESS_FAMILIES),
     ("TLS", catalogue.TLS_FAMILIES),
     ("Broker: RocketMQ metrics", catalogue.NATIVE_FAMILIES),
@@ -33,6 +33,7 @@ SECTIONS = (
     ("Transactions", catalogue.TRANSACTION_FAMILIES),
     ("Pairs: epochs, roles and replication", catalogue.PAIR_FAMILIES),
     ("Nameserver", catalogue.NAMESERVER_FAMILIES),
+    ("Proxy", catalogue.PROXY_FAMILIES),
     ("Process and Python", catalogue.LIBRARY_FAMILIES),
     ("Drills", catalogue.DRILL_FAMILIES),
     ("Hosts (through the node exporter)", catalogue.HOST_FAMILIES),

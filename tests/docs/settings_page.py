@@ -41,7 +41,7 @@ def rows(config: msgspec.Struct) -> Iterator[list[str]]:
 
 def page() -> str:
     blocks, seen = [INTRODUCTION], []
-    for role in ("broker", "nameserver", "console"):
+    for role in ("broker", "nameserver", "proxy", "console"):
         for name, config in sections(struct_of(role)()):
             blocks.append(f"### `[{name}]`" if name else f"## {role.capitalize()}")
             if (name, config) in seen:

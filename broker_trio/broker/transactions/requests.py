@@ -71,7 +71,8 @@ def check_sender(header: EndTransactionRequestHeader, key: TransactionKey) -> No
     if header.producer_group != key.group:
         text = f"The producer group wrong: {header.producer_group[:80]!r} did not send this message"
         raise Refused(ResponseCode.SYSTEM_ERROR, text)
-    if key.uniq_key not in (header.msg_id, header.transaction_id):
+    is_named = key.uniq_key in (header.msg_id, header.transaction_id)
+    if not is_named or header.real_topic not in (None, key.topic):
         text = f"the half message at {header.commit_log_offset} is not {header.msg_id[:80]!r}"
         raise Refused(ResponseCode.SYSTEM_ERROR, text)
 

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
     from broker_trio.broker.config import BrokerConfig
     from broker_trio.namesrv.config import NameserverConfig
+    from broker_trio.proxy.config import ProxyConfig
 
 STDIN: Final = 0
 LOGGED_CHARS_MAX: Final = 1_000  # of one value in a log line
@@ -113,7 +114,7 @@ def configured(path: Path, kind: type[C], check: Callable[[C], list[str]], *, on
     return within_open_files(config)
 
 
-def try_start(path: Path, config: "BrokerConfig | NameserverConfig") -> None:
+def try_start(path: Path, config: "BrokerConfig | NameserverConfig | ProxyConfig") -> None:
     """Raises `Failure` where a file or an address of the settings would stop a start."""
     from broker_trio.cli.programs.start_check import check_start  # noqa: PLC0415
     from broker_trio.model.errors import ConfigError  # noqa: PLC0415
@@ -247,7 +248,7 @@ def import_structlog_alone() -> None:
 
 
 class ServerProgram(Protocol):
-    """A nameserver or broker, with its addresses once it is ready ("" for none)."""
+    """A nameserver, broker or proxy, with its addresses once it is ready ("" for none)."""
 
     address: str
     http_address: str

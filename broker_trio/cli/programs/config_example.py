@@ -25,6 +25,7 @@ FIELD: Final = re.compile(r"^    (\w+): .*?(?:  # (.*))?$", re.MULTILINE)
 HEADS: Final = {
     "broker": "A broker's configuration: broker-trio broker --config FILE",
     "nameserver": "A nameserver's configuration: broker-trio nameserver --config FILE",
+    "proxy": "A proxy's configuration: broker-trio proxy --config FILE",
     "console": "The console's configuration: broker-trio console --config FILE",
 }
 
@@ -42,6 +43,10 @@ def struct_of(role: str) -> type[msgspec.Struct]:
         from broker_trio.broker.config import BrokerConfig  # noqa: PLC0415
 
         return BrokerConfig
+    if role == "proxy":
+        from broker_trio.proxy.config import ProxyConfig  # noqa: PLC0415
+
+        return ProxyConfig
     if role == "console":
         from broker_trio.console.config import ConsoleConfig  # noqa: PLC0415
 

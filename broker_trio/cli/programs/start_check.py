@@ -19,11 +19,12 @@ from broker_trio.runtime.network import RealNetwork, check_local, resolve
 
 if TYPE_CHECKING:
     from broker_trio.namesrv.config import NameserverConfig
+    from broker_trio.proxy.config import ProxyConfig
 
 CREDENTIALS: Final = "/run/credentials"  # systemd puts a unit's files there only while it runs
 
 
-def check_start(config: "BrokerConfig | NameserverConfig") -> None:
+def check_start(config: "BrokerConfig | NameserverConfig | ProxyConfig") -> None:
     """Raises `ConfigError` for the first cause for which a start on this host would fail."""
     TlsNetwork(RealNetwork(), config.tls)
     inner_identity(config.auth, read_file)

@@ -33,7 +33,7 @@ from broker_trio.cli.up.hosts import LOOPBACK, read_hosts
 from broker_trio.cli.up.pid_one import leave_pid_one
 from broker_trio.cli.up.plan import NAMESERVERS_MAX, PAIRS_MAX, UpPlan, make_plan
 from broker_trio.cli.up.secure import SecureFiles
-from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT
+from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT, PROXY_PORT
 from broker_trio.ops.errors import Failure, GuardRefused
 from broker_trio.ops.user_folders import user_folder
 
@@ -92,6 +92,11 @@ def with_variables(command: click.Command) -> click.Command:
     help="The first one's port; 0: any free port.",
 )
 @click.option(
+    "--proxy-port",
+    type=PORT,
+    help=f"The gRPC proxy's port; 0: any free port.  [default: {PROXY_PORT}]",
+)
+@click.option(
     "--listen",
     default=LOOPBACK,
     metavar="ADDRESS",
@@ -136,6 +141,7 @@ def up(
     nameservers: int,
     nameserver_port: int,
     broker_port: int,
+    proxy_port: int | None,
     listen: str,
     advertise: str | None,
     allow_insecure_listen: bool,
@@ -172,6 +178,7 @@ def up(
             nameservers=nameservers,
             nameserver_port=nameserver_port,
             broker_port=broker_port,
+            proxy_port=(nameserver_port and PROXY_PORT) if proxy_port is None else proxy_port,
             free_block=lambda offsets, taken: ports.free_block(
                 offsets, taken, random.SystemRandom(), hosts.listen
             ),

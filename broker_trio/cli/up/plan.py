@@ -3,6 +3,7 @@
     DIR/up.lock         pair.key
     DIR/nameserver-1/   config.toml  log  data/            port P      http P+2
     DIR/console/        config.toml  log                   port P+4, or any free one
+    DIR/proxy/          config.toml  log                   port 8081, or any free one
     DIR/broker-a-1/     config.toml  log  store/           port Q      vip Q-2   http Q+2
     DIR/broker-a-2/     …                                  port Q+10   …
     DIR/broker-b-1/     …                                  port Q+20   …
@@ -102,6 +103,7 @@ class UpPlan:
     brokers: tuple[Process, ...]
     secure: SecureFiles | None = None
     console_port: int = 0  # the wanted one; 0: any
+    proxy_port: int = 0  # the same
 
     @property
     def hosts(self) -> UpHosts:
@@ -146,6 +148,7 @@ def make_plan(
     nameserver_port: int,
     broker_port: int,
     free_block: FreeBlock,
+    proxy_port: int = 0,
     single: bool = False,
     hosts: UpHosts = ON_LOOPBACK,
 ) -> UpPlan:
@@ -187,7 +190,12 @@ def make_plan(
         )
     console_port = nameserver_port + CONSOLE_OFFSET
     is_open = nameserver_port and console_port not in taken
-    return UpPlan(found_nameservers, tuple(found_brokers), None, console_port if is_open else 0)
+    return UpPlan(
+        found_nameservers,
+        tuple(found_brokers),
+        console_port=console_port if is_open else 0,
+        proxy_port=0 if proxy_port in taken else proxy_port,
+    )
 
 
 def toml_of(

@@ -7,12 +7,13 @@ import trio
 
 from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.cli.up.children import Child, Fleet
-from broker_trio.cli.up.console import UpConsole
+from broker_trio.cli.up.on_demand import UpConsole, UpProxy
 from broker_trio.cli.up.pairs import WatchedPairs
 from broker_trio.cli.up.plan import UpPlan
 from broker_trio.cli.up.scrape import Totals, totals_of
 from broker_trio.cli.up.view import UpView, memory_text, rates_text, waiting_text
 from broker_trio.ops.http import http_get
+from broker_trio.proxy import has_packages
 
 LOOK_S: Final = 1.0
 
@@ -79,8 +80,10 @@ async def _start_and_wait(
         pairs = WatchedPairs(fleet.plan)
         await pairs.whole(view.missing)
         console = UpConsole(fleet.plan, environ)
-        await nursery.start(console.serve, view.console_died)
-        view.ready(fleet.children, pairs.seen, console.url)
+        proxies = [UpProxy(fleet.plan, environ)] if has_packages() else []
+        for one in (console, *proxies):
+            await nursery.start(one.serve, view.on_demand_died)
+        view.ready(fleet.children, pairs.seen, console.url, [one.address for one in proxies])
         nursery.start_soon(pairs.watch, view.changed)
         if view.live:
             nursery.start_soon(_show_rates, fleet, view)

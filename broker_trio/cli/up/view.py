@@ -6,7 +6,7 @@ Both views get the same events. JSON: one line when all programs are ready, then
     {"event": "died", "name": "broker-a-1", "pid": 4711, "exit_code": -9, "restart_s": 30.0, …}
     {"event": "pair", "name": "broker-a-2", "role": "master", "id": 0, "state": "owner, epoch 3 …"}
     {"event": "restarted", "name": "broker-a-1", "pid": 4712}
-    {"event": "console_died", "exit_code": -9, "log_file": "…/console/log"}
+    {"event": "console_died", "exit_code": -9, "log_file": "…/console/log"}     or "proxy_died"
     {"event": "stopping", "why": "SIGINT"}
     {"event": "stopped", "exit_code": 0}
 """
@@ -29,6 +29,7 @@ from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.model.addresses import is_loopback
 from broker_trio.ops.access.advice import option_for
 from broker_trio.ops.access.default_nameservers import ENVIRONMENT, unasked_nameservers
+from broker_trio.ops.errors import INSTALL_PROXY
 
 if TYPE_CHECKING:
     from rich.live import Live
@@ -58,7 +59,11 @@ class UpView(Protocol):
     def missing(self, why: str) -> None: ...
 
     def ready(
-        self, children: Sequence["Child"], seen: Mapping[str, "ReplicaSeen"], console: str
+        self,
+        children: Sequence["Child"],
+        seen: Mapping[str, "ReplicaSeen"],
+        console: str,
+        proxies: Sequence[str],
     ) -> None: ...
 
     def rates(self, text: str) -> None: ...
@@ -69,7 +74,7 @@ class UpView(Protocol):
 
     def restarted(self, child: "Child") -> None: ...
 
-    def console_died(self, exit_code: int, log: Path) -> None: ...
+    def on_demand_died(self, kind: str, exit_code: int, log: Path) -> None: ...
 
     def stopping(self, why: str) -> None: ...
 
@@ -129,9 +134,14 @@ class JsonView:
         """Print nothing, as above."""
 
     def ready(
-        self, children: Sequence["Child"], seen: Mapping[str, "ReplicaSeen"], console: str
+        self,
+        children: Sequence["Child"],
+        seen: Mapping[str, "ReplicaSeen"],
+        console: str,
+        proxies: Sequence[str],
     ) -> None:
-        print_json(described(children, seen) | {"console": console} | self._access)
+        more = {"console": console, "proxies": [{"address": one} for one in proxies]}
+        print_json(described(children, seen) | more | self._access)
 
     def rates(self, text: str) -> None:
         """Print nothing."""
@@ -163,8 +173,8 @@ class JsonView:
     def restarted(self, child: "Child") -> None:
         print_json({"event": "restarted", "name": child.plan.instance, "pid": child.pid})
 
-    def console_died(self, exit_code: int, log: Path) -> None:
-        print_json({"event": "console_died", "exit_code": exit_code, "log_file": str(log)})
+    def on_demand_died(self, kind: str, exit_code: int, log: Path) -> None:
+        print_json({"event": f"{kind}_died", "exit_code": exit_code, "log_file": str(log)})
 
     def stopping(self, why: str) -> None:
         print_json({"event": "stopping", "why": why})
@@ -203,7 +213,11 @@ class UpScreen:
         click.echo(why)
 
     def ready(
-        self, children: Sequence["Child"], seen: Mapping[str, "ReplicaSeen"], console: str
+        self,
+        children: Sequence["Child"],
+        seen: Mapping[str, "ReplicaSeen"],
+        console: str,
+        proxies: Sequence[str],
     ) -> None:
         nameservers = [(c, 0, "nameserver") for c in children if c.plan.kind == "nameserver"]
         brokers = ordered(children, seen)
@@ -221,6 +235,7 @@ class UpScreen:
         ]
         print_table("", COLUMNS, rows)
         click.echo(f"\nConsole: {console}")
+        click.echo(f"gRPC clients: {';'.join(proxies) or f'no proxy; {INSTALL_PROXY}'}")
         masters = [child for child, _, role in brokers if role == "master"]
         width = min(shutil.get_terminal_size().columns, TEXT_WIDTH)
         modes = self._flush_disk_type, self._mode
@@ -270,8 +285,10 @@ class UpScreen:
     def restarted(self, child: "Child") -> None:
         self._say(f"{child.plan.instance} is back, pid {child.pid}")
 
-    def console_died(self, exit_code: int, log: Path) -> None:
-        self._say(f"the console exited: {ending(exit_code)}; a visit restarts it. Its log: {log}")
+    def on_demand_died(self, kind: str, exit_code: int, log: Path) -> None:
+        self._say(
+            f"the {kind} exited: {ending(exit_code)}; a connection restarts it. Its log: {log}"
+        )
 
     def stopping(self, why: str) -> None:
         self._end_line()

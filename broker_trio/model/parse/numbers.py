@@ -6,6 +6,11 @@ from typing import Final
 _INTEGER: Final = re.compile(r"\s*([+-]?[0-9]+)\s*\Z", re.ASCII)
 
 
+def whole_number(text: str) -> int | None:
+    """The value of up to 18 digits in a peer's text; None for anything else."""
+    return int(text) if text.isascii() and text.isdigit() and len(text) <= 18 else None
+
+
 def read_integer(value: object) -> int:
     """Read a whole number. Raises `ValueError` with the value and an example."""
     if isinstance(value, int) and not isinstance(value, bool):

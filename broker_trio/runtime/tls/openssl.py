@@ -14,7 +14,10 @@ from broker_trio.model.tls.settings import TlsSection
 from broker_trio.runtime.ambient import wall_ms
 from broker_trio.runtime.tls.seam import NO_TLS, NOT_ADMITTED, TlsError, TlsIdentity
 
-__all__ = ["OpenSslClient", "SSLContext", "browser_context", "client_context", "load"]
+__all__ = [
+    "OpenSslClient", "OpenSslSession", "SSLContext", "browser_context", "client_context", "load",
+    "unchecked_server",
+]  # fmt: skip
 
 CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"  # of TLS 1.2
 CURVE: Final = "prime256v1"  # every client has it, and a host's default may be much slower
@@ -184,40 +187,65 @@ def browser_context(settings: TlsSection) -> SSLContext:
     return _context(ssl.PROTOCOL_TLS_SERVER, settings.ca_file, settings.certificate_file)
 
 
-def load(settings: TlsSection, certificate_pem: bytes, ca_pem: bytes) -> TlsIdentity:
-    """Implements `Tls`. OpenSSL reads the files once more, since it takes keys only by path."""
+def unchecked_server(certificate_file: str, protocol: str) -> SSLContext:
+    """A server that asks for no certificate, and offers `protocol` by ALPN."""
+    context = SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    _restrict(context)
+    context.load_cert_chain(certificate_file)
+    context.set_ecdh_curve(CURVE)
+    context.set_alpn_protocols([protocol])
+    context.num_tickets = 0
+    return context
+
+
+def load(
+    settings: TlsSection, certificate_pem: bytes, ca_pem: bytes, *, protocol: str = ""
+) -> TlsIdentity:
+    """Implements `Tls`; its server offers `protocol` by ALPN.
+
+    OpenSSL reads the files once more, since it takes keys only by path.
+    """
     with _reading("certificate_file", settings.certificate_file):
         chain = read_certificates(certificate_pem)
     with _reading("ca_file", settings.ca_file):
         authorities = read_certificates(ca_pem)
     client = _context(ssl.PROTOCOL_TLS_CLIENT, settings.ca_file, settings.certificate_file)
     client.verify_flags |= NO_CHECK_TIME
-    server, for_tls12 = _server_context(settings), None
+    server, for_tls12 = _server_context(settings, protocol), None
     server.set_ecdh_curve(CURVE)
     if settings.client_certificates != "none":
         # In TLS 1.2 the curve binds the key of a client's certificate too. It stays for TLS 1.3,
         # where a client could otherwise choose a finite field of 8,192 bits.
-        server.minimum_version, for_tls12 = ssl.TLSVersion.TLSv1_3, _server_context(settings)
+        server.minimum_version, for_tls12 = (
+            ssl.TLSVersion.TLSv1_3,
+            _server_context(settings, protocol),
+        )
     with _reading("certificate_file", settings.certificate_file):
         _try_handshake(client, server)
     accept = partial(OpenSslSession, server, is_server=True, for_tls12=for_tls12)
     return TlsIdentity(accept, OpenSslClient(client), chain, authorities)
 
 
-def _server_context(settings: TlsSection) -> SSLContext:
+def _server_context(settings: TlsSection, protocol: str) -> SSLContext:
     context = _context(ssl.PROTOCOL_TLS_SERVER, settings.ca_file, settings.certificate_file)
     context.verify_flags |= NO_CHECK_TIME
     context.verify_mode = VERIFY_MODES[settings.client_certificates]
     context.num_tickets = 0  # after a failover clients come to a host that could not resume
+    if protocol:
+        context.set_alpn_protocols([protocol])
     return context
 
 
-def _context(protocol: int, ca_file: str, certificate_file: str) -> SSLContext:
-    context = SSLContext(protocol)
+def _restrict(context: SSLContext) -> None:
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.options |= ssl.OP_NO_COMPRESSION | ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_TICKET
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # ca_file may hold an intermediate CA
     context.set_ciphers(CIPHERS)
+
+
+def _context(protocol: int, ca_file: str, certificate_file: str) -> SSLContext:
+    context = SSLContext(protocol)
+    _restrict(context)
     if ca_file:
         with _reading("ca_file", ca_file):
             context.load_verify_locations(ca_file)

@@ -6,9 +6,13 @@ from broker_trio.wire.headers.base import I32, I64, Header
 
 
 class EndTransactionRequestHeader(Header, frozen=True, kw_only=True):
-    """END_TRANSACTION: 8 commits the half message at these offsets, 12 rolls it back, 0 waits."""
+    """END_TRANSACTION: 8 commits the half message at these offsets, 12 rolls it back, 0 waits.
+
+    `real_topic` is ours: a proxy has checked its client's right to that topic, and to no other.
+    """
 
     topic: str | None = None
+    real_topic: str | None = None
     producer_group: str
     tran_state_table_offset: I64
     commit_log_offset: I64

@@ -18,7 +18,7 @@ from broker_trio.cli.common.exits import CommandFailed
 from broker_trio.cli.up import ports
 from broker_trio.cli.up.children import write_key
 from broker_trio.cli.up.command import locked, temporary_folder
-from broker_trio.cli.up.console import UpConsole
+from broker_trio.cli.up.on_demand import UpConsole
 from broker_trio.cli.up.plan import UpPlan, environment_of, make_plan, toml_of
 from broker_trio.model.settings.load import load
 from broker_trio.namesrv.config import NameserverConfig

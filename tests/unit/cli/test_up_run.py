@@ -46,7 +46,7 @@ class Interrupted:
     def died(self, *_: object) -> None:
         raise AssertionError("nobody died, and nothing is missing")
 
-    restarted = missing = changed = console_died = died
+    restarted = missing = changed = on_demand_died = died
 
     def stopping(self, why: str) -> None:
         self.said.append(why)

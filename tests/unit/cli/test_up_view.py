@@ -40,6 +40,7 @@ brokertrio_connections 5.0
 """
 
 CONSOLE = "http://127.0.0.1:9880"
+PROXY = "127.0.0.1:8081"
 
 
 class FakeProcess:
@@ -95,7 +96,7 @@ def test_the_ready_line_is_the_design_s(
 ) -> None:
     """One line of JSON with everything that a script needs to go on."""
     nameserver, broker = child("nameserver"), child("broker")
-    JsonView().ready([nameserver, broker], {}, CONSOLE)
+    JsonView().ready([nameserver, broker], {}, CONSOLE, [PROXY])
     (line,) = capsys.readouterr().out.splitlines()
     assert json.loads(line) == {
         "nameservers": ["127.0.0.1:9876"],
@@ -111,6 +112,7 @@ def test_the_ready_line_is_the_design_s(
             }
         ],
         "console": CONSOLE,
+        "proxies": [{"address": PROXY}],
     }
 
 
@@ -139,7 +141,7 @@ def test_views_show_the_addresses_that_a_variable_gave(
     moved = child()
     moved.reported = Ready("127.0.0.1:12000", "127.0.0.1:12002")
     for view in (UpScreen(live=False), JsonView()):
-        view.ready([child("nameserver"), moved], {}, CONSOLE)
+        view.ready([child("nameserver"), moved], {}, CONSOLE, [PROXY])
         text = capsys.readouterr().out
         assert "127.0.0.1:12000" in text
         assert "127.0.0.1:12002" in text
@@ -149,12 +151,13 @@ def test_views_show_the_addresses_that_a_variable_gave(
 def test_screen_shows_addresses_and_next_steps(
     child: Callable[..., Child], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    UpScreen(live=False).ready([child("nameserver"), child("broker")], {}, CONSOLE)
+    UpScreen(live=False).ready([child("nameserver"), child("broker")], {}, CONSOLE, [PROXY])
     text = capsys.readouterr().out
     for expected in (
         "127.0.0.1:10911",
         "http://127.0.0.1:10913/metrics",
         f"Console: {CONSOLE}",
+        f"gRPC clients: {PROXY}",
         "nameserver-1",
         "4711",
         "ASYNC_FLUSH",
@@ -247,7 +250,7 @@ def test_pair_is_healthy_when_master_writes_and_slave_is_in_sync(
     whole = seen(("slave", "owner"), ("A", "B"))
     assert why_not_whole(whole) == ""
     table = {one.process.instance: one for one in whole}
-    JsonView().ready([first, second], table, CONSOLE)
+    JsonView().ready([first, second], table, CONSOLE, [PROXY])
     JsonView().changed(whole[1])
     ready, changed = map(json.loads, capsys.readouterr().out.splitlines())
     assert [(one["id"], one["role"], one["address"]) for one in ready["brokers"]] == [
@@ -257,7 +260,7 @@ def test_pair_is_healthy_when_master_writes_and_slave_is_in_sync(
     assert (changed["name"], changed["role"], changed["id"]) == ("broker-2", "master", 0)
     assert changed["state"] == "owner, epoch 2, 2 copies"
     screen = UpScreen(live=False)
-    screen.ready([child("nameserver"), first, second], table, CONSOLE)
+    screen.ready([child("nameserver"), first, second], table, CONSOLE, [PROXY])
     screen.changed(whole[0])
     text = capsys.readouterr().out
     assert "broker-trio promote broker-a/1 --one-copy" in text

@@ -1,0 +1,115 @@
+"""`broker-trio proxy`: runs the gRPC proxy in the foreground, in one process or in several."""
+
+import os
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, final
+
+import click
+
+from broker_trio.cli.programs.command import (
+    check_option,
+    child_option,
+    config_option,
+    example_option,
+    import_structlog_alone,
+    load_config,
+    log_to_stderr,
+    run,
+    try_start,
+)
+from broker_trio.ops.errors import INSTALL_PROXY, Failure
+from broker_trio.proxy import has_packages
+
+if TYPE_CHECKING:
+    import trio
+
+    from broker_trio.proxy.config import ProxyConfig
+
+
+@click.command()
+@config_option
+@check_option
+@example_option("proxy")
+@click.option(
+    "--workers",
+    type=click.IntRange(1, 64),
+    help="Processes that share the port; overrides the setting.",
+)
+@child_option
+@click.option("--socket", "inherited", type=int, hidden=True)  # listening, of `up` or worker 1
+@click.option("--further", "is_further", is_flag=True, hidden=True)  # worker 2, 3, …
+def proxy(
+    path: Path,
+    *,
+    check_only: bool,
+    workers: int | None,
+    child: bool,
+    inherited: int | None,
+    is_further: bool,
+) -> None:
+    """Run the gRPC proxy in the foreground, as systemd does.
+
+    RocketMQ's gRPC clients connect to it, by default on port 8081, with or without TLS. It keeps no
+    state, so any number of proxies can serve a cluster.
+    """
+    if not has_packages():
+        raise Failure("the proxy needs the packages h2 and protobuf", INSTALL_PROXY)
+    import_structlog_alone()
+    from msgspec.structs import replace  # noqa: PLC0415
+
+    from broker_trio.proxy.config import ProxyConfig, check  # noqa: PLC0415
+    from broker_trio.runtime.host import raise_open_files  # noqa: PLC0415
+
+    config = load_config(path, ProxyConfig, check)
+    if check_only:
+        try_start(path, config)
+        click.echo(f"{path}: ok")
+        return
+    log_to_stderr(as_json=config.log_json)
+    limits = config.grpc.within(raise_open_files())
+    config = replace(config, workers=workers or config.workers, grpc=limits)
+    if is_further:
+        config = replace(config, workers=1, http=replace(config.http, address=""))
+    program = ProxyProcess(path, config, inherited, is_further=is_further)
+    sys.exit(run("proxy", lambda: program, grace_s=config.stop_grace_s + 1, child=child))
+
+
+@final
+class ProxyProcess:
+    """A `ServerProgram`: one worker, and in the first process the others as well."""
+
+    def __init__(
+        self, path: Path, config: "ProxyConfig", inherited: int | None, *, is_further: bool
+    ) -> None:
+        self.address = self.http_address = ""
+        self._path, self._config = path, config
+        self._inherited, self._is_further = inherited, is_further
+
+    async def run(self, stopping: "trio.Event", *, task_status: "trio.TaskStatus[None]") -> None:
+        import trio  # noqa: PLC0415
+
+        from broker_trio.proxy.app import ProxyApp  # noqa: PLC0415
+        from broker_trio.proxy.workers import ProxyWorkers, report_to_first  # noqa: PLC0415
+        from broker_trio.runtime.clock import RealClock  # noqa: PLC0415
+        from broker_trio.runtime.network import RealNetwork, TcpListener  # noqa: PLC0415
+
+        config = self._config
+        network = RealNetwork(via=config.connect_via)
+        if self._inherited is None:
+            listener = await network.listen(config.listen)
+        else:
+            listener = TcpListener(trio.socket.socket(fileno=self._inherited))
+        command = [sys.executable, "-m", "broker_trio", "proxy", "--config", str(self._path)]
+        command += ["--further", "--socket", str(listener.fileno())]
+        others = ProxyWorkers(config.workers, command, listener.fileno(), os.environ)
+        app = ProxyApp(RealClock(), network, config, listener=listener, others=others)
+        async with trio.open_nursery() as reporting:
+            async with trio.open_nursery() as workers:
+                await workers.start(app.run, stopping)
+                workers.start_soon(others.run, stopping)
+                if self._is_further:
+                    reporting.start_soon(report_to_first, app, stopping)
+                self.address, self.http_address = app.address, app.http_address
+                task_status.started()
+            reporting.cancel_scope.cancel()

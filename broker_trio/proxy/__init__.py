@@ -1,0 +1,13 @@
+"""The gRPC proxy: serves RocketMQ's official gRPC clients, and speaks remoting to the cluster.
+
+    client ──▶ grpc/ HTTP/2, TLS ──▶ calls/ one handler a method ──▶ cluster/ ──▶ masters
+
+It keeps only connections and caches. It needs the packages of the extra `proxy`.
+"""
+
+from importlib.util import find_spec
+
+
+def has_packages() -> bool:
+    """Whether they are installed; imports neither."""
+    return all(find_spec(name) for name in ("h2", "google", "google.protobuf"))

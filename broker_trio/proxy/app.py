@@ -1,0 +1,203 @@
+"""Puts one worker of a proxy together and runs it.
+
+start   listen for gRPC -> listen for HTTP -> started; ready once a nameserver has responded
+stop    not ready -> end waiting receives and Telemetry -> GOAWAY -> finish the other calls
+"""
+
+import sys
+from collections.abc import Iterable, Iterator
+from functools import partial
+from typing import Final, Protocol, final
+
+import structlog
+import trio
+
+from broker_trio import __version__
+from broker_trio.access.control import AccessControl
+from broker_trio.metrics import http
+from broker_trio.metrics.collector import Identity, MetricsCollector, Sample, sample
+from broker_trio.metrics.exposition import Exposition
+from broker_trio.metrics.tls_samples import tls_samples
+from broker_trio.model.errors import ConfigError
+from broker_trio.model.tls.settings import TlsSection
+from broker_trio.proxy.calls.access import CallAccess
+from broker_trio.proxy.calls.context import CallContext
+from broker_trio.proxy.calls.service import MessagingService
+from broker_trio.proxy.cluster.clients import ClientRoll
+from broker_trio.proxy.cluster.facts import ClusterFacts
+from broker_trio.proxy.cluster.masters import BrokerMasters
+from broker_trio.proxy.config import ProxyConfig, check
+from broker_trio.proxy.grpc.server import GrpcServer
+from broker_trio.proxy.stats import ProxyStats, summed
+from broker_trio.proxy.tasks import TaskPool
+from broker_trio.remoting.bridge import through
+from broker_trio.remoting.client import RemotingClient
+from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.runtime import host
+from broker_trio.runtime.loop_lag import LoopLag
+from broker_trio.runtime.pauses.garbage import explain_memory
+from broker_trio.runtime.pauses.steps import longest_steps
+from broker_trio.runtime.seams import Clock, Listener, Network, ReadFile
+from broker_trio.runtime.tls import openssl
+from broker_trio.runtime.tls.seam import Tls
+from broker_trio.runtime.tls.self_signed import self_signed
+from broker_trio.wire.frames.command import Command
+
+ALPN: Final = "h2"
+CONNECTION_BLOCKS: Final = 1_500  # of Python's memory
+CALL_BLOCKS: Final = 150
+LAST_WORK_S: Final = 0.02
+
+log = structlog.get_logger("proxy")
+
+
+class OtherWorkers(Protocol):
+    """The other processes on the same port, as the one that serves HTTP knows them."""
+
+    def samples(self) -> Iterable[Sample]: ...
+
+    def problems(self) -> list[str]: ...
+
+
+@final
+class ProxyApp:
+    """One worker. Once started, `address` and `http_address` are those that it listens on.
+
+    Raises `ConfigError` for settings that `check` refuses. `listener` takes the place of `listen`,
+    and `tls` that of OpenSSL.
+    """
+
+    def __init__(
+        self,
+        clock: Clock,
+        network: Network,
+        config: ProxyConfig,
+        *,
+        read_file: ReadFile = host.read_file,
+        tls: Tls | None = None,
+        listener: Listener | None = None,
+        others: OtherWorkers | None = None,
+    ) -> None:
+        if problems := check(config):
+            raise ConfigError("\n".join(problems))
+        self.address = self.http_address = ""
+        self.stats = ProxyStats()
+        self._clock, self._config, self._listener, self._others = clock, config, listener, others
+        self._network = TlsNetwork(network, config.tls, read_file, tls or openssl.load)
+        if config.tls.is_on:  # HTTP shares the files, but must not offer HTTP/2
+            load = tls or partial(openssl.load, protocol=ALPN)
+            self._port = TlsNetwork(network, config.tls, read_file, load)
+        else:
+            own = partial(self_signed, protocol=ALPN)
+            self._port = TlsNetwork(network, TlsSection(mode="permissive"), lambda _: b"", own)
+        self.access = AccessControl(
+            clock, None, self._network, read_file, config, config.nameservers, is_nameserver=False
+        )
+        self._remoting = RemotingClient(
+            through(self._network),
+            sign=self.access.inner.sign if config.auth.is_on else None,
+            on_request=self._on_request,
+            on_connect=lambda _address: self._clients.name_soon(),
+        )
+        self._masters = BrokerMasters(self._remoting, config.nameservers, self.stats)
+        self._clients, self._tasks, self.lag = ClientRoll(self._masters), TaskPool(), LoopLag()
+        facts = ClusterFacts(self._masters, config.nameservers, self._tasks)
+        access = CallAccess(self.access, self._port)
+        context = CallContext(access, self._masters, facts, self._clients, self._tasks, self.stats)
+        self._service = MessagingService(context, clock)
+        self.server = GrpcServer(self._port, self._service, config.grpc, self.stats)
+        self._is_serving = False
+
+    async def run(
+        self, stopping: trio.Event, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+    ) -> None:
+        """Serve until `stopping` is set. Raises `OSError` if an address is taken."""
+        explain_memory(self._needed_blocks)
+        listener = self._listener or await self._port.listen(self._config.listen)
+        self.address = listener.address
+        async with listener, self._remoting, trio.open_nursery() as services:
+            self._tasks.start(services)
+            self._masters.start(services)
+            services.start_soon(self.access.start, services)
+            services.start_soon(self._clients.run)
+            services.start_soon(self._service.telemetry.run)
+            for network in (self._network, self._port) if self._config.tls.is_on else ():
+                services.start_soon(network.watch, self._clock)
+            async with trio.open_nursery() as serving:
+                serving.start_soon(self.server.serve, listener)
+                await services.start(self.lag.run)
+                if self._config.http.address:
+                    address = self._config.http.address
+                    self.http_address = await services.start(http.serve, self._observed(), address)
+                self._is_serving = True
+                log.info("proxy.started", address=self.address, http=self.http_address)
+                if self._config.allow_insecure_listen:
+                    log.warning("proxy.insecure", address=self.address)
+                task_status.started()
+                await stopping.wait()
+                self._is_serving = False
+                end = serving.cancel_scope.deadline = (
+                    trio.current_time() + self._config.stop_grace_s
+                )
+                self.server.stop()
+                self._service.stop()
+            while self._tasks.busy and trio.current_time() < end:  # noqa: ASYNC110 -- once
+                await trio.sleep(LAST_WORK_S)  # messages are being given back
+            services.cancel_scope.cancel()
+        log.info("proxy.stopped", address=self.address)
+
+    def _on_request(self, address: str, command: Command) -> Command | None:
+        return self._service.telemetry.on_request(address, command)
+
+    def problems(self) -> list[str]:
+        """Why it is not ready. Without nameservers it stays so, and serves from its last routes."""
+        found = [
+            "" if self._is_serving else "the gRPC listener is not open",
+            "" if self._masters.has_heard else "no nameserver has responded yet",
+            self.access.not_ready,
+        ]
+        return [*filter(None, found), *(self._others.problems() if self._others else ())]
+
+    def counted(self) -> Iterator[Sample]:
+        """The samples that add up over the workers."""
+        connections = list(self.server.connections)
+        yield from self.stats.samples()
+        yield from self._clients.samples()
+        yield sample("brokertrio_proxy_workers", 1)
+        yield sample("brokertrio_connections", len(connections))
+        yield sample("brokertrio_connections_tls", sum(one.is_tls for one in connections))
+        yield sample("brokertrio_event_loop_lag_seconds", self.lag.delays)
+        yield from (one for one in self._security_samples() if one.name.endswith("_total"))
+
+    def _security_samples(self) -> Iterator[Sample]:
+        yield from self.access.samples()
+        if self._config.tls.is_on:
+            samples = tls_samples(self._port, None)
+            yield from (one for one in samples if one.name != "brokertrio_connections_tls")
+
+    def _samples(self) -> Iterator[Sample]:
+        python = ".".join(map(str, sys.version_info[:3]))
+        yield sample("brokertrio_build_info", 1.0, __version__, python, trio.__version__)
+        yield sample("brokertrio_ready", float(not self.problems()))
+        yield sample("brokertrio_insecure", float(self._config.allow_insecure_listen))
+        yield sample("brokertrio_proxy_nameservers_reachable", float(self._masters.has_nameserver))
+        for task, seconds in longest_steps():
+            yield sample("brokertrio_event_loop_longest_step_seconds", seconds, task)
+        yield from [one for one in self._security_samples() if not one.name.endswith("_total")]
+        yield from summed([*self.counted(), *(self._others.samples() if self._others else ())])
+
+    def _observed(self) -> http.Observed:
+        config = self._config
+        identity = Identity(config.cluster_name, "proxy", config.name or self.address)
+        collector = MetricsCollector(identity, [self._samples], series_max=config.http.series_max)
+        return http.Observed(
+            Exposition(collector),
+            lambda: http.Readiness(not (problems := self.problems()), tuple(problems)),
+            self.access.admits,
+            tls=self._network,
+            hides_reasons=config.auth.mode == "enforcing",
+        )
+
+    def _needed_blocks(self) -> int:
+        connections = len(self.server.connections)
+        return CONNECTION_BLOCKS * connections + CALL_BLOCKS * self.stats.calls_count

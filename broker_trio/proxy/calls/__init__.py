@@ -1,0 +1,1 @@
+"""Handles the methods of MessagingService by requests to the masters."""

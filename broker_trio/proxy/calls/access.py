@@ -1,0 +1,121 @@
+"""Checks the signature and the rights of calls, by the same gate as a broker's requests.
+
+The signature covers only a date, and no part of the request. Whoever reads one can use the account,
+so it counts only over TLS, from loopback, or from `tls.plaintext_from`.
+"""
+
+import hmac
+import re
+from functools import lru_cache
+from typing import Final, final
+
+import msgspec
+
+from broker_trio.access.control import AccessControl
+from broker_trio.access.gate import FAILURE_WAIT_S, FAILURES_MAX, RequestSender
+from broker_trio.model.access.account import INNER
+from broker_trio.model.access.policy import Need
+from broker_trio.model.access.secret import Secret
+from broker_trio.model.addresses import host_of, is_loopback
+from broker_trio.model.errors import Refused
+from broker_trio.proxy.grpc.call import GrpcCall
+from broker_trio.proxy.status import CallRefused, StatusCode
+from broker_trio.remoting.tls.network import TlsNetwork
+
+CLIENT_ID_CHARS_MAX: Final = 255
+NOT_SIGNED_IN: Final = "not allowed: give the access key and the secret of an enabled account"
+TLS_ONLY: Final = "enable TLS in the client, or add its network to tls.plaintext_from of the proxy"
+_AUTHORIZATION: Final = re.compile(
+    rb"MQv2-HMAC-SHA1 +Credential=([^/, ]*)[^,]*,.*\bSignature=([0-9A-Fa-f]{40})?"
+)
+_DATE: Final = re.compile(rb"[0-9TZ:.+-]{8,40}")  # so that no remoting signature can stand in
+
+
+@final
+class CallSender:
+    """Who makes a call. `known` is None while accounts are disabled."""
+
+    __slots__ = ("client_id", "known", "problem", "user")
+
+    def __init__(self, client_id: str) -> None:
+        self.client_id, self.user = client_id, ""
+        self.known: RequestSender | None = None
+        self.problem: tuple[StatusCode, str, float] | None = None  # refuses each of its calls
+
+    def may(self, *needs: Need) -> bool:
+        """Whether it has the rights now. Nothing is counted or logged."""
+        known = self.known
+        if self.problem is not None or known is None:
+            return self.problem is None
+        return all([known.may(need) for need in needs]) and (  # noqa: C419 -- `may` refreshes
+            known.account is not None or not known.is_enforced
+        )
+
+
+@final
+class CallAccess:
+    """The checks of one worker."""
+
+    def __init__(self, access: AccessControl, tls: TlsNetwork) -> None:
+        self._access, self._tls = access, tls
+        self._needs_tls = tls.settings.mode == "enforcing"
+        listed = msgspec.structs.replace(tls.settings, mode="enforcing").allows_plaintext
+        self._is_listed = lru_cache(1_024)(lambda host: listed(f"{host}:0"))
+
+    def sender_of(self, call: GrpcCall) -> CallSender:
+        sender, connection = CallSender(call.header(b"x-mq-client-id")), call.connection
+        peer = connection.peer_address
+        if self._needs_tls and not connection.is_tls and not self._is_listed(host_of(peer)):
+            self._tls.refused_plaintext(peer)
+            sender.problem = (StatusCode.UNAUTHORIZED, f"this port speaks TLS only: {TLS_ONLY}", 0)
+        elif not 0 < len(sender.client_id) <= CLIENT_ID_CHARS_MAX:
+            text = f"the metadata x-mq-client-id must have 1 to {CLIENT_ID_CHARS_MAX} characters"
+            sender.problem = (StatusCode.CLIENT_ID_REQUIRED, text, 0)
+        elif self._access.not_ready:
+            text = "the proxy has no accounts yet: it waits for a nameserver"
+            sender.problem = (StatusCode.TOO_MANY_REQUESTS, text, 0)
+        elif self._access.gate is not None:
+            self._sign_in(sender, call)
+        return sender
+
+    def _sign_in(self, sender: CallSender, call: GrpcCall) -> None:
+        gate, connection = self._access.gate, call.connection
+        assert gate is not None
+        found = _AUTHORIZATION.match(call.metadata.get(b"authorization", b""))
+        user = found[1].decode("utf-8", "replace") if found else ""
+        signature = found[2].lower() if found and found[2] else b""
+        date, peer = call.metadata.get(b"x-mq-date-time", b""), connection.peer_address
+        is_private = connection.is_tls or is_loopback(peer) or self._is_listed(host_of(peer))
+        may_try = user != INNER and connection.sign_in_failures < FAILURES_MAX
+
+        def is_proven(secret: Secret) -> bool:
+            right = hmac.digest(secret.reveal().encode(), date, "sha1").hex().encode()
+            return hmac.compare_digest(right, signature) and may_try and bool(_DATE.fullmatch(date))
+
+        known = sender.known = gate.sender_by(user, is_proven, peer, connection.is_tls)
+        if user and not is_private:  # whatever the signature, so that none is confirmed here
+            known.account, known.cause = None, "plaintext"
+        if known.account is not None:
+            sender.user = known.account.name
+            if user:  # anybody could put an unsigned call between two guesses
+                connection.sign_in_failures = 0
+        elif known.is_enforced and user:
+            connection.sign_in_failures += 1
+            if connection.sign_in_failures == FAILURES_MAX:
+                connection.drain()
+
+    def require(self, sender: CallSender, *needs: Need) -> None:
+        """Count the check, and raise `CallRefused` unless the sender may do that."""
+        if sender.problem is not None:
+            raise CallRefused(*sender.problem)
+        gate, known = self._access.gate, sender.known
+        if gate is None or known is None:
+            return
+        known.needs = needs
+        try:
+            gate.admit(known, 1)
+        except Refused as refusal:
+            if known.account is not None and known.claimed:
+                raise CallRefused(StatusCode.FORBIDDEN, refusal.remark) from None
+            text = f"accounts need TLS: {TLS_ONLY}" if known.cause == "plaintext" else NOT_SIGNED_IN
+            raise CallRefused(StatusCode.UNAUTHORIZED, text, FAILURE_WAIT_S) from None

@@ -1,0 +1,213 @@
+"""Converts a gRPC message to what a broker stores, and a stored record to a gRPC message."""
+
+import re
+import zlib
+from hashlib import md5
+from typing import Final, NamedTuple
+
+from broker_trio.model import message as stored
+from broker_trio.model.compression import UNPACKED_MAX
+from broker_trio.model.errors import BodyUnreadable
+from broker_trio.model.message import MessageExt, SysFlag
+from broker_trio.model.parse.numbers import whole_number
+from broker_trio.proxy.grpc.schema import Proto, milliseconds, pb, set_time
+from broker_trio.proxy.status import CallRefused, StatusCode
+
+TRACE_CONTEXT: Final = "TRACE_CONTEXT"
+PRIORITY: Final = "_SYS_MSG_PRIORITY_"
+SYSTEM_NAMES: Final = frozenset(
+    {TRACE_CONTEXT, PRIORITY}
+    | {value for name, value in vars(stored).items() if name.startswith("PROPERTY_")}
+)
+PROPERTIES_MAX: Final = 128
+PROPERTY_BYTES_MAX: Final = 16 << 10
+GROUP_BYTES_MAX: Final = 63
+ID_CHARS_MAX: Final = 255
+GZIP_MAGIC: Final = b"\x1f\x8b"
+NO_LITE: Final = "lite topics are not supported: use a normal topic"
+TYPE_NUMBERS: Final[dict[str, int]] = vars(pb.MessageType)
+_GZIP, _IDENTITY, _MD5 = pb.Encoding.GZIP, pb.Encoding.IDENTITY, pb.DigestType.MD5
+_has_control: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]").search
+
+
+class BrokerMessage(NamedTuple):
+    """A message as a send names it. `type` follows from its fields, and is one of `TYPES`."""
+
+    id: str
+    type: str
+    body: bytes
+    properties: str
+    sys_flag: int
+    born_ms: int
+    group: str
+    priority: int | None
+
+
+def to_broker(message: Proto, topic: str, born_host: str, body_bytes_max: int) -> BrokerMessage:
+    """Check a client's message. Raises `CallRefused`."""
+    system, body = message.system_properties, message.body
+    message_id, group, sys_flag = system.message_id, system.message_group, 0
+    if not message_id.strip() or len(message_id) > ID_CHARS_MAX or _has_control(message_id):
+        text = f"the message id must be 1 to {ID_CHARS_MAX} printable characters"
+        raise CallRefused(StatusCode.ILLEGAL_MESSAGE_ID, text)
+    if system.body_encoding == _GZIP:
+        body, sys_flag = _as_stored(body, body_bytes_max)
+    if not body:
+        raise CallRefused(StatusCode.MESSAGE_BODY_EMPTY, "the body is empty")
+    if len(body) > body_bytes_max:
+        text = f"the body has {len(body)} bytes, limit {body_bytes_max} (store.message_size_max)"
+        raise CallRefused(StatusCode.MESSAGE_BODY_TOO_LARGE, text)
+    pairs = _user_properties(message.user_properties)
+    pairs[stored.PROPERTY_UNIQ_KEY] = message_id
+    pairs[stored.PROPERTY_BORN_HOST] = system.born_host or born_host
+    _add_labels(pairs, system)
+    kind = _add_type(pairs, system, topic)
+    if kind == "TRANSACTION":
+        sys_flag |= SysFlag.TRANSACTION_PREPARED
+    properties = "".join([f"{name}\x01{value}\x02" for name, value in pairs.items() if value])
+    if len(properties) * 4 > PROPERTY_BYTES_MAX < (size := len(properties.encode())):
+        text = f"properties, tag and keys have {size} bytes, limit {PROPERTY_BYTES_MAX}"
+        raise CallRefused(StatusCode.MESSAGE_PROPERTIES_TOO_LARGE, text)
+    priority = system.priority if kind == "PRIORITY" else None
+    born_ms = milliseconds(system.born_timestamp)
+    born_ms = born_ms if 0 <= born_ms < 1 << 63 else 0
+    return BrokerMessage(message_id, kind, body, properties, sys_flag, born_ms, group, priority)
+
+
+def _as_stored(body: bytes, bytes_max: int) -> tuple[bytes, int]:
+    """Only C++ says GZIP, and means zlib. Real gzip is unpacked: remoting clients cannot do it."""
+    if not body.startswith(GZIP_MAGIC):
+        return body, SysFlag.COMPRESSED
+    unpacked = _gunzip(body, bytes_max)
+    if unpacked is None:
+        raise CallRefused(StatusCode.MESSAGE_CORRUPTED, "the body is no valid gzip")
+    return unpacked, 0
+
+
+def _gunzip(body: bytes, bytes_max: int) -> bytes | None:
+    """The content, cut one byte beyond `bytes_max`; None if it is damaged."""
+    stream = zlib.decompressobj(zlib.MAX_WBITS | 16)
+    try:
+        content = stream.decompress(body, bytes_max + 1)
+    except zlib.error:
+        return None
+    return content if stream.eof or len(content) > bytes_max else None
+
+
+def _user_properties(given: Proto) -> dict[str, str]:
+    if not given:
+        return {}
+    if len(given) > PROPERTIES_MAX:
+        text = f"the message has {len(given)} properties, limit {PROPERTIES_MAX}"
+        raise CallRefused(StatusCode.MESSAGE_PROPERTIES_TOO_LARGE, text)
+    pairs = {name: given[name] for name in sorted(given)}
+    for name, value in pairs.items():
+        if name in SYSTEM_NAMES or name.startswith(stored.PROPERTY_TRANSIENT_PREFIX):
+            problem = "has the name of a system property"
+        elif not name or _has_control(name) or _has_control(value):
+            problem = "has no name, or a control character"
+        else:
+            continue
+        text = f"the property {name[:80]!r} {problem}"
+        raise CallRefused(StatusCode.ILLEGAL_MESSAGE_PROPERTY_KEY, text)
+    return pairs
+
+
+def _add_labels(pairs: dict[str, str], system: Proto) -> None:
+    if tag := system.tag:
+        if "|" in tag or _has_control(tag) or not tag.strip():
+            text = f"the tag {tag[:80]!r} is blank, or has a | or a control character"
+            raise CallRefused(StatusCode.ILLEGAL_MESSAGE_TAG, text)
+        pairs[stored.PROPERTY_TAGS] = tag
+    if keys := system.keys:
+        joined = pairs[stored.PROPERTY_KEYS] = stored.KEYS_SEPARATOR.join(keys)
+        if _has_control(joined) or not all(key.strip() for key in keys):
+            text = "a key is blank, or has a control character"
+            raise CallRefused(StatusCode.ILLEGAL_MESSAGE_KEY, text)
+    trace = pairs[TRACE_CONTEXT] = system.trace_context
+    if _has_control(trace + pairs[stored.PROPERTY_BORN_HOST]):
+        text = "trace_context or born_host has a control character"
+        raise CallRefused(StatusCode.ILLEGAL_MESSAGE_PROPERTY_KEY, text)
+
+
+def _add_type(pairs: dict[str, str], system: Proto, topic: str) -> str:
+    """Add the properties of the message's type, and return that."""
+    kinds, declared = [], system.message_type
+    if declared == TYPE_NUMBERS["LITE"] or system.lite_topic:
+        raise CallRefused(StatusCode.NOT_IMPLEMENTED, NO_LITE)
+    if group := system.message_group:
+        if len(group.encode()) > GROUP_BYTES_MAX or _has_control(group) or not group.strip():
+            text = f"a message group must be 1 to {GROUP_BYTES_MAX} bytes of printable characters"
+            raise CallRefused(StatusCode.ILLEGAL_MESSAGE_GROUP, text)
+        pairs[stored.PROPERTY_SHARDING_KEY] = group
+        kinds.append("FIFO")
+    if system.HasField("delivery_timestamp"):
+        pairs[stored.PROPERTY_TIMER_DELIVER_MS] = str(milliseconds(system.delivery_timestamp))
+        kinds.append("DELAY")
+    if system.HasField("priority"):
+        pairs[PRIORITY] = str(system.priority)
+        kinds.append("PRIORITY")
+    if declared == TYPE_NUMBERS["TRANSACTION"]:
+        pairs[stored.PROPERTY_TRAN_MSG], pairs[stored.PROPERTY_PGROUP] = "true", topic
+        if (immune_s := system.orphaned_transaction_recovery_duration.seconds) > 0:
+            pairs[stored.PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS] = str(immune_s)
+        kinds.append("TRANSACTION")
+    if len(kinds) > 1:
+        text = f"a message has one type, and this one has the fields of {' and '.join(kinds)}"
+        raise CallRefused(StatusCode.MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, text)
+    return kinds[0] if kinds else "NORMAL"
+
+
+def to_client(message: Proto, record: MessageExt, topic: str) -> int:
+    """Fill a gRPC message, but for its handle and attempt. Returns the size of its body."""
+    system, properties = message.system_properties, record.properties
+    body, is_packed = _readable(record) if record.sys_flag & SysFlag.COMPRESSED else (None, False)
+    message.topic.name = topic
+    body = message.body = record.stored_body if body is None else body
+    system.body_encoding = _GZIP if is_packed else _IDENTITY
+    digest = system.body_digest  # the clients disagree on how to write a CRC32
+    digest.type, digest.checksum = _MD5, md5(body, usedforsecurity=False).hexdigest().upper()
+    system.message_id, system.store_host = record.message_id, record.store_host
+    system.born_host = properties.get(stored.PROPERTY_BORN_HOST) or record.born_host
+    system.queue_id, system.queue_offset = record.queue_id, record.queue_offset
+    set_time(system.born_timestamp, record.born_timestamp_ms)
+    set_time(system.store_timestamp, record.store_timestamp_ms)
+    system.message_type = TYPE_NUMBERS[_set_type(system, properties)]
+    for name, value in properties.items():
+        if name not in SYSTEM_NAMES:
+            message.user_properties[name] = value
+        elif name == stored.PROPERTY_TAGS:
+            system.tag = value
+        elif name == stored.PROPERTY_KEYS:
+            system.keys.extend(value.split())
+        elif name == TRACE_CONTEXT:
+            system.trace_context = value
+        elif name == stored.PROPERTY_DLQ_ORIGIN_TOPIC:
+            system.dead_letter_queue.topic = value
+        elif name == stored.PROPERTY_DLQ_ORIGIN_MESSAGE_ID:
+            system.dead_letter_queue.message_id = value
+    return len(body)
+
+
+def _readable(record: MessageExt) -> tuple[bytes | None, bool]:
+    """The unpacked body, since no compression is read by every client; else None, and True."""
+    if record.stored_body.startswith(GZIP_MAGIC):
+        body = _gunzip(record.stored_body, UNPACKED_MAX)
+        return (None, True) if body is None or len(body) > UNPACKED_MAX else (body, False)
+    try:
+        return record.body_within(UNPACKED_MAX), False
+    except BodyUnreadable:
+        return None, True
+
+
+def _set_type(system: Proto, properties: dict[str, str]) -> str:
+    """A remoting producer may have set any of these properties, to any text."""
+    kind = "NORMAL"
+    if PRIORITY in properties and (priority := whole_number(properties[PRIORITY])) is not None:
+        system.priority, kind = min(priority, (1 << 31) - 1), "PRIORITY"
+    if stored.PROPERTY_SHARDING_KEY in properties:
+        system.message_group, kind = properties[stored.PROPERTY_SHARDING_KEY], "FIFO"
+    if due := properties.get(stored.PROPERTY_TIMER_DELIVER_MS):
+        set_time(system.delivery_timestamp, whole_number(due) or 0)
+        kind = "DELAY"
+    return "TRANSACTION" if properties.get(stored.PROPERTY_TRAN_MSG) == "true" else kind

@@ -1,0 +1,195 @@
+"""Handles SendMessage, EndTransaction and RecallMessage.
+
+A send waits for a master, but is never repeated once one may have stored it: the client decides.
+"""
+
+from typing import Final, final
+
+from broker_trio.client.routes.calls import number_of
+from broker_trio.model.addresses import host_of
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.hashes import java_hash
+from broker_trio.model.hosts import decode_message_id
+from broker_trio.model.message import SysFlag
+from broker_trio.proxy.calls.access import CallSender
+from broker_trio.proxy.calls.context import (
+    CallContext,
+    deadline_of,
+    finish_entries,
+    set_status,
+    succeed,
+    topic_of,
+)
+from broker_trio.proxy.calls.messages import ID_CHARS_MAX, BrokerMessage, to_broker
+from broker_trio.proxy.calls.tokens import TransactionId, read_transaction_id
+from broker_trio.proxy.cluster.facts import KnownTopic
+from broker_trio.proxy.grpc.call import GrpcCall
+from broker_trio.proxy.grpc.schema import Proto, pb
+from broker_trio.proxy.status import CallRefused, StatusCode, refusal_of
+from broker_trio.wire.access.rights import PUB, on_topic
+from broker_trio.wire.frames.command import Command, Ext
+from broker_trio.wire.headers.transaction import EndTransactionRequestHeader
+from broker_trio.wire.timers import RecallMessageRequestHeader, decode_handle
+
+MESSAGES_MAX: Final = 1_024
+RECALL_HANDLE_CHARS_MAX: Final = 2_048
+NO_TEMPLATE: Final = "NO_TOPIC_IS_CREATED"  # as the default topic, which a send must name
+OUTDATED: Final = frozenset({ResponseCode.NO_PERMISSION, ResponseCode.TOPIC_NOT_EXIST})
+DECISIONS: Final = {
+    pb.TransactionResolution.COMMIT: SysFlag.TRANSACTION_COMMIT,
+    pb.TransactionResolution.ROLLBACK: SysFlag.TRANSACTION_ROLLBACK,
+}
+_SEND: Final = RequestCode.SEND_MESSAGE_V2
+_OK: Final = StatusCode.OK.value
+
+
+def queue_of_group(message_group: str, queues: int) -> int:
+    """The index that Apache's proxy chooses: a jump hash, as Guava has it, of Java's hash."""
+    state, index = java_hash(message_group), 0
+    while True:
+        state = (state * 2862933555777941757 + 1) % (1 << 64)
+        draw = (state >> 33) + 1
+        # Guava adds in 32 bits, so that its highest draw is negative and ends the search.
+        if draw == 1 << 31 or (jump := int((index + 1) / (draw / (1 << 31)))) >= queues:
+            return index
+        index = jump
+
+
+@final
+class ProduceCalls:
+    """The calls of producers."""
+
+    def __init__(self, context: CallContext) -> None:
+        self._context, self._masters = context, context.masters
+
+    def _permitted(self, sender: CallSender, resource: Proto) -> str:
+        topic = topic_of(resource)
+        self._context.access.require(sender, on_topic(PUB, topic))
+        return topic
+
+    async def send(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
+        """Several messages are stored one by one, and none behind the first that fails."""
+        given = request.messages
+        if not 0 < len(given) <= MESSAGES_MAX:
+            text = f"the request has {len(given)} messages, allowed are 1 to {MESSAGES_MAX}"
+            raise CallRefused(StatusCode.BAD_REQUEST, text)
+        topic, deadline = self._permitted(sender, given[0].topic), deadline_of(call)
+        if len(given) > 1 and any(one.topic.name != topic for one in given):
+            raise CallRefused(StatusCode.BAD_REQUEST, "the messages of a request need one topic")
+        facts = await self._context.facts.topics.get(topic, deadline)
+        messages = self._checked(given, topic, facts.type, host_of(call.connection.peer_address))
+        response, failure = pb.SendMessageResponse(), None
+        for message in messages:
+            entry = response.entries.add(message_id=message.id)
+            try:
+                if failure is None:
+                    await self._store(topic, facts, message, entry, deadline)
+            except CallRefused as refusal:
+                if message is messages[0]:
+                    raise
+                failure = CallRefused(refusal.code, refusal.text)
+            if failure is not None:
+                set_status(entry.status, failure)
+        finish_entries(call, response)
+
+    def _checked(self, given: Proto, topic: str, kind: str, host: str) -> list[BrokerMessage]:
+        """The limit is for all bodies together, as for a batch; gzip must not multiply it."""
+        messages, room = [], self._context.facts.body_bytes_max
+        for one in given:
+            message = to_broker(one, topic, host, room)
+            if kind not in ("", message.type):
+                text = f"topic {topic} takes messages of type {kind}, not {message.type}"
+                raise CallRefused(StatusCode.MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, text)
+            messages.append(message)
+            room -= len(message.body)
+        return messages
+
+    async def _store(
+        self, topic: str, facts: KnownTopic, message: BrokerMessage, entry: Proto, deadline: float
+    ) -> None:
+        async def attempt() -> tuple[str, Command]:
+            name, queue_id = self._queue_of(topic, facts, message)
+            header: Ext = {
+                "a": topic,  # the producer group, which gets the checks of its transactions
+                "b": topic,
+                "c": NO_TEMPLATE,
+                "d": 0,
+                "e": queue_id,
+                "f": message.sys_flag,
+                "g": message.born_ms,
+                "h": 0,
+                "i": message.properties,
+                "k": False,
+                "m": False,
+                "n": name,
+            }
+            return name, await self._masters.attempt(name, _SEND, header, deadline, message.body)
+
+        name, response = await self._masters.retry(attempt, deadline, unknown_too=False)
+        if response.code:
+            if response.code in OUTDATED:
+                self._context.facts.topics.refresh(topic)
+            is_timer = message.type == "DELAY"
+            illegal = StatusCode.ILLEGAL_DELIVERY_TIME if is_timer else StatusCode.BAD_REQUEST
+            raise refusal_of(name, response, {ResponseCode.MESSAGE_ILLEGAL: illegal})
+        self._context.stats.messages_in += 1
+        entry.status.code = _OK
+        offset = entry.offset = number_of(response, "queueOffset", 0)
+        if message.type == "TRANSACTION":
+            position = decode_message_id(str(response.ext.get("msgId")))[1]
+            entry.transaction_id = str(TransactionId(offset, position, name))
+        elif message.type == "DELAY":
+            entry.recall_handle = str(response.ext.get("recallHandle", ""))
+
+    def _queue_of(self, topic: str, facts: KnownTopic, message: BrokerMessage) -> tuple[str, int]:
+        queues = facts.in_turns
+        if not queues:
+            raise CallRefused(StatusCode.FORBIDDEN, f"no broker allows writing to topic {topic}")
+        if message.group:
+            return facts.write_queues[queue_of_group(message.group, len(queues))]
+        name, queue_id = queues[next(facts.turns) % len(queues)]
+        for _ in queues:
+            if not self._masters.is_avoided(name):
+                break
+            name, queue_id = queues[next(facts.turns) % len(queues)]
+        if message.priority is not None:
+            queue_id = min(max(message.priority, 0), facts.brokers[name].write_queue_nums - 1)
+        return name, queue_id
+
+    async def end_transaction(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
+        topic, deadline = self._permitted(sender, request.topic), deadline_of(call)
+        half = read_transaction_id(request.transaction_id)
+        await self._context.facts.require_broker(
+            topic, half.broker_name, StatusCode.INVALID_TRANSACTION_ID, deadline
+        )
+        header = EndTransactionRequestHeader(
+            topic=topic,
+            real_topic=topic,
+            producer_group=topic,
+            tran_state_table_offset=half.offset,
+            commit_log_offset=half.position,
+            commit_or_rollback=DECISIONS.get(request.resolution, SysFlag.TRANSACTION_NOT),
+            from_transaction_check=request.source == pb.TransactionSource.SOURCE_SERVER_CHECK,
+            msg_id=request.message_id[:ID_CHARS_MAX],
+            bname=half.broker_name,
+        )
+        code = RequestCode.END_TRANSACTION
+        response = await self._masters.ask(half.broker_name, code, header, deadline)
+        if response.code:
+            own = {ResponseCode.SYSTEM_ERROR.value: StatusCode.INVALID_TRANSACTION_ID}
+            raise refusal_of(half.broker_name, response, own)
+        succeed(call, pb.EndTransactionResponse())
+
+    async def recall(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
+        topic, deadline = self._permitted(sender, request.topic), deadline_of(call)
+        text = request.recall_handle[:RECALL_HANDLE_CHARS_MAX]
+        try:
+            name = decode_handle(text).broker_name
+        except ValueError as error:
+            raise CallRefused(StatusCode.BAD_REQUEST, str(error)) from None
+        await self._context.facts.require_broker(topic, name, StatusCode.BAD_REQUEST, deadline)
+        header = RecallMessageRequestHeader(topic=topic, recall_handle=text, bname=name)
+        response = await self._masters.ask(name, RequestCode.RECALL_MESSAGE, header, deadline)
+        if response.code:
+            raise refusal_of(name, response)
+        succeed(call, pb.RecallMessageResponse(message_id=str(response.ext.get("msgId", ""))))

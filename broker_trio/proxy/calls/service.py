@@ -1,0 +1,161 @@
+"""Passes each call of MessagingService to its handler, and turns a refusal into its response.
+
+A handler gets the call, its sender and the request. It finishes the call or raises `CallRefused`.
+One that is no coroutine runs within the read that brought the request.
+"""
+
+from collections.abc import Callable
+from inspect import iscoroutinefunction
+from typing import Any, Final, NamedTuple, final
+
+import structlog
+import trio
+from google.protobuf.message import DecodeError
+
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.proxy.calls.access import CallSender
+from broker_trio.proxy.calls.context import CallContext, set_status
+from broker_trio.proxy.calls.leases import LeaseCalls
+from broker_trio.proxy.calls.messages import NO_LITE
+from broker_trio.proxy.calls.produce import ProduceCalls
+from broker_trio.proxy.calls.receive import ReceiveCalls
+from broker_trio.proxy.calls.routes import RouteCalls
+from broker_trio.proxy.calls.telemetry import TelemetryCalls
+from broker_trio.proxy.grpc.call import INTERNAL, GrpcCall
+from broker_trio.proxy.grpc.schema import POOL, SERVICE, Proto, pb
+from broker_trio.proxy.status import CallRefused, StatusCode
+from broker_trio.remoting.rate_limited_log import LogLimit
+from broker_trio.runtime.seams import Clock
+
+STREAM_BYTES_MAX: Final = 60 << 10  # within the window that a stream has without asking
+REQUEST_BYTES_MAX: Final = 256 << 10
+BESIDE_BODY_BYTES: Final = 64 << 10
+NO_PULL: Final = "the pull calls are not supported: use a simple consumer or a push consumer"
+
+Handler = Callable[[GrpcCall, CallSender, Proto], Any]
+
+log = structlog.get_logger("proxy")
+
+
+class ServedMethod(NamedTuple):
+    """One method, with the classes of its messages."""
+
+    name: str
+    request: Proto
+    response: Proto
+    handler: Handler
+    waits: bool
+
+
+def _unsupported(text: str) -> Handler:
+    def refuse(_call: GrpcCall, _sender: CallSender, _request: Proto) -> None:
+        raise CallRefused(StatusCode.NOT_IMPLEMENTED, text)
+
+    return refuse
+
+
+@final
+class MessagingService:
+    """Implements `GrpcService`."""
+
+    def __init__(self, context: CallContext, clock: Clock) -> None:
+        self._context, self._logged = context, LogLimit()
+        self.telemetry, self._receives = TelemetryCalls(context), ReceiveCalls(context, clock)
+        routes, produce, leases = RouteCalls(context), ProduceCalls(context), LeaseCalls(context)
+        handlers: dict[str, Handler] = {
+            "QueryRoute": routes.query_route,
+            "QueryAssignment": routes.query_assignment,
+            "SendMessage": produce.send,
+            "EndTransaction": produce.end_transaction,
+            "RecallMessage": produce.recall,
+            "ReceiveMessage": self._receives.receive,
+            "AckMessage": leases.ack,
+            "ChangeInvisibleDuration": leases.change,
+            "ForwardMessageToDeadLetterQueue": leases.dead_letter,
+            "Telemetry": self.telemetry.telemetry,
+            "Heartbeat": self.telemetry.heartbeat,
+            "NotifyClientTermination": self.telemetry.terminate,
+            "SyncLiteSubscription": _unsupported(NO_LITE),
+        }
+        self._methods: dict[str, ServedMethod] = {}
+        for one in POOL.FindServiceByName(SERVICE).methods:
+            handler = handlers.get(one.name) or _unsupported(NO_PULL)
+            classes = getattr(pb, one.input_type.name), getattr(pb, one.output_type.name)
+            waits = iscoroutinefunction(handler)
+            self._methods[one.name] = ServedMethod(one.name, *classes, handler, waits)
+        self._paths = {f"/{SERVICE}/{name}".encode(): name for name in self._methods}
+
+    def stop(self) -> None:
+        """End the calls that would go on for long."""
+        self._receives.arrivals.stop()
+        self.telemetry.stop()
+
+    def open(self, call: GrpcCall) -> bool:
+        name = self._paths.get(call.metadata.get(b":path", b""))
+        if name is None:
+            return False
+        call.method = name
+        if name == "Telemetry":
+            call.is_stream, call.bytes_max = True, STREAM_BYTES_MAX
+        elif name == "SendMessage":
+            call.is_timed = True
+            call.bytes_max = self._context.facts.body_bytes_max + BESIDE_BODY_BYTES
+        else:
+            call.is_timed, call.bytes_max = name != "ReceiveMessage", REQUEST_BYTES_MAX
+        return True
+
+    def request(self, call: GrpcCall, data: bytes) -> None:
+        method, access, request = self._methods[call.method], self._context.access, None
+        sender = access.sender_of(call)
+        try:
+            if len(data) > REQUEST_BYTES_MAX and not sender.may():
+                access.require(sender)  # parsing may take many times the memory of the bytes
+            request = method.request.FromString(data)
+            if method.waits:
+                self._context.tasks.run(self._run, method, call, sender, request)
+            else:
+                method.handler(call, sender, request)
+        except CallRefused as refusal:
+            self.refuse(call, refusal, request)
+        except DecodeError:
+            self.telemetry.end(call)
+            call.fail(INTERNAL, f"the request is no {method.request.DESCRIPTOR.name}")
+
+    async def _run(
+        self, method: ServedMethod, call: GrpcCall, sender: CallSender, request: Proto
+    ) -> None:
+        if call.is_lost:
+            call.finish("reset")
+            return
+        try:
+            await method.handler(call, sender, request)
+        except CallRefused as refusal:
+            self.refuse(call, refusal, request)
+        except RemoteProtocolError as error:
+            text = f"a broker's response is unreadable: {error}"
+            self.refuse(call, CallRefused(StatusCode.INTERNAL_SERVER_ERROR, text), request)
+
+    def refuse(self, call: GrpcCall, refusal: CallRefused, request: Proto = None) -> None:
+        response = self._methods[call.method].response()
+        set_status(response.status, refusal)
+        if call.method == "ChangeInvisibleDuration" and request is not None:
+            response.receipt_handle = request.receipt_handle  # Java takes it, even from a refusal
+        if (skipped := self._logged.skipped_before(trio.current_time())) is not None:
+            log.info(
+                "call.refused",
+                method=call.method,
+                code=refusal.code.value,
+                problem=refusal.text,
+                peer=call.connection.peer_address,
+                request_id=call.header(b"x-mq-request-id"),
+                skipped=skipped,
+            )
+        if refusal.delay_s:
+            self._context.tasks.run(_finish_later, call, response, refusal.delay_s)
+        else:
+            call.finish(str(refusal.code.value), response)
+
+
+async def _finish_later(call: GrpcCall, response: Proto, delay_s: float) -> None:
+    await trio.sleep(delay_s)
+    call.finish(str(response.status.code), response)

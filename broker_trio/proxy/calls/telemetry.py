@@ -1,0 +1,211 @@
+"""Handles Telemetry, Heartbeat and NotifyClientTermination, and passes on checks of transactions.
+
+No other call depends on these: after a proxy's restart some clients open no new stream for minutes.
+None of them refuses either, since clients hide such a refusal. A client without the right gets
+default settings and stays unknown, and its next real call says why.
+"""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import count
+from typing import Final, final
+
+import structlog
+import trio
+
+from broker_trio.client.routes.calls import answered
+from broker_trio.model.access.policy import Need
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.proxy.calls.access import CallSender
+from broker_trio.proxy.calls.context import OK, CallContext, filter_of, group_of, succeed, topic_of
+from broker_trio.proxy.calls.messages import to_client
+from broker_trio.proxy.calls.settings import completed
+from broker_trio.proxy.calls.tokens import TransactionId
+from broker_trio.proxy.cluster.clients import KnownClient
+from broker_trio.proxy.grpc.call import GrpcCall
+from broker_trio.proxy.grpc.schema import Proto, milliseconds, pb
+from broker_trio.proxy.status import CallRefused, StatusCode
+from broker_trio.wire.access.rights import PUB, SUB, on_group, on_topic
+from broker_trio.wire.frames.command import Command
+from broker_trio.wire.headers.transaction import CheckTransactionStateRequestHeader
+from broker_trio.wire.records.record import decode_record
+
+SWEEP_S: Final = 2.0
+SWEPT_A_STEP: Final = 100
+LOOKUP_S: Final = 3.0
+NOT_FOUND: Final = (StatusCode.TOPIC_NOT_FOUND, StatusCode.CONSUMER_GROUP_NOT_FOUND)
+
+log = structlog.get_logger("proxy")
+
+
+@final
+class TelemetryStream:
+    """One stream, with the latest settings of its client."""
+
+    def __init__(self, call: GrpcCall, sender: CallSender) -> None:
+        self.call, self.sender = call, sender
+        self.settings: Proto = None
+        self.needs: list[Need] = []  # those of its settings that the account has met
+        self.client: KnownClient | None = None
+        self.group_key: tuple[str, str] | None = None
+        self.told: object = None  # the facts in the last response; None while one is owed
+        self.is_looking_up = self.has_ended = False
+
+
+@final
+class TelemetryCalls:
+    """The streams of one worker."""
+
+    def __init__(self, context: CallContext) -> None:
+        self._context = context
+        self._streams: dict[GrpcCall, TelemetryStream] = {}
+        self._turns = count()
+
+    def heartbeat(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
+        with suppress(CallRefused):  # a producer names no group
+            group = group_of(request.group)
+            if sender.may(on_group(SUB, group)):
+                self._context.clients.seen(sender.user, sender.client_id, call, group)
+        succeed(call, pb.HeartbeatResponse())
+
+    def terminate(self, call: GrpcCall, sender: CallSender, _request: Proto) -> None:
+        if sender.may():
+            self._context.clients.remove(sender.user, sender.client_id)
+        succeed(call, pb.NotifyClientTerminationResponse())
+
+    def telemetry(self, call: GrpcCall, sender: CallSender, command: Proto) -> None:
+        stream = self._streams.get(call)
+        if stream is None:
+            stream = self._streams[call] = TelemetryStream(call, sender)
+            call.on_lost = lambda: self._end(self._streams[call])
+        if not command.HasField("settings"):
+            return
+        stream.settings, stream.told = command.settings, None
+        with suppress(CallRefused):  # an illegal name, or a full table: its real calls say so
+            self._register(stream)
+        if not stream.is_looking_up:
+            stream.is_looking_up = True
+            self._context.tasks.run(self._look_up, stream)
+
+    def end(self, call: GrpcCall) -> None:
+        """Forget the stream of a call that the caller finishes."""
+        if stream := self._streams.pop(call, None):
+            stream.has_ended, call.on_lost = True, None
+            if stream.client is not None:
+                self._context.clients.publish(stream.client, self._published(stream.client))
+
+    def _published(self, client: KnownClient) -> tuple[str, ...]:
+        """A client may have opened its next stream before the last one has ended."""
+        has_other = client.topics and any(one.client is client for one in self._streams.values())
+        return client.topics if has_other else ()
+
+    def _end(self, stream: TelemetryStream) -> None:
+        self.end(stream.call)
+        if not stream.is_looking_up:  # else it counts until that has ended
+            stream.call.finish(OK)
+
+    def stop(self) -> None:
+        for stream in list(self._streams.values()):
+            self._end(stream)
+
+    def _register(self, stream: TelemetryStream) -> None:
+        clients, sender, settings = self._context.clients, stream.sender, stream.settings
+        stream.needs, stream.group_key = [], None
+        if not settings.HasField("subscription"):
+            topics = tuple(self._permitted(stream, settings.publishing.topics))
+            if topics:
+                stream.client = clients.seen(sender.user, sender.client_id, stream.call, None)
+                clients.publish(stream.client, topics)
+            return
+        wanted = settings.subscription
+        group = group_of(wanted.group)
+        if not sender.may(need := on_group(SUB, group)):
+            return
+        stream.needs.append(need)
+        client = clients.seen(sender.user, sender.client_id, stream.call, group)
+        if wanted.HasField("long_polling_timeout"):
+            client.poll_s = milliseconds(wanted.long_polling_timeout) / 1_000
+        for entry in wanted.subscriptions:
+            if sender.may(need := on_topic(SUB, topic := topic_of(entry.topic))):
+                stream.needs.append(need)
+                stream.group_key = stream.group_key or (group, topic)
+                clients.subscribe(client, topic, *filter_of(entry.expression))
+
+    def _permitted(self, stream: TelemetryStream, resources: Proto) -> Iterator[str]:
+        for topic in dict.fromkeys(map(topic_of, resources)):
+            if stream.sender.may(need := on_topic(PUB, topic)):
+                stream.needs.append(need)
+                yield topic
+
+    async def _look_up(self, stream: TelemetryStream) -> None:
+        """A consumer waits while the cluster is away: it would keep a wrong `fifo` for good."""
+        try:
+            if key := stream.group_key:
+                await self._context.facts.groups.get(key, trio.current_time() + LOOKUP_S)
+        except CallRefused as refusal:
+            if refusal.code in NOT_FOUND and not stream.has_ended:
+                self._tell(stream, None)
+        stream.is_looking_up = False
+        if stream.has_ended:
+            if stream.call.trailers is None:
+                stream.call.finish(OK)
+        else:
+            self._follow(stream)
+
+    def _follow(self, stream: TelemetryStream) -> None:
+        key = stream.group_key
+        config = self._context.facts.groups.peek(key) if key else None
+        if config or not key:
+            self._tell(stream, config)
+
+    def _tell(self, stream: TelemetryStream, config: SubscriptionGroupConfig | None) -> None:
+        facts = (config, self._context.facts.body_bytes_max)
+        if facts != stream.told:
+            stream.told, status = facts, pb.Status(code=StatusCode.OK)
+            settings = completed(stream.settings, *facts)
+            stream.call.send(pb.TelemetryCommand(status=status, settings=settings))
+
+    async def run(self) -> None:
+        """Send settings that have changed, and end the streams of accounts that lost a right."""
+        while True:
+            await trio.sleep(SWEEP_S)
+            self._context.facts.refresh()
+            for number, stream in enumerate(list(self._streams.values()), 1):
+                if stream.has_ended or stream.is_looking_up:
+                    continue
+                if not stream.sender.may(*stream.needs):
+                    self._end(stream)
+                elif stream.settings is not None:
+                    self._follow(stream)
+                if not number % SWEPT_A_STEP:
+                    await trio.lowlevel.checkpoint()
+
+    def on_request(self, address: str, command: Command) -> Command | None:
+        """Serve a broker's request."""
+        if command.code != RequestCode.CHECK_TRANSACTION_STATE:
+            remark = f"a proxy does not pass request code {command.code} on to its clients"
+            return Command(ResponseCode.REQUEST_CODE_NOT_SUPPORTED, remark=remark)
+        try:
+            self._check_transaction(command)
+        except RemoteProtocolError as error:
+            log.warning("transaction.check_unreadable", broker=address, problem=str(error))
+        return None
+
+    def _check_transaction(self, command: Command) -> None:
+        """Ask one producer of the topic; the broker asks again if none decides."""
+        header = answered(command, CheckTransactionStateRequestHeader)
+        record = decode_record(command.body)
+        need = on_topic(PUB, record.topic)
+        producers = [one for one in self._streams.values() if need in one.needs]
+        first = next(self._turns) % max(len(producers), 1)
+        for stream in producers[first:] + producers[:first]:
+            if stream.sender.may(need):
+                message = pb.TelemetryCommand()
+                check = message.recover_orphaned_transaction_command
+                to_client(check.message, record, record.topic)
+                where = header.tran_state_table_offset, header.commit_log_offset
+                check.transaction_id = str(TransactionId(*where, header.bname or ""))
+                stream.call.send(message)
+                return

@@ -1,0 +1,1 @@
+"""What a proxy knows of the cluster, and what it tells the masters of its clients."""

@@ -1,0 +1,105 @@
+"""Caches what the cluster says about a topic or a group, and loads it again in the background.
+
+A value outlives any failure to load it again, unless the cluster says that the thing is gone. So a
+proxy without nameservers serves what it knows.
+"""
+
+from collections.abc import Awaitable, Callable, Hashable
+from typing import Final, Generic, TypeVar, final
+
+import trio
+
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.proxy.status import CallRefused, StatusCode
+from broker_trio.proxy.tasks import TaskPool
+
+FRESH_S: Final = 5.0  # an older value is used, and loaded again
+OLD_S: Final = 60.0  # an older one is used only if loading fails or is slow
+OLD_WAIT_S: Final = 0.5
+LOAD_S: Final = 2.5
+AGAIN_S: Final = 0.1
+ENTRIES_MAX: Final = 20_000
+LOADS_MAX: Final = 1_000
+
+K = TypeVar("K", bound=Hashable)
+V = TypeVar("V")
+
+
+@final
+class CacheLoad:
+    """One load, which all callers of its key share."""
+
+    def __init__(self) -> None:
+        self.done = trio.Event()
+        self.refusal = (StatusCode.PROXY_TIMEOUT, "the cluster has not responded in time")
+
+
+@final
+class FactCache(Generic[K, V]):
+    """`load(key, old value or None, deadline)` raises `CallRefused` if it has no value."""
+
+    def __init__(
+        self,
+        load: Callable[[K, V | None, float], Awaitable[V]],
+        tasks: TaskPool,
+        now: Callable[[], float],
+    ) -> None:
+        self._load, self._tasks, self._now = load, tasks, now
+        self._kept: dict[K, tuple[V, float]] = {}  # the latest load is the last
+        self._loads: dict[K, CacheLoad] = {}
+
+    def peek(self, key: K) -> V | None:
+        """The kept value, without waiting for the load that this may begin."""
+        kept = self._kept.get(key)
+        if kept is None or self._now() - kept[1] > FRESH_S:
+            self.refresh(key)
+        return None if kept is None else kept[0]
+
+    async def get(self, key: K, deadline: float) -> V:
+        """Raises `CallRefused`."""
+        kept = self._kept.get(key)
+        if kept is not None and (age_s := self._now() - kept[1]) < OLD_S:
+            if age_s > FRESH_S:
+                self.refresh(key)
+            return kept[0]
+        while True:
+            load = self.refresh(key)
+            until = deadline if kept is None else min(deadline, self._now() + OLD_WAIT_S)
+            with trio.move_on_at(until):
+                await load.done.wait()
+            if (kept := self._kept.get(key)) is not None:
+                return kept[0]
+            if load.refusal[0] is not StatusCode.PROXY_TIMEOUT or self._now() + AGAIN_S > deadline:
+                raise CallRefused(*load.refusal)
+            await trio.sleep(AGAIN_S)
+
+    def refresh(self, key: K) -> CacheLoad:
+        """Begin a load, unless one is running."""
+        load = self._loads.get(key)
+        if load is None:
+            load = CacheLoad()
+            if len(self._loads) < LOADS_MAX:
+                self._loads[key] = load
+                self._tasks.run(self._run, key, load)
+            else:
+                load.refusal = (StatusCode.TOO_MANY_REQUESTS, f"{LOADS_MAX} lookups are running")
+                load.done.set()
+        return load
+
+    async def _run(self, key: K, load: CacheLoad) -> None:
+        value = kept[0] if (kept := self._kept.get(key)) else None
+        try:
+            value = await self._load(key, value, self._now() + LOAD_S)
+        except CallRefused as refusal:
+            load.refusal = (refusal.code, refusal.text)
+            if refusal.code in (StatusCode.TOPIC_NOT_FOUND, StatusCode.CONSUMER_GROUP_NOT_FOUND):
+                value = None
+        except RemoteProtocolError as error:
+            load.refusal = (StatusCode.INTERNAL_SERVER_ERROR, str(error))
+        self._kept.pop(key, None)
+        if value is not None:
+            if len(self._kept) >= ENTRIES_MAX:
+                del self._kept[next(iter(self._kept))]
+            self._kept[key] = (value, self._now())
+        del self._loads[key]
+        load.done.set()

@@ -1,0 +1,167 @@
+"""Keeps the clients of one worker, and names them to every master.
+
+A master holds a push consumer's messages for as long as some proxy names that consumer, and sends
+the checks of a topic's transactions to a proxy that names a producer of it. A client is known by
+its account and its id, not by its connection: Node's clients share one.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from typing import Final, final
+
+import trio
+
+from broker_trio.metrics.collector import Sample, sample
+from broker_trio.model.codes import LanguageCode, RequestCode
+from broker_trio.model.subscription import SubscriptionData
+from broker_trio.proxy.cluster.masters import BrokerMasters, MasterAway
+from broker_trio.proxy.grpc.call import CallCarrier, GrpcCall
+from broker_trio.proxy.status import CallRefused, StatusCode
+from broker_trio.wire.bodies.coding.codec import encode_body
+from broker_trio.wire.pop.bodies import PROXY_CLIENTS_MAX, ProxyClient, ProxyClients
+
+NAME_S: Final = 5.0
+TICK_S: Final = 0.25  # between two lists, however many clients come and go
+SILENT_S: Final = 30.0  # three heartbeats
+RESPONSE_S: Final = 3.0
+ENTRIES_MAX: Final = 100_000  # clients and their topics; one connection may have a tenth
+PART_ENTRIES_MAX: Final = 2_000
+SHOWN_CHARS_MAX: Final = 256  # of a filter, which brokers only show
+LANGUAGES: Final = {
+    **LanguageCode.__members__,
+    "GOLANG": LanguageCode.GO,
+    "HTTP": LanguageCode.NODE_JS,  # as that client calls itself
+}
+
+
+@final
+class KnownClient:
+    """A consumer has a `group`. A producer has `topics` while it has a stream for their checks."""
+
+    def __init__(self, client_id: str, call: GrpcCall) -> None:
+        self.id, self.connection, self.seen = client_id, call.connection, call.began
+        self.language = LANGUAGES.get(call.header(b"x-mq-language"), LanguageCode.OTHER)
+        self.group: str | None = None
+        self.subscriptions: dict[str, SubscriptionData] = {}
+        self.topics: tuple[str, ...] = ()
+        self.poll_s: float | None = None  # of its settings
+
+    @property
+    def entries(self) -> int:
+        return 1 + len(self.subscriptions) + len(self.topics)
+
+    def described(self) -> ProxyClient:
+        subscriptions, peer = list(self.subscriptions.values()), self.connection.peer_address
+        return ProxyClient(self.id, peer, self.language, self.group, subscriptions, [*self.topics])
+
+
+@final
+class ClientRoll:
+    """The clients that have shown their right to a group or a topic."""
+
+    def __init__(self, masters: BrokerMasters) -> None:
+        self._masters = masters
+        self._clients: dict[tuple[str, str], KnownClient] = {}
+        self._entries = Counter[CallCarrier]()  # by connection; counted anew at each change
+        self._total = 0
+        self._is_changed = False
+        self._parts = 0  # the most that a master may still have
+
+    def get(self, user: str, client_id: str) -> KnownClient | None:
+        return self._clients.get((user, client_id))
+
+    def seen(self, user: str, client_id: str, call: GrpcCall, group: str | None) -> KnownClient:
+        """Note a sign of life. Raises `CallRefused`."""
+        client = self._clients.get((user, client_id))
+        if client is None:
+            self._take_room(call.connection, 1)
+            client = self._clients[user, client_id] = KnownClient(client_id, call)
+        if client.group != group:
+            client.group, client.subscriptions, self._is_changed = group, {}, True
+        if not call.connection.is_closed:
+            client.connection, client.seen = call.connection, trio.current_time()
+        return client
+
+    def subscribe(self, client: KnownClient, topic: str, kind: str, expression: str) -> None:
+        """Raises `CallRefused`."""
+        old, shown = client.subscriptions.get(topic), expression[:SHOWN_CHARS_MAX]
+        if old is None or (old.expression_type, old.sub_string) != (kind, shown):
+            self._take_room(client.connection, old is None)
+            client.subscriptions[topic] = SubscriptionData(topic, shown, expression_type=kind)
+
+    def publish(self, client: KnownClient, topics: tuple[str, ...]) -> None:
+        """Raises `CallRefused`."""
+        if topics != client.topics:
+            self._take_room(client.connection, len(topics) - len(client.topics))
+            client.topics = topics
+
+    def remove(self, user: str, client_id: str) -> None:
+        if self._clients.pop((user, client_id), None):
+            self._is_changed = True
+
+    def name_soon(self, _address: str = "") -> None:
+        """Send the list with the next tick: a master on a new connection knows no client."""
+        self._is_changed = True
+
+    def _take_room(self, connection: CallCarrier, count: int) -> None:
+        own = self._entries[connection] + count
+        if count > 0 and (self._total + count > ENTRIES_MAX or own > ENTRIES_MAX // 10):
+            text = (
+                f"the proxy knows {self._total} clients and topics of clients, limit "
+                f"{ENTRIES_MAX}, and a tenth of that for one connection"
+            )
+            raise CallRefused(StatusCode.TOO_MANY_REQUESTS, text)
+        self._entries[connection], self._total = own, self._total + count
+        self._is_changed = True
+
+    def samples(self) -> Iterator[Sample]:
+        consumers = sum(client.group is not None for client in self._clients.values())
+        yield sample("brokertrio_proxy_clients", consumers, "consumer")
+        yield sample("brokertrio_proxy_clients", len(self._clients) - consumers, "producer")
+
+    async def run(self) -> None:
+        """Name the clients at each change and every `NAME_S`, until cancelled."""
+        due = 0.0
+        while True:
+            await trio.sleep(TICK_S)
+            now = trio.current_time()
+            if self._is_changed or now >= due or any(one.is_closed for one in self._entries):
+                self._is_changed, due = False, now + NAME_S
+                self._drop_gone(now)
+                bodies = self._bodies()
+                async with trio.open_nursery() as nursery:
+                    for name in self._masters.names() if bodies else ():
+                        nursery.start_soon(self._name, name, bodies)
+
+    def _drop_gone(self, now: float) -> None:
+        self._entries = Counter()
+        for key, client in list(self._clients.items()):
+            if client.connection.is_closed or (now - client.seen > SILENT_S and not client.topics):
+                del self._clients[key]
+            else:
+                self._entries[client.connection] += client.entries
+        self._total = self._entries.total()
+
+    def _bodies(self) -> list[ProxyClients]:
+        """The list in parts, and an empty one for each part that is no longer needed."""
+        parts: list[list[ProxyClient]] = []
+        entries = PART_ENTRIES_MAX
+        for client in self._clients.values():
+            if entries >= PART_ENTRIES_MAX or len(parts[-1]) == PROXY_CLIENTS_MAX:
+                parts.append([])
+                entries = 0
+            parts[-1].append(client.described())
+            entries += client.entries
+        unneeded, self._parts = self._parts - len(parts), len(parts)
+        parts += [[]] * unneeded
+        return [ProxyClients(clients, number) for number, clients in enumerate(parts)]
+
+    async def _name(self, broker_name: str, parts: list[ProxyClients]) -> None:
+        with suppress(MasterAway):  # the next list follows, at once on a new connection
+            for part in parts:
+                deadline, body = trio.current_time() + RESPONSE_S, partial(encode_body, part)
+                await self._masters.attempt(
+                    broker_name, RequestCode.PROXY_CLIENTS, None, deadline, body
+                )

@@ -1,0 +1,263 @@
+"""Knows the master of each broker name, and holds requests while one is being replaced.
+
+    attempt ─▶ response
+       └─ not reached, or refused before anything was stored ─▶ poll the nameservers, wait, again
+
+One task for each nameserver polls its list of brokers: once a second, and ten times as often while
+requests wait. So a dead nameserver delays nothing. An address is only ever replaced, never dropped
+because a nameserver lacks it: that one may have just started.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from math import inf
+from typing import Final, TypeVar, final
+
+import structlog
+import trio
+
+from broker_trio.client.errors import ClientError
+from broker_trio.client.produce.retry import FaultWindows
+from broker_trio.client.routes.calls import BodyOf, Calls, request
+from broker_trio.client.routes.nameservers import Nameservers
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.route import BrokerData
+from broker_trio.proxy.stats import ProxyStats
+from broker_trio.proxy.status import CallRefused, StatusCode
+from broker_trio.remoting.client import RemotingClient, Unreachable
+from broker_trio.wire.access.signing import REFUSAL
+from broker_trio.wire.frames.command import Command, Ext
+from broker_trio.wire.headers.base import Header
+
+POLL_S: Final = 1.0
+SEARCH_S: Final = 0.1
+NAMESERVER_S: Final = 2.0
+CONNECT_S: Final = 5.0
+CONNECT_WAIT_S: Final = 0.5  # then a request looks for another master, while connecting goes on
+SILENT_S: Final = 2.0  # without a byte after a request: its host may have lost power
+LAST_ATTEMPT_S: Final = 0.25  # no attempt begins with less time left
+DOUBT_S: Final = 0.25  # for the nameservers to say whether a refusing broker is still the master
+AVOIDED_S_MAX: Final = 0.4
+AWAY: Final = frozenset({ResponseCode.SERVICE_NOT_AVAILABLE, ResponseCode.GO_AWAY})
+MAYBE_AWAY: Final = frozenset({ResponseCode.NO_PERMISSION, ResponseCode.SLAVE_NOT_AVAILABLE})
+
+T = TypeVar("T")
+
+log = structlog.get_logger("proxy")
+
+
+class MasterAway(CallRefused):
+    """No master has served the request. `is_unknown`: one may have carried it out."""
+
+    def __init__(self, broker_name: str, why: str, *, is_unknown: bool = False) -> None:
+        outcome = "; the outcome is unknown" if is_unknown else ""
+        super().__init__(StatusCode.PROXY_TIMEOUT, f"{broker_name}: {why}{outcome}")
+        self.is_unknown = is_unknown
+
+
+@final
+class BrokerMasters:
+    """The masters of all brokers, over one connection each."""
+
+    def __init__(
+        self, remoting: RemotingClient, nameservers: Sequence[str], stats: ProxyStats
+    ) -> None:
+        self.calls, self.now = Calls(remoting, timeout_s=NAMESERVER_S), remoting.now
+        self.has_heard = False  # from any nameserver, ever
+        self._remoting, self._nameservers, self._stats = remoting, nameservers, stats
+        self._addresses: dict[str, str] = {}
+        self._views: dict[str, dict[str, str]] = {}  # masters, by the nameservers that respond
+        self._faults = FaultWindows(SEARCH_S, AVOIDED_S_MAX)  # by address
+        self._causes: dict[str, str] = {}  # of the last fault, by broker name
+        self._connecting: dict[str, trio.Event] = {}
+        self._doubt, self._moved = trio.Event(), trio.Event()
+        self._nursery: trio.Nursery | None = None
+
+    @property
+    def has_nameserver(self) -> bool:
+        return bool(self._views)
+
+    def names(self) -> list[str]:
+        """The brokers that have a master now; all known ones while no nameserver responds."""
+        return sorted({name for view in self._views.values() for name in view} or self._addresses)
+
+    def learn(self, brokers: Sequence[BrokerData]) -> None:
+        """Take the masters of a route that no poll has shown yet."""
+        for data in brokers:
+            if data.master:
+                self._addresses.setdefault(data.broker_name, data.master)
+
+    def is_avoided(self, broker_name: str) -> bool:
+        """Whether a request that may go elsewhere should do so."""
+        address = self._addresses.get(broker_name)
+        if address is None:
+            return True
+        faults = self._faults
+        return address in faults.faults and (
+            address in self._connecting or faults.until(address, self.now()) > 0
+        )
+
+    # -- nameservers ------------------------------------------------------------------------------
+
+    def start(self, nursery: trio.Nursery) -> None:
+        self._nursery = nursery
+        for address in self._nameservers:
+            nursery.start_soon(self._follow, address)
+
+    async def _follow(self, address: str) -> None:
+        nameserver, problem = Nameservers(self.calls, [address]), ""
+        while True:
+            doubt = self._doubt
+            try:
+                self._see(address, (await nameserver.cluster_info()).broker_addr_table)
+                if problem:
+                    log.info("nameserver.back", nameserver=address)
+                problem = ""
+            except ClientError as error:
+                self._views.pop(address, None)
+                if not problem:
+                    log.warning("nameserver.lost", nameserver=address, problem=str(error))
+                problem = str(error)
+            await trio.sleep(SEARCH_S)
+            with trio.move_on_after(POLL_S - SEARCH_S):
+                await doubt.wait()
+
+    def _see(self, nameserver: str, brokers: dict[str, BrokerData]) -> None:
+        """Follow a change in this nameserver's list; what it repeats counts only after a fault."""
+        before = self._views.get(nameserver, {})
+        view = {name: data.master for name, data in brokers.items() if data.master}
+        self._views[nameserver], self.has_heard = view, True
+        for name, address in view.items():
+            old = self._addresses.setdefault(name, address)
+            if old != address and (before.get(name) != address or old in self._faults.faults):
+                log.info("master.changed", broker=name, address=address, before=old)
+                self._addresses[name] = address
+                self._faults.succeeded(address)
+                self._remoting.drop_silent(old, self.now() - SILENT_S)
+                self._moved.set()
+                self._moved = trio.Event()
+
+    def _poll_soon(self) -> None:
+        self._doubt.set()
+        self._doubt = trio.Event()
+
+    # -- requests ---------------------------------------------------------------------------------
+
+    async def ask(
+        self,
+        broker_name: str,
+        code: RequestCode,
+        header: Header | Ext | None,
+        deadline: float,
+        body: bytes | BodyOf = b"",
+    ) -> Command:
+        """The master's response to a request that may be repeated. Raises `MasterAway`."""
+        return await self.retry(
+            lambda: self.attempt(broker_name, code, header, deadline, body), deadline
+        )
+
+    async def retry(
+        self, attempt: Callable[[], Awaitable[T]], deadline: float, *, unknown_too: bool = True
+    ) -> T:
+        """Repeat an attempt that raises `MasterAway`, for as long as the deadline allows."""
+        while True:
+            try:
+                return await attempt()
+            except MasterAway as away:
+                left_s = deadline - LAST_ATTEMPT_S - self.now()
+                if left_s <= 0 or (away.is_unknown and not unknown_too):
+                    raise
+            self._stats.waiting_for_master += 1
+            try:
+                await self.pause(left_s)
+            finally:
+                self._stats.waiting_for_master -= 1
+
+    async def pause(self, seconds_max: float = inf) -> None:
+        """Wait until another attempt is worth making."""
+        self._poll_soon()
+        with trio.move_on_after(min(SEARCH_S, seconds_max)):
+            await self._moved.wait()
+
+    async def attempt(
+        self,
+        broker_name: str,
+        code: RequestCode,
+        header: Header | Ext | None,
+        deadline: float,
+        body: bytes | BodyOf = b"",
+    ) -> Command:
+        """Send a request once. Returns a master's response, or raises `MasterAway`."""
+        address, remoting, faults = self._address_of(broker_name), self._remoting, self._faults
+        if remoting.spoken(address) is None:
+            await self._connected(broker_name, address, deadline)
+        if (serialize := remoting.spoken(address)) is None:
+            raise self._away(broker_name, address, f"no connection to {address}")
+        began = self.now()
+        try:
+            response = await remoting.call(
+                address, request(code, header, body, serialize), deadline
+            )
+        except Unreachable as error:
+            raise self._away(broker_name, address, str(error), is_unknown=error.sent) from None
+        except TimeoutError:
+            why = f"no response from {address} within {deadline - began:.3g} s"
+            if deadline - began < SILENT_S:  # one client's short deadline must not harm the others
+                raise MasterAway(broker_name, why, is_unknown=True) from None
+            remoting.drop_silent(address, began)
+            raise self._away(broker_name, address, why, is_unknown=True) from None
+        if response.code and await self._is_deposed(broker_name, address, response):
+            raise self._away(broker_name, address, response.remark or "it is not the master")
+        if faults.faults:
+            faults.succeeded(address)
+        return response
+
+    def _address_of(self, broker_name: str) -> str:
+        """Raises `MasterAway` soon after a fault. Then one request tries, and the others wait."""
+        address, faults = self._addresses.get(broker_name), self._faults
+        if address is None or (address in faults.faults and faults.until(address, self.now())):
+            raise MasterAway(broker_name, self._causes.get(broker_name, "it has no master"))
+        if faults.faults:
+            faults.probe(address, self.now())
+        return address
+
+    def require_any(self, broker_names: Sequence[str]) -> None:
+        """Raise `MasterAway` if the last request to each of these brokers has failed."""
+        addresses = [self._addresses.get(name) for name in broker_names]
+        if all(one is None or one in self._faults.faults for one in addresses):
+            raise MasterAway(broker_names[0], self._causes.get(broker_names[0], "it has no master"))
+
+    async def _is_deposed(self, broker_name: str, address: str, response: Command) -> bool:
+        """A slave refuses with codes that a master also has for other causes."""
+        was_stored = "queueOffset" in response.ext
+        if response.code not in MAYBE_AWAY or was_stored or REFUSAL in response.ext:
+            return response.code in AWAY
+        self._poll_soon()
+        with trio.move_on_after(DOUBT_S):
+            await self._moved.wait()
+        is_named = any(view.get(broker_name) == address for view in self._views.values())
+        return self._addresses[broker_name] != address or (self.has_nameserver and not is_named)
+
+    def _away(
+        self, broker_name: str, address: str, why: str, *, is_unknown: bool = False
+    ) -> MasterAway:
+        self._faults.failed(address, self.now())
+        self._causes[broker_name] = why
+        self._poll_soon()
+        return MasterAway(broker_name, why, is_unknown=is_unknown)
+
+    async def _connected(self, broker_name: str, address: str, deadline: float) -> None:
+        if address not in self._connecting:
+            assert self._nursery is not None
+            self._connecting[address] = trio.Event()
+            self._nursery.start_soon(self._connect, broker_name, address)
+        with trio.move_on_at(min(deadline, self.now() + CONNECT_WAIT_S)):
+            await self._connecting[address].wait()
+
+    async def _connect(self, broker_name: str, address: str) -> None:
+        was_well = address not in self._faults.faults
+        try:
+            await self.calls.reach(address, CONNECT_S)
+        except Unreachable as error:
+            if was_well:
+                log.warning("master.unreachable", broker=broker_name, problem=str(error))
+        self._connecting.pop(address).set()

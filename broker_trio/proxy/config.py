@@ -1,0 +1,90 @@
+"""Defines the settings of a proxy: the file of `broker-trio proxy --config FILE`."""
+
+from typing import Final, Self
+
+import msgspec
+
+from broker_trio.model.access.config import AuthSection, auth_problems
+from broker_trio.model.addresses import NAMESERVER_PORT, PROXY_PORT, door_problems
+from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
+from broker_trio.model.tls.settings import TlsSection
+
+MIB: Final = 1 << 20
+WORKERS_MAX: Final = 64
+SPARE_DESCRIPTORS: Final = 512  # for HTTP, brokers and nameservers
+
+
+class ProxyHttp(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The HTTP listener: /metrics, /livez, /readyz. Empty address = none."""
+
+    address: ListenAddress = f"127.0.0.1:{PROXY_PORT + 2}"  # host:port to bind
+    series_max: int = 50_000  # time series in one scrape
+
+
+class GrpcLimits(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """How much memory, time and connections the clients of one worker may use."""
+
+    connections_max: int = 4_096  # lowered at the start if the process may open too few files
+    connections_per_address_max: int = 2_048  # a balancer is one address
+    streams_max: int = 1_024  # open calls of one connection
+    calls_max: int = 20_000  # open calls of all connections
+    buffered_bytes_max: int = 256 * MIB  # unfinished requests, unsent responses; a connection: half
+    working_bytes_max: int = 128 * MIB  # requests that wait for a broker; a connection: half
+    first_frame_s: float = 10.0  # from connecting to the first HTTP/2 frame, with the handshake
+    request_s: float = 30.0  # from a call's headers to the last byte of its request
+    idle_s: float = 120.0  # without a byte from the client
+    write_stall_s: float = 30.0  # in which a client takes no response, or answers no PING
+
+    def within(self, descriptors: int) -> Self:
+        """These limits for a process that may open so many files (-1: any number)."""
+        room = max(descriptors - SPARE_DESCRIPTORS, descriptors // 2)
+        if descriptors < 0 or room >= self.connections_max:
+            return self
+        return msgspec.structs.replace(self, connections_max=room)
+
+
+class ProxyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """All settings of one proxy. It has no directory and writes no file.
+
+    While `tls.mode` is `disabled`, `listen` still accepts TLS, with a certificate that the proxy
+    makes and signs itself: the Java and Go clients use TLS by default, and check no certificate.
+    """
+
+    listen: ListenAddress = f"127.0.0.1:{PROXY_PORT}"  # host:port to bind, for gRPC
+    nameservers: NameserverAddresses = (f"127.0.0.1:{NAMESERVER_PORT}",)  # all of the cluster
+    name: str = ""  # a label of its metrics; by default its address
+    cluster_name: str = "DefaultCluster"  # a label of its metrics
+    workers: int = 1  # processes that share the port; each uses one core at most
+    connect_via: dict[str, str] = {}  # the host to connect to in place of one that routes name
+    allow_insecure_listen: bool = False  # listen beyond loopback without accounts and TLS
+    log_json: bool = False  # log JSON instead of key=value
+    stop_grace_s: float = 5.0  # from the stop signal until open calls are cut
+    http: ProxyHttp = ProxyHttp()
+    grpc: GrpcLimits = GrpcLimits()
+    tls: TlsSection = TlsSection()
+    auth: AuthSection = AuthSection()
+
+    @property
+    def may_be_reached(self) -> bool:
+        """Whether it may listen on addresses that other machines can reach."""
+        return self.allow_insecure_listen or self.auth.mode == self.tls.mode == "enforcing"
+
+
+def check(config: ProxyConfig) -> list[str]:
+    """Problems of the settings beyond those of a single field; empty if there are none."""
+    problems = door_problems(
+        config.listen, config.http.address, may_be_reached=config.may_be_reached
+    )
+    problems += auth_problems(config.auth)
+    problems += config.tls.problems()
+    if not config.nameservers:
+        problems.append("nameservers is empty: name those of the cluster, as host:port")
+    if not 1 <= config.workers <= WORKERS_MAX:
+        problems.append(f"workers = {config.workers}, allowed are 1 to {WORKERS_MAX}")
+    if config.stop_grace_s <= 0:
+        problems.append("stop_grace_s must be above 0")
+    limits = msgspec.structs.asdict(config.grpc)
+    problems += [f"grpc.{name} must be above 0" for name, value in limits.items() if value <= 0]
+    if config.grpc.streams_max >= 1 << 31:
+        problems.append(f"grpc.streams_max = {config.grpc.streams_max} does not fit HTTP/2")
+    return problems

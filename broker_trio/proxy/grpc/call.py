@@ -1,0 +1,104 @@
+"""Defines one gRPC call, as the handlers of `calls/` see it."""
+
+import re
+from collections.abc import Callable
+from typing import Final, Protocol, final
+from urllib.parse import quote
+
+from broker_trio.proxy.grpc.schema import Proto
+from broker_trio.proxy.status import CallRefused
+
+Headers = tuple[tuple[bytes, bytes], ...]
+
+RESOURCE_EXHAUSTED: Final = 8  # these three are codes of gRPC itself
+UNIMPLEMENTED: Final = 12
+INTERNAL: Final = 13
+NO_ERROR: Final[Headers] = ((b"grpc-status", b"0"),)
+TIMEOUT_S: Final = 10.0  # of a call that names none
+UNITS_S: Final = {b"H": 3_600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
+_TIMEOUT: Final = re.compile(rb"([0-9]{1,10})([HMSmun])")
+
+
+class CallCarrier(Protocol):
+    """The connection of a call. `sign_in_failures` counts those in a row."""
+
+    peer_address: str
+    is_tls: bool
+    is_closed: bool
+    sign_in_failures: int
+
+    def write(self, call: "GrpcCall", data: bytes) -> None: ...
+
+    def finish(self, call: "GrpcCall", outcome: str, data: bytes, trailers: Headers) -> None: ...
+
+    def drain(self) -> None: ...
+
+
+@final
+class GrpcCall:
+    """A call counts against the limits until its handler has finished it, even if it `is_lost`.
+
+    `on_lost` is called once if the client resets the call or its connection ends. If it is still
+    set when the call is finished, it stays due until the client has provably read the response.
+    """
+
+    __slots__ = (
+        "began", "blocked_at", "bytes_max", "connection", "granted", "has_headers", "is_lost",
+        "is_started", "is_stream", "is_timed", "metadata", "method", "on_lost", "received",
+        "stream_id", "trailers", "unsent", "working",
+    )  # fmt: skip
+
+    def __init__(
+        self, connection: CallCarrier, stream_id: int, metadata: dict[bytes, bytes], now: float
+    ) -> None:
+        self.connection, self.stream_id, self.metadata = connection, stream_id, metadata
+        self.began = self.blocked_at = now
+        self.method = "unknown"  # the service sets this and the next three
+        self.bytes_max = 0
+        self.is_stream = self.is_timed = False
+        self.is_started = self.is_lost = self.has_headers = False
+        self.on_lost: Callable[[], None] | None = None
+        self.received, self.unsent = bytearray(), bytearray()
+        self.granted = self.working = 0  # bytes of its window, and of its request at the handler
+        self.trailers: Headers | None = None  # set once it is finished
+
+    def header(self, name: bytes) -> str:
+        return self.metadata.get(name, b"").decode("utf-8", "replace")
+
+    def timeout_s(self, default_s: float = TIMEOUT_S) -> float:
+        """How long after `began` the client gives up."""
+        found = _TIMEOUT.fullmatch(self.metadata.get(b"grpc-timeout", b""))
+        return int(found[1]) * UNITS_S[found[2]] if found else default_s
+
+    def send(self, message: Proto) -> None:
+        """Send one message of a stream that goes on."""
+        self.connection.write(self, framed(message))
+
+    def finish(self, outcome: str, *messages: Proto) -> None:
+        """Send the last messages. `outcome` is the label `code` of the metrics."""
+        self.connection.finish(self, outcome, b"".join(map(framed, messages)), NO_ERROR)
+
+    def fail(self, code: int, text: str) -> None:
+        """Finish with an error of gRPC itself, for a request that could not be read."""
+        trailers = ((b"grpc-status", b"%d" % code), (b"grpc-message", quote(text, " :,").encode()))
+        self.connection.finish(self, f"grpc_{code}", b"", trailers)
+
+
+class GrpcService(Protocol):
+    """Gets the calls of all connections. No method may wait."""
+
+    def open(self, call: GrpcCall) -> bool:
+        """Fill in what the call's method says about it; False for an unknown method."""
+        ...
+
+    def request(self, call: GrpcCall, data: bytes) -> None:
+        """Handle a message. The call must be finished in the end."""
+        ...
+
+    def refuse(self, call: GrpcCall, refusal: CallRefused) -> None: ...
+
+
+def framed(message: Proto) -> bytes:
+    """The message behind its flags and its length."""
+    data: bytes = message.SerializeToString()
+    return len(data).to_bytes(5) + data

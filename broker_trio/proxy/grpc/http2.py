@@ -1,0 +1,141 @@
+"""Sets up `h2` for gRPC, and remembers what `hpack` has coded before.
+
+Nearly all headers of a call are those of the call before, and coding them anew took more time than
+the rest of HTTP/2. Only public classes and attributes of the two libraries are used.
+"""
+
+from collections.abc import Iterable
+from typing import Any, Final, final
+
+from h2.config import H2Configuration
+from h2.connection import H2Connection
+from h2.settings import SettingCodes, Settings
+from hpack import Decoder, Encoder, HeaderTuple, OversizedHeaderListError
+
+HEADER_BYTES_MAX: Final = 16 << 10
+CONNECTION_WINDOW: Final = 16 << 20
+STREAM_WINDOW: Final = 65_535
+FIELDS_KEPT_MAX: Final = 64
+FIELD_BYTES_MAX: Final = 1 << 10  # of a block whose fields are remembered
+FIELD_OVERHEAD: Final = 32  # HTTP/2 counts it for each field of a header list
+
+CONFIG: Final = H2Configuration(
+    client_side=False,
+    validate_outbound_headers=False,  # ours are constants
+    normalize_outbound_headers=False,
+    validate_inbound_headers=False,  # none is passed on, and each that we read is checked there
+    normalize_inbound_headers=False,
+)
+
+
+@final
+class RepeatingEncoder(Encoder):
+    """Reuses a block that only points into the table, for as long as the table is unchanged."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._blocks: dict[tuple[Any, ...], bytes] = {}
+
+    def encode(self, headers: Iterable[Any], huffman: bool = True) -> bytes:
+        key = tuple(headers)
+        block = self._blocks.get(key)
+        if block is None or self.table_size_changes:
+            block = super().encode(key, huffman)
+            if min(block) & 0x80:  # each byte is an index
+                self._blocks[key] = block
+            else:
+                self._blocks.clear()
+        return block
+
+
+@final
+class RepeatingDecoder(Decoder):
+    """Decodes each field once. That is right only without a table, which our settings ask for.
+
+    A client that keeps its table is served by `hpack` alone.
+    """
+
+    def __init__(self) -> None:
+        super().__init__(HEADER_BYTES_MAX)
+        self._fields: dict[bytes, HeaderTuple] = {}
+
+    def decode(self, data: bytes, raw: bool = False) -> Iterable[HeaderTuple]:
+        if self.header_table_size or len(data) > FIELD_BYTES_MAX or not raw:
+            return super().decode(data, raw)
+        fields = split_fields(bytes(data))
+        if fields is None:
+            return super().decode(data, raw)
+        known = self._fields.get
+        headers = [known(field) or self._learn(field) for field in fields]
+        if len(headers) * FIELD_OVERHEAD > HEADER_BYTES_MAX // 2:
+            raise OversizedHeaderListError(f"{len(headers)} header fields")
+        return headers
+
+    def _learn(self, field: bytes) -> HeaderTuple:
+        if len(self._fields) >= FIELDS_KEPT_MAX:
+            self._fields.clear()
+        (header,) = super().decode(field, raw=True)
+        self._fields[field] = header
+        return header
+
+
+def split_fields(block: bytes) -> list[bytes] | None:
+    """The fields of a header block, undecoded; None unless all are whole and of a usual form."""
+    fields, at, size = [], 0, len(block)
+    try:
+        while at < size:
+            first, end = block[at], at + 1
+            if first == 0xFF or 0x20 <= first < 0x40 or first == 0x7F:
+                return None  # a large index, or a new size of the table
+            if first < 0x80:
+                if first in (0x00, 0x10, 0x40):  # the name is a literal too
+                    end = _behind_text(block, end)
+                elif first in (0x0F, 0x1F):  # the name's index has a second byte
+                    if block[end] & 0x80:
+                        return None
+                    end += 1
+                end = _behind_text(block, end)
+            fields.append(block[at:end])
+            at = end
+    except IndexError:
+        return None
+    return fields if at == size else None
+
+
+def _behind_text(block: bytes, at: int) -> int:
+    length = block[at] & 0x7F
+    if length < 0x7F:
+        return at + 1 + length
+    more = block[at + 1]
+    return at + 2 + length + more if more < 0x80 else len(block) + 1
+
+
+@final
+class GrpcH2(H2Connection):
+    """The server's end of one connection, with its first frames queued."""
+
+    MAX_CLOSED_STREAMS = 256  # the default of 65,536 takes 8 MB of each busy connection
+
+    def __init__(self, streams_max: int) -> None:
+        super().__init__(CONFIG)
+        self.encoder, self.decoder = RepeatingEncoder(), RepeatingDecoder()
+        self.local_settings = Settings(
+            client=False,
+            initial_values={
+                SettingCodes.HEADER_TABLE_SIZE: 0,
+                SettingCodes.MAX_CONCURRENT_STREAMS: streams_max,
+                SettingCodes.MAX_HEADER_LIST_SIZE: HEADER_BYTES_MAX,
+            },
+        )
+        self._streams_max, self._count_at = streams_max, 0
+        self.initiate_connection()
+        self.increment_flow_control_window(CONNECTION_WINDOW)
+
+    @property
+    def open_inbound_streams(self) -> int:
+        """An upper bound while that is below the limit: `h2` would visit all for each new one."""
+        if len(self.streams) < self._count_at:
+            return len(self.streams)
+        count = super().open_inbound_streams
+        self._count_at = min(self._streams_max, count + max(16, count // 2))
+        return count

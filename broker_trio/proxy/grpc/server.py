@@ -1,0 +1,208 @@
+"""Accepts connections, tells TLS from plaintext by the first byte, and moves their bytes.
+
+Once a second a sweep closes the connections that have passed a deadline. An error of a connection
+ends that connection; any other exception ends the process.
+"""
+
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final, final
+
+import structlog
+import trio
+
+from broker_trio.model.addresses import host_of
+from broker_trio.model.errors import RemoteProtocolError, TooLarge
+from broker_trio.proxy.config import GrpcLimits
+from broker_trio.proxy.grpc.call import GrpcService
+from broker_trio.proxy.grpc.connection import GrpcConnection
+from broker_trio.proxy.stats import ProxyStats
+from broker_trio.remoting.rate_limited_log import LogLimit
+from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.remoting.waiters import running_loop
+from broker_trio.runtime.seams import Listener
+from broker_trio.runtime.tls.seam import HELLO
+from broker_trio.runtime.tls.stream import HandshakeTurns
+
+READ_BYTES: Final = 16 << 10  # of PINGs, this many take 20 ms
+SWEEP_S: Final = 1.0
+SWEPT_A_STEP: Final = 100
+LINGER_S: Final = 1.0
+PEER_LEFT: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
+
+log = structlog.get_logger("grpc")
+
+
+@final
+class GrpcSocket:
+    """The stream of one connection, and the state of its two tasks."""
+
+    def __init__(self, stream: trio.abc.Stream) -> None:
+        self.plain = self.stream = stream
+        self.scope = trio.CancelScope()
+        self.writer = running_loop().waiter()
+        self.sending: tuple[float, trio.Event] | None = None  # since when a send waits, its end
+
+
+@final
+class GrpcServer:
+    """Serves one listener."""
+
+    def __init__(
+        self, tls: TlsNetwork, service: GrpcService, limits: GrpcLimits, stats: ProxyStats
+    ) -> None:
+        self.connections: dict[GrpcConnection, GrpcSocket] = {}
+        self._tls, self._service, self._limits, self._stats = tls, service, limits, stats
+        self._now: Callable[[], float] = running_loop().now
+        self._per_host = Counter[str]()
+        self._turns, self._logged = HandshakeTurns(), LogLimit()
+        self._accepting = trio.CancelScope()
+
+    async def serve(self, listener: Listener) -> None:
+        """Returns after `stop`, when the last connection has ended."""
+        async with trio.open_nursery() as sweeping:
+            sweeping.start_soon(self._sweep)
+            async with trio.open_nursery() as connections:
+                with self._accepting:
+                    await trio.serve_listeners(self._run, [listener], handler_nursery=connections)
+                for connection in self.connections:
+                    connection.drain()
+            sweeping.cancel_scope.cancel()
+
+    def stop(self) -> None:
+        """Accept no further connection, and close each open one when its calls have ended."""
+        self._accepting.cancel()
+
+    async def _run(self, stream: trio.abc.Stream) -> None:
+        peer: str = getattr(stream, "peer_address", "unknown")
+        host = host_of(peer)
+        if reason := self._limit_reached(host):
+            self._stats.refused[reason] += 1
+            self._warn("connection.refused", peer, setting=f"grpc.{reason}_max")
+            return
+        socket = GrpcSocket(stream)
+        connection = GrpcConnection(
+            peer, self._service, self._limits, self._stats, self._now, socket.writer.wake
+        )
+        self.connections[connection] = socket
+        self._per_host[host] += 1
+        self._stats.accepted += 1
+        if self._accepting.cancel_called:
+            connection.drain()
+        try:
+            with socket.scope:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._write, connection, socket, name="responses")
+                    with suppress(*PEER_LEFT):
+                        await self._read(connection, socket)
+                    socket.scope.cancel()
+        finally:
+            connection.close()
+            connection.forget()
+            del self.connections[connection]
+            self._per_host[host] -= 1
+            if not self._per_host[host]:
+                del self._per_host[host]
+
+    def _limit_reached(self, host: str) -> str | None:
+        if len(self.connections) >= self._limits.connections_max:
+            return "connections"
+        if self._per_host[host] >= self._limits.connections_per_address_max:
+            return "connections_per_address"
+        return None
+
+    async def _read(self, connection: GrpcConnection, socket: GrpcSocket) -> None:
+        data = await socket.stream.receive_some(READ_BYTES)
+        if data.startswith(HELLO):
+            socket.stream = await self._tls.accept(socket.plain, bytes(data), self._turns)
+            connection.is_tls = True
+            data = await socket.stream.receive_some(READ_BYTES)
+        while data:
+            self._stats.bytes_in += len(data)
+            if not connection.is_closed:  # else it is read only so that our last bytes arrive
+                self._receive(connection, bytes(data))
+            if (pause_s := connection.pause_s) > 0:
+                await trio.sleep(pause_s)
+            if socket.sending is not None:  # each request would add to what it does not take
+                await socket.sending[1].wait()
+            data = await socket.stream.receive_some(READ_BYTES)
+
+    def _receive(self, connection: GrpcConnection, data: bytes) -> None:
+        try:
+            connection.receive(data)
+        except RemoteProtocolError as error:
+            kind = "too_large" if isinstance(error, TooLarge) else "malformed"
+            self._stats.protocol_errors[kind] += 1
+            hint = "this port is for gRPC clients; all others connect to a nameserver"
+            self._warn("connection.protocol_error", connection.peer_address, problem=str(error),
+                       **({} if connection.has_spoken else {"hint": hint}))  # fmt: skip
+            connection.close()
+        self._relieve(connection)
+
+    async def _write(self, connection: GrpcConnection, socket: GrpcSocket) -> None:
+        with suppress(*PEER_LEFT):
+            while True:
+                self._relieve(connection)
+                data, queued = connection.output()
+                if data:
+                    await self._send(socket, data)
+                    connection.sent(queued)
+                elif connection.is_done:
+                    break
+                else:
+                    await socket.writer.wait()
+            connection.close()
+            # Closing with unread bytes would reset the connection, and drop our last ones.
+            if isinstance(socket.plain, trio.abc.HalfCloseableStream) and socket.sending is None:
+                with suppress(trio.BusyResourceError):  # in a handshake
+                    await socket.plain.send_eof()
+                await trio.sleep(LINGER_S)
+        socket.scope.cancel()
+
+    async def _send(self, socket: GrpcSocket, data: bytes) -> None:
+        self._stats.bytes_out += len(data)
+        send_nowait = getattr(socket.stream, "send_nowait", None)
+        sent = send_nowait(data) if send_nowait else 0
+        if sent < len(data):
+            socket.sending = (self._now(), done := trio.Event())
+            await socket.stream.send_all(memoryview(data)[sent:])
+            socket.sending = None
+            done.set()
+
+    def _relieve(self, grown: GrpcConnection) -> None:
+        """Close the connections with the largest buffers until the limits are kept."""
+        limit = self._limits.buffered_bytes_max
+        if grown.buffered > limit // 2:
+            self._give_up(grown, "too_large")
+        while self._stats.buffered_bytes > limit:
+            self._give_up(max(self.connections, key=lambda one: one.buffered), "too_large")
+
+    def _give_up(self, connection: GrpcConnection, cause: str) -> None:
+        self._stats.protocol_errors[cause] += 1
+        peer = connection.peer_address
+        self._warn("connection.given_up", peer, cause=cause, bytes=connection.buffered)
+        connection.close()
+        self.connections[connection].scope.cancel()
+
+    async def _sweep(self) -> None:
+        while True:
+            await trio.sleep(SWEEP_S)
+            for count, (connection, socket) in enumerate(list(self.connections.items()), 1):
+                if connection in self.connections and not socket.scope.cancel_called:
+                    self._check(connection, socket)
+                if not count % SWEPT_A_STEP:
+                    await trio.lowlevel.checkpoint()
+
+    def _check(self, connection: GrpcConnection, socket: GrpcSocket) -> None:
+        now = self._now()
+        if socket.sending is not None and now - socket.sending[0] > self._limits.write_stall_s:
+            self._give_up(connection, "stalled")
+        elif not connection.is_closed and (cause := connection.overdue(now)):
+            self._give_up(connection, cause)
+        else:
+            self._relieve(connection)
+
+    def _warn(self, event: str, peer: str, **facts: object) -> None:
+        if (skipped := self._logged.skipped_before(self._now())) is not None:
+            log.warning(event, peer=peer, skipped=skipped, **facts)

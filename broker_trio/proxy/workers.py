@@ -1,0 +1,136 @@
+"""Runs the further workers of a proxy as child processes, which share its listening socket.
+
+    stdout ─▶ a line of JSON twice a second: why the worker is not ready, and its samples
+    stdin  ─▶ never written: at its end the worker stops, so that none outlives the first
+
+A worker that ends is started again. Its counters stay in the sums, or they would seem to restart.
+"""
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Final, final
+
+import msgspec
+import structlog
+import trio
+
+from broker_trio.metrics.catalogue import CATALOGUE
+from broker_trio.metrics.collector import Sample, sample
+from broker_trio.metrics.families import MetricKind
+from broker_trio.proxy.app import ProxyApp
+from broker_trio.proxy.stats import summed
+
+REPORT_S: Final = 0.5
+SILENT_S: Final = 10.0
+AGAIN_S: Final = 1.0
+OF_SYSTEMD: Final = ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID")  # for the first one only
+
+log = structlog.get_logger("proxy")
+
+
+class ProxyReport(msgspec.Struct, frozen=True):
+    """One line of a worker."""
+
+    problems: list[str]
+    samples: list[Sample]
+
+
+@final
+class ProxyWorkers:
+    """Implements `OtherWorkers`. `command` starts one, which inherits `descriptor`."""
+
+    def __init__(
+        self, count: int, command: Sequence[str], descriptor: int, environ: Mapping[str, str]
+    ) -> None:
+        self._command, self._descriptor = command, descriptor
+        self._environ = {name: text for name, text in environ.items() if name not in OF_SYSTEMD}
+        self._numbers = range(2, count + 1)
+        self._reports: dict[int, tuple[float, ProxyReport]] = {}
+        self._retired: list[Sample] = []
+        self._restarts = 0
+
+    def problems(self) -> list[str]:
+        found = []
+        for number in self._numbers:
+            at, report = self._reports.get(number, (0.0, None))
+            if report is None or trio.current_time() - at > SILENT_S:
+                found.append(f"worker {number} is starting, or does not respond")
+            else:
+                found += [f"worker {number}: {problem}" for problem in report.problems]
+        return found
+
+    def samples(self) -> Iterator[Sample]:
+        yield sample("brokertrio_proxy_worker_restarts_total", self._restarts)
+        yield from self._retired
+        for _, report in self._reports.values():
+            yield from report.samples
+
+    async def run(self, stopping: trio.Event) -> None:
+        """Returns when all have ended after `stopping`. Cancelling kills them."""
+        async with trio.open_nursery() as nursery:
+            for number in self._numbers:
+                nursery.start_soon(self._keep, number, stopping)
+
+    async def _keep(self, number: int, stopping: trio.Event) -> None:
+        while not stopping.is_set():
+            exit_code = await self._run_once(number, stopping)
+            _, last = self._reports.pop(number, (0.0, ProxyReport([], [])))
+            counters = [one for one in last.samples if CATALOGUE[one.name].kind != MetricKind.GAUGE]
+            self._retired = summed([*self._retired, *counters])
+            with trio.move_on_after(AGAIN_S) as pause:
+                await stopping.wait()
+            if pause.cancelled_caught:
+                self._restarts += 1
+                log.error("proxy.worker_restarted", worker=number, exit_code=exit_code)
+
+    async def _run_once(self, number: int, stopping: trio.Event) -> int:
+        process = await trio.lowlevel.open_process(
+            self._command,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            env=self._environ,
+            pass_fds=[self._descriptor],
+            start_new_session=True,  # Ctrl-C reaches only the first
+        )
+        stdin, stdout = process.stdin, process.stdout
+        assert stdin is not None
+        assert stdout is not None
+
+        async def stop() -> None:
+            await stopping.wait()
+            await stdin.aclose()
+
+        try:
+            async with stdin, stdout, trio.open_nursery() as nursery:
+                nursery.start_soon(stop)
+                rest = b""
+                async for data in stdout:
+                    *lines, rest = (rest + data).split(b"\n")
+                    if lines:
+                        report = msgspec.json.decode(lines[-1], type=ProxyReport)
+                        self._reports[number] = (trio.current_time(), report)
+                nursery.cancel_scope.cancel()
+            return await process.wait()
+        finally:
+            process.kill()
+
+
+async def report_to_first(app: ProxyApp, stopping: trio.Event) -> None:
+    """In a further worker: write its lines, and set `stopping` at the end of its stdin."""
+
+    async def write() -> None:
+        with suppress(trio.BrokenResourceError):  # the first has died, and stdin ends too
+            async with trio.lowlevel.FdStream(os.dup(sys.stdout.fileno())) as stdout:
+                while True:
+                    report = ProxyReport(app.problems(), list(app.counted()))
+                    await stdout.send_all(msgspec.json.encode(report) + b"\n")
+                    await trio.sleep(REPORT_S)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(write)
+        async with trio.lowlevel.FdStream(os.dup(sys.stdin.fileno())) as stdin:
+            await stdin.receive_some()
+        stopping.set()

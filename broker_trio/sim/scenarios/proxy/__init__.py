@@ -1,0 +1,1 @@
+"""Scenarios with gRPC proxies, whose clients speak HTTP/2 by `h2`."""
