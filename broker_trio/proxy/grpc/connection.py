@@ -121,7 +121,9 @@ class GrpcConnection:
             if self._unconfirmed:
                 self._ping()
         elif isinstance(event, events.ConnectionTerminated):
-            self.close()  # h2 sends nothing after a GOAWAY
+            self.is_draining = True
+            if event.error_code:
+                self.close()
         return isinstance(event, events.WindowUpdated | events.RemoteSettingsChanged)
 
     def _open(self, stream_id: int, metadata: dict[bytes, bytes], now: float) -> None:

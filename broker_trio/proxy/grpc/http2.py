@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import Any, Final, final
 
 from h2.config import H2Configuration
-from h2.connection import H2Connection
+from h2.connection import ConnectionInputs, H2Connection, H2ConnectionStateMachine
 from h2.settings import SettingCodes, Settings
 from hpack import Decoder, Encoder, HeaderTuple, OversizedHeaderListError
 
@@ -111,6 +111,14 @@ def _behind_text(block: bytes, at: int) -> int:
 
 
 @final
+class OpenAfterGoAway(H2ConnectionStateMachine):
+    """`h2` takes any frame after a client's GOAWAY for an error, but its open calls go on."""
+
+    def process_input(self, input_: ConnectionInputs) -> list[Any]:
+        return [] if input_ is ConnectionInputs.RECV_GOAWAY else super().process_input(input_)
+
+
+@final
 class GrpcH2(H2Connection):
     """The server's end of one connection, with its first frames queued."""
 
@@ -118,6 +126,7 @@ class GrpcH2(H2Connection):
 
     def __init__(self, streams_max: int) -> None:
         super().__init__(CONFIG)
+        self.state_machine = OpenAfterGoAway()
         self.encoder, self.decoder = RepeatingEncoder(), RepeatingDecoder()
         self.local_settings = Settings(
             client=False,
@@ -130,6 +139,9 @@ class GrpcH2(H2Connection):
         self._streams_max, self._count_at = streams_max, 0
         self.initiate_connection()
         self.increment_flow_control_window(CONNECTION_WINDOW)
+
+    def clear_outbound_data_buffer(self) -> None:
+        """`h2` calls this at a client's GOAWAY, and would drop responses."""
 
     @property
     def open_inbound_streams(self) -> int:
