@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final, Protocol, final
 
+import msgspec
 import structlog
 import trio
 
@@ -19,7 +20,6 @@ from broker_trio.metrics.collector import Identity, MetricsCollector, Sample, sa
 from broker_trio.metrics.exposition import Exposition
 from broker_trio.metrics.tls_samples import tls_samples
 from broker_trio.model.errors import ConfigError
-from broker_trio.model.tls.settings import TlsSection
 from broker_trio.proxy.calls.access import CallAccess
 from broker_trio.proxy.calls.context import CallContext
 from broker_trio.proxy.calls.service import MessagingService
@@ -89,7 +89,8 @@ class ProxyApp:
             self._port = TlsNetwork(network, config.tls, read_file, load)
         else:
             own = partial(self_signed, protocol=ALPN)
-            self._port = TlsNetwork(network, TlsSection(mode="permissive"), lambda _: b"", own)
+            both = msgspec.structs.replace(config.tls, mode="permissive")
+            self._port = TlsNetwork(network, both, lambda _: b"", own)
         self.access = AccessControl(
             clock, None, self._network, read_file, config, config.nameservers, is_nameserver=False
         )

@@ -42,6 +42,11 @@ class CallSender:
         self.known: RequestSender | None = None
         self.problem: tuple[StatusCode, str, float] | None = None  # refuses each of its calls
 
+    @property
+    def is_checked(self) -> bool:
+        """False if `require` would let it do anything."""
+        return self.known is not None or self.problem is not None
+
     def may(self, *needs: Need) -> bool:
         """Whether it has the rights now. Nothing is counted or logged."""
         known = self.known

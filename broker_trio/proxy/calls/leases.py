@@ -6,8 +6,9 @@ one request. All three requests can be repeated without harm, so they wait out a
 
 from contextlib import suppress
 from functools import partial
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
+import msgspec
 import trio
 
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -59,7 +60,7 @@ class AckCall:
             finish_entries(self.call, self.response)
 
 
-class WaitingAck(NamedTuple):
+class WaitingAck(msgspec.Struct, frozen=True):
     """One entry of a call."""
 
     call: AckCall
@@ -95,7 +96,8 @@ class LeaseCalls:
             if batch is None or len(batch) >= ENTRIES_MAX:
                 batch = self._batches[key] = []
                 self._context.tasks.run(self._flush, key, batch)
-            ack = BatchAck(group, topic, handle.queue_id, handle.offset, retry=handle.retry)
+            where = handle.queue_id, handle.offset
+            ack = BatchAck(group, topic, *where, retry=handle.retry, pop_time=handle.pop_time)
             batch.append(WaitingAck(acking, entry, ack))
 
     async def _flush(self, key: tuple[str, str, str], batch: list[WaitingAck]) -> None:
@@ -185,11 +187,12 @@ def _change(
         consumer_group=group,
         topic=stored_topic(group, topic, handle.retry),
         queue_id=handle.queue_id,
-        extra_info="",
+        extra_info=f"0 {handle.pop_time}",
         offset=handle.offset,
         invisible_time=value_ms,
         suspend=suspend,
         attempt=handle.attempt,
+        extend=not (handle.is_push or suspend),  # only a push consumer says "failed" by this call
         back_off=handle.is_push and not suspend and value_ms < BACK_OFF_BELOW_MS,
     )
 

@@ -3,7 +3,9 @@
 import re
 import zlib
 from hashlib import md5
-from typing import Final, NamedTuple
+from typing import Final
+
+import msgspec
 
 from broker_trio.model import message as stored
 from broker_trio.model.compression import UNPACKED_MAX
@@ -30,7 +32,7 @@ _GZIP, _IDENTITY, _MD5 = pb.Encoding.GZIP, pb.Encoding.IDENTITY, pb.DigestType.M
 _has_control: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]").search
 
 
-class BrokerMessage(NamedTuple):
+class BrokerMessage(msgspec.Struct, frozen=True, gc=False):
     """A message as a send names it. `type` follows from its fields, and is one of `TYPES`."""
 
     id: str

@@ -64,7 +64,8 @@ class ProduceCalls:
 
     def _permitted(self, sender: CallSender, resource: Proto) -> str:
         topic = topic_of(resource)
-        self._context.access.require(sender, on_topic(PUB, topic))
+        if sender.is_checked:
+            self._context.access.require(sender, on_topic(PUB, topic))
         return topic
 
     async def send(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:

@@ -8,6 +8,7 @@ A push consumer receives from the broker that it names. A simple consumer names 
 other, and would wait at an empty one while another has messages, so it receives from all.
 """
 
+from contextlib import suppress
 from functools import partial
 from itertools import count
 from typing import Final, final
@@ -16,14 +17,15 @@ import trio
 
 from broker_trio.client.routes.calls import answered
 from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.proxy.calls.access import CallSender
 from broker_trio.proxy.calls.context import OK, CallContext, deadline_of, filter_of
-from broker_trio.proxy.calls.leases import INVISIBLE_MS_MAX, give_back
+from broker_trio.proxy.calls.leases import GIVE_BACK_S, INVISIBLE_MS_MAX, give_back
 from broker_trio.proxy.calls.messages import to_client
 from broker_trio.proxy.calls.tokens import ReceiptHandle
 from broker_trio.proxy.cluster.arrivals import MessageArrivals, PopTarget
 from broker_trio.proxy.cluster.clients import KnownClient
-from broker_trio.proxy.cluster.masters import MasterAway
+from broker_trio.proxy.cluster.masters import SEARCH_S, MasterAway
 from broker_trio.proxy.grpc.call import GrpcCall
 from broker_trio.proxy.grpc.schema import Proto, milliseconds, pb, set_time
 from broker_trio.proxy.status import CallRefused, StatusCode, refusal_of
@@ -39,7 +41,7 @@ from broker_trio.wire.pop.headers import (
 )
 
 INVISIBLE_MS_MIN: Final = 1_000
-HELD_MS: Final = 60_000  # of a push consumer's message whose holder the broker does not know
+HELD_MS: Final = 60_000  # of a push consumer's message, until the proxy has named that consumer
 POLL_S_MAX: Final = 600.0
 REQUEST_S: Final = 3.0  # the clients' deadline is the poll and this
 BEFORE_DEADLINE_S: Final = 0.5
@@ -76,7 +78,7 @@ class ReceiveCalls:
         context.clients.subscribe(client, topic, kind, expression)
         is_push, is_ordered = request.auto_renew, config.consume_message_orderly
         queue_id = max(queue.id, ANY_QUEUE) if is_push and is_ordered else ANY_QUEUE
-        target = PopTarget(group, topic, queue_id, is_ordered, kind, expression)
+        attempt_id = request.attempt_id or f"{self._clock.wall_ms()} {call.stream_id} {client.id}"
         header = PopMessageRequestHeader(
             consumer_group=group,
             topic=topic,
@@ -89,11 +91,16 @@ class ReceiveCalls:
             exp_type=kind,
             exp=expression,
             order=is_ordered,
-            attempt_id=request.attempt_id[:ATTEMPT_ID_CHARS_MAX] or None,
+            attempt_id=attempt_id[:ATTEMPT_ID_CHARS_MAX] if is_push else None,
             holder=sender.client_id if is_push else None,
         )
         until = call.began + _poll_s(call, request, client)
-        popped = await self._find(call, sender, brokers, target, header, until)
+        doubted: set[str] = set()  # they may have leased messages to this attempt id
+        try:
+            popped = await self._find(call, sender, brokers, header, until, doubted)
+        finally:
+            if is_push and doubted:
+                context.tasks.run(self._reclaim, brokers[0], header)
         if not popped:
             context.masters.require_any(brokers)
             status = pb.Status(code=StatusCode.MESSAGE_NOT_FOUND, message="no new message")
@@ -118,31 +125,42 @@ class ReceiveCalls:
         call: GrpcCall,
         sender: CallSender,
         brokers: list[str],
-        target: PopTarget,
         header: PopMessageRequestHeader,
         until: float,
+        doubted: set[str],
     ) -> list[PoppedMessage]:
         """Pop until there are messages, or the time is up."""
-        names, masters = brokers, self._context.masters
+        names = brokers
+        target = PopTarget(header.consumer_group, header.topic, header.queue_id, header.order)
         while True:
-            doubted = []  # they may have leased messages, which the same attempt id gets again
             for name in names:
                 try:
-                    if popped := await self._pop(name, header):
-                        return popped
+                    popped = await self._pop(name, header)
                 except MasterAway as away:
-                    doubted += [name] * (away.is_unknown or names is not brokers)
-            if doubted:
-                await masters.pause()
-            elif names is not brokers:
-                await trio.sleep(IN_VAIN_S)
+                    doubted.update([name] * away.is_unknown)
+                    continue
+                doubted.discard(name)
+                if popped:
+                    return popped
+            if names is not brokers or doubted:
+                await trio.sleep(SEARCH_S if doubted else IN_VAIN_S)
             if call.is_lost or self.arrivals.is_stopping or trio.current_time() >= until:
                 return []
-            names = doubted or await self.arrivals.wait(call, brokers, target, until)
+            names = (
+                [*brokers] if doubted else await self.arrivals.wait(call, brokers, target, until)
+            )
             if not names or call.is_lost:
                 return []
             if not sender.may(on_topic(SUB, target.topic), on_group(SUB, target.group)):
                 raise CallRefused(StatusCode.FORBIDDEN, "the account has lost its right meanwhile")
+
+    async def _reclaim(self, name: str, header: PopMessageRequestHeader) -> None:
+        """Give back what a pop without a response has leased, or its holder keeps it for hours."""
+        context, deadline = self._context, trio.current_time() + GIVE_BACK_S
+        with suppress(CallRefused, RemoteProtocolError):  # a new connection confirms no old lease
+            popped = await context.masters.retry(partial(self._pop, name, header), deadline)
+            handles = [_handle_of(one, is_push=True) for one in popped]
+            await give_back(context, header.consumer_group, header.topic, handles)
 
     async def _pop(self, name: str, header: PopMessageRequestHeader) -> list[PoppedMessage]:
         deadline = trio.current_time() + POP_S
@@ -160,12 +178,7 @@ class ReceiveCalls:
     def _deliver(
         self, call: GrpcCall, header: PopMessageRequestHeader, popped: list[PoppedMessage]
     ) -> None:
-        is_push, size = header.holder is not None, 0
-        handles = [
-            ReceiptHandle(is_push, at.retry, at.queue_id, at.offset, one.attempt, at.broker_name)
-            for one in popped
-            for at in (one.handle,)
-        ]
+        handles, size = [_handle_of(one, is_push=header.holder is not None) for one in popped], 0
         responses = []
         for one, handle in zip(popped, handles, strict=True):
             if size >= RESPONSE_BYTES:
@@ -186,6 +199,12 @@ class ReceiveCalls:
         set_time(last.delivery_timestamp, self._clock.wall_ms())
         call.on_lost = lambda: context.tasks.run(back, handles[:sent])
         call.finish(OK, pb.ReceiveMessageResponse(status=status), *responses, last)
+
+
+def _handle_of(popped: PoppedMessage, *, is_push: bool) -> ReceiptHandle:
+    at = popped.handle
+    numbers = at.queue_id, at.offset, popped.attempt, at.pop_time
+    return ReceiptHandle(is_push, at.retry, *numbers, at.broker_name)
 
 
 def _invisible_ms(request: Proto) -> int:

@@ -23,14 +23,12 @@ EARLY_PAUSE_S: Final = 0.1
 
 
 class PopTarget(NamedTuple):
-    """The messages that a receive wants."""
+    """Where a receive looks. Its filter is left to the pop."""
 
     group: str
     topic: str
     queue_id: int
     is_ordered: bool
-    expression_type: str
-    expression: str
 
 
 @final
@@ -103,8 +101,6 @@ class MessageArrivals:
             poll_time=int(poll_s * 1_000) + 1,
             born_time=0,
             order=target.is_ordered,
-            exp_type=target.expression_type,
-            exp=target.expression,
             init_mode=FROM_LAST,
         )
         began = trio.current_time()

@@ -93,6 +93,7 @@ class ClientRoll:
 
     def publish(self, client: KnownClient, topics: tuple[str, ...]) -> None:
         """Raises `CallRefused`."""
+        topics = topics[:PART_ENTRIES_MAX]  # or a broker would refuse its whole part
         if topics != client.topics:
             self._take_room(client.connection, len(topics) - len(client.topics))
             client.topics = topics

@@ -37,7 +37,9 @@ GRANTED_MAX: Final = 32 << 20  # windows of large messages that are open at a ti
 UNDIGESTED_MAX: Final = 4 * HEADER_BYTES_MAX  # without an event; h2 itself would buffer 16 MiB
 WASTE_BURST: Final = 32 << 10
 WASTE_A_SECOND: Final = 8 << 10  # some 500 small frames
-CALL_CREDIT: Final = 1 << 10  # for the headers of an answered call, and the frames that it causes
+PAUSE_S_MAX: Final = 2.0  # after one read
+CALL_CREDIT: Final = 1 << 10  # for a call's headers, and the frames that it causes
+HASTY_S: Final = 1.0  # a call that is reset sooner loses its credit
 PING: Final = b"received"
 
 
@@ -66,7 +68,7 @@ class GrpcConnection:
         self._wanting: dict[int, GrpcCall] = {}  # wait for ours
         self._granted = self._working = self._queued = self._consumed = self._undigested = 0
         self._opened = self._heard = self._wasted_at = now()
-        self._waste = 0.0
+        self._waste = 0.0  # bytes that served no call; below 0, credit
         self._pinged: float | None = None
         self._confirming: list[Callable[[], None]] = []  # `on_lost` of responses before that PING
         self._unconfirmed: list[Callable[[], None]] = []  # and of those behind it
@@ -78,7 +80,8 @@ class GrpcConnection:
         """Handle the bytes of one read. Raises `RemoteProtocolError`; then send `output`, close."""
         h2 = self._h2 = self._h2 or GrpcH2(self._limits.streams_max)
         now = self._heard = self._now()
-        self._waste = max(self._waste - (now - self._wasted_at) * WASTE_A_SECOND, 0) + len(data)
+        drained = max(self._waste - (now - self._wasted_at) * WASTE_A_SECOND, 0)
+        self._waste = max(min(self._waste, drained), -WASTE_BURST) + len(data)
         self._wasted_at = now
         try:
             happened = h2.receive_data(data)
@@ -103,7 +106,9 @@ class GrpcConnection:
         if self._consumed > CONNECTION_WINDOW // 4:
             self._credit(self._consumed, None)
             self._consumed = 0
-        self._grant()
+        self._waste = min(self._waste, WASTE_BURST + PAUSE_S_MAX * WASTE_A_SECOND)
+        if self._wanting:
+            self._grant()
         self._wake()
 
     @property
@@ -114,7 +119,10 @@ class GrpcConnection:
     def _control(self, event: events.Event) -> bool:
         """Handle any other event; returns whether the client's windows may have grown."""
         if isinstance(event, events.StreamReset):
-            if call := self._calls.get(event.stream_id):
+            call = self._calls.get(event.stream_id)
+            if call is None or self._heard - call.began < HASTY_S:
+                self._waste += CALL_CREDIT
+            if call is not None:
                 self._lose(call)
         elif isinstance(event, events.PingAckReceived):
             self._pinged, self._confirming = None, []
@@ -133,6 +141,7 @@ class GrpcConnection:
                 self._live.reset_stream(stream_id, ErrorCodes.REFUSED_STREAM)
             return
         call = self._calls[stream_id] = GrpcCall(self, stream_id, metadata, now)
+        self._waste -= CALL_CREDIT
         is_known = self._service.open(call)
         stats.calls_count += 1
         stats.open_calls[call.method] += 1
@@ -247,8 +256,7 @@ class GrpcConnection:
             return
         if call.is_timed:
             stats.durations[call.method].observe(self._now() - call.began)
-        if call.is_started:
-            self._waste -= CALL_CREDIT + len(data) / 8
+        self._waste -= len(data) / 8  # for the client's window updates
         self.write(call, data)
 
     def _push(self, call: GrpcCall) -> None:

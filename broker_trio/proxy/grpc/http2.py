@@ -18,6 +18,8 @@ STREAM_WINDOW: Final = 65_535
 FIELDS_KEPT_MAX: Final = 64
 FIELD_BYTES_MAX: Final = 1 << 10  # of a block whose fields are remembered
 FIELD_OVERHEAD: Final = 32  # HTTP/2 counts it for each field of a header list
+NEW_NAME: Final = (0x00, 0x10, 0x40)  # the first byte of a field whose name is no index
+CHANGING: Final = (b"x-mq-request-id", b"grpc-timeout")
 
 CONFIG: Final = H2Configuration(
     client_side=False,
@@ -58,6 +60,7 @@ class RepeatingDecoder(Decoder):
     def __init__(self) -> None:
         super().__init__(HEADER_BYTES_MAX)
         self._fields: dict[bytes, HeaderTuple] = {}
+        self._names: dict[bytes, bytes] = {}
 
     def decode(self, data: bytes, raw: bool = False) -> Iterable[HeaderTuple]:
         if self.header_table_size or len(data) > FIELD_BYTES_MAX or not raw:
@@ -72,10 +75,18 @@ class RepeatingDecoder(Decoder):
         return headers
 
     def _learn(self, field: bytes) -> HeaderTuple:
+        """A request's id and its timeout are new in each call, so only their names are kept."""
+        name_end = 2 + field[1] if field[0] in NEW_NAME else len(field)
+        name = self._names.get(field[:name_end])
+        if name is not None and field[name_end] < 0x7F:  # a short value, as it is
+            return HeaderTuple(name, field[name_end + 1 :])
         if len(self._fields) >= FIELDS_KEPT_MAX:
             self._fields.clear()
+            self._names.clear()
         (header,) = super().decode(field, raw=True)
         self._fields[field] = header
+        if header[0] in CHANGING and field[0] in NEW_NAME and field[1] < 0x7F:
+            self._names[field[:name_end]] = header[0]
         return header
 
 
@@ -88,7 +99,7 @@ def split_fields(block: bytes) -> list[bytes] | None:
             if first == 0xFF or 0x20 <= first < 0x40 or first == 0x7F:
                 return None  # a large index, or a new size of the table
             if first < 0x80:
-                if first in (0x00, 0x10, 0x40):  # the name is a literal too
+                if first in NEW_NAME:
                     end = _behind_text(block, end)
                 elif first in (0x0F, 0x1F):  # the name's index has a second byte
                     if block[end] & 0x80:
