@@ -282,13 +282,16 @@ class BrokerApp:
         assert self._server is not None
         await parts.registrar.unregister()
         await parts.held.answer_all()
+        await parts.pop.state.waiting.answer_all()
         parts.announcer.stop()
         self._server.stop()
         await self._listeners_closed.wait()
         parts.transactions.mark()
+        parts.pop.state.journal.write_if_possible()
         # The commit log goes first, so that no saved delay offset is ahead of its messages.
         parts.store.write_out()
         await parts.store.wait_flushed(parts.store.log.max_offset)
+        parts.pop.state.journal.commit_confirmed()
         await parts.persister.persist_all()
         await parts.timers.stop(self._config.stop_grace_s / 2)
         if parts.pairing is not None:
@@ -312,6 +315,7 @@ class BrokerApp:
         if parts is not None and server is not None:
             yield from broker_samples(parts, self._disk.usage(), self._clock.wall_ms())
             yield from parts.transactions.samples()
+            yield from parts.pop.samples()
             yield from timer_samples(parts.timers, self._config.timers.pending_max)
             held = {"offset": parts.forwarder.waiting_count} if parts.forwarder else None
             yield from remoting_samples(server.stats, server.dispatcher, held)

@@ -3,7 +3,7 @@
     role        master or slave, and who confirms writes
     tables      settings, topics, groups, consumer offsets
     services    delayed messages, sessions, queue locks, held pulls, registrar
-    requests    send, pull, queries, administration
+    requests    send, pull, pop, queries, administration
 
 Each row uses those above it. A part gets the parts that it needs, never the whole `BrokerParts`.
 """
@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any, Protocol, final
 
 from broker_trio.access.control import AccessControl
+from broker_trio.broker.admin.assignments import AssignmentRequests
 from broker_trio.broker.admin.connections import ConnectionAdmin
 from broker_trio.broker.admin.facts import FactsAdmin
 from broker_trio.broker.admin.groups import GroupAdmin
@@ -30,6 +31,7 @@ from broker_trio.broker.consume.known_pulls import PULL_CODES, KnownPulls
 from broker_trio.broker.consume.offset_requests import OffsetRequests
 from broker_trio.broker.consume.pull import PullRequests
 from broker_trio.broker.consume.query import Query
+from broker_trio.broker.consume.reading import ConsumerReader
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.learnt_forms import LearntForms
@@ -47,6 +49,8 @@ from broker_trio.broker.passing.receiver import PassReceiver
 from broker_trio.broker.passing.replay import SendReplay
 from broker_trio.broker.pending.delayed import DelayedWork
 from broker_trio.broker.pending.register import PendingWork
+from broker_trio.broker.pop.service import BrokerPop
+from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.burst import BATCH, Bursts, KnownBatches
 from broker_trio.broker.produce.delays import Schedule
@@ -126,6 +130,7 @@ class BrokerParts:
             self.replies,
             self.pending,
             *self._for_clients(clock, entropy, config),
+            *self._for_pop(clock, config),
             *self._for_transactions(clock, config),
             *self._for_tools(clock, disk, config),
             *self._for_timers(clock, config),
@@ -169,6 +174,9 @@ class BrokerParts:
         self.store.arrivals.append(self.held.arrived)
         self.store.tell_of_batches(self.held.has_filter)
         self.sql = SqlFilters(self.store.reader)
+        self._reader = ConsumerReader(
+            self.store.reader, self.sql, self.topics, self.groups, self.settings
+        )
         host = decode_host(self.store.store_host)
         self.replies = ReplyRelay(self.sessions, self.admission, self.stats, clock, config, host)
         self.ages = Ages(clock, self.store, self.offsets)
@@ -184,7 +192,7 @@ class BrokerParts:
         )
         self.announcer = Announcer(self.topics, self.registrar)
         tables = (self.topics, self.groups, self.offsets, self.offsets.starts, self.schedule)
-        self.persister = Persister([table.file for table in tables])
+        self.persister = Persister([table.file for table in (*tables, self.groups.modes)])
 
     def _for_clients(
         self, clock: Clock, entropy: Entropy, config: BrokerConfig
@@ -201,7 +209,7 @@ class BrokerParts:
             role=self.role,
             store=store,
             clock=clock,
-            topics=topics,
+            reader=self._reader,
             groups=groups,
             offsets=self.offsets,
             sessions=self.sessions,
@@ -216,6 +224,23 @@ class BrokerParts:
             self.offsets, topics, groups, store, memory_bytes=config.pull.young_queue_bytes
         )
         return (self.send, pull, retry, offsets, self.sessions, self.locks, Query(store))
+
+    def _for_pop(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
+        topics, groups, sessions = self.topics, self.groups, self.sessions
+        state = PopState(self.store, self.admission, self.role, topics, self.offsets, clock, config)
+        self.pop = BrokerPop(
+            state,
+            admission=self.admission,
+            reader=self._reader,
+            groups=groups,
+            sessions=sessions,
+            stats=self.stats,
+            config=config,
+        )
+        self.pending.join(state.journal)
+        return self.pop, AssignmentRequests(
+            topics, groups, sessions, self._client, config.nameservers
+        )
 
     def _for_transactions(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
         self.transactions = BrokerTransactions(
@@ -366,6 +391,7 @@ class BrokerParts:
             self.timers.run,
             self.sessions.run,
             self.held.run,
+            self.pop.run,
             self.transactions.run,
             self.stats.run,
             self.ages.run,
@@ -375,6 +401,7 @@ class BrokerParts:
     def closed(self, session: Session) -> None:
         """Drop the held pulls, the caches and the group members of a closed connection."""
         self.held.session_closed(session)
+        self.pop.session_closed(session)
         self.send.session_closed(session)
         self.sessions.closed(session)
         for forms in self._learnt:

@@ -68,6 +68,13 @@ class PullSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     young_queue_bytes: int = 8 << 30  # new groups start at 0 if message 0 is this near the log end
 
 
+class PopSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Popped messages that are not acknowledged. At a limit only their redeliveries go on."""
+
+    leases_max: Since08[int] = 1_000_000  # of all groups; a million take about 35 MB of memory
+    group_leases_max: Since08[int] = 250_000  # of one group in one topic
+
+
 class HttpSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The HTTP listener: /metrics, /livez, /readyz. Empty address = none."""
 
@@ -162,6 +169,7 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     transactions: Since07[TransactionsSection] = TransactionsSection()
     timers: Since07[TimersSection] = TimersSection()
     pull: PullSection = PullSection()
+    pop: Since08[PopSection] = PopSection()
     http: HttpSection = HttpSection()
     replication: ReplicationSection = ReplicationSection()
     classic: ClassicSection = ClassicSection()
@@ -224,8 +232,9 @@ def check(config: BrokerConfig) -> list[str]:
     if not 10 <= config.register_interval_s <= 60:
         problems.append(f"register_interval_s = {config.register_interval_s}, allowed 10 to 60")
     problems += [
-        f"transactions.{name} = {value}, allowed 1 or more"
-        for name, value in msgspec.structs.asdict(config.transactions).items()
+        f"{section}.{name} = {value}, allowed 1 or more"
+        for section in ("transactions", "pop")
+        for name, value in msgspec.structs.asdict(getattr(config, section)).items()
         if value < 1
     ]
     for name, most in (("delay_s_max", 3_650 * 86_400), ("pending_max", 500_000_000)):

@@ -30,6 +30,7 @@ class BrokerRole:
         self.acks: Acks | None = None  # in a pair
         self.checks: list[WriteCheck] = [] if self._is_single else [_refuse_unattached]
         self.on_change: list[Callable[[], None]] = []  # called in a pair
+        self.before_pause: list[Callable[[], None]] = []  # may still write, before a switchover
         self.leads = False
         """In a pair: no other broker changes the log, even if this one may not write just now."""
 
@@ -43,6 +44,13 @@ class BrokerRole:
 
     def is_master(self) -> bool:
         return self._is_single if self.replica is None else self.replica.owns
+
+    def check_master(self) -> None:
+        """Raise `Refused` on a slave, and on a master that is fenced, paused or has no lease."""
+        if self.replica is None:
+            self.check_write(0, 0)
+        elif (refusal := self.replica.refusal()) is not None:
+            raise Refused(refusal.code, refusal.remark)
 
     def check_write(self, count: int, refusals: int) -> None:
         """Raise `Refused` on a slave, and on a master that is fenced, paused or lacks its slave."""

@@ -139,7 +139,18 @@ BROKER_FAMILIES: Final = table(
         "processor reason",
         "send/flow_control pull/flow_control lite_pull/flow_control query_message/flow_control "
         "heartbeat/flow_control consumer_manager/flow_control admin/flow_control "
-        "transaction/flow_control reply/flow_control unknown/unsupported"),
+        "transaction/flow_control reply/flow_control ack/flow_control unknown/unsupported"),
+    gauge("brokertrio_pop_leases",
+        "Popped messages without an ack at a master: in_flight, or waiting for a retry.",
+        "topic consumer_group state"),
+    gauge("brokertrio_pop_leases_used_ratio",
+        "A group's leases in a topic, as a share of pop.group_leases_max.", "topic consumer_group"),
+    gauge("brokertrio_pop_table_used_ratio", "All leases, as a share of pop.leases_max."),
+    gauge("brokertrio_pop_waiting_requests", "Pops and notifications that wait for a message."),
+    counter("brokertrio_pop_events_total",
+        "Leases that were acknowledged, redelivered, expired in flight, released because their "
+        "holder had gone, or deleted with their message.",
+        "event", "acknowledged redelivered expired released deleted"),
     gauge("brokertrio_request_wait_seconds",
         "Age of the oldest send that waits for the slave (send) or for the disk (async_put).",
         "processor", "send async_put"),

@@ -179,6 +179,7 @@ class RequestCode(IntEnum):
     COUNT_PENDING = 26_321  # ours: pending work, see broker/pending/register.py
     PROXY_CLIENTS = 26_401  # ours: the clients of a proxy, see wire/pop/bodies.py
     POP_DEAD_LETTER = 26_402  # ours: a leased message becomes a dead letter
+    LIST_LEASES = 26_403  # ours: the popped messages of a queue that are not acknowledged
     POP_MESSAGE = 200050
     ACK_MESSAGE = 200051
     PEEK_MESSAGE = 200052

@@ -2,6 +2,8 @@
 
 import msgspec
 
+from broker_trio.model.message import DELAY_LEVELS_S
+
 
 class ExponentialRetryPolicy(msgspec.Struct, frozen=True, rename="camel", gc=False):
     """Delay before the n-th retry: initial * multiplier^n, at most max. Milliseconds."""
@@ -23,6 +25,18 @@ class GroupRetryPolicy(msgspec.Struct, frozen=True, rename="camel", gc=False):
     type: str = "CUSTOMIZED"  # or EXPONENTIAL
     exponential_retry_policy: ExponentialRetryPolicy | None = None
     customized_retry_policy: CustomizedRetryPolicy | None = None
+
+
+def retry_delay_ms(policy: GroupRetryPolicy, attempt: int) -> int:
+    """The delay after the failure of this attempt, which counts from 1."""
+    index = max(attempt - 1, 0)
+    if policy.type == "EXPONENTIAL":
+        growth = policy.exponential_retry_policy or ExponentialRetryPolicy()
+        factor: int = max(growth.multiplier, 1) ** min(index, 32)
+        return min(growth.initial * factor, growth.max)
+    custom = policy.customized_retry_policy
+    delays = (custom and custom.next) or [seconds * 1_000 for seconds in DELAY_LEVELS_S]
+    return delays[min(index, len(delays) - 1)]
 
 
 class SimpleSubscription(msgspec.Struct, frozen=True, rename="camel", gc=False):

@@ -196,6 +196,7 @@ PENDING_WORDS: Final = {
     "delay": ("delayed message or retry", "delayed messages or retries"),
     "timer": ("timer", "timers"),
     "transaction": ("undecided transaction", "undecided transactions"),
+    "lease": ("popped message without an ack", "popped messages without an ack"),
 }
 
 

@@ -28,6 +28,9 @@ known_settings:
     listen: {}
     log_json: {}
     nameservers: {}
+    pop:
+      group_leases_max: {}
+      leases_max: {}
     pull:
       far_behind_bytes: {}
       held_pulls_max: {}
@@ -194,6 +197,9 @@ settings_since:
     classic.secret_file: '0.7'
     classic.user: '0.7'
     hairpin_host: '0.8'
+    pop: '0.8'
+    pop.group_leases_max: '0.8'
+    pop.leases_max: '0.8'
     replication.alone: '0.6'
     replication.floating_address: '0.6'
     replication.next_key_file: '0.7'

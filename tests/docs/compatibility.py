@@ -39,8 +39,7 @@ TO_CLIENTS: Final = {
 WHY_REFUSED: Final = {
     RequestCode.RESET_CONSUMER_CLIENT_OFFSET: "the broker applies resets (222), as by default in "
     "Apache's",
-    RequestCode.QUERY_ASSIGNMENT: "clients rebalance by themselves",
-    RequestCode.SET_MESSAGE_REQUEST_MODE: "there is no POP: every group pulls",
+    RequestCode.POP_ROLLBACK: "pop has one way to keep its state",
 }
 """What a refusal means to whoever asks."""
 

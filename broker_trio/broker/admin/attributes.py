@@ -14,7 +14,9 @@ from broker_trio.model.errors import Refused
 Values = frozenset[str] | range
 
 OF_TOPICS: Final[dict[str, Values]] = {
-    "message.type": frozenset({"UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION"}),
+    "message.type": frozenset(
+        {"UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY"}
+    ),
     "queue.type": frozenset({"SimpleCQ"}),
     "cleanup.policy": frozenset({"DELETE"}),
     "reserve.time": range(-1, 10**18),  # ms

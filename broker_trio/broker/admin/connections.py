@@ -138,7 +138,7 @@ class ConnectionAdmin:
             group: [
                 ProducerInfo(
                     channel.client_id,
-                    f"/{channel.session.peer_address}",
+                    f"/{channel.address}",
                     language_name(channel.language),
                     channel.version,
                     channel.last_seen_ms,
@@ -302,7 +302,7 @@ def _connections(channels: Iterable[Channel]) -> list[ClientConnection]:
     return [
         ClientConnection(
             channel.client_id,
-            channel.session.peer_address,
+            channel.address,
             language_name(channel.language),
             channel.version,
         )

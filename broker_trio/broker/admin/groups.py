@@ -104,6 +104,8 @@ class GroupAdmin:
         self._stats.forget_group(header.group_name)
         if header.clean_offset:
             self._offsets.delete_group(header.group_name)
+        for topic in self._offsets.topics_of(header.group_name):
+            self._offsets.drop_leases(f"{topic}@{header.group_name}")
         return self._persisted
 
     async def _persisted(self) -> Response:

@@ -146,12 +146,14 @@ class OffsetAdmin:
         is_ours = serialize is Serialize.CBOR  # other tools get Apache's fields only
         table: dict[MessageQueue, OffsetWrapper] = {}
         for queue_id in range(config.read_queue_nums):
-            consumed = max(offsets.query(group, topic, queue_id), 0)
+            committed = max(offsets.query(group, topic, queue_id), 0)
+            popped = offsets.pop_progress(group, topic, queue_id)
+            consumed = committed if popped is None else popped.consumed
             at = 0
             if consumed > queues.min_offset(topic, queue_id):
                 at = await self._store.reader.store_time_at(topic, queue_id, consumed - 1)
             skipped, skipped_at_ms = offsets.query_skipped(group, topic, queue_id)
-            stalled_ms = self._ages.stalled_ms(topic, group, queue_id, consumed)
+            stalled_ms = self._ages.stalled_ms(topic, group, queue_id, committed)
             table[MessageQueue(topic, self._identity.broker_name, queue_id)] = OffsetWrapper(
                 broker_offset=max(queues.max_offset(topic, queue_id), 0),
                 consumer_offset=consumed,
@@ -161,6 +163,8 @@ class OffsetAdmin:
                 stalled_ms=stalled_ms if is_ours else None,
                 skipped=skipped if is_ours else None,
                 skipped_at_ms=skipped_at_ms if is_ours else None,
+                in_flight=popped.in_flight if popped and is_ours else None,
+                waiting=popped.waiting if popped and is_ours else None,
             )
         return table
 

@@ -123,7 +123,7 @@ class OverviewAdmin:
             row.out_per_s += self._stats.span("GROUP_GET_NUMS", f"{topic}@{group}", MINUTE_S).rate
             for queue in queues_of(topic):
                 if config is not None and queue.queue_id < config.read_queue_nums:
-                    consumed = max(self._offsets.query(group, topic, queue.queue_id), 0)
+                    consumed = max(self._offsets.consumed(group, topic, queue.queue_id), 0)
                     row.lag += max(queue.max_offset - consumed, 0)
         dead = names.dlq_topic(group)
         for queue in queues_of(dead):
@@ -137,7 +137,7 @@ class OverviewAdmin:
             online = self._sessions.consumer_group(name)
             if online is not None and may(on_group(READ, name)):
                 for one in online.channels.values():
-                    address, language = one.session.peer_address, language_name(one.language)
+                    address, language = one.address, language_name(one.language)
                     yield ConsumerRow(name, one.client_id, address, language or "", one.version)
 
         return _encoded(list(self._sessions.consumers), rows)

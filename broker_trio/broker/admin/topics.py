@@ -170,6 +170,7 @@ class TopicAdmin:
                 await self._store.queues.delete_topic(topic, self._store.log.max_offset)
                 if had_work:
                     await self._store.wait_flushed(self._store.log.max_offset)
+            self._groups.modes.forget(lambda mode: mode.topic == header.topic)
             return await self._published()
 
         return later

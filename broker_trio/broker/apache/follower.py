@@ -106,7 +106,13 @@ class Classic:
             may_cut=lambda: self.kept.followed,
             followed=self._followed,
         )  # fmt: skip
-        self.service = SlaveService(self, self.slave, section.broker_id, "async", self._refusal)
+        self.service = SlaveService(
+            self,
+            self.slave,
+            section.broker_id,
+            "async",
+            lambda: None if self.owns else self._refusal(),
+        )
         if self.owns:
             log.warning(
                 "classic.promoted_before", hint="remove classic.follow: it no longer applies"

@@ -22,6 +22,7 @@ from broker_trio.model.addresses import HA_OFFSET, port_of
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.remoting.client import RemotingClient, Unreachable
+from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.route import decode_kv_table
 from broker_trio.wire.files.java_properties import parse_config
 from broker_trio.wire.files.tables import (
@@ -31,6 +32,7 @@ from broker_trio.wire.files.tables import (
     decode_topics_file,
 )
 from broker_trio.wire.frames.command import Command
+from broker_trio.wire.pop.bodies import RequestModes
 
 CALL_S: Final = 5.0
 UNSUPPORTED: Final = {"queue.type": "BatchCQ", "cleanup.policy": "COMPACTION"}
@@ -108,6 +110,7 @@ class MasterTables:
         if body != self._bodies.get(code) or self._versions.get(code) != groups.data_version:
             self._groups(body)
             self._bodies[code], self._versions[code] = body, groups.data_version
+        await self._read_modes()
         body = await self._maybe(RequestCode.GET_ALL_CONSUMER_OFFSET)
         if body:
             self._offsets(body)
@@ -132,6 +135,13 @@ class MasterTables:
             self._delays = (delays, agreed)
         await self._deleted.sweep(end, runtime.get("dispatchBehindBytes", "0"))
         return end
+
+    async def _read_modes(self) -> None:
+        """Copy which groups pop. A master before 5.0 refuses the request."""
+        answer = await self._call(RequestCode.GET_ALL_MESSAGE_REQUEST_MODE)
+        if answer.code == ResponseCode.SUCCESS and answer.body:
+            told = decode_body(answer.body, answer.serialize, RequestModes)
+            self._tables.groups.modes.adopt(told.modes())
 
     async def _maybe(self, code: int) -> bytes:
         """Fetch a table. A master that lacks it answers SYSTEM_ERROR, which gives no bytes."""

@@ -1,6 +1,6 @@
 """Answers PULL_MESSAGE (11) and LITE_PULL_MESSAGE (361), or holds them until a message arrives.
 
-The order of the checks decides which refusal a client gets. A pull's first attempt may commit an
+The checks and the reading are in reading.py. A pull's first attempt may commit an
 offset and may be held; the attempt after a wake-up does neither. Records are sent undecoded, as the
 commit log has them. *Cold* messages, which are not in the page cache, are read off the event loop.
 If that read finds nothing, the pull is held, unless a message arrived meanwhile.
@@ -14,7 +14,7 @@ in-sync slave if the consumer is far behind or the master is loaded, to spare th
 """
 
 from collections.abc import Awaitable, Callable
-from functools import lru_cache, partial
+from functools import partial
 from typing import Final, final
 
 import msgspec
@@ -22,8 +22,17 @@ import trio
 
 from broker_trio.broker.config import BrokerConfig, Settings
 from broker_trio.broker.consume.held_pulls import HeldPull, HeldPulls
+from broker_trio.broker.consume.reading import (
+    BROADCASTING,
+    BROKER,
+    ConsumerReader,
+    Wanted,
+    forbidden,
+    parse_subscription,
+    wanted_by,
+)
 from broker_trio.broker.consume.sessions import Sessions
-from broker_trio.broker.consume.sql_filters import SqlFilters, sql_of
+from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.slave_reads import (
     REDIRECT_MS,
@@ -33,11 +42,9 @@ from broker_trio.broker.pair.slave_reads import (
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
-from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.group import SubscriptionGroupConfig
-from broker_trio.model.subscription import ALL, TAG, SubscriptionData, build_subscription
+from broker_trio.model.subscription import ALL, SubscriptionData
 from broker_trio.remoting.dispatch import PARKED, Later, Parked, Request, Response, Route
 from broker_trio.runtime.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock
@@ -55,16 +62,12 @@ MASTER: Final = "0"
 COUNT_MAX: Final = 1_024
 SHORT_POLL_MS: Final = 1_000  # the longest hold without long polling
 COLD_NOW_LOADED: Final = 8  # with so many pulls waiting for the disk, the broker counts as loaded
-KEPT_CHARS_MAX: Final = 256  # of an expression that is parsed once for many pulls
 BODY_MAX: Final = FRAME_SIZE_MAX - 1_024  # leaves room for the header of an answer
 ANSWER_NAMES: Final = ("suggestWhichBrokerId", "nextBeginOffset", "minOffset", "maxOffset")
 """The fields that every answer needs, since clients do not check them for null."""
-BROKER, GROUP, TOPIC, BROADCASTING, SUBSCRIBED = 1, 2, 3, 4, 5  # forbiddenType of NO_PERMISSION
 
 Four = tuple[str, int, int, int]
 """The values of `ANSWER_NAMES`."""
-Wanted = frozenset[int] | str | None
-"""The filter of a pull: tag codes, an SQL92 expression, or None for all messages."""
 
 _CODE_OF: Final = {
     GetStatus.NO_MATCHED_MESSAGE: ResponseCode.PULL_RETRY_IMMEDIATELY,
@@ -85,7 +88,6 @@ _NO_PLACE: Final = frozenset(
     }
 )
 """With these statuses a slave does not correct the offset: the master may have the messages."""
-_kept_subscription: Final = lru_cache(256)(build_subscription)
 
 
 @final
@@ -98,7 +100,7 @@ class PullRequests:
         store: Store,
         role: BrokerRole,
         clock: Clock,
-        topics: BrokerTopics,
+        reader: ConsumerReader,
         groups: BrokerGroups,
         offsets: ConsumerOffsets,
         sessions: Sessions,
@@ -109,7 +111,7 @@ class PullRequests:
         settings: Settings,
         lag: LoopLag,
     ) -> None:
-        self._store, self._clock, self._topics, self._groups = store, clock, topics, groups
+        self._store, self._clock, self._reader, self._groups = store, clock, reader, groups
         self._offsets, self._sessions, self._held, self._stats = offsets, sessions, held, stats
         self._config, self._settings, self._sql = config.pull, settings, sql
         self._role, self._lag, self._cold_now = role, lag, 0
@@ -158,7 +160,7 @@ class PullRequests:
         self, request: Request, header: PullMessageRequestHeader
     ) -> Response | Parked | Later:
         if not self._config.lite_pull_enable:
-            raise _forbidden(
+            raise forbidden(
                 BROKER, "lite pull is switched off on this broker (pull.lite_pull_enable)"
             )
         return self._handle(request, header)
@@ -189,21 +191,12 @@ class PullRequests:
         *,
         hold: bool,
     ) -> Response | Parked | Later:
-        count, size, reader = _count_of(header), header.max_msg_bytes, self._store.reader
-        place = topic, queue_id, offset = header.topic, header.queue_id, header.queue_offset
+        count, size = _count_of(header), header.max_msg_bytes
+        place = header.topic, header.queue_id, header.queue_offset
         try:
-            if isinstance(wanted, str):
-                result = self._sql.get_nowait(wanted, place, count, size)
-            else:
-                result = reader.get_nowait(
-                    topic, queue_id, offset,
-                    count_max=count, bytes_max=size, codes=wanted, joined=True,
-                )  # fmt: skip
+            result = self._reader.get_nowait(wanted, place, count, size, joined=True)
         except trio.WouldBlock:
-            if isinstance(wanted, str):
-                cold = partial(self._sql.get, wanted, place, count, size)
-            else:
-                cold = partial(reader.get, *place, count_max=count, bytes_max=size, codes=wanted)
+            cold = partial(self._reader.get, wanted, place, count, size)
             revision = self._sessions.revision(header.consumer_group)
             return partial(self._finish_cold, request, header, wanted, revision, cold, hold=hold)
         if result.count:
@@ -283,7 +276,7 @@ class PullRequests:
         self, request: Request, header: PullMessageRequestHeader, wanted: Wanted, revision: int
     ) -> Response | Parked | Later:
         """Run a held pull once more. Its permissions and its filter may have changed."""
-        self._check_readable(header, self._groups.get(header.consumer_group))
+        self._reader.check(header.consumer_group, header.topic, header.queue_id)
         if revision != self._sessions.revision(header.consumer_group):
             return self._ask_again(header)
         return self._attempt(request, header, wanted, hold=False)
@@ -358,54 +351,16 @@ class PullRequests:
 
     def _checked(self, header: PullMessageRequestHeader) -> Wanted:
         """Check a pull before the store is read, and return its filter."""
-        find = self._groups.find_or_create if self._settings.readable else self._groups.get
-        group = self._check_readable(header, find(header.consumer_group))
-        subscription = self._subscription(header, broadcast=group.consume_broadcast_enable)
-        if subscription.expression_type == TAG or (text := sql_of(subscription)) is None:
-            return codes_of(subscription)
-        return text
-
-    def _check_readable(
-        self, header: PullMessageRequestHeader, group: SubscriptionGroupConfig | None
-    ) -> SubscriptionGroupConfig:
-        """Return the group if it may read the queue now. Raises `Refused`."""
-        if not self._settings.readable:
-            raise _forbidden(BROKER, "this broker is not readable (brokerPermission)")
-        if group is None:
-            raise Refused(
-                ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST,
-                f"subscription group [{header.consumer_group}] does not exist",
-            )
-        if not group.consume_enable:
-            raise _forbidden(
-                GROUP, f"group {header.consumer_group} may not consume (consumeEnable)"
-            )
-        topic = self._topics.get(header.topic)
-        if topic is None:
-            raise Refused(
-                ResponseCode.TOPIC_NOT_EXIST,
-                f"topic[{header.topic}] not exist, apply first please!",
-            )
-        if not topic.perm & 4:
-            raise _forbidden(TOPIC, f"topic {header.topic} is not readable (perm {topic.perm})")
-        if not 0 <= header.queue_id < topic.read_queue_nums:
-            raise Refused(
-                ResponseCode.INVALID_PARAMETER,
-                f"queueId {header.queue_id} is illegal, topic {header.topic} has "
-                f"{topic.read_queue_nums} read queues",
-            )
-        return group
+        group = self._reader.check(
+            header.consumer_group, header.topic, header.queue_id, create=True
+        )
+        return wanted_by(self._subscription(header, broadcast=group.consume_broadcast_enable))
 
     def _subscription(
         self, header: PullMessageRequestHeader, *, broadcast: bool
     ) -> SubscriptionData:
         if header.sys_flag & SUBSCRIPTION:
-            is_short = len(header.subscription or "") <= KEPT_CHARS_MAX
-            build = _kept_subscription if is_short else build_subscription
-            try:
-                return build(header.topic, header.subscription, header.expression_type)
-            except ValueError as error:
-                raise Refused(ResponseCode.SUBSCRIPTION_PARSE_FAILED, str(error)) from error
+            return parse_subscription(header.topic, header.subscription, header.expression_type)
         group = self._sessions.consumer_group(header.consumer_group)
         if group is None:
             raise Refused(
@@ -413,14 +368,11 @@ class PullRequests:
                 f"the consumer's group {header.consumer_group} has not sent a heartbeat yet",
             )
         if not broadcast and group.is_broadcasting:
-            raise _forbidden(
+            raise forbidden(
                 BROADCASTING,
                 f"group {header.consumer_group} may not broadcast (consumeBroadcastEnable)",
             )
-        if not self._groups.may_read(header.consumer_group, header.topic):
-            raise _forbidden(
-                SUBSCRIBED, f"group {header.consumer_group} may not read {header.topic}"
-            )
+        self._reader.check_subscribed(header.consumer_group, header.topic)
         group.shares_filter = True
         found = group.subscriptions.get(header.topic)
         if found is None:
@@ -436,13 +388,6 @@ class PullRequests:
         return found
 
 
-def codes_of(subscription: SubscriptionData) -> frozenset[int] | None:
-    """The tag codes that the subscription matches, or None for all tags."""
-    if not subscription.code_set or subscription.sub_string in {"", "*"}:
-        return None
-    return frozenset(subscription.code_set)
-
-
 def _count_of(header: PullMessageRequestHeader) -> int:
     count = header.max_msg_nums  # a comparison is faster than the two calls
     return count if 1 <= count <= COUNT_MAX else min(max(count, 1), COUNT_MAX)
@@ -450,7 +395,3 @@ def _count_of(header: PullMessageRequestHeader) -> int:
 
 def _ext(*four: str | int) -> Ext:
     return dict(zip(ANSWER_NAMES, map(str, four), strict=True))
-
-
-def _forbidden(kind: int, remark: str) -> Refused:
-    return Refused(ResponseCode.NO_PERMISSION, remark, {"forbiddenType": str(kind)})

@@ -42,7 +42,12 @@ from broker_trio.runtime.seams import Clock
 from broker_trio.runtime.slices import Slices, at_once, for_each, in_slices
 from broker_trio.wire.access.rights import READ, SUB, by_handler, named, on_group, on_topic
 from broker_trio.wire.bodies.client import encode_consumer_list
-from broker_trio.wire.bodies.heartbeat import ConsumerData, decode_heartbeat
+from broker_trio.wire.bodies.heartbeat import (
+    CONSUME_POP,
+    ConsumerData,
+    decode_heartbeat,
+    with_codes,
+)
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.headers.client import (
@@ -52,6 +57,7 @@ from broker_trio.wire.headers.client import (
     NotifyConsumerIdsChangedRequestHeader,
     UnregisterClientRequestHeader,
 )
+from broker_trio.wire.pop.bodies import ProxyClient
 
 log = structlog.get_logger()
 
@@ -81,6 +87,11 @@ class Channel(msgspec.Struct, gc=False):
     last_seen_ms: int  # by the wall clock, for tools
     caller: Caller | None = None  # the sender of its last heartbeat
     variant: Variant | None = None  # a consumer's own subscriptions
+    proxied_from: str | None = None  # the address of a proxy's client; `session` is the proxy's
+
+    @property
+    def address(self) -> str:
+        return self.proxied_from or self.session.peer_address
 
 
 Channels = dict[str, Channel]
@@ -111,6 +122,9 @@ class OnlineGroup(msgspec.Struct):
     @property
     def disagrees(self) -> bool:
         """Whether members differ. Broadcast members may, if each pull brings its own filter."""
+        if len(self.variants) > 1 and self.consume_type == CONSUME_POP:  # no queue is left out
+            filters = {one for key in self.variants for one in key.filters}
+            return len(filters) > len({topic for topic, _ in filters})
         return len(self.variants) > 1 and (
             self.shares_filter or any(key.message_model != "BROADCASTING" for key in self.variants)
         )
@@ -213,15 +227,15 @@ class Sessions:
                 permitted.append(one)
             except Refused as refusal:
                 first = first or refusal
-                self._leave((True, one.group_name, client_id), request.session)
+                self.leave((True, one.group_name, client_id), request.session)
         return permitted, first
 
     def unregister(self, request: Request, header: UnregisterClientRequestHeader) -> Response:
         """UNREGISTER_CLIENT (35): remove the client; this succeeds for an unknown one too."""
         if header.producer_group:
-            self._leave((False, header.producer_group, header.client_id), request.session)
+            self.leave((False, header.producer_group, header.client_id), request.session)
         if header.consumer_group:
-            self._leave((True, header.consumer_group, header.client_id), request.session)
+            self.leave((True, header.consumer_group, header.client_id), request.session)
         return Response()
 
     def consumer_list(
@@ -229,11 +243,12 @@ class Sessions:
     ) -> Response:
         """GET_CONSUMER_LIST_BY_GROUP (38): the client ids of all members."""
         group = self.consumers.get(header.consumer_group)
-        if group is None:
+        members = self.rebalancing_members(header.consumer_group)
+        if group is None or not members:
             raise Refused(
                 ResponseCode.SYSTEM_ERROR, f"no consumer for this group, {header.consumer_group}"
             )
-        body = encode_consumer_list(list(group.channels), request.command.serialize)
+        body = encode_consumer_list(members, request.command.serialize)
         fields = GetConsumerListByGroupResponseHeader(disagreement=group.disagreement())
         return Response(ext=to_ext(fields), body=body)
 
@@ -242,6 +257,11 @@ class Sessions:
     def consumer_group(self, group: str) -> OnlineGroup | None:
         """The group, or None if it has no members."""
         return self.consumers.get(group)
+
+    def rebalancing_members(self, group: str) -> list[str]:
+        """The members that share the group's queues: not the clients of proxies."""
+        channels = self._channels(True, group)
+        return [name for name, channel in channels.items() if channel.proxied_from is None]
 
     def subscription(self, group: str, topic: str) -> SubscriptionData | None:
         """The group's subscription to the topic, from its heartbeats."""
@@ -273,6 +293,20 @@ class Sessions:
         return sorted(name for name, group in self.consumers.items() if topic in group.topics)
 
     # -- joining and leaving -------------------------------------------------------------------
+
+    def join_proxied(self, request: Request, client: ProxyClient) -> None:
+        """Register a proxy's client. Raises `Refused` and `RemoteProtocolError`.
+
+        It produces in the groups that are named after its topics, and creates no consumer group.
+        """
+        channel = self._channel(request, client.client_id)
+        channel.language, channel.proxied_from = client.language, client.address
+        for topic in client.topics:
+            self._register_producer(topic, channel)
+        if client.group and self._groups.get(client.group) is not None:
+            subscriptions = [with_codes(one) for one in client.subscriptions]
+            data = ConsumerData(client.group, CONSUME_POP, subscription_data_set=subscriptions)
+            self._register_consumer(data, msgspec.structs.replace(channel), 0)
 
     def _channel(self, request: Request, client_id: str) -> Channel:
         command = request.command
@@ -447,7 +481,7 @@ class Sessions:
         }
         self._revise(group)
 
-    def _leave(self, key: tuple[bool, str, str], session: Session | None) -> None:
+    def leave(self, key: tuple[bool, str, str], session: Session | None) -> None:
         """Remove a member if `session` is still its connection, or is None."""
         consumer, name, client_id = key
         group = self.consumers.get(name) if consumer else None
@@ -488,7 +522,7 @@ class Sessions:
         """Remove the members of a closed connection at once."""
         self._clients.pop(session.id, None)
         for key in sorted(self._of_session.pop(session.id, ())):
-            self._leave(key, session)
+            self.leave(key, session)
 
     def _notify(self, group: OnlineGroup) -> None:
         """Notify every member of a change, now or within `TELL_S`."""
@@ -539,7 +573,7 @@ class Sessions:
                         log.info(
                             "client.expired", group=name, client_id=client_id, silent_s=EXPIRE_S
                         )
-                        self._leave((consumer, name, client_id), None)
+                        self.leave((consumer, name, client_id), None)
                         expired += 1
                         yield
         return expired
@@ -581,7 +615,8 @@ def _weight_replaced(group: OnlineGroup, key: VariantKey, client_id: str) -> int
 def _tell(group: OnlineGroup) -> Slices[None]:
     """Notify each connection once. A client whose send queue is full rebalances within 20 s."""
     ext = to_ext(NotifyConsumerIdsChangedRequestHeader(consumer_group=group.name))
-    sessions = {channel.session.id: channel.session for channel in group.channels.values()}
+    direct = (one.session for one in group.channels.values() if one.proxied_from is None)
+    sessions = {session.id: session for session in direct}
     code = RequestCode.NOTIFY_CONSUMER_IDS_CHANGED
     return for_each(
         sessions.values(), lambda one: one.send_oneway(Command(code, ext=ext)), TOLD_A_SLICE

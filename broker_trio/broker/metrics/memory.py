@@ -16,4 +16,8 @@ def needed_blocks(parts: BrokerParts, server: RemotingServer) -> int:
         + 40 * len(parts.sessions.consumers)
         + 7 * parts.offsets.entries
         + 20 * parts.held.count
+        + 30 * parts.pop.state.waiting.count
+        + 8 * parts.pop.state.table.queue_count
+        + 50 * len(parts.pop.state.table.grants)
+        + parts.pop.state.table.count // 10
     )

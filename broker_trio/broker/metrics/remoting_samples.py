@@ -32,6 +32,7 @@ PROCESSOR_NAMES: Final = {
     "offset": "consumer_manager",
     "lock": "consumer_manager",
     "pair": "admin",
+    "pop": "pull",
 }
 """RocketMQ's names for the processors that we name differently."""
 REQUEST_NAMES: Final = {int(code): code.name.lower() for code in RequestCode}

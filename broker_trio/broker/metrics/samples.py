@@ -238,12 +238,13 @@ def _lags(parts: Observable, now_ms: int) -> Iterator[Sample]:
             queue_id: max(offset, offsets.query_pulled(group, topic, queue_id))
             for queue_id, offset in committed.items()
         }
-        lag, ready = _behind(parts.store, topic, committed), _behind(parts.store, topic, pulled)
+        consumed = {queue_id: offsets.consumed(group, topic, queue_id) for queue_id in committed}
+        lag, ready = _behind(parts.store, topic, consumed), _behind(parts.store, topic, pulled)
         labels = (topic, group, _flag(is_retry(topic)), _is_system(topics, topic, group))
         yield sample("rocketmq_consumer_lag_messages", lag, *labels)
         yield sample("rocketmq_consumer_inflight_messages", lag - ready, *labels)
         yield sample("rocketmq_consumer_ready_messages", ready, *labels)
-        yield sample("brokertrio_consumer_offset", sum(committed.values()), topic, group)
+        yield sample("brokertrio_consumer_offset", sum(consumed.values()), topic, group)
         for name, count, since, places in (
             ("rocketmq_consumer_lag_latency_milliseconds", lag, ages.unconsumed_since, committed),
             ("rocketmq_consumer_queueing_latency_milliseconds", ready, ages.unpulled_since, pulled),

@@ -134,6 +134,7 @@ class PairReplica:
         self.wakes: trio.Event = trio.Event()
         self._progress = trio.Event()
         self.on_change: list[Callable[[], None]] = []
+        self.before_pause: list[Callable[[], None]] = []
         self.lag: Callable[[], ReplicationLag | None] = lambda: None  # `Pairing` sets these two
         self.lags: Callable[[float], tuple[ReplicationLag, ...]] = lambda _now: ()
         self.on_taken: list[Callable[[str], None]] = []  # a nameserver accepted our record
@@ -248,6 +249,12 @@ class PairReplica:
             if follower.level_since is not None and now - follower.level_since >= after_s:
                 return follower.store_id
         return ""
+
+    def pause(self, now: float) -> None:
+        """Stop writing for a switchover. Raises `Refused` if this is not the master."""
+        for hook in self.before_pause:
+            hook()
+        self.machine.pause(now)
 
     # -- PairRole: as a slave ---------------------------------------------------------------------
 

@@ -110,7 +110,7 @@ class PairRequests:
         replica, machine = self._replica, self._replica.machine
         match order.verb:
             case "pause":
-                machine.pause(self._clock.monotonic())
+                replica.pause(self._clock.monotonic())
             case "resume":
                 machine.resume()
             case "fence" | "rejoin":

@@ -79,6 +79,10 @@ class SlaveService:
         """Return whether this is a slave whose master is attached and should serve clients."""
         return not self._role.owns and self._slave.source is not None
 
+    def refusal(self) -> Refused | None:
+        """Return why this replica may not act as the master now, or None."""
+        return self._refuse()
+
     def reads_at(
         self, behind: int, far: int, group: SubscriptionGroupConfig, *, loaded: bool
     ) -> int:

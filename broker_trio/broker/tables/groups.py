@@ -13,6 +13,7 @@ import structlog
 
 from broker_trio.broker.config import Settings
 from broker_trio.broker.tables.entry_texts import Printed
+from broker_trio.broker.tables.request_modes import RequestModeTable
 from broker_trio.broker.tables.table_file import MetadataFile
 from broker_trio.model import names
 from broker_trio.model.codes import ResponseCode
@@ -47,6 +48,7 @@ class BrokerGroups:
         self, disk: Disk, clock: Clock, settings: Settings, *, groups_max: int = GROUPS_MAX
     ) -> None:
         self.file = MetadataFile(disk, PATH)
+        self.modes = RequestModeTable(disk)
         self.table: dict[str, SubscriptionGroupConfig] = {}
         self.forbidden: dict[str, dict[str, int]] = {}
         self.get: Callable[[str], SubscriptionGroupConfig | None] = self.table.get
@@ -71,6 +73,7 @@ class BrokerGroups:
             self.table.update(loaded.subscription_group_table)
             self.forbidden.update(loaded.forbidden_table)
             self._printed.changed.update(self.table)
+        self.modes.load(log_is_empty=log_is_empty)
         for group in TOOL_GROUPS:
             if group not in self.table:
                 self.put(SubscriptionGroupConfig(group_name=group))
@@ -155,6 +158,7 @@ class BrokerGroups:
 
     def delete(self, group: str) -> bool:
         self.forbidden.pop(group, None)
+        self.modes.forget(lambda mode: mode.consumer_group == group)
         if self.table.pop(group, None) is None:
             return False
         self._changed([group])

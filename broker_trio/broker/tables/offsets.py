@@ -13,10 +13,13 @@ messages. `clamp` lowers and logs such offsets, at the start and whenever they a
 
 A reset stays pending until the queue's next pull, and commits are ignored meanwhile. That pull gets
 PULL_OFFSET_MOVED (21) with the new offset, so clients need no support for resets.
+
+In a queue that its group pops, the offset is the lowest unacknowledged one (`follow_pop`). A commit
+that changes it, a reset and a deletion drop the group's cursor and leases there.
 """
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Final, final
+from typing import Final, NamedTuple, Protocol, final
 
 import structlog
 
@@ -45,6 +48,30 @@ NONE: Final = -1
 BACKWARDS_LOG_S: Final = 1.0
 
 
+class PopProgress(NamedTuple):
+    """A popped queue: the first offset never delivered, and the unacknowledged ones before it."""
+
+    cursor: int
+    in_flight: int
+    waiting: int  # for a retry
+
+    @property
+    def consumed(self) -> int:
+        """The offset that gives tools the right lag."""
+        return self.cursor - self.in_flight - self.waiting
+
+
+class PoppedQueues(Protocol):
+    """The cursors and leases of popped groups, by the keys of the table of offsets."""
+
+    @property
+    def groups(self) -> Mapping[str, object]: ...
+
+    def drop(self, key: str, queue_id: int | None) -> None: ...
+
+    def progress(self, key: str, queue_id: int) -> PopProgress | None: ...
+
+
 @final
 class ConsumerOffsets:
     """The table of offsets. Each method is atomic; `commit` runs in pulls and does no I/O."""
@@ -66,6 +93,7 @@ class ConsumerOffsets:
         self.reset_counts: dict[str, int] = {}  # how often each key was reset, for `merge`
         self._printed_resets = Printed(self.reset_counts, entry_text)
         self.epoch: Epoch = NO_EPOCH  # the epoch in which the offsets are valid: see `enter`
+        self.popped: PoppedQueues | None = None
         self._resets: dict[str, dict[int, int]] = {}
         self._pulled: dict[str, dict[int, int]] = {}
         self._skipped: dict[str, dict[int, tuple[int, int]]] = {}  # only where offsets are
@@ -115,6 +143,8 @@ class ConsumerOffsets:
             return False
         key = f"{topic}@{group}"
         before = self._store(key, queue_id, offset)
+        if offset != before and self.popped is not None and key in self.popped.groups:
+            self.popped.drop(key, queue_id)
         if offset < before:
             self._note_backwards(key, queue_id, before, offset)
         return True
@@ -127,6 +157,25 @@ class ConsumerOffsets:
         if offset > end:
             offset = min(offset, max(end, self.query(group, topic, queue_id)))
         return self.commit(group, topic, queue_id, offset)
+
+    def follow_pop(self, key: str, queue_id: int, offset: int) -> None:
+        """Store the lowest unacknowledged offset of a popped queue. Raises like `commit`."""
+        self._store(key, queue_id, offset)
+
+    def pop_progress(self, group: str, topic: str, queue_id: int) -> PopProgress | None:
+        """None unless the group pops this queue."""
+        if self.popped is None or not self.popped.groups:
+            return None
+        return self.popped.progress(f"{topic}@{group}", queue_id)
+
+    def consumed(self, group: str, topic: str, queue_id: int) -> int:
+        """The offset whose distance to the queue's end is the group's lag, or -1."""
+        popped = self.pop_progress(group, topic, queue_id)
+        return self.query(group, topic, queue_id) if popped is None else popped.consumed
+
+    def drop_leases(self, key: str, queue_id: int | None = None) -> None:
+        if self.popped is not None:
+            self.popped.drop(key, queue_id)
 
     def _store(self, key: str, queue_id: int, offset: int) -> int:
         """Store an offset and return the previous one, or -1."""
@@ -163,7 +212,7 @@ class ConsumerOffsets:
         """The offset at which the group began; 0 if that is not known."""
         return self.starts.of(f"{topic}@{group}", queue_id)
 
-    def _count_reset(self, key: str, count: int) -> None:
+    def count_reset(self, key: str, count: int) -> None:
         self.reset_counts[key] = count
         self._printed_resets.changed.add(key)
 
@@ -198,7 +247,9 @@ class ConsumerOffsets:
         queues[queue_id] = next_offset
 
     def query_pulled(self, group: str, topic: str, queue_id: int) -> int:
-        """How far the group has pulled since the process started, or -1."""
+        """How far the group has popped, or has pulled since the process started; or -1."""
+        if (popped := self.pop_progress(group, topic, queue_id)) is not None:
+            return popped.cursor
         return self._pulled.get(f"{topic}@{group}", {}).get(queue_id, NONE)
 
     def skipped(self, group: str, topic: str, queue_id: int, offset: int, first: int) -> None:
@@ -207,8 +258,10 @@ class ConsumerOffsets:
         A group without a committed offset has lost nothing: it is looking for its start.
         """
         if 0 <= self.query(group, topic, queue_id) <= offset:
-            queues = self._skipped.setdefault(f"{topic}@{group}", {})
-            queues[queue_id] = first - offset, self._clock.wall_ms()
+            self.note_skipped(f"{topic}@{group}", queue_id, first - offset)
+
+    def note_skipped(self, key: str, queue_id: int, count: int) -> None:
+        self._skipped.setdefault(key, {})[queue_id] = count, self._clock.wall_ms()
 
     def query_skipped(self, group: str, topic: str, queue_id: int) -> tuple[int, int | None]:
         """How many deleted messages the group last skipped in the queue, and when."""
@@ -221,9 +274,10 @@ class ConsumerOffsets:
         key = f"{topic}@{group}"
         self.expect_start(group, topic, queue_id)
         self._store(key, queue_id, offset)
-        self._count_reset(key, self.reset_counts.get(key, 0) + 1)
+        self.count_reset(key, self.reset_counts.get(key, 0) + 1)
         self._touched(key)
         self._resets.setdefault(key, {})[queue_id] = offset
+        self.drop_leases(key, queue_id)
         self._pulled.get(key, {}).pop(queue_id, None)
 
     def has_reset(self, group: str, topic: str, queue_id: int) -> bool:
@@ -280,10 +334,11 @@ class ConsumerOffsets:
         for key in keys:
             self.entries -= len(self.table.pop(key))
             if key in self.reset_counts or len(self.reset_counts) < self.entries_max:
-                self._count_reset(key, self.reset_counts.get(key, 0) + 1)
+                self.count_reset(key, self.reset_counts.get(key, 0) + 1)
             self._resets.pop(key, None)
             self._pulled.pop(key, None)
             self._skipped.pop(key, None)
+            self.drop_leases(key)
             self.starts.forget(key)
             self._touched(key)
 
@@ -293,6 +348,7 @@ class ConsumerOffsets:
         for queue_id, offset in queues.items():
             self.expect_start(target, topic, queue_id)
             self._store(f"{topic}@{target}", queue_id, offset)
+            self.drop_leases(f"{topic}@{target}", queue_id)
         return len(queues)
 
     def clamp(self, max_offset: Callable[[str, int], int]) -> int:
@@ -347,7 +403,7 @@ class ConsumerOffsets:
         for key, (_, resets) in places.items():
             if resets and resets != self.reset_counts.get(key):
                 self.starts.forget(key)  # the group may have gone back
-                self._count_reset(key, resets)
+                self.count_reset(key, resets)
         for changed in self.watched:
             changed.update(places, gone)
         self.file.touch()

@@ -27,7 +27,7 @@ async def hand_over(
     name, peer = replica.settings.broker_name, replica.settings.peer
     try:
         with trio.fail_after(HANDOVER_S):
-            replica.machine.pause(now)
+            replica.pause(now)
             if acks.waiting_count:  # a master that has handed over could only fail these sends
                 await acks.confirmed(commit_log.max_offset)
             order = bodies.Order(

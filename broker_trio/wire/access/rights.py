@@ -15,6 +15,7 @@ from broker_trio.wire.bodies.group import decode_group_config, decode_group_conf
 from broker_trio.wire.bodies.lock import decode_lock_request
 from broker_trio.wire.bodies.topic_config import decode_topic_config_list
 from broker_trio.wire.frames.command import Command
+from broker_trio.wire.pop.handles import popped_topic
 
 Actions = tuple[Action, ...]
 Needs = Callable[[Command, str], list[Need]]
@@ -170,6 +171,13 @@ def count_pending(command: Command, cluster: str) -> list[Need]:
 @rule("`Sub` on the group")
 def lock_queues(command: Command, _cluster: str) -> list[Need]:
     return [on_group(SUB, decode_lock_request(command.body, command.serialize).consumer_group)]
+
+
+@rule("`Sub` on the topic and the group")
+def settle_lease(command: Command, _cluster: str) -> list[Need]:
+    """A message in one of Apache's retry topics for pop counts as one of the popped topic."""
+    group, topic = str(command.ext.get("consumerGroup", "")), str(command.ext.get("topic", ""))
+    return [on_topic(SUB, popped_topic(group, topic)), on_group(SUB, group)]
 
 
 @rule("`Create` on the topic")

@@ -25,6 +25,8 @@ class OffsetWrapper(msgspec.Struct, frozen=True, rename="camel"):
     stalled_ms: int | None = None  # ours: the next message has been the same for at least so long
     skipped: int | None = None  # ours: deleted messages that the group last had to skip, or 0
     skipped_at_ms: int | None = None  # ours: when it did
+    in_flight: int | None = None  # ours, as the next: popped messages without an ack; else None
+    waiting: int | None = None  # for a retry
 
 
 class ConsumeStats(msgspec.Struct, frozen=True, rename="camel"):

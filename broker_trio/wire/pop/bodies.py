@@ -108,6 +108,23 @@ class BatchAckResult(msgspec.Struct, frozen=True, rename="camel"):
     refused: list[RefusedAck] = []
 
 
+class ListedLease(msgspec.Struct, frozen=True, rename="camel"):
+    """A popped message without an ack. It `is_waiting` for a retry, or else in flight."""
+
+    offset: int
+    attempt: int
+    is_waiting: bool = False
+    due_in_ms: int = 0  # until a pop may take it again
+    holder: str = ""
+
+
+class LeaseList(msgspec.Struct, frozen=True, rename="camel"):
+    """Answer to LIST_LEASES (ours). `cursor` is the first offset that was never delivered."""
+
+    cursor: int
+    leases: list[ListedLease] = []
+
+
 class QueryAssignment(msgspec.Struct, frozen=True, rename="camel"):
     """Request of QUERY_ASSIGNMENT."""
 
@@ -144,6 +161,9 @@ class RequestModes(msgspec.Struct, frozen=True, rename="camel"):
     """Answer to GET_ALL_MESSAGE_REQUEST_MODE, and messageRequestMode.json: topic, group, mode."""
 
     message_request_mode_map: dict[str, dict[str, RequestMode]] = {}
+
+    def modes(self) -> list[RequestMode]:
+        return [one for groups in self.message_request_mode_map.values() for one in groups.values()]
 
 
 class ProxyClient(msgspec.Struct, frozen=True, rename="camel"):

@@ -16,7 +16,7 @@ import msgspec
 
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.message import PROPERTY_POP_CK, MessageExt
-from broker_trio.model.names import pop_retry_topic_v1, pop_retry_topic_v2
+from broker_trio.model.names import RETRY_PREFIX, pop_retry_topic_v1, pop_retry_topic_v2
 from broker_trio.wire.pop.headers import PopMessageResponseHeader
 from broker_trio.wire.records.record import Buffer, decode_records
 
@@ -32,8 +32,14 @@ def stored_topic(group: str, topic: str, retry: str) -> str:
     return pop_retry_topic_v2(group, topic) if retry == IN_RETRY_V2 else topic
 
 
+def popped_topic(group: str, stored: str) -> str:
+    """The reverse of `stored_topic`."""
+    prefix = RETRY_PREFIX + group
+    return stored[len(prefix) + 1 :] if stored.startswith((prefix + "_", prefix + "+")) else stored
+
+
 class PopHandle(msgspec.Struct, frozen=True, gc=False):
-    """Names one delivery. Our broker finds a lease by queue and offset, and ignores the rest."""
+    """Names one delivery. Our broker finds its lease by queue and offset."""
 
     start: int
     pop_time: int
@@ -56,6 +62,16 @@ def parse_handle(text: str) -> PopHandle:
         return PopHandle(*times, retry, broker, int(queue), int(offset))
     except ValueError:
         raise RemoteProtocolError(f"{text[:100]!r} is no handle of a popped message") from None
+
+
+def times_of(text: str) -> tuple[int, int]:
+    """A handle's popTime and reviveQid, and 0 for one that it lacks."""
+    fields = [*text[:100].split(" ", 4), "", "", ""]
+    pop_time, revive_qid = fields[1], fields[3]
+    return (
+        int(pop_time) if pop_time.isdecimal() else 0,
+        int(revive_qid) if revive_qid.isdecimal() and len(revive_qid) < 10 else 0,
+    )
 
 
 class PoppedMessage(msgspec.Struct, frozen=True):

@@ -72,7 +72,7 @@ class ChangeInvisibleTimeRequestHeader(Header, frozen=True, kw_only=True):
 
     With `suspend` this delivery does not count as an attempt. Ours: `attempt` makes the request
     fail if the message was delivered again since; with `back_off` the group's retry policy
-    chooses the time.
+    chooses the time; with `extend` the message still counts as in flight.
     """
 
     consumer_group: str
@@ -85,6 +85,7 @@ class ChangeInvisibleTimeRequestHeader(Header, frozen=True, kw_only=True):
     bname: str | None = None
     attempt: I32 | None = None
     back_off: bool | None = None
+    extend: bool | None = None
 
 
 class ChangeInvisibleTimeResponseHeader(Header, frozen=True, kw_only=True):
@@ -103,6 +104,16 @@ class DeadLetterRequestHeader(Header, frozen=True, kw_only=True):
     queue_id: I32
     offset: I64
     cause: str | None = None
+
+
+class ListLeasesRequestHeader(Header, frozen=True, kw_only=True):
+    """LIST_LEASES (ours): up to `count` leases of a group in a queue, from `offset` on."""
+
+    consumer_group: str
+    topic: str
+    queue_id: I32
+    offset: I64 = 0
+    count: I32 = 1
 
 
 class PeekMessageRequestHeader(Header, frozen=True, kw_only=True):

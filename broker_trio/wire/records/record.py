@@ -410,3 +410,36 @@ def store_timestamp_of(data: Buffer, at: int = 0) -> int:
     """storeTimestamp of a record that is known to be good, without looking at the rest."""
     (timestamp_ms,) = _LONG.unpack_from(data, at + (68 if data[at + 39] & 0x10 else 56))
     return int(timestamp_ms)
+
+
+def queue_offset_of(record: bytes) -> int:
+    return int.from_bytes(record[20:28], "big")
+
+
+def reconsume_times_of(record: bytes) -> int:
+    (times,) = _INT.unpack_from(record, HEAD_SIZES[(record[39] >> 4) & 3] - 16)
+    return int(times)
+
+
+def stored_properties(record: bytes) -> bytes:
+    """The properties of one record. Raises `RemoteProtocolError`."""
+    return record[_spans_of(record).properties_length + 2 :]
+
+
+def rewritten(record: bytes, topic: str, reconsume_times: int, properties: bytes) -> bytes:
+    """One record with these values in place of its own. Raises `RemoteProtocolError`."""
+    spans, name = _spans_of(record), topic_field(topic)
+    times = HEAD_SIZES[spans.kind] - 16
+    tail = name + _SHORT.pack(len(properties)) + properties
+    magic = MAGIC_V1 if len(name) <= 128 else MAGIC_V2
+    head = _SIZE_AND_MAGIC.pack(spans.topic_length + len(tail), magic) + record[8:times]
+    return b"".join(
+        (head, _INT.pack(reconsume_times), record[times + 4 : spans.topic_length], tail)
+    )
+
+
+def _spans_of(record: bytes) -> _Spans:
+    spans = _locate(record, 0)
+    if not isinstance(spans, _Spans):
+        raise RemoteProtocolError(str(spans))
+    return spans

@@ -18,6 +18,11 @@ BODY = {
     "topicConfigList": [{"topicName": "t"}, {"topicName": "%DLQ%g"}],
 }
 OURS = {
+    (400, 401, 200_151): "",  # their handlers ask
+    (26_402,): "Sub Topic:t, Sub Group:g",
+    (26_403,): "Get Topic:t, Get Group:g",
+    (402,): "Get Cluster:own",
+    (26_401,): " the cluster's own programs",
     (33, 34, 37, 46, 106, 3004, 3009, 26_102, 26_202): "",
     (105,): "Pub|Sub|Get Topic:t",
     (29, 30, 31, 32, 26_321): "Sub|Get Topic:t",
@@ -74,7 +79,7 @@ def test_brokers_and_nameservers_agree_on_a_shared_code():
 
 
 def test_audited_requests():
-    changes = {17, 18, 200, 207, 215, 222, 225, 314, 353, 26_101}
+    changes = {17, 18, 200, 207, 215, 222, 225, 314, 353, 401, 26_101}
     settings = {25, 100, 102, 104, 205, 216, 306, 316, 318, 323, 327, 329, 26_004, 26_005}
     accounts = {3001, 3002, 3003, 3006, 3007, 3008}
     assert {route.code for route in all_routes() if route.effect == "changes"} == changes

@@ -44,6 +44,7 @@ CODES_JSON = Path(__file__).parents[4] / "shared" / "spec" / "codes.json"
 # that a broker reads although the code's own table does not list them (common field `bname`, `lo`).
 BESIDE_THE_TABLE = {
     "cause",
+    "realTopic",
     "disagreement",
     "indexType",
     "storeId",
@@ -59,13 +60,15 @@ BESIDE_THE_TABLE = {
     "_UNIQUE_KEY_QUERY",
     "bname",
     "lo",
+    *("holder", "maxAttempts", "attempts", "attempt", "backOff", "extend", "suspend"),  # of pop
+    *("expType", "exp", "initMode"),  # of a notification
 }
 # Paging starts at 0 where all three fields are absent.
 OPTIONAL_HERE = {(21, "topicSeq"), (201, "groupSeq")}
-# POP, static topics, access control, cleaning, containers,
+# Static topics, access control, cleaning, containers,
 # controllers, acting masters: no header yet.
 NOT_YET = {308, 321, 354, 355, 513, 902, 903, 905, 906, 908}
-NOT_YET_RANGES = ((1000, 4000), (200050, 200152))
+NOT_YET_RANGES = ((1000, 4000),)
 
 SEND = {
     "producerGroup": "PG",

@@ -45,6 +45,7 @@ from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.queues.deletions import Deletions
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.replica import ReplicaLog
+from broker_trio.wire.pop.bodies import RequestMode
 from broker_trio.wire.replication import FRAME_BYTES_MAX, Metadata, encode
 
 PART_ENTRIES: Final = 500
@@ -62,7 +63,7 @@ Numbers = dict[Number, Number]
 Barred = dict[str, dict[str, int]]
 
 TOPICS, GROUPS, OFFSETS, DELAYS = "topics", "groups", "offsets", "delays"
-DELETIONS, DELETED = "deletions", "deleted"
+DELETIONS, DELETED, MODES = "deletions", "deleted", "modes"
 
 
 class Delays(Protocol):
@@ -172,6 +173,7 @@ class Outbox:
         self._versions: dict[str, DataVersion] = {}
         self._delays: dict[int, int] | None = None
         self._deletions = Deletions()  # Apache's
+        self._modes: dict[str, RequestMode] | None = None
         self._deleted: dict[str, int] = {}
         self._watched = {
             TOPICS: tables.topics.watched,
@@ -197,6 +199,9 @@ class Outbox:
         if self._versions.get(GROUPS) != groups.data_version:
             barred = {"": groups.forbidden}  # no group has that name
             yield from self._configs(GROUPS, groups.table, groups.data_version, barred)
+        if (modes := groups.modes.table) is not self._modes:
+            self._modes = modes
+            yield from parts_of(MODES, modes, (), NO_VERSION, 0, full=True)
         yield from self._collect_offsets(tables.store.log.max_offset)
         # Both are read in one step: while a frame was sent, more may have been delivered.
         delays, log_end = tables.delays.offsets(), tables.store.log.max_offset
@@ -290,6 +295,8 @@ class TableInbox:
                 forbidden = kept.pop("", {})
                 gone = self._gone(tables.groups.table, kept, part)
                 tables.groups.adopt(version, list(kept.values()), gone, forbidden)
+            case "modes":
+                tables.groups.modes.adopt(kept.values())
             case "offsets":
                 tables.offsets.adopt_all(kept, full=part.full)
             case "delays":
@@ -377,6 +384,8 @@ def _checked(part: Metadata) -> dict[str, Any]:
                 name: _config(name, one, SubscriptionGroupConfig) for name, one in groups.items()
             }
             return {**checked, **barred}
+        case "modes":
+            return {key: _convert(one, RequestMode) for key, one in part.put.items()}
         case "offsets":
             return {check_name(key): _queues(entry) for key, entry in part.put.items()}
         case "delays":

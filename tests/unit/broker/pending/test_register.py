@@ -82,8 +82,9 @@ def disk():
 
 
 async def test_every_kind_has_its_cases_here(autojump_clock):
+    """Leases wait in no system topic, and have their cases in tests/unit/broker/pop."""
     async with opened() as work:
-        assert set(PROPERTIES) == {one.kind for one in work.broker.parts.pending.kinds}
+        assert {*PROPERTIES, "lease"} == {one.kind for one in work.broker.parts.pending.kinds}
 
 
 def test_only_registered_kinds_deliver_later():
@@ -95,7 +96,7 @@ def test_only_registered_kinds_deliver_later():
         found = (path for path, text in texts.items() if re.search(pattern, text))
         return {str(path) if path.parts[0] == "produce" else path.parts[0] for path in found}
 
-    kinds = {"produce/delays.py", "timers", "transactions"}
+    kinds = {"produce/delays.py", "timers", "transactions", "pop"}
     assert kinds | {"pending"} == users(r"\.make_readable\(|retention\.reserve\(")
     assert {"pending"} == users(r"retention\.holds")
 

@@ -1,0 +1,115 @@
+"""Checks whether a group may read a queue, and reads it through a filter, for pull and pop alike.
+
+The order of the checks decides which refusal a client gets.
+"""
+
+from functools import lru_cache
+from typing import Final, final
+
+from broker_trio.broker.config import Settings
+from broker_trio.broker.consume.sql_filters import Place, SqlFilters, sql_of
+from broker_trio.broker.tables.groups import BrokerGroups
+from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.model.subscription import TAG, SubscriptionData, build_subscription
+from broker_trio.store.log.reader import GetResult, StoreReader
+
+KEPT_CHARS_MAX: Final = 256  # of an expression that is parsed once for many requests
+BROKER, GROUP, TOPIC, BROADCASTING, SUBSCRIBED = 1, 2, 3, 4, 5  # forbiddenType of NO_PERMISSION
+
+Wanted = frozenset[int] | str | None
+"""A filter: tag codes, an SQL92 expression, or None for all messages."""
+
+_kept_subscription: Final = lru_cache(256)(build_subscription)
+
+
+@final
+class ConsumerReader:
+    """Reads the queues of one broker for its consumers."""
+
+    def __init__(
+        self,
+        reader: StoreReader,
+        sql: SqlFilters,
+        topics: BrokerTopics,
+        groups: BrokerGroups,
+        settings: Settings,
+    ) -> None:
+        self._reader, self._sql, self._topics = reader, sql, topics
+        self._groups, self._settings = groups, settings
+
+    def check(
+        self, name: str, topic: str, queue_id: int | None, *, create: bool = False
+    ) -> SubscriptionGroupConfig:
+        """Return the group if it may read the queue now, or with None any. Raises `Refused`."""
+        if not self._settings.readable:
+            raise forbidden(BROKER, "this broker is not readable (brokerPermission)")
+        group = self._groups.get(name) or (self._groups.find_or_create(name) if create else None)
+        if group is None:
+            raise Refused(
+                ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST,
+                f"subscription group [{name}] does not exist",
+            )
+        if not group.consume_enable:
+            raise forbidden(GROUP, f"group {name} may not consume (consumeEnable)")
+        config = self._topics.get(topic) or self._topics.require(topic)
+        if not config.perm & 4:
+            raise forbidden(TOPIC, f"topic {topic} is not readable (perm {config.perm})")
+        if queue_id is not None and not 0 <= queue_id < config.read_queue_nums:
+            raise Refused(
+                ResponseCode.INVALID_PARAMETER,
+                f"queueId {queue_id} is illegal, topic {topic} has "
+                f"{config.read_queue_nums} read queues",
+            )
+        return group
+
+    def check_subscribed(self, group: str, topic: str) -> None:
+        """Raise `Refused` if an operator has forbidden the topic to the group."""
+        if not self._groups.may_read(group, topic):
+            raise forbidden(SUBSCRIBED, f"group {group} may not read {topic}")
+
+    def get_nowait(
+        self, wanted: Wanted, place: Place, count: int, size: int | None, *, joined: bool
+    ) -> GetResult:
+        """Read from memory. Raises `Refused`, or `trio.WouldBlock` if `get` is needed."""
+        if isinstance(wanted, str):
+            return self._sql.get_nowait(wanted, place, count, size)
+        topic, queue_id, offset = place
+        return self._reader.get_nowait(
+            topic, queue_id, offset, count_max=count, bytes_max=size, codes=wanted, joined=joined
+        )
+
+    async def get(self, wanted: Wanted, place: Place, count: int, size: int | None) -> GetResult:
+        """The same, but waits for the device. Raises `Refused` and `OSError`."""
+        if isinstance(wanted, str):
+            return await self._sql.get(wanted, place, count, size)
+        return await self._reader.get(*place, count_max=count, bytes_max=size, codes=wanted)
+
+
+def parse_subscription(topic: str, expression: str | None, kind: str | None) -> SubscriptionData:
+    """The subscription that a request brings. Raises `Refused`."""
+    build = _kept_subscription if len(expression or "") <= KEPT_CHARS_MAX else build_subscription
+    try:
+        return build(topic, expression, kind)
+    except ValueError as error:
+        raise Refused(ResponseCode.SUBSCRIPTION_PARSE_FAILED, str(error)) from error
+
+
+def wanted_by(subscription: SubscriptionData) -> Wanted:
+    """The filter of a subscription. Raises `Refused`."""
+    if subscription.expression_type == TAG or (text := sql_of(subscription)) is None:
+        return codes_of(subscription)
+    return text
+
+
+def codes_of(subscription: SubscriptionData) -> frozenset[int] | None:
+    """The tag codes that the subscription matches, or None for all tags."""
+    if not subscription.code_set or subscription.sub_string in {"", "*"}:
+        return None
+    return frozenset(subscription.code_set)
+
+
+def forbidden(kind: int, remark: str) -> Refused:
+    return Refused(ResponseCode.NO_PERMISSION, remark, {"forbiddenType": str(kind)})

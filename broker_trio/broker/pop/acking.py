@@ -1,0 +1,221 @@
+"""Answers the requests about leased messages: ack, change of invisible time, dead letter, list.
+
+A lease is found by the request's group, topic, queue and offset, so a forged handle reaches nothing
+that its sender has no right to. Of the handle only `popTime` counts: a crash may have given the
+offset to another message, and an ack from before must not acknowledge that one.
+"""
+
+from functools import partial
+from itertools import islice
+from typing import Any, Final, final
+
+from broker_trio.broker.pair.acks import REMARKS, AckOutcome
+from broker_trio.broker.pop.dead_letters import PopDeadLetters
+from broker_trio.broker.pop.leases import READY, UNCOUNTED, WAITING, PopLease, QueueLeases
+from broker_trio.broker.pop.popping import invisible_ms
+from broker_trio.broker.pop.state import PopState
+from broker_trio.broker.tables.groups import BrokerGroups
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.group import GroupRetryPolicy, retry_delay_ms
+from broker_trio.remoting.dispatch import Later, Request, Response, Route
+from broker_trio.wire.access.rights import (
+    GET,
+    SUB,
+    by_handler,
+    named,
+    on_group,
+    on_topic,
+    settle_lease,
+)
+from broker_trio.wire.bodies.coding.codec import encode_body
+from broker_trio.wire.headers.base import to_ext
+from broker_trio.wire.pop.bodies import (
+    ACKS_MAX,
+    BatchAckResult,
+    LeaseList,
+    ListedLease,
+    RefusedAck,
+    decode_batch_ack,
+)
+from broker_trio.wire.pop.handles import popped_topic, times_of
+from broker_trio.wire.pop.headers import (
+    AckMessageRequestHeader,
+    ChangeInvisibleTimeRequestHeader,
+    ChangeInvisibleTimeResponseHeader,
+    DeadLetterRequestHeader,
+    ListLeasesRequestHeader,
+)
+from broker_trio.wire.records.record import queue_offset_of
+
+LISTED_MAX: Final = 1_000
+
+
+@final
+class AckRequests:
+    """Handles the requests that end or change leases."""
+
+    def __init__(self, state: PopState, dead: PopDeadLetters, groups: BrokerGroups) -> None:
+        self._state, self._table, self._dead, self._groups = state, state.table, dead, groups
+
+    def routes(self) -> tuple[Route[Any], ...]:
+        code, route = RequestCode, partial(Route, processor="ack")
+        each = by_handler("`Sub` on each topic and group")
+        return (
+            route(code.ACK_MESSAGE, AckMessageRequestHeader, self.ack, settle_lease, "local"),
+            route(code.BATCH_ACK_MESSAGE, None, self.ack_batch, each, "local"),
+            route(
+                code.CHANGE_MESSAGE_INVISIBLETIME, ChangeInvisibleTimeRequestHeader, self.change,
+                settle_lease, "local",
+            ),
+            route(
+                code.POP_DEAD_LETTER, DeadLetterRequestHeader, self.dead_letter, settle_lease,
+                "local", note="ours: a popped message becomes a dead letter",
+            ),
+            route(
+                code.LIST_LEASES, ListLeasesRequestHeader, self.list_leases,
+                named(GET, "topic", "consumerGroup"), "reads",
+                note="ours: a group's unacknowledged messages in a queue",
+            ),
+        )  # fmt: skip
+
+    def _delivered(
+        self, group: str, topic: str, queue_id: int, offset: int, pop_time: int
+    ) -> QueueLeases | None:
+        """Return the queue of a delivered message, or None if its group no longer pops it.
+
+        Raises `Refused` for a message that this broker does not know as delivered.
+        """
+        state = self._state
+        queue = self._table.find(f"{topic}@{group}", queue_id)
+        if queue is None:
+            config = state.topics.require(topic)
+            if not 0 <= queue_id < config.read_queue_nums:
+                text = f"queueId {queue_id} is illegal, topic {topic} has {config.read_queue_nums}"
+                raise Refused(ResponseCode.MESSAGE_ILLEGAL, text)
+            cursor = state.offsets.query(group, topic, queue_id)
+        else:
+            cursor = queue.restored_cursor if 0 < pop_time < state.led_since_ms else queue.cursor
+        if not 0 <= offset < cursor:
+            raise Refused(
+                ResponseCode.NO_MESSAGE,
+                f"offset {offset} of topic {topic} queue {queue_id} was not delivered to group "
+                f"{group}, or before a reset or a crash: it will be delivered again",
+            )
+        return queue
+
+    def _ack(self, group: str, topic: str, queue_id: int, offset: int, pop_time: int) -> None:
+        queue = self._delivered(group, topic, queue_id, offset, pop_time)
+        if queue is not None and self._table.remove(queue, offset):
+            self._table.events["acknowledged"] += 1
+            self._state.lease_ended(queue)
+
+    def ack(self, _request: Request, header: AckMessageRequestHeader) -> Response:
+        """ACK_MESSAGE (200051): remove the lease, however late and from whichever delivery."""
+        self._state.check_leads()
+        pop_time, _ = times_of(header.extra_info)
+        self._ack(header.consumer_group, header.topic, header.queue_id, header.offset, pop_time)
+        return Response()
+
+    def ack_batch(self, request: Request, _header: None) -> Response:
+        """BATCH_ACK_MESSAGE (200151). A refused entry does not stop the others."""
+        acks = decode_batch_ack(request.command.body, request.command.serialize)
+        offsets, count = [], 0
+        for one in acks[: ACKS_MAX + 1]:
+            offsets.append(one.offsets())
+            if (count := count + max(len(offsets[-1]), 1)) > ACKS_MAX:
+                text = f"a batch ack may name {ACKS_MAX} messages"
+                raise Refused(ResponseCode.INVALID_PARAMETER, text)
+        if request.caller is not None:
+            for group, topic in dict.fromkeys((one.consumer_group, one.topic) for one in acks):
+                request.require(on_topic(SUB, popped_topic(group, topic)), on_group(SUB, group))
+        self._state.check_leads()
+        if not acks:
+            raise Refused(ResponseCode.NO_MESSAGE, "the batch ack names no message")
+        refused: dict[int, RefusedAck] = {}
+        for index, one in enumerate(acks):
+            topic = one.stored_topic
+            for offset in offsets[index]:
+                try:
+                    self._ack(one.consumer_group, topic, one.queue_id, offset, one.pop_time)
+                except Refused as refusal:
+                    refused[index] = RefusedAck(index, int(refusal.code), refusal.remark[:500])
+        result = BatchAckResult(list(refused.values()))
+        return Response(body=encode_body(result, request.command.serialize) if refused else b"")
+
+    def change(self, _request: Request, header: ChangeInvisibleTimeRequestHeader) -> Response:
+        """CHANGE_MESSAGE_INVISIBLETIME (200053): set a lease's time, and remove its holder."""
+        self._state.check_leads()
+        group, offset = header.consumer_group, header.offset
+        pop_time, revive_qid = times_of(header.extra_info)
+        queue = self._delivered(group, header.topic, header.queue_id, offset, pop_time)
+        lease = queue and queue.get(offset)
+        if queue is None or lease is None:
+            raise Refused(ResponseCode.NO_MESSAGE, f"offset {offset} is acknowledged already")
+        if header.attempt is not None and header.attempt < lease.attempt:
+            text = f"offset {offset} was delivered again since attempt {header.attempt}"
+            raise Refused(ResponseCode.NO_MESSAGE, text)
+        wait_ms = header.invisible_time
+        if header.back_off:
+            config = self._groups.get(group)
+            policy = config.group_retry_policy if config else GroupRetryPolicy()
+            wait_ms = retry_delay_ms(policy, lease.attempt)
+        state = lease.state | UNCOUNTED if header.suspend else lease.state
+        state = state & ~WAITING if header.extend and wait_ms > 0 else state | WAITING
+        wait_ms = invisible_ms(wait_ms)
+        due_ms = self._table.now_ms() + wait_ms if wait_ms else READY
+        self._table.put(queue, PopLease(offset, due_ms, state))
+        answer = ChangeInvisibleTimeResponseHeader(
+            pop_time=self._state.pop_time(), invisible_time=wait_ms, revive_qid=revive_qid
+        )
+        return Response(ext=to_ext(answer))
+
+    def dead_letter(self, _request: Request, header: DeadLetterRequestHeader) -> Later:
+        """POP_DEAD_LETTER (26402, ours): answer when the dead letter is as durable as a send."""
+        state, offset = self._state, header.offset
+        place = header.consumer_group, header.topic, header.queue_id, offset, 0
+        state.check_leads()
+        self._delivered(*place)
+
+        async def later() -> Response:
+            opening = state.store.log.openings
+            got = await state.store.reader.get(header.topic, header.queue_id, offset, count_max=1)
+            state.check_leads()
+            queue = self._delivered(*place)
+            lease = queue and queue.get(offset)
+            if queue is not None and lease is not None:
+                is_read = got.records and queue_offset_of(got.records[0]) == offset
+                if not is_read or opening != state.store.log.openings:
+                    raise Refused(ResponseCode.NO_MESSAGE, f"offset {offset} is no longer stored")
+                self._dead.bury(queue, lease, got.records[0], header.cause)
+                state.lease_ended(queue)
+                state.journal.write_if_possible()
+            outcome = await state.role.confirmed(state.store.log.max_offset)
+            if outcome is not AckOutcome.OK:
+                raise Refused(outcome, f"the dead letter is {REMARKS[outcome]}")
+            return Response()
+
+        return later
+
+    def list_leases(self, request: Request, header: ListLeasesRequestHeader) -> Response:
+        """LIST_LEASES (26403, ours): the first leases from an offset on."""
+        key = f"{header.topic}@{header.consumer_group}"
+        queue = self._table.find(key, header.queue_id)
+        if queue is None:
+            text = f"group {header.consumer_group} does not pop queue {header.queue_id}"
+            raise Refused(ResponseCode.QUERY_NOT_FOUND, text)
+        now_ms, grants = self._table.now_ms(), self._table.grants
+        leases = [
+            ListedLease(
+                lease.offset,
+                lease.attempt,
+                is_waiting=bool(lease.state & WAITING),
+                due_in_ms=0 if lease.due_ms == READY else max(lease.due_ms - now_ms, 0),
+                holder=grants[lease.grant].holder if lease.grant else "",
+            )
+            for lease in islice(
+                queue.leases_from(header.offset), min(max(header.count, 0), LISTED_MAX)
+            )
+        ]
+        body = LeaseList(queue.cursor, leases)
+        return Response(body=encode_body(body, request.command.serialize))

@@ -1,0 +1,100 @@
+"""Builds the lease table from the records in the commit log, at a start and on a slave.
+
+The last record names the first one that is needed. If one between them is gone or unreadable, the
+others might move a cursor past a message that nobody acknowledged. So then none counts, and each
+group goes on at its committed offset, which repeats messages and skips none.
+"""
+
+from typing import Final, final
+
+import structlog
+
+from broker_trio.broker.pop import records
+from broker_trio.broker.pop.table import LeaseTable
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.message import MessageExt
+from broker_trio.model.names import LEASES_TOPIC
+from broker_trio.store.store import Store
+from broker_trio.wire.records.record import decode_record
+
+READ_AT_ONCE: Final = 16
+APPLIED_BYTES: Final = 32 << 10  # in one step
+
+log = structlog.get_logger()
+
+
+@final
+class LeaseFollower:
+    """The position of the table in the log. The master's journal moves it as it appends."""
+
+    def __init__(self, store: Store, table: LeaseTable) -> None:
+        self._store, self._table = store, table
+        self.restart()
+
+    def restart(self) -> None:
+        """Forget the table, and read it again."""
+        self._table.clear()
+        self._opening = self._store.log.openings
+        self._bad = -1  # the queue offset of a record that is missing
+        self._next: int | None = None  # None while the table is built from no record
+        self.end = 0  # the table is as the records before this queue offset say
+        self.base: int | None = None
+        self.base_position = 0  # in the commit log, of the record that completed the snapshot
+        self.bytes_since_base = 0
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the table knows every record of the log, confirmed or not."""
+        store = self._store
+        is_read = self.end == store.queues.next_offset(LEASES_TOPIC, 0)
+        return is_read and self._opening == store.log.openings
+
+    @property
+    def has_unread(self) -> bool:
+        return self.end != self._store.queues.max_offset(LEASES_TOPIC, 0)
+
+    def passed(self, base: int, offset: int, position: int, size: int) -> None:
+        """Note a record that the table has."""
+        if base != self.base:
+            self.base, self.base_position, self.bytes_since_base = base, position, 0
+        self.bytes_since_base += size
+        self._next = offset + 1
+
+    async def follow(self) -> None:
+        """Apply the confirmed records. Raises `OSError`."""
+        if self._opening != self._store.log.openings:
+            self.restart()
+        end = self._store.queues.max_offset(LEASES_TOPIC, 0)
+        if end < self.end:  # a slave has hidden records that it may have to cut
+            self.restart()
+        try:
+            if self._next is None and end > self.end:
+                base = records.decode((await self._read(end - 1, 1))[0].stored_body).base
+                self._next = base if self._bad < base < end else None
+            while self._next is not None and self._next < end:
+                for message in await self._read(self._next, min(READ_AT_ONCE, end - self._next)):
+                    self._apply(message)
+        except RemoteProtocolError as error:
+            if self._opening != self._store.log.openings:
+                return
+            bad = end - 1 if self._next is None else self._next
+            self.restart()
+            self._bad = bad
+            hint = "popped groups go on at their committed offsets, and repeat some messages"
+            log.warning("pop.leases_lost", problem=str(error), hint=hint)
+        self.end = end
+
+    async def _read(self, offset: int, count: int) -> list[MessageExt]:
+        got = await self._store.reader.get(
+            LEASES_TOPIC, 0, offset, count_max=count, bytes_max=APPLIED_BYTES
+        )
+        if not got.records or got.next_begin_offset != offset + got.count:
+            raise RemoteProtocolError(f"a record from {offset} on is deleted or damaged")
+        return list(map(decode_record, got.records))
+
+    def _apply(self, message: MessageExt) -> None:
+        record = records.decode(message.stored_body)
+        if record.base == message.queue_offset:
+            self._table.clear()
+        records.apply(self._table, record)
+        self.passed(record.base, message.queue_offset, message.physical_offset, message.size)

@@ -1,0 +1,315 @@
+"""Keeps the lease table and the commit log in step, and reports the leases as pending work.
+
+    master   every 100 ms: a record of the changes ─▶ once it is confirmed: the table of offsets
+             when the records outweigh the table: a snapshot, in slices
+    slave    follows the records
+
+The table of offsets gets the lowest unacknowledged offset of each queue. So a pull consumer, an
+older release and Apache's broker repeat messages, and never skip one.
+"""
+
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from math import inf
+from typing import Final, final
+
+import structlog
+import trio
+
+from broker_trio.broker.pop import records
+from broker_trio.broker.pop.alarm import Alarm
+from broker_trio.broker.pop.follower import LeaseFollower
+from broker_trio.broker.pop.leases import QueueLeases
+from broker_trio.broker.pop.records import ENTRY_BYTES, LEASE_BYTES, RecordDraft
+from broker_trio.broker.pop.table import LeaseTable
+from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.role import BrokerRole
+from broker_trio.broker.tables.offsets import ConsumerOffsets
+from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.message import PendingCount
+from broker_trio.model.names import LEASES_TOPIC
+from broker_trio.model.route import Perm
+from broker_trio.model.topic import TopicConfig
+from broker_trio.remoting.rate_limited_log import LogLimit
+from broker_trio.runtime.seams import Clock
+from broker_trio.store.queues.units import decode_unit
+from broker_trio.store.replica import NO_BOUND
+from broker_trio.store.store import Draft, Store
+
+RECORD_S: Final = 0.1
+FOLLOW_S: Final = 0.01
+LOOK_S: Final = 1.0
+SNAPSHOT_S: Final = 3_600.0
+SNAPSHOT_FACTOR: Final = 4
+SNAPSHOT_AFTER_BYTES: Final = 256 << 10  # fewer bytes of changes are not worth one
+HELD_SPANS: Final = 4
+
+log = structlog.get_logger()
+
+
+@final
+class LeaseJournal:
+    """Writes or follows the records. Implements `PendingKind`."""
+
+    kind = "lease"
+
+    def __init__(
+        self,
+        store: Store,
+        admission: Admission,
+        role: BrokerRole,
+        table: LeaseTable,
+        topics: BrokerTopics,
+        offsets: ConsumerOffsets,
+        clock: Clock,
+        segment_bytes: int,
+    ) -> None:
+        self._store, self._admission, self._role, self._table = store, admission, role, table
+        self._topics, self._offsets, self._clock = topics, offsets, clock
+        self._segment_bytes = segment_bytes
+        self._follower = LeaseFollower(store, table)
+        self._unconfirmed: deque[tuple[int, list[tuple[QueueLeases, int]]]] = deque()
+        self._kept_base = 0  # of a snapshot that is on disk
+        self._snapshot_at = 0.0
+        self._alarm, self._deleted_log = Alarm(), LogLimit()
+        self.is_stalled = False
+        self.on_lead: Callable[[], None] = lambda: None
+        table.on_dirty = lambda: self._alarm.within(RECORD_S)
+
+    @property
+    def leads(self) -> bool:
+        """Whether this broker's table is the newest there is, so that it may change it."""
+        return self._table.is_logged and self._follower.is_current
+
+    def look_soon(self) -> None:
+        self._alarm.within(0)
+
+    def arrived(self) -> None:
+        if not self._table.is_logged and self._follower.has_unread:
+            self._alarm.within(FOLLOW_S)
+
+    # -- writing ----------------------------------------------------------------------------------
+
+    def write(self) -> None:
+        """Append all changes. Raises `Refused`, after which the rest waits for the next call."""
+        while self._table.dirty or self._table.dropped:
+            self._write_some()
+
+    def write_if_possible(self) -> None:
+        """The same, where a refusal only makes messages come again after a crash."""
+        if self.leads:
+            with suppress(Refused):
+                self.write()
+
+    def _write_some(self) -> None:
+        self._check_writable()
+        draft = RecordDraft(self._table, self._offsets.reset_counts)
+        draft.add_changes()
+        self._append(draft, self._follower.base)
+        draft.mark_logged()
+        lowest = [(queue, min(queue.lowest, queue.logged_cursor)) for queue in draft.queues]
+        self._unconfirmed.append((self._store.log.max_offset, lowest))
+        if not self._table.groups and not self._table.dropped:
+            self._follower.base = None  # the next record needs none before it
+        self._store.write_out()
+
+    def _check_writable(self) -> None:
+        try:
+            with self._store.retention.reserve(self._follower.base_position):
+                self._admission.admit(None, 1, 0, 0)
+        except Refused as refusal:  # never `Diverted`: the other replica has another table
+            raise Refused(refusal.code, refusal.remark) from None
+
+    def _append(self, draft: RecordDraft, base: int | None) -> None:
+        follower = self._follower
+        base = follower.end if base is None else base
+        body = records.encode(self._table.now_ms(), base, draft.entries)
+        record = Draft(LEASES_TOPIC, 0, body, b"", 0, 0, self._clock.wall_ms(), bytes(8), 0)
+        with self._store.retention.reserve(follower.base_position):
+            appended = self._admission.admit(None, 1, len(body), 0).append(record)
+        follower.passed(base, appended.queue_offset, appended.physical_offset, appended.size)
+        follower.end = appended.queue_offset + 1
+        if self._topics.get(LEASES_TOPIC) is None:
+            with suppress(Refused):  # the table of topics is full; a start adds it regardless
+                self._topics.put(TopicConfig(LEASES_TOPIC, 1, 1, Perm.READ))
+
+    def commit_confirmed(self) -> None:
+        """Give the table of offsets what the confirmed records say."""
+        while self._unconfirmed and self._unconfirmed[0][0] <= self._store.confirm_offset:
+            for queue, lowest in self._unconfirmed.popleft()[1]:
+                if not queue.is_dropped:
+                    self._commit(queue, lowest)
+
+    def _commit(self, queue: QueueLeases, offset: int) -> None:
+        with suppress(Refused):  # that table is full, and counts it; the records still hold
+            self._offsets.follow_pop(queue.key, queue.queue_id, offset)
+
+    @property
+    def _table_bytes(self) -> int:
+        return self._table.count * LEASE_BYTES + self._table.queue_count * 2 * ENTRY_BYTES
+
+    @property
+    def _spans_since_base(self) -> float:
+        """How far the log has grown, in units after which a snapshot frees it for retention."""
+        span = max(self._segment_bytes, SNAPSHOT_FACTOR * self._table_bytes)
+        return (self._store.log.max_offset - self._follower.base_position) / span
+
+    def _is_snapshot_due(self) -> bool:
+        follower = self._follower
+        if follower.base is None or not self._table.groups:
+            return False
+        is_old = self._clock.monotonic() - self._snapshot_at >= SNAPSHOT_S
+        is_idle = self._store.log.max_offset - follower.base_position <= follower.bytes_since_base
+        limit = max(SNAPSHOT_FACTOR * self._table_bytes, SNAPSHOT_AFTER_BYTES)
+        return (
+            follower.bytes_since_base > limit
+            or self._spans_since_base >= 1
+            or (is_old and (self._table.count > 0 or not is_idle))
+        )
+
+    async def _write_snapshot(self) -> None:
+        begin = self._follower.end
+        for queue in list(self._table.queues()):
+            self.forget_deleted(queue)
+        slices = records.snapshot(self._table, self._offsets.reset_counts)
+        is_last = False
+        while self.leads and not is_last:
+            self.write()
+            self._check_writable()
+            draft, is_last = next(slices)
+            self._append(draft, begin if is_last else self._follower.base)
+            self._store.write_out()
+            await trio.lowlevel.checkpoint()
+        self._snapshot_at = self._clock.monotonic()
+
+    def forget_deleted(self, queue: QueueLeases) -> None:
+        """Pass the messages that retention has deleted, like a pull that finds them gone."""
+        first = self._store.queues.min_offset(queue.topic, queue.queue_id)
+        if queue.lowest < first:
+            cursor = queue.cursor
+            leased = self._table.skip_to(queue, first)
+            self._offsets.note_skipped(queue.key, queue.queue_id, leased + queue.cursor - cursor)
+            self.count_deleted(queue, leased)
+
+    def count_deleted(self, queue: QueueLeases, count: int) -> None:
+        self._table.events["deleted"] += count
+        if count and self._deleted_log.skipped_before(self._clock.monotonic()) is not None:
+            log.warning(
+                "pop.leased_messages_deleted",
+                topic=queue.topic, group=queue.group, queue_id=queue.queue_id, count=count,
+                total=self._table.events["deleted"],
+            )  # fmt: skip
+
+    # -- the task ---------------------------------------------------------------------------------
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Read the table, then work until cancelled. Raises `StoreFailed`."""
+        await self._try_round()
+        task_status.started()
+        while True:
+            table = self._table
+            if table.dirty or table.dropped or self._unconfirmed:
+                self._alarm.within(RECORD_S)
+            is_idle = not table.groups and not self.is_stalled and self._follower.is_current
+            await self._alarm.wait(inf if is_idle and self._role.replica is None else LOOK_S)
+            await self._try_round()
+
+    async def _try_round(self) -> None:
+        try:
+            await self._round()
+        except (Refused, OSError) as error:
+            if not self.is_stalled:
+                log.warning("pop.not_logged", reason=str(error))
+            self.is_stalled = True
+        else:
+            self.is_stalled = False
+
+    async def _round(self) -> None:
+        table, role = self._table, self._role
+        if table.is_logged and not (self.leads and (role.is_master() or role.leads)):
+            self._unconfirmed.clear()
+            self._follower.restart()  # the table has changes that the log may never get
+        if not table.is_logged:
+            await self._follower.follow()
+            if not (role.is_master() and self._follower.is_current):
+                self.arrived()
+                return
+            self._lead()
+        self.commit_confirmed()
+        while self.leads and (table.dirty or table.dropped):
+            self._write_some()
+            self.commit_confirmed()
+            if table.dirty or table.dropped:
+                await trio.lowlevel.checkpoint()
+        if self.leads and self._is_snapshot_due():
+            await self._write_snapshot()
+
+    def _lead(self) -> None:
+        """Take the table over, and add what happened to the offsets without a record.
+
+        An older release may have been the master, or a crash may have lost the newest records.
+        """
+        table, offsets = self._table, self._offsets
+        table.is_logged, self._snapshot_at = True, self._clock.monotonic()
+        for key, group in list(table.groups.items()):
+            resets = offsets.reset_counts.get(key, 0)
+            for queue in list(group.queues.values()):
+                end = self._store.queues.next_offset(queue.topic, queue.queue_id)
+                if resets > group.resets or queue.cursor > end:
+                    table.drop(queue)
+                    continue
+                if resets == group.resets:  # or else that offset is from before a reset
+                    table.skip_to(
+                        queue, min(offsets.query(queue.group, queue.topic, queue.queue_id), end)
+                    )
+                queue.restored_cursor = queue.cursor
+                self._commit(queue, queue.lowest)
+            if resets < group.resets:
+                offsets.count_reset(key, group.resets)
+        if not table.groups and not table.dropped:
+            self._follower.base = None
+        self.on_lead()
+
+    def check_leads(self) -> None:
+        """Raise `Refused` on a new master whose table is not complete yet."""
+        if not self.leads:
+            self.look_soon()
+            raise Refused(
+                ResponseCode.SYSTEM_BUSY,
+                "the newest leases in the commit log are not confirmed and read yet: try again",
+            )
+
+    # -- for the register of pending work ---------------------------------------------------------
+
+    def counts(self) -> list[PendingCount]:
+        """Every release delivers these messages again, from the table of offsets."""
+        return [PendingCount(self.kind, self._table.count)]
+
+    async def count_of(self, topic: str, queues: range | None) -> int:
+        return sum(
+            queue.count
+            for queue in self._table.queues()
+            if queue.topic == topic and (queues is None or queue.queue_id in queues)
+        )
+
+    async def needed_from(self) -> int:
+        """Keep the last snapshot, unless the master is of a release that writes no new one."""
+        store, follower = self._store, self._follower
+        queue = store.queues.get(LEASES_TOPIC, 0)
+        if queue is None:
+            return NO_BOUND
+        if follower.end:
+            if not self._table.groups or self._spans_since_base > HELD_SPANS:
+                return NO_BOUND
+            if follower.base is not None and follower.base_position < store.log.flushed_offset:
+                self._kept_base = follower.base
+        first = max(min(self._kept_base, follower.end), queue.min_offset)
+        unit = decode_unit(await queue.units(first, 1)) if first < queue.max_offset else None
+        return NO_BOUND if unit is None else unit.physical_offset
+
+    def cancel(self, _topic: str) -> bool:
+        """The leases go with the topic's offsets, and their messages with its queues."""
+        return False

@@ -1,0 +1,191 @@
+"""Keeps the cursor and the leases of one group in one queue.
+
+    offset   0 1 2 3 4 5 6 7 8 9
+    lease        x     x x     │      2, 5 and 6 were delivered and are not acknowledged
+                               cursor: the first offset that was never delivered
+
+Leases lie in blocks of arrays, by ascending offset, and take 32 bytes each. A block knows a lower
+bound of its deadlines and how many of its leases are ready, so no operation visits all leases.
+"""
+
+from array import array
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from typing import Final, NamedTuple, final
+
+BLOCK_MAX: Final = 256
+READY: Final = 2**63 - 1
+"""The deadline of a lease whose message the next pop may take."""
+WAITING: Final = 1  # bits of `state`: no consumer is known to work on the message
+UNCOUNTED: Final = 2  # its last delivery does not count as an attempt
+ATTEMPT: Final = 4  # the rest counts the deliveries
+NO_GRANT: Final = 0
+
+
+class PopLease(NamedTuple):
+    """A message that was delivered and is not acknowledged. `due_ms` is by the table's clock."""
+
+    offset: int
+    due_ms: int
+    state: int
+    grant: int = NO_GRANT
+
+    @property
+    def attempt(self) -> int:
+        """The number of its last delivery, from 1."""
+        return self.state // ATTEMPT
+
+    @property
+    def next_attempt(self) -> int:
+        return self.attempt + (not self.state & UNCOUNTED)
+
+
+@final
+class _Block:
+    __slots__ = ("columns", "dues", "offsets", "ready", "soonest")
+
+    def __init__(self, columns: "list[array[int]]") -> None:
+        self.columns, self.offsets, self.dues = columns, columns[0], columns[1]
+        self.soonest, self.ready = min(self.dues, default=READY), self.dues.count(READY)
+
+    def lease(self, at: int) -> PopLease:
+        offsets, dues, states, grants = self.columns
+        return PopLease(offsets[at], dues[at], states[at], grants[at])
+
+
+def _first_offset(block: _Block) -> int:
+    return block.offsets[0]
+
+
+def _empty_block() -> _Block:
+    return _Block([array("q") for _ in PopLease._fields])
+
+
+@final
+class QueueLeases:
+    """One group's state in one queue. Only `LeaseTable` changes it."""
+
+    __slots__ = (
+        "_blocks", "changed", "count", "cursor", "group", "is_dropped", "key", "logged_cursor",
+        "queue_id", "ready", "restored_cursor", "topic", "waiting",
+    )  # fmt: skip
+
+    def __init__(self, key: str, queue_id: int, cursor: int) -> None:
+        """`key` is `topic@group`, as in the table of offsets."""
+        self.key, self.queue_id, self.cursor = key, queue_id, cursor
+        self.topic, _, self.group = key.rpartition("@")
+        self.count = self.waiting = self.ready = 0  # ready leases are waiting too
+        self.logged_cursor = cursor
+        self.changed: set[int] = set()  # offsets below `logged_cursor` that the next record needs
+        self.restored_cursor = 0  # where it stood when this broker became the master
+        self.is_dropped = False
+        self._blocks: list[_Block] = []
+
+    @property
+    def lowest(self) -> int:
+        """The first offset that is not acknowledged."""
+        return self._blocks[0].offsets[0] if self._blocks else self.cursor
+
+    @property
+    def soonest_ms(self) -> int:
+        """A lower bound of the deadlines, or `READY`."""
+        return min([block.soonest for block in self._blocks], default=READY)
+
+    def _index(self, offset: int) -> int:
+        blocks = self._blocks
+        return 0 if len(blocks) < 2 else max(bisect_right(blocks, offset, key=_first_offset) - 1, 0)
+
+    def get(self, offset: int) -> PopLease | None:
+        if not self._blocks:
+            return None
+        block = self._blocks[self._index(offset)]
+        at = bisect_left(block.offsets, offset)
+        return block.lease(at) if at < len(block.offsets) and block.offsets[at] == offset else None
+
+    def leases_from(self, offset: int) -> Iterator[PopLease]:
+        """Yield the leases from this offset on. Nothing may change meanwhile."""
+        for block in islice(self._blocks, self._index(offset), None):
+            yield from map(block.lease, range(bisect_left(block.offsets, offset), len(block.dues)))
+
+    def ready_run(self, count_max: int) -> list[PopLease]:
+        """The first ready lease, and the ready ones that follow it without a gap."""
+        block = next(block for block in self._blocks if block.ready)
+        first = block.offsets[block.dues.index(READY)]
+        run: list[PopLease] = []
+        for lease in islice(self.leases_from(first), count_max):
+            if lease.due_ms != READY or lease.offset != first + len(run):
+                break
+            run.append(lease)
+        return run
+
+    def take_expired(self, now_ms: int, count: int) -> list[PopLease]:
+        """Return about `count` leases whose time has passed. The caller must replace them."""
+        found: list[PopLease] = []
+        for block in self._blocks:
+            if block.soonest <= now_ms and len(found) < count:
+                found += [block.lease(at) for at, due in enumerate(block.dues) if due <= now_ms]
+                block.soonest = min([due for due in block.dues if due > now_ms], default=READY)
+        return found
+
+    def extend(self, offsets: Sequence[int], due_ms: int, state: int, grant: int) -> None:
+        """Add equal leases for ascending offsets behind all others."""
+        if not self._blocks or len(self._blocks[-1].offsets) >= BLOCK_MAX:
+            self._blocks.append(_empty_block())
+        block, count = self._blocks[-1], len(offsets)
+        block.offsets.extend(offsets)
+        for column, value in zip(block.columns[1:], (due_ms, state, grant), strict=True):
+            column.extend([value] * count)
+        block.soonest = min(block.soonest, due_ms)
+        self.count += count
+
+    def put(self, lease: PopLease) -> PopLease | None:
+        """Add or replace a lease, and return the replaced one."""
+        if not self._blocks:
+            self._blocks.append(_empty_block())
+        index = self._index(lease.offset)
+        block, old = self._blocks[index], None
+        at = bisect_left(block.offsets, lease.offset)
+        if at < len(block.offsets) and block.offsets[at] == lease.offset:
+            old = self._take(block, at)
+        for column, value in zip(block.columns, lease, strict=True):
+            column.insert(at, value)
+        self._tally(block, lease, 1)
+        block.soonest = min(block.soonest, lease.due_ms)
+        if len(block.offsets) > 2 * BLOCK_MAX:
+            halves = slice(BLOCK_MAX), slice(BLOCK_MAX, None)
+            self._blocks[index : index + 1] = [
+                _Block([column[half] for column in block.columns]) for half in halves
+            ]
+        return old
+
+    def remove(self, offset: int) -> PopLease | None:
+        """Remove and return a lease. Small neighbours merge, or each lease might keep a block."""
+        if not self._blocks:
+            return None
+        blocks, index = self._blocks, self._index(offset)
+        block = blocks[index]
+        at = bisect_left(block.offsets, offset)
+        if at == len(block.offsets) or block.offsets[at] != offset:
+            return None
+        old = self._take(block, at)
+        if not block.offsets:
+            del blocks[index]
+        elif index and len(blocks[index - 1].offsets) + len(block.offsets) <= BLOCK_MAX:
+            pairs = zip(blocks[index - 1].columns, block.columns, strict=True)
+            blocks[index - 1 : index + 1] = [_Block([left + right for left, right in pairs])]
+        return old
+
+    def _take(self, block: _Block, at: int) -> PopLease:
+        offsets, dues, states, grants = block.columns
+        lease = PopLease(offsets.pop(at), dues.pop(at), states.pop(at), grants.pop(at))
+        self._tally(block, lease, -1)
+        return lease
+
+    def _tally(self, block: _Block, lease: PopLease, step: int) -> None:
+        self.count += step
+        if lease.state & WAITING:
+            self.waiting += step
+        if lease.due_ms == READY:
+            self.ready += step
+            block.ready += step

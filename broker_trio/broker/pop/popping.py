@@ -1,0 +1,230 @@
+"""Answers the requests that ask for messages: pop, notification, peek and polling info.
+
+An unordered pop is answered at once. An ordered pop is answered when its record is as durable as a
+send, so that no new master hands the queue to a second consumer.
+
+A request waits for `pollTime` from its arrival. `bornTime` is ignored: it is by the client's clock.
+"""
+
+from functools import partial
+from typing import Any, Final, final
+
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.consume.reading import ConsumerReader, parse_subscription, wanted_by
+from broker_trio.broker.metrics.counters import BrokerStats
+from broker_trio.broker.pair.acks import REMARKS, AckOutcome
+from broker_trio.broker.pop.answers import pop_answer, pop_fields
+from broker_trio.broker.pop.leases import UNCOUNTED, WAITING
+from broker_trio.broker.pop.state import PopState
+from broker_trio.broker.pop.taking import PopBatch, PopTaker, PopWish
+from broker_trio.broker.pop.waiting import Poll
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.remoting.dispatch import PARKED, Later, Parked, Request, Response, Route
+from broker_trio.wire.access.rights import GET, SUB, named
+from broker_trio.wire.headers.base import to_ext
+from broker_trio.wire.pop.headers import (
+    ANY_QUEUE,
+    FROM_LAST,
+    POP_COUNT_MAX,
+    NotificationRequestHeader,
+    NotificationResponseHeader,
+    PeekMessageRequestHeader,
+    PollingInfoRequestHeader,
+    PollingInfoResponseHeader,
+    PopMessageRequestHeader,
+)
+
+INVISIBLE_MS_MAX: Final = 24 * 3_600_000
+NAME_CHARS_MAX: Final = 255  # of a holder and of an attempt id
+
+
+def invisible_ms(asked: int) -> int:
+    return min(max(asked, 0), INVISIBLE_MS_MAX)
+
+
+@final
+class PopRequests:
+    """Handles the pops of one broker."""
+
+    def __init__(
+        self,
+        state: PopState,
+        taker: PopTaker,
+        reader: ConsumerReader,
+        stats: BrokerStats,
+        config: BrokerConfig,
+    ) -> None:
+        self._state, self._taker, self._reader, self._stats = state, taker, reader, stats
+        self._broker_name, self._hold_ms_max = config.broker_name, config.pull.hold_ms_max
+
+    def routes(self) -> tuple[Route[Any], ...]:
+        code, sub = RequestCode, named(SUB, "topic", "consumerGroup")
+        route = partial(Route, processor="pop")
+        return (
+            route(code.POP_MESSAGE, PopMessageRequestHeader, self.pop, sub, "local"),
+            route(code.NOTIFICATION, NotificationRequestHeader, self.notify, sub, "local"),
+            route(code.PEEK_MESSAGE, PeekMessageRequestHeader, self.peek, sub, "reads"),
+            route(
+                code.POLLING_INFO, PollingInfoRequestHeader, self.polling_info,
+                named(GET, "topic", "consumerGroup"), "reads",
+            ),
+        )  # fmt: skip
+
+    # -- pop --------------------------------------------------------------------------------------
+
+    def pop(self, request: Request, header: PopMessageRequestHeader) -> Response | Parked:
+        """POP_MESSAGE (200050): lease messages, or wait for some."""
+        _check_count(header.max_msg_nums)
+        holder, attempt_id = header.holder or "", header.attempt_id or ""
+        if max(len(holder), len(attempt_id)) > NAME_CHARS_MAX:
+            text = f"attemptId and holder may have {NAME_CHARS_MAX} characters"
+            raise Refused(ResponseCode.INVALID_PARAMETER, text)
+        wish = PopWish(
+            header.consumer_group, header.topic, max(header.queue_id, ANY_QUEUE), header.order,
+            header.init_mode, header.max_msg_nums, invisible_ms(header.invisible_time),
+            holder=holder, attempt_id=attempt_id, session=request.session.id,
+            attempts_max=max(header.max_attempts or 0, 0),
+        )  # fmt: skip
+        self._check(wish, create=True)
+        if header.exp or header.exp_type:
+            subscription = parse_subscription(header.topic, header.exp, header.exp_type)
+            wish.wanted = wanted_by(subscription)
+            if isinstance(wish.wanted, frozenset):
+                wish.tags = frozenset(tag.encode(errors="replace") for tag in subscription.tags_set)
+        poll = Poll(
+            request, wish.group, wish.topic, wish.queue_id, wish.is_ordered, True,
+            self._until(header.poll_time), partial(self._try_pop, request, wish),
+            partial(self._no_messages, wish),
+            attempt_id and f"{wish.queue_id} {holder} {attempt_id}", len(header.exp or ""),
+        )  # fmt: skip
+        return self._state.waiting.take(poll)
+
+    def _check(self, wish: PopWish, *, create: bool = False) -> SubscriptionGroupConfig:
+        self._state.role.check_master()
+        queue_id = None if wish.queue_id == ANY_QUEUE else wish.queue_id
+        group = self._reader.check(wish.group, wish.topic, queue_id, create=create)
+        self._reader.check_subscribed(wish.group, wish.topic)
+        return group
+
+    def _until(self, poll_ms: int) -> float:
+        return self._state.clock.monotonic() + min(poll_ms, self._hold_ms_max) / 1_000
+
+    def _no_messages(self, wish: PopWish, is_full: bool) -> Response:
+        fields = pop_fields(wish, self._state.pop_time())
+        if not is_full:
+            return Response(ResponseCode.POLLING_TIMEOUT, "no message", fields)
+        waiting = self._state.waiting
+        text = (
+            f"{waiting.count} pops wait, limit {waiting.count_max} (pull.held_pulls_max), "
+            "FILTER_CHARS_MAX for their filters, or remoting.parked_max of this connection"
+        )
+        return Response(ResponseCode.POLLING_FULL, text, fields)
+
+    def _try_pop(self, request: Request, wish: PopWish) -> Response | Parked | None:
+        state, group = self._state, self._check(wish)
+        if not state.journal.leads:
+            return None  # it is woken when the table is complete
+        batch = self._taker.take(wish, group)
+        if not batch.deliveries:
+            return None
+        self._stats.got(wish.topic, wish.group, len(batch.deliveries), batch.size)
+        rest = self._taker.available(batch.queues, is_ordered=wish.is_ordered)
+        answer = pop_answer(batch, state.pop_time(), rest, self._broker_name)
+        if not wish.is_ordered:
+            return answer
+        try:
+            state.journal.write()
+        except Refused:
+            self._give_back(batch)
+            raise
+        state.waiting.nursery.start_soon(self._answer_ordered, request, batch, answer)
+        return PARKED
+
+    async def _answer_ordered(self, request: Request, batch: PopBatch, answer: Response) -> None:
+        outcome = await self._state.role.confirmed(self._state.store.log.max_offset)
+        if outcome is not AckOutcome.OK:
+            answer = Response(outcome, f"the leases of an ordered pop are {REMARKS[outcome]}")
+        if outcome is not AckOutcome.OK or request.session.closed:
+            self._give_back(batch)
+        request.answer(answer)
+
+    def _give_back(self, batch: PopBatch) -> None:
+        """Undo the leases of an answer that nobody gets, unless they have changed since."""
+        for queue, offset, attempt, _ in batch.deliveries:
+            lease = None if queue.is_dropped else queue.get(offset)
+            is_same = lease and (lease.attempt, lease.grant) == (attempt, batch.grant)
+            if lease and is_same and not lease.state & WAITING:
+                self._state.table.release(queue, lease._replace(state=lease.state | UNCOUNTED))
+
+    # -- looking without taking -------------------------------------------------------------------
+
+    def notify(self, request: Request, header: NotificationRequestHeader) -> Response | Parked:
+        """NOTIFICATION (200054): wait for a message. Filters are left to the pop that follows."""
+        init_mode = FROM_LAST if header.init_mode is None else header.init_mode
+        queue_id = max(header.queue_id, ANY_QUEUE)
+        wish = PopWish(header.consumer_group, header.topic, queue_id, header.order, init_mode)
+        self._check(wish, create=True)
+        poll = Poll(
+            request, wish.group, wish.topic, queue_id, wish.is_ordered, False,
+            self._until(header.poll_time), partial(self._try_notify, wish), _not_notified,
+        )  # fmt: skip
+        return self._state.waiting.take(poll)
+
+    def _try_notify(self, wish: PopWish) -> Response | None:
+        group = self._check(wish)
+        if not self._state.journal.leads:
+            return None
+        if not self._taker.available(
+            self._taker.queues_of(wish, group), is_ordered=wish.is_ordered
+        ):
+            return None
+        return Response(ext=to_ext(NotificationResponseHeader(has_msg=True)))
+
+    def peek(self, _request: Request, header: PeekMessageRequestHeader) -> Later:
+        """PEEK_MESSAGE (200052): read from the cursors on, and change nothing."""
+        _check_count(header.max_msg_nums)
+        group, topic, state = header.consumer_group, header.topic, self._state
+        self._reader.check(group, topic, None if header.queue_id < 0 else header.queue_id)
+        self._reader.check_subscribed(group, topic)
+        count = state.topics.require(topic).read_queue_nums
+        ids = range(count) if header.queue_id < 0 else (header.queue_id,)
+
+        async def later() -> Response:
+            records, rest, size = list[bytes](), 0, 0
+            for queue_id in ids:
+                offset = max(
+                    state.offsets.query(group, topic, queue_id),
+                    state.offsets.query_pulled(group, topic, queue_id),
+                    state.store.queues.min_offset(topic, queue_id),
+                )
+                end = state.store.queues.max_offset(topic, queue_id)
+                if offset < end and len(records) < header.max_msg_nums and size < 1 << 20:
+                    room = header.max_msg_nums - len(records)
+                    got = await self._reader.get(None, (topic, queue_id, offset), room, None)
+                    records += got.records
+                    offset, size = got.next_begin_offset, size + got.bytes
+                rest += max(end - offset, 0)
+            fields = pop_fields(PopWish(group, topic, ANY_QUEUE, False, FROM_LAST), 0, rest)
+            code = ResponseCode.SUCCESS if records else ResponseCode.PULL_NOT_FOUND
+            return Response(code, ext=fields, body=records)
+
+        return later
+
+    def polling_info(self, _request: Request, header: PollingInfoRequestHeader) -> Response:
+        """POLLING_INFO (200055): count the pops that wait."""
+        group, topic, queue_id = header.consumer_group, header.topic, header.queue_id
+        self._reader.check(group, topic, None if queue_id < 0 else queue_id)
+        count = self._state.waiting.pops_at(group, topic, max(queue_id, ANY_QUEUE))
+        return Response(ext=to_ext(PollingInfoResponseHeader(polling_num=count)))
+
+
+def _check_count(count: int) -> None:
+    if not 1 <= count <= POP_COUNT_MAX:
+        text = f"maxMsgNums = {count}, allowed 1 to {POP_COUNT_MAX}"
+        raise Refused(ResponseCode.INVALID_PARAMETER, text)
+
+
+def _not_notified(is_full: bool) -> Response:
+    return Response(ext=to_ext(NotificationResponseHeader(has_msg=False, polling_full=is_full)))

@@ -1,0 +1,134 @@
+"""Answers PROXY_CLIENTS, by which a proxy names its clients, and keeps their leases alive.
+
+    named within 30 s ─▶ its leases last, for 3 h at most
+    no longer named, or its proxy's connection closed ─▶ 10 s more, to appear at another proxy
+
+Nothing is renewed message by message. A lease gets its 3 h when the connection that popped it names
+the holder 35 s later. Otherwise a proxy that died with an answer in its hands would leave messages
+with a client that is alive and has never seen them.
+
+The clients also become members of their groups, for tools and for the checks of transactions.
+"""
+
+from contextlib import suppress
+from typing import Any, Final, final
+
+import trio
+
+from broker_trio.broker.consume.sessions import CLIENT_ID_MAX, Sessions
+from broker_trio.broker.pop.table import NAMED_MS, LeaseHolder, LeaseTable, leases_of
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.remoting.dispatch import Request, Response, Route, Session
+from broker_trio.runtime.slices import Slices, in_slices
+from broker_trio.wire.access.rights import SERVERS
+from broker_trio.wire.bodies.coding.codec import decode_request
+from broker_trio.wire.pop.bodies import PROXY_CLIENTS_MAX, ProxyClients
+
+GONE_MS: Final = 10_000
+HELD_MS: Final = 3 * 3_600_000
+RECEIVED_MS: Final = 35_000  # after a pop, a proxy has passed its answer on or has given it back
+LOOK_S: Final = 1.0
+PARTS_MAX: Final = 1_000  # of all proxies
+MEMBERS_MAX: Final = 10 * PROXY_CLIENTS_MAX  # pairs of client and group or topic, in one part
+LOOKED_A_SLICE: Final = 500
+
+Member = tuple[bool, str, str]  # whether it consumes, group, client id
+
+
+@final
+class ProxyRoster:
+    """The clients that each proxy has named last."""
+
+    def __init__(self, table: LeaseTable, sessions: Sessions) -> None:
+        self._table, self._sessions = table, sessions
+        self._parts: dict[int, dict[int, dict[Member, None]]] = {}  # by connection and part
+
+    def routes(self) -> tuple[Route[Any], ...]:
+        note = "ours: the clients of a proxy"
+        code = RequestCode.PROXY_CLIENTS
+        return (Route(code, None, self.name, SERVERS, "local", note=note, processor="heartbeat"),)
+
+    def name(self, request: Request, _header: None) -> Response:
+        """PROXY_CLIENTS (26401, ours): replace one part of this connection's list."""
+        body = decode_request(request.command.body, request.command.serialize, ProxyClients)
+        session, parts = request.session, self._parts.get(request.session.id, {})
+        self._check(body, is_new=body.part not in parts)
+        members: dict[Member, None] = {}
+        for client in body.clients:
+            if client.group:
+                members[True, client.group, client.client_id] = None
+            members.update({(False, topic, client.client_id): None for topic in client.topics})
+            with suppress(Refused, RemoteProtocolError):  # it is only missing from the lists
+                self._sessions.join_proxied(request, client)
+        before, parts[body.part] = parts.get(body.part, {}), members
+        self._parts[session.id] = parts
+        for member in before:
+            if member not in members and not any(member in other for other in parts.values()):
+                self._sessions.leave(member, session)
+                self._gone(member)
+        for client in body.clients:
+            if (holder := self._table.holders.get(client.client_id)) is not None:
+                self._named(holder, session)
+        return Response()
+
+    def _check(self, body: ProxyClients, *, is_new: bool) -> None:
+        clients = body.clients
+        members = sum(1 + len(one.topics) for one in clients)
+        longest = max(
+            (
+                len(name)
+                for one in clients
+                for name in (one.client_id, one.address, one.group or "", *one.topics)
+            ),
+            default=0,
+        )
+        if len(clients) > PROXY_CLIENTS_MAX or members > MEMBERS_MAX or longest > CLIENT_ID_MAX:
+            raise Refused(
+                ResponseCode.INVALID_PARAMETER,
+                f"a part may name {PROXY_CLIENTS_MAX} clients with {MEMBERS_MAX} groups and "
+                f"topics, by names of {CLIENT_ID_MAX} characters",
+            )
+        if is_new and sum(map(len, self._parts.values())) >= PARTS_MAX:
+            text = f"all proxies together may send {PARTS_MAX} parts (PARTS_MAX)"
+            raise Refused(ResponseCode.SYSTEM_BUSY, text)
+
+    def _named(self, holder: LeaseHolder, session: Session) -> None:
+        now_ms = self._table.now_ms()
+        holder.until_ms = now_ms + NAMED_MS
+        for grant in list(holder.grants.values()):
+            if grant.session == session.id and grant.granted_ms <= now_ms - RECEIVED_MS:
+                grant.session = 0
+                for queue, lease in leases_of(grant):
+                    self._table.put(queue, lease._replace(due_ms=grant.granted_ms + HELD_MS))
+
+    def _gone(self, member: Member) -> None:
+        """Another proxy that has the client names it again within 5 s."""
+        if (holder := self._table.holders.get(member[2])) is not None:
+            holder.until_ms = min(holder.until_ms, self._table.now_ms() + GONE_MS)
+
+    def session_closed(self, session: Session) -> None:
+        for members in self._parts.pop(session.id, {}).values():
+            for member in members:
+                self._gone(member)
+
+    def release_gone(self) -> Slices[None]:
+        """Make the messages of holders that are gone ready for the next pop."""
+        table = self._table
+        for count, holder in enumerate(list(table.holders.values()), 1):
+            while holder.grants and table.is_logged and holder.until_ms <= table.now_ms():
+                grant = next(iter(holder.grants.values()))
+                if table.grants.get(grant.number) is not grant:
+                    return  # the table was read again meanwhile
+                for queue, lease in leases_of(grant):
+                    table.release(queue, lease)
+                    table.events["released"] += 1
+                yield
+            if count % LOOKED_A_SLICE == 0:
+                yield
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        task_status.started()
+        while True:
+            await trio.sleep(LOOK_S)
+            await in_slices(self.release_gone())

@@ -1,0 +1,170 @@
+"""Encodes the changes of the lease table as records, and applies such records. No I/O.
+
+    record   [format, the table's clock, base, [entry, …]]                        in CBOR
+    entry    [topic@group, queue id, resets, cursor, leases, removed offsets, grants]
+
+An entry that moves a cursor lists each unacknowledged offset that it passes. So every prefix of the
+log is a safe state, and no state is ahead of its messages. A snapshot is made of the same entries,
+between which changes go on. `base` is the queue offset of the first record that a reader needs:
+where the last complete snapshot began.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import islice, takewhile
+from typing import Annotated, Final, Literal, final
+
+import msgspec
+
+from broker_trio.broker.pop.leases import PopLease, QueueLeases
+from broker_trio.broker.pop.table import Grant, LeaseTable
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.wire import cbor
+
+FORMAT: Final = 1
+RECORD_BYTES: Final = 32 << 10  # a record ends with the lease or entry that reaches this size
+LEASE_BYTES: Final = 20  # estimates
+ENTRY_BYTES: Final = 30
+REMOVED_MAX: Final = 1_024  # of one entry
+
+Number = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
+
+
+class QueueEntry(msgspec.Struct, array_like=True):
+    """What changed in one queue. Without a cursor its state was dropped."""
+
+    key: str
+    queue_id: Number
+    resets: Number
+    cursor: Number | None
+    leases: list[tuple[Number, Number, Number, Number]] = []
+    removed: list[Number] = []
+    grants: dict[Number, tuple[str, str]] = {}  # holder and attempt id
+
+
+class LeaseRecord(msgspec.Struct, array_like=True):
+    """The body of one record."""
+
+    format: Literal[1]
+    now_ms: Number
+    base: Number
+    entries: list[QueueEntry]
+
+
+def encode(now_ms: int, base: int, entries: list[QueueEntry]) -> bytes:
+    return cbor.dumps([FORMAT, now_ms, base, list(map(msgspec.structs.astuple, entries))])
+
+
+def decode(body: bytes) -> LeaseRecord:
+    """Raises `RemoteProtocolError`, also for the format of a later release."""
+    try:
+        return msgspec.convert(cbor.loads(body), LeaseRecord)
+    except msgspec.ValidationError as error:
+        raise RemoteProtocolError(f"a record of leases: {error}") from None
+
+
+def apply(table: LeaseTable, record: LeaseRecord) -> None:
+    """Raises `RemoteProtocolError`, after which the table must be cleared."""
+    table.set_clock(record.now_ms)
+    for entry in record.entries:
+        queue = table.find(entry.key, entry.queue_id)
+        if entry.cursor is not None:
+            queue = queue or table.open(entry.key, entry.queue_id, entry.cursor)
+            _apply_entry(table, queue, entry, entry.cursor)
+        elif queue is not None:
+            table.drop(queue)
+        if (group := table.groups.get(entry.key)) is not None:
+            group.resets = entry.resets
+
+
+def _apply_entry(table: LeaseTable, queue: QueueLeases, entry: QueueEntry, cursor: int) -> None:
+    if cursor < queue.cursor:
+        raise RemoteProtocolError(f"the cursor of {entry.key[:300]} goes back to {cursor}")
+    queue.cursor = queue.logged_cursor = cursor
+    for offset in entry.removed:
+        table.remove(queue, offset)
+    for lease in map(PopLease._make, entry.leases):
+        if lease.offset >= cursor or (lease.grant and lease.grant not in entry.grants):
+            raise RemoteProtocolError(f"an impossible lease of {entry.key[:300]}: {lease}")
+        if lease.grant and lease.grant not in table.grants:
+            table.add_grant(Grant(lease.grant, queue.group, *entry.grants[lease.grant]))
+        table.put(queue, lease)
+
+
+@final
+class RecordDraft:
+    """Collects the entries of one record, without changing the table."""
+
+    def __init__(self, table: LeaseTable, resets: Mapping[str, int]) -> None:
+        self._table, self._resets, self._room = table, resets, RECORD_BYTES
+        self.entries: list[QueueEntry] = []
+        self.queues: list[QueueLeases] = []  # whose changes it has
+
+    @property
+    def is_full(self) -> bool:
+        return self._room <= 0
+
+    def add_changes(self) -> None:
+        """Add what was not logged yet, as far as it fits. Drops go first."""
+        for key, queue_id in takewhile(lambda _: not self.is_full, self._table.dropped):
+            self._entry(key, queue_id, None)
+        for queue in takewhile(lambda _: not self.is_full, self._table.dirty):
+            entry = self._entry(queue.key, queue.queue_id, queue.logged_cursor)
+            self.queues.append(queue)
+            changed = {at: queue.get(at) for at in islice(queue.changed, REMOVED_MAX)}
+            entry.removed = [offset for offset, lease in changed.items() if lease is None]
+            self._room -= 8 * len(entry.removed)
+            self._add(entry, filter(None, changed.values()))
+            unlisted = self._add(entry, queue.leases_from(queue.logged_cursor))
+            entry.cursor = queue.cursor if unlisted is None else unlisted
+
+    def mark_logged(self) -> None:
+        """Tell the table that the record with these changes was appended."""
+        table = self._table
+        for entry in self.entries[: len(self.entries) - len(self.queues)]:
+            del table.dropped[entry.key, entry.queue_id]
+        for queue, entry in zip(reversed(self.queues), reversed(self.entries), strict=False):
+            assert entry.cursor is not None
+            queue.logged_cursor = entry.cursor
+            queue.changed.difference_update(entry.removed, [lease[0] for lease in entry.leases])
+            if not queue.changed and queue.logged_cursor == queue.cursor:
+                queue.changed.clear()  # a set keeps its size otherwise
+                del table.dirty[queue]
+
+    def add_logged(self, queue: QueueLeases, offset: int) -> int | None:
+        """Add a queue's logged leases from `offset` on; return the first that does not fit."""
+        cursor = queue.logged_cursor
+        leases = takewhile(lambda lease: lease.offset < cursor, queue.leases_from(offset))
+        return self._add(self._entry(queue.key, queue.queue_id, cursor), leases)
+
+    def _entry(self, key: str, queue_id: int, cursor: int | None) -> QueueEntry:
+        self.entries.append(QueueEntry(key, queue_id, self._resets.get(key, 0), cursor))
+        self._room -= ENTRY_BYTES + len(key)
+        return self.entries[-1]
+
+    def _add(self, entry: QueueEntry, leases: Iterable[PopLease]) -> int | None:
+        for lease in leases:
+            if self.is_full:
+                return lease.offset
+            entry.leases.append(lease[:])
+            self._room -= LEASE_BYTES
+            if lease.grant and lease.grant not in entry.grants:
+                grant = self._table.grants[lease.grant]
+                entry.grants[lease.grant] = grant.holder, grant.attempt_id
+                self._room -= len((grant.holder + grant.attempt_id).encode())
+        return None
+
+
+def snapshot(table: LeaseTable, resets: Mapping[str, int]) -> Iterator[tuple[RecordDraft, bool]]:
+    """Yield the records of the whole table, and whether each is the last.
+
+    The table may change between two records, but no drop may be waiting for its record.
+    """
+    draft = RecordDraft(table, resets)
+    for queue in list(table.queues()):
+        offset: int | None = 0
+        while offset is not None and not queue.is_dropped:
+            offset = draft.add_logged(queue, offset)
+            if draft.is_full:
+                yield draft, False
+                draft = RecordDraft(table, resets)
+    yield draft, True

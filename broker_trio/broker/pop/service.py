@@ -1,0 +1,76 @@
+"""Creates the parts of pop, and shows them in a scrape."""
+
+from collections.abc import Iterator
+from typing import Any, final
+
+import trio
+
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.consume.reading import ConsumerReader
+from broker_trio.broker.consume.sessions import Sessions
+from broker_trio.broker.metrics.counters import BrokerStats
+from broker_trio.broker.pop.acking import AckRequests
+from broker_trio.broker.pop.dead_letters import PopDeadLetters
+from broker_trio.broker.pop.popping import PopRequests
+from broker_trio.broker.pop.proxies import ProxyRoster
+from broker_trio.broker.pop.state import PopState
+from broker_trio.broker.pop.taking import PopTaker
+from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.tables.groups import BrokerGroups
+from broker_trio.metrics.collector import Sample, sample
+from broker_trio.remoting.dispatch import Route, Session
+
+
+@final
+class BrokerPop:
+    """Pop consumption at one broker."""
+
+    def __init__(
+        self,
+        state: PopState,
+        *,
+        admission: Admission,
+        reader: ConsumerReader,
+        groups: BrokerGroups,
+        sessions: Sessions,
+        stats: BrokerStats,
+        config: BrokerConfig,
+    ) -> None:
+        self.state, store, table, topics = state, state.store, state.table, state.topics
+        dead = PopDeadLetters(store, admission, topics, table, stats)
+        tables = topics, groups, state.offsets
+        taker = PopTaker(store, reader, table, state.journal, dead, tables, config)
+        self._pops = PopRequests(state, taker, reader, stats, config)
+        self._acks = AckRequests(state, dead, groups)
+        self._proxies = ProxyRoster(table, sessions)
+
+    def routes(self) -> tuple[Route[Any], ...]:
+        return (*self._pops.routes(), *self._acks.routes(), *self._proxies.routes())
+
+    def session_closed(self, session: Session) -> None:
+        self.state.waiting.session_closed(session)
+        self._proxies.session_closed(session)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Read the leases, then work until cancelled. Raises `StoreFailed`."""
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self.state.run)
+            await self._proxies.run(task_status=task_status)
+
+    def samples(self) -> Iterator[Sample]:
+        """Only the master shows its leases, so that sums count a pair once."""
+        table, limits = self.state.table, self.state.limits
+        yield sample("brokertrio_pop_waiting_requests", self.state.waiting.count)
+        yield sample(
+            "brokertrio_pop_table_used_ratio", table.is_logged * table.count / limits.leases_max
+        )
+        for event, count in table.events.items():
+            yield sample("brokertrio_pop_events_total", count, event)
+        for key, group in list(table.groups.items()) if table.is_logged else ():
+            topic, _, name = key.rpartition("@")
+            count, waiting = group.count, sum(queue.waiting for queue in group.queues.values())
+            yield sample("brokertrio_pop_leases", count - waiting, topic, name, "in_flight")
+            yield sample("brokertrio_pop_leases", waiting, topic, name, "waiting")
+            yield sample(
+                "brokertrio_pop_leases_used_ratio", count / limits.group_leases_max, topic, name
+            )

@@ -1,0 +1,137 @@
+"""Joins the lease table, its journal and the waiting pops, and ends leases on time."""
+
+from math import inf
+from typing import Final, final
+
+import trio
+
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.pop.alarm import Alarm
+from broker_trio.broker.pop.journal import LeaseJournal
+from broker_trio.broker.pop.leases import READY, QueueLeases
+from broker_trio.broker.pop.table import EXPIRED_A_STEP, NAMED_MS, LeaseTable
+from broker_trio.broker.pop.waiting import WaitingPops
+from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.role import BrokerRole
+from broker_trio.broker.tables.offsets import ConsumerOffsets, PopProgress
+from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.runtime.seams import Clock
+from broker_trio.store.entry import Entry
+from broker_trio.store.store import Store
+from broker_trio.wire.pop.handles import popped_topic
+
+EXPIRE_EVERY_S: Final = 0.02  # at most; a redelivery is late by as much
+
+
+@final
+class PopState:
+    """The state that the handlers of pop share. Implements `PoppedQueues`."""
+
+    def __init__(
+        self,
+        store: Store,
+        admission: Admission,
+        role: BrokerRole,
+        topics: BrokerTopics,
+        offsets: ConsumerOffsets,
+        clock: Clock,
+        config: BrokerConfig,
+    ) -> None:
+        self.store, self.role, self.topics, self.offsets = store, role, topics, offsets
+        self.clock, self.limits = clock, config.pop
+        table = self.table = LeaseTable(clock)
+        self.groups = table.groups
+        self.journal = LeaseJournal(
+            store, admission, role, table, topics, offsets, clock,
+            config.store.commit_log_segment_bytes,
+        )  # fmt: skip
+        self.waiting = WaitingPops(clock, config.pull.held_pulls_max)
+        self.led_since_ms = 0  # by the wall clock
+        self._alarm = Alarm()
+        table.on_ready = self._wake
+        table.on_sooner = lambda: self._alarm.within(self._until_expiry_s())
+        self.journal.on_lead = self._led
+        store.arrivals.append(self._arrived)
+        role.on_change.append(self._role_changed)
+        role.before_pause.append(self.journal.write_if_possible)
+        offsets.popped = self
+
+    def check_leads(self) -> None:
+        """Raise `Refused` unless this broker may change leases now."""
+        self.role.check_master()
+        self.journal.check_leads()
+
+    def pop_time(self) -> int:
+        """The time for a handle, by which an ack shows which master it is from."""
+        return max(self.clock.wall_ms(), self.led_since_ms)
+
+    # -- events -----------------------------------------------------------------------------------
+
+    def _arrived(self, entries: list[Entry]) -> None:
+        if self.waiting.lines:
+            self.waiting.arrived(entries)
+        if not self.table.is_logged:
+            self.journal.arrived()
+
+    def _role_changed(self) -> None:
+        self.journal.look_soon()
+        self.waiting.wake_all()
+
+    def _led(self) -> None:
+        self.led_since_ms = self.clock.wall_ms() + 1
+        for holder in self.table.holders.values():
+            holder.until_ms = self.table.now_ms() + NAMED_MS
+        self.waiting.wake_all()
+
+    def _wake(self, queue: QueueLeases) -> None:
+        if self.waiting.lines:
+            self.waiting.wake(queue.group, queue.topic)
+            self.waiting.wake(queue.group, popped_topic(queue.group, queue.topic))
+
+    def lease_ended(self, queue: QueueLeases) -> None:
+        """Wake the pops that an ordered queue or a limit has kept waiting."""
+        if self.table.count == self.limits.leases_max - 1:
+            self.waiting.wake_all()
+        elif self.groups[queue.key].count == self.limits.group_leases_max - 1:
+            self._wake(queue)
+        elif queue.count == queue.ready:
+            end = self.store.queues.max_offset(queue.topic, queue.queue_id)
+            if queue.ready or queue.cursor < end:
+                self._wake(queue)
+
+    # -- for the table of offsets -----------------------------------------------------------------
+
+    def drop(self, key: str, queue_id: int | None) -> None:
+        """A slave learns of it from its master's record, and a new master from the offsets."""
+        if self.table.is_logged and key in self.groups:
+            for queue in list(self.groups[key].queues.values()):
+                if queue_id in {None, queue.queue_id}:
+                    self.table.drop(queue)
+
+    def progress(self, key: str, queue_id: int) -> PopProgress | None:
+        queue = self.table.find(key, queue_id)
+        if queue is None:
+            return None
+        if not self.table.is_logged and (  # a master of an older release writes no records
+            self.offsets.reset_counts.get(key, 0) > self.groups[key].resets
+            or self.offsets.query(queue.group, queue.topic, queue_id) > queue.cursor
+        ):
+            return None
+        return PopProgress(queue.cursor, queue.count - queue.waiting, queue.waiting)
+
+    # -- the tasks --------------------------------------------------------------------------------
+
+    def _until_expiry_s(self) -> float:
+        table = self.table
+        return inf if table.soonest_ms == READY else (table.soonest_ms + 1 - table.now_ms()) / 1_000
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Read the table, then work until cancelled. Raises `StoreFailed`."""
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self.waiting.run)
+            await nursery.start(self.journal.run)
+            task_status.started()
+            while True:
+                await self._alarm.wait(self._until_expiry_s())
+                if self._until_expiry_s() <= 0.001 and self.table.expire() < EXPIRED_A_STEP:
+                    await trio.sleep(EXPIRE_EVERY_S)

@@ -1,0 +1,258 @@
+"""Keeps the pops and notifications that found nothing, in one line for each group and topic.
+
+    a message arrives, a lease is ready, an ordered queue is free ─▶ wake ─▶ a task serves the line
+
+The task tries the pops in their order until nothing is left, and then the notifications. Unlike a
+held pull, a pop that finds nothing again keeps its place. While a pop reads from the disk the
+others of its line wait, since they would read the same messages.
+"""
+
+import heapq
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from math import inf
+from typing import Final, final
+
+import trio
+
+from broker_trio.broker.pop.alarm import Alarm
+from broker_trio.model.errors import Refused
+from broker_trio.remoting.dispatch import (
+    PARKED,
+    Parked,
+    Request,
+    Response,
+    Session,
+    answer_to,
+    settle,
+)
+from broker_trio.runtime.seams import Clock
+from broker_trio.store.entry import Entry
+
+SERVED_A_STEP: Final = 16
+EXPIRED_A_STEP: Final = 100
+FIRST_TRY_S: Final = 2.0  # beyond its own time, for a pop that has not looked everywhere yet
+FILTER_CHARS_MAX: Final = 8 << 20  # of all waiting pops together
+
+
+class Unfinished(Exception):
+    """A pop must be tried again after `wait`: it needs the disk, or has had its share of a step."""
+
+    def __init__(self, wait: Callable[[], Awaitable[None]]) -> None:
+        self.wait = wait
+
+
+@dataclass(slots=True, eq=False)
+class Poll:
+    """A pop or a notification. `attempt` returns None for nothing; `nothing` makes that answer."""
+
+    request: Request
+    group: str
+    topic: str
+    queue_id: int
+    is_ordered: bool
+    is_pop: bool
+    until: float
+    attempt: Callable[[], Response | Parked | None]
+    nothing: Callable[[bool], Response]  # takes whether it could not wait
+    attempt_id: str = ""
+    filter_chars: int = 0
+    was_tried: bool = False
+    number: int = 0
+
+
+@dataclass(slots=True, eq=False)
+class _Line:
+    topic: str
+    group: str
+    pops: dict[int | str, Poll] = field(default_factory=dict)  # by attempt id, or else by number
+    notifications: dict[int | str, Poll] = field(default_factory=dict)
+    is_woken: bool = False
+    is_served: bool = False
+
+    def place(self, poll: Poll) -> dict[int | str, Poll]:
+        return self.pops if poll.is_pop else self.notifications
+
+
+@final
+class WaitingPops:
+    """All waiting pops and notifications of one broker."""
+
+    def __init__(self, clock: Clock, count_max: int) -> None:
+        self._clock, self.count_max = clock, count_max
+        self.lines: dict[str, dict[str, _Line]] = {}  # by topic and group
+        self._all: dict[int, Poll] = {}
+        self._by_session: dict[int, dict[int, Poll]] = {}
+        self._deadlines: list[tuple[float, int]] = []
+        self._sequence = self._filter_chars = 0
+        self._alarm = Alarm()
+        self.nursery: trio.Nursery  # of `run`
+
+    @property
+    def count(self) -> int:
+        return len(self._all)
+
+    def pops_at(self, group: str, topic: str, queue_id: int) -> int:
+        line = self._line(group, topic)
+        return 0 if line is None else sum(one.queue_id == queue_id for one in line.pops.values())
+
+    def _line(self, group: str, topic: str) -> _Line | None:
+        groups = self.lines.get(topic)
+        return None if groups is None else groups.get(group)
+
+    def take(self, poll: Poll) -> Response | Parked:
+        """Answer a new request, or let it wait. Raises `Refused`."""
+        line = self._line(poll.group, poll.topic)
+        if line is not None and (earlier := line.pops.get(poll.attempt_id)) is not None:
+            self._answer(earlier, earlier.nothing(False))  # its client has stopped waiting for it
+        if line is None or not line.is_served:
+            try:
+                result = poll.attempt()
+            except Unfinished:
+                pass
+            else:
+                if result is not None:
+                    return result
+                if poll.until <= self._clock.monotonic():
+                    return poll.nothing(False)
+                poll.was_tried = True
+        is_full = self.count >= self.count_max or poll.request.session.parked_full
+        if is_full or self._filter_chars + poll.filter_chars > FILTER_CHARS_MAX:
+            return poll.nothing(True)
+        self._add(poll)
+        return PARKED
+
+    def _add(self, poll: Poll) -> None:
+        command = poll.request.command  # it keeps no field that a client can make large
+        command.ext, command.body, command.remark = {}, b"", None
+        number = poll.number = self._sequence = self._sequence + 1
+        self._all[number] = poll
+        self._by_session.setdefault(poll.request.session.id, {})[number] = poll
+        self._filter_chars += poll.filter_chars
+        line = self._line(poll.group, poll.topic) or _Line(poll.topic, poll.group)
+        self.lines.setdefault(poll.topic, {})[poll.group] = line
+        line.place(poll)[poll.attempt_id or number] = poll
+        heapq.heappush(self._deadlines, (poll.until, number))
+        self._alarm.within(poll.until - self._clock.monotonic())
+        if not poll.was_tried:
+            self._wake(line)
+
+    def _answer(self, poll: Poll, result: Response | Parked) -> None:
+        """Remove a request, and answer it unless that is somebody else's job."""
+        if self._all.pop(poll.number, None) is None:
+            return
+        mine = self._by_session[poll.request.session.id]
+        del mine[poll.number]
+        if not mine:
+            del self._by_session[poll.request.session.id]
+        self._filter_chars -= poll.filter_chars
+        line = self.lines[poll.topic][poll.group]
+        del line.place(poll)[poll.attempt_id or poll.number]
+        self._forget_if_idle(line)
+        if isinstance(result, Response):
+            poll.request.answer(result)
+
+    def _forget_if_idle(self, line: _Line) -> None:
+        if not (line.pops or line.notifications or line.is_served):
+            del self.lines[line.topic][line.group]
+            if not self.lines[line.topic]:
+                del self.lines[line.topic]
+
+    def session_closed(self, session: Session) -> None:
+        for poll in list(self._by_session.get(session.id, {}).values()):
+            self._answer(poll, PARKED)
+
+    async def answer_all(self) -> None:
+        """Answer all that wait and let no more wait, because the broker stops."""
+        self.count_max = 0
+        for count, poll in enumerate(list(self._all.values()), 1):
+            self._answer(poll, poll.nothing(False))
+            if count % EXPIRED_A_STEP == 0:
+                await trio.lowlevel.checkpoint()
+
+    # -- waking -----------------------------------------------------------------------------------
+
+    def arrived(self, entries: list[Entry]) -> None:
+        for topic in dict.fromkeys([entry.topic for entry in entries]):
+            for line in self.lines.get(topic, {}).values():
+                self._wake(line)
+
+    def wake(self, group: str, topic: str) -> None:
+        if (line := self._line(group, topic)) is not None:
+            self._wake(line)
+
+    def wake_all(self) -> None:
+        for groups in self.lines.values():
+            for line in groups.values():
+                self._wake(line)
+
+    def _wake(self, line: _Line) -> None:
+        """A task serves, since a pop may append, which must not happen inside a dispatch."""
+        line.is_woken = True
+        if not line.is_served:
+            line.is_served = True
+            self.nursery.start_soon(self._serve, line)
+
+    async def _serve(self, line: _Line) -> None:
+        while line.is_woken:
+            line.is_woken, tries = False, 0
+            empty: set[tuple[int, bool]] = set()
+            for poll in [*line.pops.values(), *line.notifications.values()]:
+                if poll.was_tried and (poll.queue_id, poll.is_ordered) in empty:
+                    continue
+                if await self._finds_nothing(poll):
+                    empty.add((poll.queue_id, poll.is_ordered))
+                if (tries := tries + 1) % SERVED_A_STEP == 0:
+                    await trio.lowlevel.checkpoint()
+            if line.is_woken:
+                await trio.lowlevel.checkpoint()
+        line.is_served = False
+        self._forget_if_idle(line)
+
+    async def _finds_nothing(self, poll: Poll) -> bool:
+        while poll.number in self._all:
+            try:
+                poll.request.require()  # its account may have lost the right meanwhile
+                result = poll.attempt()
+            except Refused as refusal:
+                result = answer_to(refusal)
+            except Unfinished as unfinished:
+                result = await settle(_then_parked(unfinished.wait))
+                if result is PARKED:
+                    continue
+            if result is not None:
+                self._answer(poll, result)
+                return False
+            poll.was_tried = True
+            if poll.until <= self._clock.monotonic():
+                self._answer(poll, poll.nothing(False))
+            return True
+        return False
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Serve the lines, and answer requests at their deadlines, until cancelled."""
+        async with trio.open_nursery() as self.nursery:
+            task_status.started()
+            while True:
+                heap, now = self._deadlines, self._clock.monotonic()
+                for _ in range(EXPIRED_A_STEP):
+                    if not heap or (heap[0][0] > now and heap[0][1] in self._all):
+                        break
+                    self._expire(*heapq.heappop(heap))
+                await self._alarm.wait(heap[0][0] - now if heap else inf)
+
+    def _expire(self, deadline: float, number: int) -> None:
+        if (poll := self._all.get(number)) is None:
+            return
+        if poll.was_tried or deadline > poll.until:
+            self._answer(poll, poll.nothing(False))
+        else:
+            heapq.heappush(self._deadlines, (deadline + FIRST_TRY_S, number))
+
+
+def _then_parked(wait: Callable[[], Awaitable[None]]) -> Callable[[], Awaitable[Parked]]:
+    async def later() -> Parked:
+        await wait()
+        return PARKED
+
+    return later

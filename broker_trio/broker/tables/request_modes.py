@@ -1,0 +1,69 @@
+"""Keeps which groups pop which topics, in memory and in `config/messageRequestMode.json`.
+
+It only tells Java's push consumers what to do: any client may pop without an entry.
+"""
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Final, final
+
+from broker_trio.broker.tables.table_file import MetadataFile
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.runtime.seams import Disk
+from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
+from broker_trio.wire.frames.command import Serialize
+from broker_trio.wire.pop.bodies import POP, RequestMode, RequestModes
+
+PATH: Final = "config/messageRequestMode.json"
+MODES_MAX: Final = 10_000  # the file is encoded in one step
+
+
+@final
+class RequestModeTable:
+    """The modes by `topic@group`. Each change replaces `table`, so a copy shows what was."""
+
+    def __init__(self, disk: Disk) -> None:
+        self.file = MetadataFile(disk, PATH)
+        self.table: dict[str, RequestMode] = {}
+
+    def load(self, *, log_is_empty: bool) -> None:
+        """Read the file. Raises `StoreCorrupt` (see table_file.py)."""
+        loaded = self.file.load(
+            partial(decode_body, serialize=Serialize.JSON, kind=RequestModes),
+            lambda: encode_body(self.whole(), Serialize.JSON),
+            log_is_empty=log_is_empty,
+        )
+        self.table = _by_key(loaded.modes() if loaded else ())
+
+    def whole(self) -> RequestModes:
+        by_topic: dict[str, dict[str, RequestMode]] = {}
+        for mode in self.table.values():
+            by_topic.setdefault(mode.topic, {})[mode.consumer_group] = mode
+        return RequestModes(by_topic)
+
+    def get(self, topic: str, group: str) -> RequestMode:
+        return self.table.get(f"{topic}@{group}") or RequestMode(topic, group)
+
+    def put(self, mode: RequestMode) -> None:
+        """Raises `Refused` if the table is full."""
+        table = _by_key([*self.table.values(), mode])
+        if len(table) > max(MODES_MAX, len(self.table)):
+            text = f"{len(self.table)} groups are set to pop, limit {MODES_MAX} (MODES_MAX)"
+            raise Refused(ResponseCode.SYSTEM_ERROR, text)
+        self.adopt(table.values())
+
+    def forget(self, is_gone: Callable[[RequestMode], bool]) -> None:
+        self.adopt([mode for mode in self.table.values() if not is_gone(mode)])
+
+    def adopt(self, modes: Iterable[RequestMode]) -> None:
+        """Replace all modes."""
+        if (table := _by_key(modes)) != self.table:
+            self.table = table
+            self.file.touch()
+
+
+def _by_key(modes: Iterable[RequestMode]) -> dict[str, RequestMode]:
+    """The last mode of a key counts, and pulling needs no entry."""
+    table = {f"{mode.topic}@{mode.consumer_group}": mode for mode in modes}
+    return {key: mode for key, mode in table.items() if mode.mode == POP}

@@ -1,0 +1,1 @@
+"""Tests of the register of pending work in one broker."""
