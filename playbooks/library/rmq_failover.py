@@ -60,6 +60,7 @@ import time
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.rmq_cli import OPTIONS, Cli
 from ansible.module_utils.rmq_pairs import (
+    DETACHED,
     SUCCESSORS,
     automatic_owner_of,
     is_ok,
@@ -89,7 +90,7 @@ def choose(pair, status, wanted):
     successors = [  # without its master a learner is detached too, but has an older record
         name
         for name in with_state(status, pair, *SUCCESSORS)
-        if names[name]["state"] != "detached" or settled_counter(names[name]) == newest
+        if names[name]["state"] != DETACHED or settled_counter(names[name]) == newest
     ]
     ranked = [wanted, *successors, last_owner_of(status, pair), *names]
     to = next(filter(None, ranked), "")

@@ -12,7 +12,8 @@ Status = dict[str, Any]  # of a pair, or of one of its replicas
 LEADING = ("owner", "owner, paused")  # owns the pair with a lease
 OWNING = (*LEADING, "owner, no lease")  # another replica may own it by now
 SLAVE = "slave"
-SUCCESSORS = (SLAVE, "proposing", "detached", "catching up", "restarted owner")  # the best first
+DETACHED = "detached"
+SUCCESSORS = (SLAVE, "proposing", DETACHED, "catching up", "restarted owner")  # the best first
 DISK_HANGS_MS = 2000
 
 
