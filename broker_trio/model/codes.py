@@ -180,6 +180,7 @@ class RequestCode(IntEnum):
     PROXY_CLIENTS = 26_401  # ours: the clients of a proxy, see wire/pop/bodies.py
     POP_DEAD_LETTER = 26_402  # ours: a leased message becomes a dead letter
     LIST_LEASES = 26_403  # ours: the popped messages of a queue that are not acknowledged
+    PROXY_HEARTBEAT = 26_420  # ours: a proxy is there, see namesrv/proxies.py
     POP_MESSAGE = 200050
     ACK_MESSAGE = 200051
     PEEK_MESSAGE = 200052

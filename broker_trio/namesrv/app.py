@@ -29,6 +29,7 @@ from broker_trio.namesrv.hot import HotSwitches
 from broker_trio.namesrv.kv import KeyValues
 from broker_trio.namesrv.metrics import NameserverSource
 from broker_trio.namesrv.pairs.record_service import Witnessing
+from broker_trio.namesrv.proxies import ProxyList
 from broker_trio.namesrv.routes.live import LiveBroker
 from broker_trio.namesrv.routes.requests import BrokerRequests, RouteRequests
 from broker_trio.namesrv.routes.table import RouteTable
@@ -89,11 +90,12 @@ class NameserverApp:
             clock, self.table, self.kv, self.hot, self.stats, not_ready_s=not_ready_s
         )
         admin = AdminRequests(self.table, self.kv, self.hot, config, self.turns)
-        facts = FactsRequest(clock, disk, self.table, self.stats, config)
+        proxies = ProxyList(clock)
+        facts = FactsRequest(clock, disk, self.table, self.stats, proxies, config)
         self.witnessing = Witnessing(clock, disk, config.witness)
         self.witnessing.on_owner.append(self.table.fence)
         self.table.owner_of = self._owner_of
-        asked = (brokers, routes, admin, facts, self.witnessing)
+        asked = (brokers, routes, admin, facts, proxies, self.witnessing)
         self.dispatcher = Dispatcher(
             self.access.guarded(route for each in asked for route in each.routes())
         )

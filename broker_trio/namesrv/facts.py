@@ -7,6 +7,7 @@ from typing import Any, final
 
 from broker_trio.model.codes import RequestCode
 from broker_trio.namesrv.config import NameserverConfig
+from broker_trio.namesrv.proxies import ProxyList
 from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.namesrv.stats import NameserverStats
 from broker_trio.remoting.dispatch import Request, Response, Route
@@ -26,10 +27,11 @@ class FactsRequest:
         disk: Disk,
         table: RouteTable,
         stats: NameserverStats,
+        proxies: ProxyList,
         config: NameserverConfig,
     ) -> None:
         self._clock, self._disk, self._table, self._config = clock, disk, table, config
-        self._stats, self._started = stats, clock.monotonic()
+        self._stats, self._proxies, self._started = stats, proxies, clock.monotonic()
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (Route(RequestCode.HOST_FACTS, None, self.facts, GET_CLUSTER, "reads"),)
@@ -45,5 +47,6 @@ class FactsRequest:
             insecure=self._config.allow_insecure_listen,
             route_fingerprint=self._table.fingerprint,
             unknown_topics=self._stats.unknown_topics(self._clock.monotonic()),
+            proxies=self._proxies.views(),
         )
         return answer_facts(request, facts, self._clock, self._disk)

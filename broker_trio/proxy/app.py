@@ -26,6 +26,7 @@ from broker_trio.proxy.calls.service import MessagingService
 from broker_trio.proxy.cluster.clients import ClientRoll
 from broker_trio.proxy.cluster.facts import ClusterFacts
 from broker_trio.proxy.cluster.masters import BrokerMasters
+from broker_trio.proxy.cluster.presence import announce
 from broker_trio.proxy.config import ProxyConfig, check
 from broker_trio.proxy.grpc.server import GrpcServer
 from broker_trio.proxy.stats import ProxyStats, summed
@@ -130,6 +131,9 @@ class ProxyApp:
                 if self._config.http.address:
                     address = self._config.http.address
                     self.http_address = await services.start(http.serve, self._observed(), address)
+                calls, name = self._masters.calls, self._config.name or self.address
+                nameservers = self._config.nameservers
+                serving.start_soon(announce, calls, nameservers, name, self.address, stopping)
                 self._is_serving = True
                 log.info("proxy.started", address=self.address, http=self.http_address)
                 if self._config.allow_insecure_listen:

@@ -74,6 +74,7 @@ async def picture(visit: Visit) -> Response:
     return visit.render(
         "cluster",
         nameservers=sorted(seen.nameservers, key=lambda one: one.address),
+        proxies=seen.proxies,
         cards=[cards[name] for name in sorted(cards)],
         findings=sorted(lines, key=lambda line: -WEIGHT[line.level]),
         failovers=sorted(failovers, reverse=True)[:FAILOVERS_MAX],

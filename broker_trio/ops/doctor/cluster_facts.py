@@ -4,11 +4,12 @@ nameservers   table, facts, clock          each on its own
 brokers       of all nameservers:          question, VIP port, HTTP, replication port
               runtime, settings, facts
 pairs         as `pair status` does:       each replica, its peer, their nameservers' records
+proxies       that nameservers list:      their port
 connections   from here to each port;      from each broker to each nameserver, by its own account
 """
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -20,12 +21,12 @@ from broker_trio.client.admin.hosts import ClockDifference, NameserverTable
 from broker_trio.client.admin.pairs.statuses import ask_pair, records_of
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.client.errors import ClientError
-from broker_trio.model.addresses import HA_OFFSET, VIP_OFFSET, host_of, neighbour
+from broker_trio.model.addresses import HA_OFFSET, VIP_OFFSET, host_of, is_loopback, neighbour
 from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.text import now_ms
 from broker_trio.ops.views.drained import drained
 from broker_trio.remoting.client import Unreachable, reason
-from broker_trio.wire.bodies.facts import HostFacts
+from broker_trio.wire.bodies.facts import HostFacts, ProxyView
 
 if TYPE_CHECKING:
     from broker_trio.remoting.client import Connect
@@ -80,6 +81,13 @@ class BrokerSeen(NamedTuple):
         return label_of(self.name, self.broker_id, alone=self.alone)
 
 
+class ProxySeen(NamedTuple):
+    """One gRPC proxy. `error`: why its port accepted no connection from here."""
+
+    view: ProxyView
+    error: str = ""
+
+
 class ClusterSeen(NamedTuple):
     """All answers, in the order of addresses and names.
 
@@ -93,6 +101,7 @@ class ClusterSeen(NamedTuple):
     pairs: tuple[PairView, ...] = ()
     recorded: frozenset[str] = frozenset()
     drained: Mapping[str, list[str]] = MappingProxyType({})
+    proxies: tuple[ProxySeen, ...] = ()
 
 
 async def look(cluster: Cluster, connect: "Connect") -> ClusterSeen:
@@ -117,7 +126,31 @@ async def look(cluster: Cluster, connect: "Connect") -> ClusterSeen:
     brokers = list(asked.answers.values())
     pairs = await _pairs(cluster, brokers)
     recorded = await _recorded(cluster, nameservers)
-    return ClusterSeen(nameservers, brokers, pairs, recorded, await drained(cluster, count))
+    proxies = await _proxies(connect, timeout_s, nameservers)
+    without_writes = await drained(cluster, count)
+    return ClusterSeen(nameservers, brokers, pairs, recorded, without_writes, proxies)
+
+
+def listed_proxies(facts: Iterable[HostFacts | None]) -> list[ProxyView]:
+    """The proxies of these nameservers by name, each as it was heard last."""
+    views = [view for one in facts if one is not None for view in one.proxies]
+    views.sort(key=lambda view: (view.name, view.address, -view.silent_ms))
+    return list({(view.name, view.address): view for view in views}.values())
+
+
+async def _proxies(
+    connect: "Connect", timeout_s: float, nameservers: list[NameserverSeen]
+) -> tuple[ProxySeen, ...]:
+    views = listed_proxies(each.facts for each in nameservers)
+    is_here = any(is_loopback(each.address) for each in nameservers)
+
+    async def one(address: str) -> str:
+        if is_loopback(address) and not is_here:  # that would be another host's loopback
+            return ""
+        return (await try_port(connect, timeout_s, "gRPC", address)).error
+
+    asked = await ask_each({view.address: view.address for view in views}, one)
+    return tuple(ProxySeen(view, asked.answers[view.address]) for view in views)
 
 
 async def _pairs(cluster: Cluster, brokers: list[BrokerSeen]) -> tuple[PairView, ...]:

@@ -17,6 +17,7 @@ from broker_trio.model.route import MASTER_ID
 from broker_trio.ops.doctor.cluster_facts import BrokerSeen, ClusterSeen, NameserverSeen, label_of
 from broker_trio.ops.doctor.findings import Finding
 from broker_trio.ops.doctor.pairs import pairs
+from broker_trio.ops.doctor.proxies import proxies
 from broker_trio.ops.views.cluster import system_of, topics_text
 from broker_trio.wire.bodies.facts import HostFacts
 
@@ -32,7 +33,7 @@ BEHIND_WARN: Final = 64 << 20
 def judge(seen: ClusterSeen) -> list[Finding]:
     """All findings, in the order in which a person would look."""
     answering = [each for each in seen.brokers if not each.error]
-    findings = [*nameservers(seen), *brokers(seen)]
+    findings = [*nameservers(seen), *brokers(seen), *proxies(seen)]
     if len(seen.nameservers) > 1:
         findings += agreement(seen.nameservers)
     findings += [*ways_back(answering), *addresses(seen), *masters(seen.brokers), *pairs(seen)]

@@ -4,7 +4,11 @@ It holds only what every operator of the cluster may see: no path and no secret 
 since 1970, sizes in bytes; None for an unknown value.
 """
 
+from typing import Final
+
 import msgspec
+
+PROXY_HEARTBEAT_S: Final = 5.0
 
 
 class NameserverView(msgspec.Struct, frozen=True, rename="camel"):
@@ -14,6 +18,19 @@ class NameserverView(msgspec.Struct, frozen=True, rename="camel"):
     registered: bool = False
     last_success_ms: int = 0
     last_error: str = ""
+
+
+class ProxyView(msgspec.Struct, frozen=True, rename="camel"):
+    """One gRPC proxy, as a nameserver last heard of it."""
+
+    name: str
+    address: str
+    version: str = ""
+    silent_ms: int = 0
+
+    @property
+    def is_silent(self) -> bool:
+        return self.silent_ms > 3_000 * PROXY_HEARTBEAT_S
 
 
 class HostFacts(msgspec.Struct, frozen=True, rename="camel"):
@@ -37,3 +54,4 @@ class HostFacts(msgspec.Struct, frozen=True, rename="camel"):
     route_fingerprint: int | None = None  # equal in nameservers with equal route tables
     disagreements: dict[str, str] | None = None  # by group: how its members' subscriptions differ
     unknown_topics: dict[str, list[str]] | None = None  # by client: recent requests without a route
+    proxies: list[ProxyView] = []

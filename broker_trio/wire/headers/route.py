@@ -59,6 +59,15 @@ class QueryDataVersionResponseHeader(Header, frozen=True, kw_only=True):
     changed: bool
 
 
+class ProxyHeartbeatRequestHeader(Header, frozen=True, kw_only=True):
+    """PROXY_HEARTBEAT, ours."""
+
+    name: str
+    address: str
+    version: str
+    stopping: bool = False
+
+
 class BrokerHeartbeatRequestHeader(Header, frozen=True, kw_only=True):
     """BROKER_HEARTBEAT."""
 

@@ -49,6 +49,15 @@ async def shop(cluster):
         await cluster.commit(1, broker=broker)
 
 
+@pytest.mark.rocketmq(proxies=1)
+async def test_picture_shows_a_proxy(web, rocketmq):
+    with trio.fail_after(60):
+        while f"gRPC proxy {rocketmq.proxy}" not in (await web.get("/")).text:
+            pass  # until its first heartbeat
+    await rocketmq.kill_proxy()
+    assert "gRPC proxy: not reached" in (await web.get("/")).text
+
+
 async def test_empty_pages_say_what_to_do(web):
     for path, expected in EMPTY.items():
         answer = await web.get(path)

@@ -1,0 +1,21 @@
+"""Finds the gRPC proxies that have fallen silent, or whose port cannot be reached from here."""
+
+from collections.abc import Iterator
+
+from broker_trio.ops.doctor.cluster_facts import ClusterSeen
+from broker_trio.ops.doctor.findings import Finding
+
+
+def proxies(seen: ClusterSeen) -> Iterator[Finding]:
+    """A cluster without proxies has no finding."""
+    for view, error in seen.proxies:
+        if view.is_silent:
+            text = f"{view.address} has sent no heartbeat for {view.silent_ms // 1_000} s"
+            advice = "on its host: systemctl status broker-trio-proxy"
+            yield Finding("warn", "proxy", view.name, text, advice)
+        elif error:
+            text = f"{view.address}: {error}; gRPC clients cannot connect from here"
+            advice = "on its host: systemctl status broker-trio-proxy, then its firewall"
+            yield Finding("warn", "proxy", view.name, text, advice)
+        else:
+            yield Finding("ok", "proxy", view.name, f"{view.address}, version {view.version}")

@@ -1,0 +1,45 @@
+"""Tells every nameserver that this proxy is there, so that `doctor` and the console can list it."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+import trio
+
+from broker_trio import __version__
+from broker_trio.client.errors import ClientError
+from broker_trio.client.routes.calls import Calls
+from broker_trio.model.codes import RequestCode
+from broker_trio.wire.bodies.facts import PROXY_HEARTBEAT_S
+from broker_trio.wire.headers.route import ProxyHeartbeatRequestHeader
+
+GOODBYE_S: Final = 0.5
+
+
+async def announce(
+    calls: Calls, nameservers: Sequence[str], name: str, address: str, stopping: trio.Event
+) -> None:
+    """Send heartbeats until `stopping` is set, and then leave the lists."""
+
+    async def tell(nameserver: str) -> None:
+        header = ProxyHeartbeatRequestHeader(
+            name=name, address=address, version=__version__, stopping=stopping.is_set()
+        )
+        # Older nameservers and Apache's refuse it, and `BrokerMasters` reports unreachable ones.
+        with suppress(ClientError):
+            await calls.ask(nameserver, RequestCode.PROXY_HEARTBEAT, header)
+
+    async def beat(nameserver: str) -> None:
+        while True:
+            await tell(nameserver)
+            await trio.sleep(PROXY_HEARTBEAT_S)
+
+    async with trio.open_nursery() as beating:
+        for nameserver in nameservers:
+            beating.start_soon(beat, nameserver)
+        await stopping.wait()
+        beating.cancel_scope.cancel()
+    with trio.move_on_after(GOODBYE_S):
+        async with trio.open_nursery() as leaving:
+            for nameserver in nameservers:
+                leaving.start_soon(tell, nameserver)
