@@ -51,8 +51,8 @@
         destroy_silent: "{{ ansible_play_hosts_all | reject('in', hostvars | bt_answered) | list }}"
         destroy_stores: "{{ hostvars | bt_stores_of(ansible_play_hosts_all) }}"
 
-- name: Destroy consoles
-  hosts: "{{ 'consoles' if groups['consoles'] | default([]) else '!all' }}" # a missing group would cause a warning
+- name: Destroy consoles, and proxies on hosts of their own
+  hosts: "{{ groups['consoles'] | default([]) + groups | bt_proxy_hosts | difference(groups['nameservers'] + groups['brokers']) or '!all' }}"
   gather_facts: false
   any_errors_fatal: false
   become: true
@@ -63,7 +63,7 @@
     - name: Fail unless the cluster name is confirmed # --limit may have left the first play without hosts
       ansible.builtin.assert:
         that: cluster | default('') == cluster_name
-        fail_msg: "this removes the console of {{ cluster_name }}: -e cluster={{ cluster_name }} confirms that"
+        fail_msg: "this removes the consoles and proxies of {{ cluster_name }}: -e cluster={{ cluster_name }} confirms that"
         quiet: true
 
     - name: Check for the firewall unit
@@ -76,15 +76,22 @@
       ansible.builtin.meta: end_host
       when: destroy_firewall.stat is not defined
 
-    - name: Remove the console
-      ansible.builtin.import_tasks: tasks/remove_console.yml
+    - name: Stop monitoring their proxies
+      ansible.builtin.import_tasks: tasks/remove_targets.yml
+      vars:
+        target_labels: {node_type: [proxy], host: "{{ ansible_play_hosts_all }}"}
 
-    - name: Remove the console's releases and certificate from a monitor, which keeps running
+    - name: Remove the console and the proxy
+      ansible.builtin.include_tasks: {file: tasks/stateless/remove.yml, apply: {tags: [destroy]}}
+      loop: [console, proxy]
+      loop_control: {loop_var: server_kind}
+
+    - name: Remove their releases and certificate from a monitor, which keeps running
       rmq_gone:
         paths: ["{{ runtime_root | default('/opt/broker-trio') }}", /usr/local/bin/broker-trio, /etc/broker-trio/tls, /etc/broker-trio/secrets]
       when: group_names | intersect(['nameservers', 'brokers', 'monitors']) == ['monitors']
 
-    - name: Clear a host that has only a console
+    - name: Clear a host that has nothing else
       when: group_names | intersect(['nameservers', 'brokers', 'monitors']) | length == 0
       block:
         - name: Stop the firewall unit
@@ -124,6 +131,10 @@
       delegate_to: localhost
       become: false
       when: targets_removed is changed and not ansible_check_mode
+
+    - name: Remove the proxy
+      ansible.builtin.import_tasks: tasks/stateless/remove.yml
+      vars: {server_kind: proxy}
 
     - name: Pause automatic failover while both replicas stop
       ansible.builtin.import_tasks: tasks/pause_pairs.yml

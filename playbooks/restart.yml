@@ -1,5 +1,5 @@
 ---
-# Restarts all nameservers and brokers, or those of --limit, one host at a time. Each must be ready before the next.
+# Restarts all nameservers, brokers and proxies, or those of --limit, one host at a time. Each must be ready before the next.
 - name: Preflight
   ansible.builtin.import_playbook: preflight.yml
 
@@ -57,6 +57,31 @@
       ansible.builtin.include_tasks: {file: tasks/restart_broker.yml, apply: {tags: [restart_brokers]}}
       loop: "{{ my_broker_instances }}"
       loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+
+- name: Restart proxies one at a time
+  hosts: "{{ groups | bt_proxy_hosts or '!all' }}"
+  gather_facts: false
+  serial: 1
+  any_errors_fatal: true
+  become: true
+  vars:
+    server: "{{ hostvars[inventory_hostname] | bt_stateless_of('proxy') }}"
+  tags: [restart_proxies]
+  tasks:
+    - name: Check for the proxy's unit # older releases have none
+      ansible.builtin.stat:
+        path: "{{ server.unit_file }}"
+      register: restart_unit
+
+    - name: Restart the proxy
+      ansible.builtin.systemd_service:
+        name: "{{ server.unit }}"
+        state: restarted
+      when: restart_unit.stat.exists
+
+    - name: Wait for the proxy
+      ansible.builtin.import_tasks: tasks/stateless/verify.yml
+      when: restart_unit.stat.exists
 
 - name: Show the master of each pair
   ansible.builtin.import_playbook: owners.yml

@@ -2,7 +2,7 @@
 # Changes the cluster secret, the pairs' keys or the CA without a restart: -e what=inner, pair or ca.
 # All servers accept the new one, then use it, then drop the old one. Run it again after an interruption.
 - name: Rotate
-  hosts: "nameservers:brokers{{ ':consoles' if what | default('') == 'ca' and groups['consoles'] | default([]) else '' }}"
+  hosts: "{{ ['nameservers', 'brokers'] + groups | bt_also_rotated(what | default('')) }}"
   gather_facts: false
   any_errors_fatal: true
   become: true

@@ -122,6 +122,9 @@
   vars:
     topics_brokers: "{{ (hostvars | bt_added(groups['nameservers'], groups['brokers'])).brokers }}"
 
+- name: Proxies
+  ansible.builtin.import_playbook: proxies.yml
+
 - name: Monitoring
   ansible.builtin.import_playbook: monitoring.yml
 

@@ -18,6 +18,9 @@
 - name: Topics and groups
   ansible.builtin.import_playbook: topics.yml
 
+- name: Proxies
+  ansible.builtin.import_playbook: proxies.yml
+
 - name: Monitoring
   ansible.builtin.import_playbook: monitoring.yml
 

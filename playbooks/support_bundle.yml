@@ -1,7 +1,7 @@
 ---
 # Collects logs, settings without secrets, metrics and the status of pairs in one file. It lists unreachable hosts.
 - name: Support bundle
-  hosts: nameservers:brokers
+  hosts: "{{ ['nameservers', 'brokers'] + groups['consoles'] | default([]) + groups | bt_proxy_hosts }}"
   gather_facts: false
   any_errors_fatal: false
   become: true
@@ -13,11 +13,14 @@
     support_lines: 20000 # of each journal, at most
     # Computed:
     support_file: "/var/tmp/broker-trio-support-{{ inventory_hostname }}.tar.gz"
+    support_stateless: "{{ hostvars | bt_stateless_on(groups, inventory_hostname) }}"
     support_units: >-
       {{ (['broker-trio-nameserver.service'] if 'nameservers' in group_names else []) + my_broker_instances | map(attribute='unit') | list
          + hostvars | bt_floating_of(groups, inventory_hostname) | map('regex_replace', '^(.+)$', 'broker-trio-address@\1.service') | list
-         + ['broker-trio-firewall.service'] }}
-    support_doors: "{{ ([my_nameserver.http] if 'nameservers' in group_names else []) + my_broker_instances | map(attribute='http') | list }}"
+         + support_stateless | map(attribute='unit') | list + ['broker-trio-firewall.service'] }}
+    support_doors: >-
+      {{ ([my_nameserver.http] if 'nameservers' in group_names else [])
+         + (my_broker_instances + support_stateless | selectattr('kind', 'eq', 'proxy') | list) | map(attribute='http') | list }}
     support_names: "{{ hostvars | bt_all_instances(groups['brokers']) | selectattr('id', 'gt', 0) | map(attribute='name') | unique | list }}"
     support_ask: "{{ ['-n', nameserver_addresses | join(';'), '--json'] }}"
     support_commands: >-
@@ -37,7 +40,7 @@
         units: "{{ support_units }}"
         doors: "{{ support_doors }}"
         stores: "{{ my_paths }}"
-        commands: "{{ support_commands }}"
+        commands: "{{ support_commands if group_names | intersect(['nameservers', 'brokers']) else [] }}" # other hosts cannot sign in
         since: "{{ support_since }}"
         lines: "{{ support_lines }}"
       register: support_collected

@@ -19,6 +19,9 @@ brokers:
     broker-b0: {ansible_host: 10.20.0.23, broker_name: broker-b, broker_id: 0}
     broker-b1: {ansible_host: 10.20.0.24, broker_name: broker-b, broker_id: 1}
 
+# Each nameserver's host also runs a gRPC proxy, unless a group proxies names other hosts, or none:
+# proxies: {}
+
 monitors:
   hosts:
     monitor1: {ansible_host: 10.20.0.31}

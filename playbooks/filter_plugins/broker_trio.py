@@ -8,7 +8,6 @@ PLAYBOOKS = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
 sys.path += [os.path.join(PLAYBOOKS, "plugin_utils"), os.path.join(PLAYBOOKS, "module_utils")]
 from rmq_inventory import (
     cluster,
-    consoles,
     drills,
     firewall,
     hosts,
@@ -20,6 +19,7 @@ from rmq_inventory import (
     rejoin,
     releases,
     scale_out,
+    stateless,
     status,
     takeover,
     variables,
@@ -31,13 +31,12 @@ from broker_trio.model.parse.addresses import join_address
 
 FILTERS = (
     cluster.blocking_problems, cluster.cluster_problems,
-    consoles.console_address, consoles.console_file, consoles.console_problems,
     drills.drill_ends, drills.drill_hosts, drills.drill_ledger_host, drills.drill_steps,
     firewall.allowed, firewall.ip_of, firewall.names_to_ask,
     hosts.problems_of,
     instances.address_of, instances.all_instances, instances.instances_of, instances.members_of,
     instances.nameserver_of, instances.nameservers_of, instances.paths_of, instances.peer_of,
-    instances.ports_of, instances.role_now,
+    instances.ports_of, instances.proxy_hosts, instances.role_now,
     join_address,
     operations.answered, operations.asker, operations.can_ask, operations.collected,
     operations.draining, operations.emptied, operations.pair_command, operations.restart_plan,
@@ -48,10 +47,13 @@ FILTERS = (
     programs.broker_file, programs.nameserver_file, programs.settings_left_out,
     rejoin.rejoin,
     releases.bundle_keeper, releases.common_previous, releases.common_release,
-    releases.hosts_to_ask, releases.kept_release, releases.knows_console,
+    releases.hosts_to_ask, releases.kept_release, releases.knows_stateless,
     releases.newest_bundle, releases.plan_line,
     scale_out.added, scale_out.running, scale_out.scale_plan, scale_out.scale_problems,
     scale_out.scale_said, scale_out.strange_nameservers,
+    stateless.proxies_to_remove, stateless.proxy_targets, stateless.secret_problems,
+    stateless.stateless_file, stateless.stateless_of, stateless.stateless_on,
+    stateless.stateless_problems,
     status.pair_lines, status.pairs_told, status.status_lines, status.status_told,
     takeover.floating_obstacles, takeover.floating_of, takeover.package_file,
     takeover.pairs_to_pause,
@@ -63,7 +65,8 @@ FILTERS = (
     files.tls_sources,
     modes.accounts_of, modes.checked_names, modes.is_secured, modes.key_file, modes.mode,
     rotation.both_authorities, rotation.rotated_secrets, rotation.rotation_plan,
-    rotation.rotation_problems, rotation.to_be_known,
+    rotation.rotation_problems, rotation.to_be_known, rotation.also_rotated,
+    rotation.reload_seconds,
 )  # fmt: skip
 
 

@@ -32,6 +32,7 @@ facts:
   description:
     - python, systemd, clock, release, previous, releases, bundles, units, taken, volumes, stores, witness.
     - C(told) has the nameservers in each broker's file; C(late) the instances that started with other files than are on disk.
+    - C(stateless) has C(console) and C(proxy), if their units are installed.
     - C(security) has the modes of each server, the certificates, and digests of the secrets.
     - C(peers) has the C(addresses) of each of I(peers), and the C(sources) from which this host reaches them.
     - C(emptied) are instances that an interrupted decommission found empty; C(draining) those that it drains, with the
@@ -59,7 +60,9 @@ DRAINING = ".draining"
 TAR = ".tar"
 STARTED = "/run/broker-trio/%s/started"
 OURS = re.compile(r"broker-trio-(nameserver|broker@[^.]+)\.service")
-CONSOLE = "broker-trio-console.service"  # not among `units`: nothing waits for it
+STATELESS = {
+    "broker-trio-%s.service" % kind: kind for kind in ("console", "proxy")
+}  # not among `units`
 
 
 def volumes(paths):
@@ -114,7 +117,9 @@ def taken(ports):
     """The ports that other programs than ours listen on, each with its unit."""
     listening = listeners()
     owners = {port: owner_of(listening[port]) for port in ports if port in listening}
-    return {str(p): who for p, who in owners.items() if not OURS.search(who) and who != CONSOLE}
+    return {
+        str(p): who for p, who in owners.items() if not OURS.search(who) and who not in STATELESS
+    }
 
 
 def units(module):
@@ -263,6 +268,9 @@ def main():
             "bundles": bundles(params["root"]),
             "units": units(module),
             "floating": floating(),
+            "stateless": [
+                STATELESS[u] for u in STATELESS if os.path.exists("/etc/systemd/system/" + u)
+            ],
             "security": security_facts(),
             "told": files,
             "late": late(files),

@@ -68,6 +68,8 @@ TEXT_BYTES_MAX = 64 << 20
 SHORT = 8  # a credential shorter than this would hide half of every text
 KEPT = [
     "/etc/broker-trio/*.toml",
+    "/etc/broker-trio/console/console.toml",
+    "/etc/broker-trio/proxy/proxy.toml",
     "/etc/broker-trio/*.nft",
     "/etc/systemd/system/broker-trio-*",
     "/etc/systemd/system/broker-trio-*.d/*",

@@ -52,10 +52,10 @@ def certificates_in(text: str) -> list[str]:
     return [each.replace("\r", "") + "\n" for each in found]
 
 
-def settings() -> dict[str, dict[str, Any]]:
+def settings(folder: str = "") -> dict[str, dict[str, Any]]:
     """The settings of this host's programs, by instance."""
     found = {}
-    for path in sorted(glob.glob(ETC + "/*.toml")):
+    for path in sorted(glob.glob(ETC + folder + "/*.toml")):
         import tomllib  # noqa: PLC0415 - preflight also reads bare hosts whose Python is too old
 
         with contextlib.suppress(tomllib.TOMLDecodeError):  # site.yml writes it again
@@ -92,7 +92,7 @@ def security_facts() -> dict[str, Any]:
 
 def get_page(address: str, page: str, timeout: float) -> tuple[int, str]:
     """Status and text of a program's HTTP page. Raises `OSError`."""
-    config = next(iter(settings().values()), {})
+    config = next(iter((settings() or settings("/proxy")).values()), {})
     mode = mode_of(config, "tls")
     try:
         return _get(address, page, timeout, config, mode != "disabled")

@@ -21,8 +21,5 @@
     nameservers: "{{ nameserver_addresses }}"
     program: "{{ broker_program }}"
     known: "{{ hostvars | bt_to_be_known(groups, what) }}"
-    # Consoles and the program of a floating address cannot be asked. They load their files within 20 s and 10 s.
-    at_least: >-
-      {{ 22 if what == 'ca' and groups['consoles'] | default([])
-         else 12 if what != 'pair' and hostvars | bt_all_instances(groups['brokers']) | selectattr('floating') | list else 0 }}
+    at_least: "{{ hostvars | bt_reload_seconds(groups, what) }}"
   run_once: true

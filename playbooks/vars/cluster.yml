@@ -11,6 +11,8 @@ takes_bundle: "{{ brings_release | default(false) or cluster_release | default('
 wanted_release: >-
   {{ runtime_release | default('') or (bundle.release if takes_bundle else host_now | bt_kept_release or cluster_release) }}
 broker_program: "{{ runtime_root | default('/opt/broker-trio') }}/current/bin/broker-trio"
+# Not the link `current`: a unit with this program changes with the release, so that an upgrade restarts it.
+wanted_program: "{{ runtime_root | default('/opt/broker-trio') }}/{{ wanted_release }}/bin/broker-trio"
 asking_host: "{{ asker_read.results | bt_asker }}" # after tasks/find_asker.yml
 my_floating: "{{ hostvars | bt_floating_of(groups, inventory_hostname, wanted_release) | list }}" # instances with a floating address
 cluster_is_secured: "{{ hostvars[groups['nameservers'][0]] | bt_is_secured }}" # preflight checks that all hosts have the same modes

@@ -17,7 +17,7 @@ try:
 except OSError as error:
     sys.exit(str(error))
 """
-PORTS = {"ns1": (9876, 9878), "broker-a0": (10909, 10911, 10912, 10913)}
+PORTS = {"ns1": (8081, 8083, 9876, 9878), "broker-a0": (10909, 10911, 10912, 10913)}
 FIREWALL = {
     "base : Write kernel settings and firewall",
     "base : Apply kernel settings and firewall",

@@ -38,6 +38,9 @@ def test_support_bundle_is_complete_and_has_no_secret(small: Small, tmp_path: Pa
         f"{first}/stores/var-lib-broker-trio-broker-a-1.txt",
         f"{first}/cluster/05-pair-status-broker-a.txt",
         door,
+        door.replace("9878", "8083"),
+        "ns1/files/etc/broker-trio/proxy/proxy.toml",
+        "ns1/logs/broker-trio-proxy.service.log",
         "ns1/index.txt",
         "README.txt",
     )

@@ -74,8 +74,14 @@ class Watched(Fleet):
         found: list[dict[str, Any]] = self.get(9090, "/api/v1/query", query=text)["data"]["result"]
         return found
 
+    @property
+    def server_count(self) -> int:
+        """A nameserver's host has a proxy too, and the monitor has no server."""
+        counts = {"nameservers": 2, "monitors": 0}
+        return sum(counts.get(host.group, 1) for host in self.lab.plan.hosts)
+
     def wait_for_scrapes(self, scheme: str) -> None:
-        """Until Prometheus has scraped every broker and nameserver anew, by this scheme."""
+        """Until Prometheus has scraped every server anew, by this scheme."""
 
         def scraped() -> set[tuple[str, str]]:
             return {
@@ -85,7 +91,7 @@ class Watched(Fleet):
                 and each["scrapeUrl"].startswith(f"{scheme}:")
             }
 
-        before, count = scraped(), sum(host.group != "monitors" for host in self.lab.plan.hosts)
+        before, count = scraped(), self.server_count
         wait_for(lambda: len(scraped() - before) == count, f"scrapes by {scheme}", 120)
 
     def firing(self) -> set[str]:
@@ -113,7 +119,7 @@ class Watched(Fleet):
                 return False
             except OSError:
                 return False
-            return len(found) == 2 * len(self.lab.plan.hosts) - 1  # the monitor has no program
+            return len(found) == len(self.lab.plan.hosts) + self.server_count
 
         wait_for(has_scraped, "scrapes of all hosts", 120)
 

@@ -7,7 +7,6 @@ all other mistakes ─────────▶ reported together with those t
 import difflib
 from collections.abc import Sequence
 
-from rmq_inventory.consoles import console_problems
 from rmq_inventory.instances import (
     OURS,
     Groups,
@@ -18,6 +17,7 @@ from rmq_inventory.instances import (
 )
 from rmq_inventory.messages import per_mistake
 from rmq_inventory.security.modes import mode_problems
+from rmq_inventory.stateless import stateless_problems
 from rmq_inventory.takeover import floating_problems
 from rmq_inventory.validation import Known, mistakes, sound, unreadable
 
@@ -127,7 +127,7 @@ def cluster_problems(hostvars: HostVars, groups: Groups, known: Known) -> list[s
     problems += address_problems(hostvars, groups, instances)
     problems += floating_problems(hostvars, groups)
     problems += mode_problems(hostvars, groups)
-    problems += console_problems(hostvars, groups)
+    problems += stateless_problems(hostvars, groups)
     problems += key_problems(hostvars, instances)
     return problems + per_mistake(mistakes(hostvars, groups, known), groups)
 

@@ -14,8 +14,10 @@ from rmq_inventory.instances import (
     address_of,
     all_instances,
     nameserver_of,
+    proxy_hosts,
 )
 from rmq_inventory.security.modes import key_file
+from rmq_inventory.stateless import stateless_of
 
 Step = dict[str, Any]
 Target = dict[str, Any]
@@ -30,7 +32,24 @@ ORDERS = ("promote", "refused", "switchover", "degrade")
 
 
 def targets_of(whom: str, run: Run, hostvars: HostVars, groups: Groups) -> list[Target]:
-    """The nameservers, or the member of the drilled pair, that a step is done to."""
+    """The nameservers, the proxy or the member of the drilled pair that a step is done to."""
+    if whom == "proxy":
+        who = run["proxies"][-1]
+        for host in proxy_hosts(groups):
+            if (proxy := stateless_of(hostvars[host], "proxy"))["address"] == who:
+                return [
+                    {
+                        "host": host,
+                        "who": who,
+                        "unit": proxy["unit"],
+                        "data": "",
+                        "instance": "",
+                        "other": "",
+                    }
+                ]
+        raise ValueError(
+            f"the proxy at {who} is not in the inventory: add its host to the group proxies"
+        )
     names = groups["nameservers"]
     chosen = {"last": names[-1:], "others": names[1:], "all": names}
     if whom in chosen:

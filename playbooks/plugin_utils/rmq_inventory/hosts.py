@@ -16,6 +16,7 @@ from rmq_inventory.firewall import (
 )
 from rmq_inventory.instances import Facts, Groups, HostVars, address_of, instances_of
 from rmq_inventory.messages import per_mistake
+from rmq_inventory.stateless import port_problems
 from rmq_inventory.variables import Variables, option
 
 CLOCK_SKEW_S = 0.5
@@ -67,7 +68,9 @@ def host_problems(
     if facts["systemd"] < SYSTEMD_MIN:
         problems.append(f"systemd is {facts['systemd']}, needs {SYSTEMD_MIN} or newer")
     problems += clock_problems(facts, seen_at)
-    problems += [f"port {port} is taken by {who}" for port, who in sorted(facts["taken"].items())]
+    problems += port_problems(
+        facts, variables, groups, bundle.get("release") or facts.get("release", "")
+    )
     if not facts["has_address"]:
         problems.append(
             f"{address_of(variables)} is not an address of this host; write one that it has, such "

@@ -17,7 +17,7 @@ Groups = Mapping[str, Sequence[str]]
 Facts = Mapping[str, Any]
 
 PROGRAMS = ("nameservers", "brokers")
-OURS = (*PROGRAMS, "monitors", "consoles")
+OURS = (*PROGRAMS, "monitors", "consoles", "proxies")
 
 NAMESERVER_UNIT = "broker-trio-nameserver.service"
 OF_INSTANCES = ("broker_name", "broker_id", "broker_port", "broker_data", "broker_address")
@@ -27,6 +27,18 @@ OF_INSTANCES = ("broker_name", "broker_id", "broker_port", "broker_data", "broke
 def hosts_of(groups: Groups, names: Sequence[str] = OURS) -> list[str]:
     """The hosts of these groups, each once."""
     return list(dict.fromkeys(host for name in names for host in groups.get(name, [])))
+
+
+def proxy_hosts(groups: Groups) -> list[str]:
+    """The hosts of the group `proxies`, which may be empty; without that group, the nameservers'."""
+    return list(groups.get("proxies", groups.get("nameservers", [])))
+
+
+def proxy_ports(variables: Variables, groups: Sequence[str]) -> list[int]:
+    """The ports of the proxy of a host that is in these groups; none if it has no proxy."""
+    by_default = "nameservers" in groups and "proxies" not in variables.get("groups", ())
+    offsets = (0, 2) if by_default or "proxies" in groups else ()
+    return [option(variables, "grpc_proxy_port") + offset for offset in offsets]
 
 
 def facts_of(hostvars: HostVars, host: str) -> Facts:
@@ -154,8 +166,8 @@ def role_now(hostvars: HostVars, host: str, roles: Mapping[str, str]) -> str:
 
 
 def ports_of(variables: Variables, groups: Sequence[str]) -> list[int]:
-    """TCP ports that a host's nameserver, brokers and console listen on."""
-    found = []
+    """TCP ports that a host's nameserver, brokers, proxy and console listen on."""
+    found = proxy_ports(variables, groups)
     if "nameservers" in groups:
         port = nameserver_of(variables)["port"]
         found += [port, port + 2]

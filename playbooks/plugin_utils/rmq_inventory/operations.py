@@ -6,7 +6,14 @@ Each function reads what an earlier task of the playbook registered in the hosts
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from rmq_inventory.instances import NAMESERVER_UNIT, Groups, HostVars, Instance, facts_of
+from rmq_inventory.instances import (
+    NAMESERVER_UNIT,
+    Groups,
+    HostVars,
+    Instance,
+    facts_of,
+    proxy_hosts,
+)
 
 Answer = Mapping[str, Any]
 
@@ -43,6 +50,10 @@ def restart_plan(groups: Groups, hosts: Sequence[str], tags: Sequence[str] = ("a
         only = f"; while {order[0]}, the only nameserver, is down, new clients find no broker"
     for role in ("slave", "master"):
         order += [each for each in groups.get(f"brokers_restart_{role}", []) if each in hosts]
+    has_proxies = {"all", "restart_proxies"} & set(tags) and set(proxy_hosts(groups)) & set(hosts)
+    if has_proxies and not order:
+        return "plan: restart the proxies, one at a time"
+    only += "; then the proxies" if has_proxies else ""
     return f"plan: restart {', '.join(order)}, one at a time; a master switches over first{only}"
 
 

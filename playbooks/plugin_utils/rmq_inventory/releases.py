@@ -23,7 +23,7 @@ Answer = Mapping[str, Any]
 """What `rmq_host` answered of a host: `facts`, or an error."""
 SETTINGS_FILE = Path(__file__).resolve().parents[2] / "vars/settings.yml"
 MANY_CONNECTIONS_SINCE = "0.7"
-CONSOLE_SINCE = "0.8"
+STATELESS_SINCE = "0.8"
 
 
 @functools.cache
@@ -52,9 +52,9 @@ def knows_accounts(release: str) -> bool:
     return "auth" not in lacking_settings("broker", release)
 
 
-def knows_console(release: str) -> bool:
-    """Whether a release has the web console."""
-    return _is_at_least(release, CONSOLE_SINCE)
+def knows_stateless(release: str) -> bool:
+    """Whether a release has the web console and the gRPC proxy."""
+    return _is_at_least(release, STATELESS_SINCE)
 
 
 def connection_limits(release: str) -> dict[str, Any]:

@@ -17,6 +17,7 @@ from rmq_inventory.instances import (
     address_of,
     declared_of,
     hosts_of,
+    proxy_hosts,
 )
 from rmq_inventory.messages import Found
 from rmq_inventory.programs import can_judge, refused_settings
@@ -30,7 +31,7 @@ Known = Mapping[str, Any]
 
 PREFIXES = (
     "base_", "runtime_", "nameserver_", "broker_", "brokers_",
-    "node_exporter_", "prometheus_", "alertmanager_", "grafana_",
+    "node_exporter_", "prometheus_", "alertmanager_", "grafana_", "grpc_proxy_",
 )  # fmt: skip
 RUNS_ON = {
     "nameserver": "nameservers", "broker": "brokers", "console": "consoles",
@@ -55,7 +56,7 @@ def unreadable(hostvars: HostVars, groups: Groups) -> list[Unread]:
         has_modes = not list(
             _refused(variables, ("allow_insecure_listen", "auth_mode", "tls_mode"))
         )
-        has_tls = host in hosts_of(groups, (*PROGRAMS, "consoles"))
+        has_tls = host in hosts_of(groups, (*PROGRAMS, "consoles", "proxies"))
         if has_tls and (not has_modes or is_secured(variables)):
             names |= set(OF_SECURITY)
         found += [(host, *each) for each in _unreadable(variables, names)]
@@ -65,6 +66,7 @@ def unreadable(hostvars: HostVars, groups: Groups) -> list[Unread]:
 def roles_of(host: str, groups: Groups) -> list[str]:
     """The roles that run on a host."""
     on = {role for role, group in RUNS_ON.items() if host in groups.get(group, [])}
+    on |= {"grpc_proxy"} if host in proxy_hosts(groups) else set()
     on |= {"base", "runtime"} | ({"node_exporter"} if groups.get("monitors") else set())
     return [role for role in role_specs() if role in on]
 

@@ -16,7 +16,7 @@ PLAYBOOKS = ROOT / "playbooks"
 ROLES = sorted(p.name for p in (PLAYBOOKS / "roles").iterdir() if (p / "defaults").is_dir())
 OURS = (
     "base", "runtime", "nameserver", "broker",
-    "node_exporter", "prometheus", "alertmanager", "grafana", "console",
+    "node_exporter", "prometheus", "alertmanager", "grafana", "console", "grpc_proxy",
 )  # fmt: skip
 
 # On a host, modules import our shared code from this package of Ansible's.

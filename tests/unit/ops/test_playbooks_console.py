@@ -45,7 +45,7 @@ def test_the_console_accepts_its_settings(hosts: Rendered) -> None:
     assert "enforcing" == config.auth.mode == config.tls.mode
     assert {"web", "mq.example.org"} <= set(config.hosts)
     assert f"\nExecStart=/opt/broker-trio/{RELEASE}/bin/broker-trio console --config " in unit
-    assert hosts.say("web", "console", "console_url") == "https://10.20.0.41:9880"
+    assert hosts.say("web", "console", "console_server.url") == "https://10.20.0.41:9880"
 
 
 def test_the_console_of_an_open_cluster_needs_no_certificate(folder: Path, tmp_path: Path) -> None:
@@ -53,7 +53,7 @@ def test_the_console_of_an_open_cluster_needs_no_certificate(folder: Path, tmp_p
     text = hosts.say("web", "console", "console_texts[1]", wanted_release=RELEASE)
     assert load(ConsoleConfig, text, {}, check).allow_insecure_listen
     assert not {"auth", "tls"} & set(tomllib.loads(text))
-    assert hosts.say("web", "console", "console_url").startswith("http://")
+    assert hosts.say("web", "console", "console_server.url").startswith("http://")
 
 
 def test_a_console_gets_a_certificate_for_its_names_but_no_secret(hosts: Rendered) -> None:
@@ -93,20 +93,22 @@ def test_preflight_names_a_mistake(folder: Path, tmp_path: Path, line: str, prob
 
 def test_a_running_console_does_not_take_its_own_port(monkeypatch: pytest.MonkeyPatch) -> None:
     module = plugin("library/rmq_host.py")
-    monkeypatch.setattr(module, "listeners", lambda: {9880: module.CONSOLE, 80: "nginx.service"})
+    monkeypatch.setattr(
+        module, "listeners", lambda: {9880: "broker-trio-console.service", 80: "nginx.service"}
+    )
     monkeypatch.setattr(module, "owner_of", str)
     assert module.taken([80, 9880]) == {"80": "nginx.service"}
 
 
 def test_releases_before_0_8_have_no_console() -> None:
-    assert list(map(f.knows_console, ("0.4.0-0a", "0.7.0-0a", RELEASE))) == [False, False, True]
+    assert list(map(f.knows_stateless, ("0.4.0-0a", "0.7.0-0a", RELEASE))) == [False, False, True]
 
 
 def test_only_a_rotation_of_the_ca_needs_the_consoles() -> None:
     groups = {"nameservers": [], "brokers": [], "consoles": ["web"]}
     assert f.rotation_problems({"web": {}}, groups, [], "inner") == []
     assert "--limit leaves out web" in f.rotation_problems({"web": {}}, groups, [], "ca")[0]
-    assert "run consoles.yml first" in f.rotation_problems({"web": {}}, groups, ["web"], "ca")[0]
+    assert "run site.yml first" in f.rotation_problems({"web": {}}, groups, ["web"], "ca")[0]
 
 
 def test_results_of_earlier_plays_are_not_unknown_variables(folder: Path) -> None:
@@ -116,7 +118,6 @@ def test_results_of_earlier_plays_are_not_unknown_variables(folder: Path) -> Non
     }  # fmt: skip
     hosts = Rendered(folder, facts={"web": facts})
     hosts.variables.set_nonpersistent_facts("ns1", {"base_effect": {}})  # site.yml registers it
-    (play,) = tree(PLAYBOOKS / "consoles.yml")
-    (task,) = [task for task in play["pre_tasks"][0]["block"] if "vars" in task]
+    (task,) = [one for one in tree(PLAYBOOKS / "tasks/stateless/check_host.yml") if "vars" in one]
     given = {"host_tls_problems": [], "wanted_release": RELEASE}
     assert hosts.say("web", "base", task["vars"]["problems_here"].strip("{}"), **given) == []

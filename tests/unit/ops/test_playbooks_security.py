@@ -238,6 +238,13 @@ def test_enforcing_is_refused_with_the_clients_it_would_lock_out() -> None:
     assert lockouts(Running(), young, ["10.3.0.1:5"]) == []
 
 
+@pytest.mark.parametrize(("last_ms", "is_named"), [(60_000, False), (7_200_000, True)])
+def test_proxy_that_restarted_last_is_not_taken_for_a_client(last_ms: int, is_named: bool) -> None:
+    gap = {"user": "", "resource": "", "cause": "account", "address": "10.0.0.1:5"}
+    data = {"gaps": [gap | {"last_ms": last_ms}], "programs": [{"address": "a:1", "since_ms": 0}]}
+    assert bool(lockouts(Running("permissive"), data, [])) == is_named
+
+
 def test_servers_without_accounts_are_not_taken_for_tls_clients() -> None:
     cluster = Running("permissive", **both("disabled"))
     cluster.hosts, cluster.program["auth"] = ["a0"], "disabled"

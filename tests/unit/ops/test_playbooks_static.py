@@ -20,7 +20,6 @@ EXPOSURE_MAX = 15  # tenths: `systemd-analyze security --threshold`
 RENDERED = {
     'runtime_root | default("/opt/broker-trio")': "/opt/broker-trio",
     'base_user | default("broker-trio")': "broker-trio",
-    "console_program": "/opt/broker-trio/0.8.0-0a/bin/broker-trio",
     "nameserver_data": "/var/lib/broker-trio/nameserver",
     'nameserver_files | join(" ")': "/etc/broker-trio/nameserver.toml",
 }
@@ -49,12 +48,12 @@ def test_a_role_is_its_five_stages(role: str) -> None:
     order = []
     for task in tree(folder / "main.yml"):
         stage = task["ansible.builtin.import_tasks"]  # nothing of it is left at run time
-        order.append(stage.removesuffix(".yml"))
+        order.append(Path(stage).stem)
         wanted = {f"{role}_{each}" for each in (STAGES if order == ["preflight"] else order[-1:])}
         assert wanted <= set(task["tags"]) <= {f"{role}_{each}" for each in STAGES}
         assert tree(folder / stage), f"{stage} holds no task"
     assert tuple(order) == STAGES
-    assert {p.stem for p in folder.iterdir()} == {*STAGES, "main"}
+    assert {p.stem for p in folder.iterdir()} in ({*STAGES, "main"}, {"main"})  # or all are shared
 
 
 def test_table_of_tags_matches_the_roles() -> None:
@@ -77,7 +76,7 @@ def tasks_of(path: Path) -> list[dict[str, Any]]:
 def ours() -> list[Path]:
     """The files of tasks that are ours."""
     roles = [p for role in OURS for p in (PLAYBOOKS / "roles" / role / "tasks").glob("*.yml")]
-    return sorted([*roles, *(PLAYBOOKS / "tasks").glob("*.yml"), *PLAYBOOKS.glob("*.yml")])
+    return sorted([*roles, *(PLAYBOOKS / "tasks").rglob("*.yml"), *PLAYBOOKS.glob("*.yml")])
 
 
 UNJUDGED = {
@@ -96,8 +95,8 @@ def files_in(text: str) -> list[tuple[str, str]]:
 def test_every_rendered_file_is_judged_before_it_takes_effect() -> None:
     """`validate` names a program for each; the exceptions are these, with their reasons."""
     unjudged, judged = [], 0
-    for role in OURS:
-        for path in sorted((PLAYBOOKS / "roles" / role).glob("*/*.yml")):
+    for role in (*OURS, "../tasks/stateless"):
+        for path in sorted((PLAYBOOKS / "roles" / role).rglob("*.yml")):
             for name, piece in files_in(path.read_text()):
                 if "content" not in piece:
                     continue  # a folder
@@ -158,13 +157,18 @@ def test_reading_commands_never_change_and_run_in_check_mode() -> None:
         "nameserver/broker-trio-nameserver",
         "broker/broker-trio-broker@",
         "console/broker-trio-console",
+        "grpc_proxy/broker-trio-proxy",
     ],
 )
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd-analyze is not here")
 def test_units_are_hardened(unit: str, tmp_path: Path) -> None:
     """Exposure is at most 1.5 of 10, measured without starting anything."""
     role, _, name = unit.partition("/")
-    text = (PLAYBOOKS / "roles" / role / "templates" / f"{name}.service.j2").read_text()
+    if is_stateless := role in {"console", "grpc_proxy"}:
+        hosts = Rendered(ROOT / "inventory/example")
+        text = hosts.say("ns1", role, f"{role}_texts[0]", wanted_release="0.8.0-0a")
+    else:
+        text = (PLAYBOOKS / "roles" / role / "templates" / f"{name}.service.j2").read_text()
     for expression, value in RENDERED.items():
         text = text.replace(f"{{{{ {expression} }}}}", value)
     assert "{{" not in text
@@ -176,7 +180,7 @@ def test_units_are_hardened(unit: str, tmp_path: Path) -> None:
     )  # fmt: skip
     assert done.returncode == 0, (done.stdout[-400:], done.stderr)
     assert {"Type=notify", "WatchdogSec=20"} <= set(text.split("\n"))
-    assert ("\nRestartPreventExitStatus=74\n" in text) == (role != "console")  # it has no store
+    assert ("\nRestartPreventExitStatus=74\n" in text) != is_stateless
     path.write_text(
         re.sub(r"^ExecStart=\S+", f"ExecStart={shutil.which('true')}", text, flags=re.MULTILINE)
     )

@@ -140,11 +140,12 @@ def test_a_restart_says_its_order() -> None:
     plan = f.restart_plan(groups, ["a0", "a1", "ns1"])
     assert plan == (
         "plan: restart ns1, a1, a0, one at a time; a master switches over first; "
-        "while ns1, the only nameserver, is down, new clients find no broker"
+        "while ns1, the only nameserver, is down, new clients find no broker; then the proxies"
     )
-    several = f.restart_plan(groups | {"nameservers": ["ns1", "ns2"]}, ["ns1"])
+    several = f.restart_plan(groups | {"nameservers": ["ns1", "ns2"], "proxies": []}, ["ns1"])
     assert several == "plan: restart ns1, one at a time; a master switches over first"
     assert f.restart_plan(groups, ["a1"]).startswith("plan: restart a1, one at a time")
+    assert f.restart_plan(groups, ["ns1"], ["restart_proxies"]).startswith("plan: restart the prox")
     tagged = f.restart_plan(groups, ["ns1", "a1"], ["restart_brokers"])
     assert tagged.startswith("plan: restart a1, one at a time")
 

@@ -24,6 +24,7 @@ from rmq_inventory.instances import (
     address_of,
     all_instances,
     hosts_of,
+    proxy_hosts,
 )
 from rmq_inventory.messages import per_mistake
 from rmq_inventory.releases import kept_release, knows_accounts
@@ -32,6 +33,7 @@ from rmq_inventory.security.modes import KINDS, is_closed, is_secured, mode
 from rmq_inventory.variables import Variables, option
 
 NOTED_HOURS_MIN = 24
+PROXIES_LATER_MS = 3_600_000  # proxies restart last, and do not sign until then
 NAMED_MAX = 20
 ROTATED = {"inner": "vault_inner_secret", "pair": "broker_pair_key"}
 OVERRULE = "-e enforce_anyway=true changes the mode anyway"
@@ -125,7 +127,13 @@ def lockout_questions(
         "tls disabled": [["client", "list", "--encrypted"]],
     }
     return [
-        {"step": step, "host": host, "words": words, "ours": _unsigned(hostvars, groups, host)}
+        {
+            "step": step,
+            "host": host,
+            "words": words,
+            "ours": _unsigned(hostvars, groups, host),
+            "proxies": _addresses(hostvars, groups, host, proxy_hosts(groups)),
+        }
         for step, host in steps.items()
         for words in asked.get(step, [])
     ]
@@ -135,8 +143,12 @@ def _unsigned(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
     """The addresses of our programs, if they do not sign and so are listed among the clients."""
     if all(each["auth"] != "disabled" for each in running(hostvars[host]).values()):
         return []
+    return _addresses(hostvars, groups, host, hosts_of(groups, (*PROGRAMS, "proxies")))
+
+
+def _addresses(hostvars: HostVars, groups: Groups, host: str, others: Sequence[str]) -> list[str]:
     peers = peers_of(hostvars, groups, host)
-    names = [address_of(hostvars[each]) for each in hosts_of(groups, PROGRAMS)]
+    names = [address_of(hostvars[each]) for each in others]
     return [found for name in names for found in peers.get(name, {}).get("addresses", [name])]
 
 
@@ -166,6 +178,9 @@ def _locked(question: Facts, data: Facts, variables: Variables, now: float) -> I
     # after a day, and a later start refuses the step anyway.
     last_start = max((each["since_ms"] for each in data.get("programs", [])), default=0)
     for gap in (each for each in gaps if each["last_ms"] > last_start):
+        is_proxy = not gap["user"] and host_of(gap["address"]).strip("[]") in question["proxies"]
+        if is_proxy and gap["last_ms"] < last_start + PROXIES_LATER_MS:
+            continue
         who = repr(gap["user"]) if gap["user"] else "a client without an account"
         what = f"{gap['action']} on {gap['resource']!r}" if gap["resource"] else "its requests"
         yield f"{who} from {host_of(gap['address'])} would be refused {what} (cause: {gap['cause']})"

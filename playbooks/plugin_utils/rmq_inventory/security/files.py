@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from rmq_secured import CA_FILE, CERTIFICATE_FILE, INNER_FILE, certificates_in
 
 from broker_trio.ops.security.certificates import Authority, is_valid_for, leads_to
-from rmq_inventory.instances import Facts, Groups, HostVars
+from rmq_inventory.instances import Facts, Groups, HostVars, proxy_ports
 from rmq_inventory.programs import can_judge
 from rmq_inventory.security.modes import addresses_of, checked_names, mode, secure_command
 from rmq_inventory.variables import Variables, option
@@ -67,6 +67,8 @@ def names_of(variables: Variables) -> list[str]:
     names += [option(variables, "tls_certificate_name"), *option(variables, "tls_more_names")]
     if "consoles" in variables.get("group_names", ()):
         names += option(variables, "console_names")
+    if proxy_ports(variables, variables.get("group_names", ())):
+        names += option(variables, "grpc_proxy_names")
     return [name for name in names if name]
 
 

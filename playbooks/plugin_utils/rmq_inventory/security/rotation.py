@@ -12,10 +12,12 @@ from rmq_inventory.instances import (
     PROGRAMS,
     Groups,
     HostVars,
+    all_instances,
     facts_of,
     hosts_of,
     instances_of,
     nameserver_of,
+    proxy_hosts,
 )
 from rmq_inventory.messages import per_mistake
 from rmq_inventory.security.changes import ROTATED, running, unrotated
@@ -42,6 +44,21 @@ def rotated_secrets(variables: Variables, what: str) -> dict[str, str]:
     return {key_file(variables, name): str(variables["broker_pair_key"]) for name in paired}
 
 
+def also_rotated(groups: Groups, what: str) -> list[str]:
+    """The hosts of consoles and proxies that have what a rotation changes."""
+    consoles = groups.get("consoles", []) if what == "ca" else []
+    return list(dict.fromkeys([*consoles, *(proxy_hosts(groups) if what != "pair" else [])]))
+
+
+def reload_seconds(hostvars: HostVars, groups: Groups, what: str) -> int:
+    """The time in which consoles, proxies and floating addresses load their files; none is asked."""
+    hosts = also_rotated(groups, what)
+    if any(facts_of(hostvars, host).get("stateless") for host in hosts):
+        return 22 if what == "ca" else 12
+    floats = any(each["floating"] for each in all_instances(hostvars, groups["brokers"]))
+    return 12 if floats and what != "pair" else 0
+
+
 def rotation_problems(
     hostvars: HostVars, groups: Groups, hosts: Sequence[str], what: str
 ) -> list[str]:
@@ -49,12 +66,12 @@ def rotation_problems(
     if what not in ("inner", "pair", "ca"):
         return ["name what to rotate: -e what=inner, -e what=pair or -e what=ca"]
     programs = hosts_of(groups, PROGRAMS)
-    consoles = groups.get("consoles", []) if what == "ca" else []
-    if left_out := [host for host in dict.fromkeys([*programs, *consoles]) if host not in hosts]:
+    others = [host for host in also_rotated(groups, what) if host not in programs]
+    if left_out := [host for host in [*programs, *others] if host not in hosts]:
         return [f"--limit leaves out {', '.join(left_out)}: a rotation needs every host"]
     found = [(h, text) for h in programs for text in _problems(hostvars[h], what)]
-    bare = [host for host in consoles if not facts_of(hostvars, host).get("has_etc")]
-    found += [(host, "its console was never deployed: run consoles.yml first") for host in bare]
+    bare = [host for host in others if not facts_of(hostvars, host).get("has_etc")]
+    found += [(host, "it was never deployed: run site.yml first") for host in bare]
     return per_mistake(found, groups)
 
 

@@ -4,7 +4,8 @@ base_monitoring_ports: >-
   {{ ([node_exporter_port | default(9100)] if groups['monitors'] | default([]) else [])
      + ([prometheus_port | default(9090), alertmanager_port | default(9093), grafana_port | default(3000)]
         if 'monitors' in group_names else []) }}
-base_ports: "{{ (my_ports + base_monitoring_ports) | map('int') | unique | sort }}"
+base_foreign_ports: "{{ host_now.facts.taken | map('int') | list }}" # another program may keep a proxy's port until the upgrade
+base_ports: "{{ (my_ports | difference(base_foreign_ports) + base_monitoring_ports) | map('int') | unique | sort }}"
 base_operator_ports: >- # they show the names of topics and groups without an account; Grafana has a login
   {{ base_monitoring_ports | map('int') | reject('eq', grafana_port | default(3000) | int) | sort if cluster_auth == 'enforcing' else [] }}
 base_rules:

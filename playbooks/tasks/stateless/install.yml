@@ -2,6 +2,6 @@
 - name: Install the unit
   rmq_files:
     files:
-      - path: "{{ console_files[0] }}"
-        content: "{{ console_texts[0] }}"
+      - path: "{{ server.unit_file }}"
+        content: "{{ server_texts[0] }}"
         validate: systemd-analyze verify --man=no --recursive-errors=no %s

@@ -1,0 +1,186 @@
+"""Describes the servers that keep no data, the web console and the gRPC proxy, for tasks/stateless/.
+
+Both follow the cluster's release. A host that runs nothing else is checked just before it is
+deployed, so that its loss blocks no work on the cluster.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
+
+from rmq_secured import known_as
+
+from broker_trio.model.parse.addresses import join_address
+from rmq_inventory.instances import (
+    Facts,
+    Groups,
+    HostVars,
+    address_of,
+    facts_of,
+    nameservers_of,
+    ports_of,
+    proxy_hosts,
+    proxy_ports,
+)
+from rmq_inventory.messages import per_mistake
+from rmq_inventory.programs import merged, to_toml
+from rmq_inventory.releases import kept_release, knows_stateless
+from rmq_inventory.security.changes import scrape_labels
+from rmq_inventory.security.modes import KINDS, mode, sections
+from rmq_inventory.variables import Variables, option
+
+NAME = re.compile(r"[\w.-]+")
+
+
+class ServerKind(NamedTuple):
+    role: str  # and the prefix of its variables
+    title: str
+    http_offset: int  # from its port to that of `probe`
+    probe: str
+
+
+SERVERS = {
+    "console": ServerKind("console", "web console", 0, "livez"),
+    "proxy": ServerKind("grpc_proxy", "gRPC proxy", 2, "readyz"),
+}
+
+
+def stateless_hosts(groups: Groups, kind: str) -> Sequence[str]:
+    return proxy_hosts(groups) if kind == "proxy" else groups.get("consoles", [])
+
+
+def stateless_of(variables: Variables, kind: str) -> dict[str, str]:
+    """The unit, the files and the addresses of a host's `console` or `proxy`."""
+    server, host = SERVERS[kind], address_of(variables)
+    port = option(variables, f"{server.role}_port")
+    scheme = "http" if mode(variables, "tls") == "disabled" else "https"
+    http = join_address(host, port + server.http_offset)
+    return {
+        "kind": kind,
+        "title": server.title,
+        "unit": f"broker-trio-{kind}.service",
+        "unit_file": f"/etc/systemd/system/broker-trio-{kind}.service",
+        # Commands take each file in /etc/broker-trio itself for a broker's or a nameserver's.
+        "settings_file": f"/etc/broker-trio/{kind}/{kind}.toml",
+        "address": join_address(host, port),
+        "http": http,
+        "url": f"{scheme}://{http}",
+        "probe": server.probe,
+    }
+
+
+def stateless_on(hostvars: HostVars, groups: Groups, host: str) -> list[dict[str, str]]:
+    """Those that the inventory gives a host."""
+    kinds = [kind for kind in SERVERS if host in stateless_hosts(groups, kind)]
+    return [stateless_of(hostvars[host], kind) for kind in kinds]
+
+
+def stateless_file(hostvars: HostVars, groups: Groups, host: str, kind: str) -> str:
+    """The settings as TOML."""
+    variables, mine = hostvars[host], stateless_of(hostvars[host], kind)
+    tree = {
+        "listen": mine["address"],
+        "nameservers": nameservers_of(hostvars, groups["nameservers"]),
+        "allow_insecure_listen": option(variables, "allow_insecure_listen"),
+        "log_json": True,
+        **sections(hostvars, groups, host),
+    }
+    if kind == "proxy":
+        cluster = option(variables, "cluster_name")
+        tree |= {"name": host, "cluster_name": cluster, "http": {"address": mine["http"]}}
+    else:
+        tree.get("auth", {}).pop("inner_file", None)  # a console signs with people's accounts
+        names = [host, str(variables.get("ansible_host") or "")]
+        names += option(variables, "console_names")
+        names += [option(variables, "tls_certificate_name")] if "tls" in tree else []
+        tree["hosts"] = list(dict.fromkeys(filter(NAME.fullmatch, names)))
+    text = to_toml(merged(tree, option(variables, f"{SERVERS[kind].role}_settings")))
+    return f"# Written by broker-trio's playbooks: change the inventory instead.\n{text}"
+
+
+def proxy_targets(hostvars: HostVars, groups: Groups) -> list[dict[str, Any]]:
+    """Prometheus' targets. A cluster whose release has no proxy has none."""
+    nameservers = [hostvars[host] for host in groups["nameservers"]]
+    releases = [
+        one.get("release_wanted") or kept_release(one.get("host_now")) for one in nameservers
+    ]
+    return [
+        {
+            "targets": [stateless_of(hostvars[host], "proxy")["http"]],
+            "labels": {
+                "cluster": option(hostvars[host], "cluster_name"),
+                "node_type": "proxy",
+                "node_id": host,
+                "host": host,
+                **scrape_labels(hostvars[host]),
+            },
+        }
+        for host in (proxy_hosts(groups) if all(map(knows_stateless, releases)) else [])
+    ]
+
+
+def proxies_to_remove(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> list[str]:
+    """The hosts that have a proxy, although the inventory or their `release_wanted` has none."""
+    return [
+        host
+        for host in hosts
+        if "proxy" in facts_of(hostvars, host).get("stateless", [])
+        and not (host in proxy_hosts(groups) and knows_stateless(hostvars[host]["release_wanted"]))
+    ]
+
+
+def port_problems(
+    facts: Facts, variables: Variables, groups: Sequence[str], release: str
+) -> list[str]:
+    """The ports that other programs have taken. Those of a proxy count once the release has one."""
+    problems = []
+    for port, who in sorted(facts["taken"].items()):
+        if int(port) not in proxy_ports(variables, groups):
+            problems.append(f"port {port} is taken by {who}")
+        elif knows_stateless(release):
+            problems.append(
+                f"port {port}, which the gRPC proxy needs, is taken by {who}: set grpc_proxy_port, "
+                "or list other hosts, or none, in the group proxies"
+            )
+    return problems
+
+
+def stateless_problems(hostvars: HostVars, groups: Groups) -> list[str]:
+    """Mistakes in the variables of consoles and proxies, each once."""
+    found = [
+        (host, text)
+        for kind in SERVERS
+        for host in stateless_hosts(groups, kind)
+        for text in _problems(hostvars, groups, host, kind)
+    ]
+    return per_mistake(list(dict.fromkeys(found)), groups)
+
+
+def _problems(hostvars: HostVars, groups: Groups, host: str, kind: str) -> Iterator[str]:
+    variables, (role, _, http_offset, _) = hostvars[host], SERVERS[kind]
+    port = option(variables, f"{role}_port")
+    ports = ports_of(variables, [name for name in groups if host in groups[name]])
+    if ports.count(port) > 1 or ports.count(port + http_offset) > 1:
+        yield f"{role}_port {port} is a port of a server on this host: choose another"
+    for name in option(variables, f"{role}_names"):
+        if not NAME.fullmatch(name):
+            yield f"{role}_names: {name!r} is not a name; write one like {kind}.example.org"
+    if host in (*groups.get("nameservers", []), *groups.get("brokers", [])):
+        return  # modes.py compares these hosts
+    for nameserver in groups.get("nameservers", [])[:1]:
+        for each in KINDS:
+            if mode(variables, each) != mode(hostvars[nameserver], each):
+                yield f"{each}_mode differs from the cluster's: set it for the group all"
+        is_signing = kind == "proxy" and mode(variables, "auth") != "disabled"
+        secrets = {option(hostvars[one], "vault_inner_secret") for one in (host, nameserver)}
+        if is_signing and len(secrets) > 1:
+            yield "vault_inner_secret differs from the cluster's: set it for the group all"
+
+
+def secret_problems(variables: Variables) -> list[str]:
+    """Why the inventory's cluster secret must not replace that of a host: the servers lack it."""
+    there = variables["host_now"]["facts"].get("security", {}).get("inner")
+    if mode(variables, "auth") == "disabled" or not there:
+        return []
+    is_same = there == [known_as(option(variables, "vault_inner_secret"))]
+    return [] if is_same else ["vault_inner_secret has changed: run rotate.yml -e what=inner first"]

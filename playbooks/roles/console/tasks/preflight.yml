@@ -1,6 +1,0 @@
----
-- name: Fail if preflight has not run on this host
-  ansible.builtin.assert:
-    that: host_now.facts is defined
-    fail_msg: "run a playbook, not the role alone: consoles.yml gathers the host's facts first"
-    quiet: true

@@ -1,0 +1,11 @@
+---
+galaxy_info:
+  role_name: grpc_proxy
+  author: broker_trio
+  description: The gRPC proxy.
+  license: Apache-2.0
+  min_ansible_version: "2.19"
+  platforms:
+    - name: Debian
+      versions: [bookworm]
+dependencies: []

@@ -1,0 +1,40 @@
+---
+# Checks the host of a console or a proxy, as preflight.yml checks those of brokers and nameservers.
+- name: Gather host facts
+  rmq_host:
+    root: "{{ runtime_root | default('/opt/broker-trio') }}"
+    paths: "{{ my_paths }}"
+    ports: "{{ my_ports }}"
+    address: "{{ hostvars[inventory_hostname] | bt_address_of }}"
+    peers: "{{ hostvars | bt_names_to_ask(groups, inventory_hostname) }}"
+    controller_time: "{{ now().timestamp() }}"
+  register: host_read
+
+- name: Store the host facts
+  ansible.builtin.set_fact:
+    host_now: "{{ host_read }}"
+    host_seen_at: "{{ now().timestamp() }}"
+    host_tls_problems: "{{ hostvars | bt_tls_problems(groups, inventory_hostname, my_tls_texts, host_read) }}"
+
+- name: Find the release that the cluster runs
+  ansible.builtin.import_tasks: ../cluster_release.yml
+
+- name: Choose the release # the facts of other hosts may be from before this run changed their release
+  ansible.builtin.set_fact:
+    cluster_release: "{{ hostvars[groups['nameservers'][0]].release_wanted | default(cluster_release) }}"
+
+- name: Fail if there are problems
+  ansible.builtin.assert:
+    that: problems_here | length == 0
+    fail_msg: "{{ problems_here }}"
+    quiet: true
+  vars:
+    # Not all checks of the inventory: they would take the results that earlier plays registered for unknown variables.
+    problems_here: >-
+      {{ hostvars | bt_blocking_problems(groups) or hostvars | bt_stateless_problems(groups)
+         or host_tls_problems + more_problems | default([])
+            + hostvars | bt_problems_of(groups, [inventory_hostname], bundle if wanted_release == bundle.release else {}) }}
+
+- name: Note the release of this host
+  ansible.builtin.set_fact:
+    release_wanted: "{{ wanted_release }}"

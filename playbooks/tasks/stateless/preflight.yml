@@ -1,0 +1,7 @@
+---
+# The stages of the roles console and grpc_proxy, which set `server` and `server_texts`.
+- name: Fail if preflight has not run on this host
+  ansible.builtin.assert:
+    that: host_now.facts is defined
+    fail_msg: "run a playbook, not the role alone: consoles.yml and proxies.yml gather the host's facts first"
+    quiet: true

@@ -1,0 +1,14 @@
+---
+- name: Start the server, or restart it if its files have changed
+  rmq_files:
+    apply:
+      - name: "{{ server.kind }}"
+        files: "{{ server_files }}"
+        hashes: "{{ dict(server_files | zip(server_texts | map('hash', 'sha256'))) if ansible_check_mode else {} }}"
+        run:
+          - systemctl daemon-reload
+          - systemctl enable --quiet {{ server.unit }}
+          - systemctl restart {{ server.unit }}
+        holds: systemctl is-active --quiet {{ server.unit }}
+  vars:
+    server_files: ["{{ server.unit_file }}", "{{ server.settings_file }}"]
