@@ -1,7 +1,7 @@
 ---
 # Reverts all faults that a drill may have left on any host. Safe at any time. Hosts that are off stay off.
 - name: Heal
-  hosts: nameservers:brokers
+  hosts: "{{ ['nameservers', 'brokers'] + groups['proxies'] | default([]) }}"
   gather_facts: false
   become: true
   tasks:

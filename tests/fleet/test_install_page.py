@@ -4,6 +4,7 @@ Only addresses are filled in. The page's first block needs a package index, whic
 lacks, so the shell enters that network after it. UV_PYTHON chooses the controller's Python.
 """
 
+import json
 import os
 import re
 import shlex
@@ -16,7 +17,7 @@ import yaml
 
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import CONTROLLER, HostCounts
-from tests.fleet.plays import PLAY_SECONDS, ROOT, booted, figure
+from tests.fleet.plays import PLAY_SECONDS, PROGRAM, ROOT, booted, figure
 
 pytestmark = pytest.mark.fleet
 
@@ -99,20 +100,37 @@ def type_page(clone: Path, lab: Lab, home: Path) -> str:
     return log.read_text()
 
 
+def send_by_grpc(clone: Path, lab: Lab, home: Path, topic: str) -> subprocess.CompletedProcess[str]:
+    """One message through each proxy, as the page's account `shop`."""
+    hosts = [host.address for host in lab.plan.hosts if host.group == "nameservers"]
+    words = [*PROGRAM, "ledger", "write", topic, "--json", "-o", str(home / f"{topic}.cbor")]
+    words += [f"--proxy={host}:8081" for host in hosts] + ["--count", str(len(hosts))]
+    words += ["--user", "shop", "--secret-file", f"{home}/.broker-trio/shop.secret"]
+    words += ["--ca-file", f"{clone}/inventory/mine/tls/ca.pem", "-n", hosts[0], "--timeout", "60"]
+    return subprocess.run(
+        lab.network_command(words), cwd=ROOT, capture_output=True, text=True, check=False
+    )
+
+
 @pytest.mark.usefixtures("lab_can_run")
 def test_install_page_deploys_a_secured_monitored_cluster(tmp_path: Path) -> None:
-    """A message is sent and read with TLS, the console shows the cluster after a sign-in, all
-    targets are up, and a second run changes nothing."""
+    """A message is sent and read with TLS, the proxies take signed gRPC calls over TLS, the
+    console shows the cluster after a sign-in, all targets are up, a second run changes nothing."""
     began, clone = time.monotonic(), tmp_path / "clone"
     subprocess.run(["git", "clone", "--quiet", ROOT, clone], check=True)
     with booted("page", EXAMPLE) as lab:
         provision(lab)
         output = type_page(clone, lab, tmp_path)
+        signed, denied = (send_by_grpc(clone, lab, tmp_path, one) for one in ("orders", "payroll"))
         hosts = lab.plan.hosts
         secrets = lab.execute("monitor1", "ls", "/etc/broker-trio/secrets").stdout
     figure("install page", seconds=round(time.monotonic() - began, 1))
 
     assert "first order" in output.splitlines()
+    assert signed.returncode == 0, signed.stderr
+    assert json.loads(signed.stdout)["acknowledged"] == EXAMPLE.nameservers
+    assert ":8081: shop may not Pub on Topic:payroll" in denied.stderr
+    assert output.count(':8083/metrics"') == EXAMPLE.nameservers
     assert {"broker-a", "broker-b"} <= set(output.splitlines()), "the console's first page"
     assert not secrets.strip(), "the console's host has the cluster secret"
     targets = re.findall(r'"scrapeUrl": "(https?)://([\d.]+):.*\n *"health": "(\w+)"', output)

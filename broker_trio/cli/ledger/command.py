@@ -81,6 +81,13 @@ file_option = click.option(
     is_flag=True,
     help="Also retry when no response came; duplicates are then allowed.",
 )
+@click.option(
+    "--proxy",
+    "proxies",
+    metavar="HOST:PORT",
+    multiple=True,
+    help="Send by gRPC through this proxy, one attempt per message; repeat it to take turns.",
+)
 @cluster_command
 def write(
     *,
@@ -93,6 +100,7 @@ def write(
     seconds: float | None,
     attempts: int,
     resend_unknown: bool,
+    proxies: tuple[str, ...],
     as_json: bool,
     target: ClusterTarget,
 ) -> None:
@@ -107,7 +115,7 @@ def write(
     path = path or Path(f"{topic}.written.cbor")
     plan = WritingPlan(
         topic=topic, rate=rate, tasks=tasks, size=size, count=count, seconds=seconds,
-        attempts=attempts, resend=resend_unknown,
+        attempts=attempts, resend=resend_unknown, proxies=proxies,
     )  # fmt: skip
 
     async def work(mq: "Client") -> "LedgerWriter":

@@ -36,6 +36,7 @@ class Credentials:
 
     def __init__(self, options: "Options") -> None:
         self._options, self._path = options, options.secret_file or ""
+        self.user = options.user
         self._has_file = Path(self._path).is_file()  # a pipe can be read only once
         self._use(self._read())
 
@@ -47,7 +48,7 @@ class Credentials:
         if not self._has_file and not callable(self._options.secret):
             return
         secret = self._read()
-        if secret != self._secret:
+        if secret != self.secret:
             self._use(secret)
 
     async def follow(self) -> None:
@@ -59,9 +60,10 @@ class Credentials:
                 self.renew()
 
     def _use(self, secret: Secret) -> None:
-        user = self._options.user
-        self._secret = secret
-        self.sign = Signer(user, secret, by=variable("SUDO_USER") if user == INNER else "")
+        self.secret = secret
+        self.sign = Signer(
+            self.user, secret, by=variable("SUDO_USER") if self.user == INNER else ""
+        )
 
     def _read(self) -> Secret:
         given = self._options.secret

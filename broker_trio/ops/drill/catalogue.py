@@ -16,7 +16,9 @@ Do = Literal[
     "kill", "poweroff", "cut", "isolate", "fill", "slow", "stall", "forget", "key", "hang", "await",
     "heal", "hold", "promote", "refused", "switchover", "degrade", "restart", "start", "whole",
 ]  # fmt: skip
-Whom = Literal["", "master", "slave", "last", "others", "all"]
+Whom = Literal["", "master", "slave", "last", "others", "all", "proxy"]
+
+WRITER_TASKS: Final = 16  # of the ledger: so many sends are in flight at most
 
 BREAKS: Final = frozenset({
     "kill", "poweroff", "cut", "isolate", "fill", "slow", "hang", "stall", "forget", "key",
@@ -35,7 +37,7 @@ CUT_OFF: Final = frozenset({"poweroff", "cut", "isolate", "hang"})
 class Step:
     """A verb on `whom`: the master or slave of the beginning, or nameservers (last, others, all).
 
-    `others` are all nameservers but the first one.
+    `others` are all nameservers but the first one, and `proxy` is the last gRPC proxy by name.
     """
 
     do: Do
@@ -87,9 +89,16 @@ class Drill:
         return any(step.do == "promote" for step in self.steps)
 
     @property
+    def uses_proxies(self) -> bool:
+        """Whether the ledger sends through the gRPC proxies."""
+        return any(step.whom == "proxy" for step in self.steps)
+
+    @property
     def laptop(self) -> str:
         """Why the drill cannot run on a laptop; empty if it can."""
         command = f"ansible-playbook playbooks/drills/{self.name}.yml"
+        if self.uses_proxies:
+            return f"takes two proxies; on a fleet: {command}"
         return f"takes root on the host; on a fleet: {command}" if self.needs_root else ""
 
 
@@ -183,6 +192,15 @@ DRILLS: Final = (
         steps=_outage("forget", "last", hold_s=10),
         errors_max=0, reads=True, nameservers_min=2,
         hints=("One nameserver knows less than the others.",),
+    ),
+    Drill(
+        name="kill_proxy",
+        title="Kill a proxy",
+        proves="gRPC clients go on at another proxy, and nothing acknowledged is lost",
+        harm="the calls in flight at one proxy fail, and clients that know no other wait for it",
+        revert="the proxy is started again",
+        steps=_outage("kill", "proxy", hold_s=10),
+        gap_max_s=5, errors_max=WRITER_TASKS, reads=True, hints=("The brokers are healthy.",),
     ),
     Drill(
         name="disk_full",

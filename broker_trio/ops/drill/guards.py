@@ -17,6 +17,7 @@ from broker_trio.ops.drill.records import DrillGuard
 NAMED: Final = "the cluster is named"
 CALM: Final = "no alert fires"
 LEDGER: Final = "the ledger outlives the fault"
+PROXIES: Final = "another proxy stays"
 UNPAUSED: Final = "the pair is not paused"
 UNASKED: Final = "not asked: no Prometheus was named"
 
@@ -33,6 +34,7 @@ class StateBefore(NamedTuple):
     freeze: Sequence[str] = ()  # windows without drills
     now_ms: int = 0
     ledger_host: str = ""  # empty: that of the first nameserver
+    proxies: Sequence[str] = ()  # addresses of those that send heartbeats
 
 
 def guards_of(drill: Drill, seen: StateBefore, confirm: str) -> list[DrillGuard]:
@@ -44,6 +46,7 @@ def guards_of(drill: Drill, seen: StateBefore, confirm: str) -> list[DrillGuard]
         _pair(seen),
         *_unpaused(seen),
         _nameservers(drill, seen),
+        *_proxies(drill, seen),
         _ledger(drill, seen),
         _alerts(seen),
     ]
@@ -101,6 +104,11 @@ def _nameservers(drill: Drill, seen: StateBefore) -> DrillGuard:
     wrong = [one for one, shown in sorted(seen.nameservers.items()) if shown != address]
     fact = f"{', '.join(wrong)} does not" if wrong else f"all {total} show {address}"
     return DrillGuard(name, not wrong and bool(address), fact)
+
+
+def _proxies(drill: Drill, seen: StateBefore) -> list[DrillGuard]:
+    fact = f"{len(seen.proxies)} send heartbeats, the drill needs 2"
+    return [DrillGuard(PROXIES, len(seen.proxies) > 1, fact)] if drill.uses_proxies else []
 
 
 def _ledger(drill: Drill, seen: StateBefore) -> DrillGuard:

@@ -48,6 +48,7 @@ class DrillRun(msgspec.Struct, frozen=True, kw_only=True):
     replicas: dict[str, str]  # NAME/ID to address, at the beginning
     master: str  # NAME/ID
     slave: str
+    proxies: list[str] = []  # addresses, if the ledger sends through them
     mode: str = ""  # sync or async
     flush: str = ""
     versions: dict[str, str] = {}

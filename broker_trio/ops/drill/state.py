@@ -50,6 +50,7 @@ def whom(step: Step, run: DrillRun) -> list[str]:
     return {
         "": [], "master": [run.master], "slave": [run.slave],
         "last": run.nameservers[-1:], "others": run.nameservers[1:], "all": run.nameservers,
+        "proxy": run.proxies[-1:],
     }[step.whom]  # fmt: skip
 
 

@@ -181,6 +181,15 @@ class _Case:
 
     def _why_not_judged(self, outcome: SendOutcome, place: StoredPlace) -> str:
         """Why a missing message proves no loss; empty where the reading must have found it."""
+        if place.queue < 0:  # a proxy names no queue, so it may be in any, at any offset
+            places = [
+                StoredPlace(*key, offset)
+                for key, (queue, _) in self._queues.items()
+                for offset in (0, queue.high)
+                if key[0] == place.topic
+            ]
+            doubts = (self._why_not_judged(outcome, one) for one in places)
+            return next(filter(None, doubts), "") if places else "its topic was never read"
         chosen = self._queues.get((place.topic, place.broker, place.queue))
         if chosen is None:
             return "its queue was never read"

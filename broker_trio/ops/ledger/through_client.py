@@ -11,10 +11,11 @@ attempt is one request: a message that is stored twice was stored twice by a bro
 """
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, closing
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, closing
 from pathlib import Path
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
+from broker_trio.client.access.credentials import Credentials
 from broker_trio.client.connect import Client
 from broker_trio.client.consume.pull import Puller
 from broker_trio.client.errors import BrokerRefused, ClientError, InvalidArgument
@@ -25,21 +26,45 @@ from broker_trio.model.errors import BodyUnreadable
 from broker_trio.model.message import MessageExt
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.causes import cause_of
+from broker_trio.ops.errors import INSTALL_PROXY, Failure
 from broker_trio.ops.ledger.file import open_path
 from broker_trio.ops.ledger.read import LedgerReader, PulledBatch, Stored
 from broker_trio.ops.ledger.write import LedgerWriter, Send, SendResult, WritingPlan
+from broker_trio.proxy import has_packages
 from broker_trio.runtime.ambient import fresh_entropy
 from broker_trio.runtime.clock import RealClock
+
+if TYPE_CHECKING:
+    from broker_trio.ops.ledger.through_proxy import ProxySender
 
 GROUP: Final = "broker-trio-ledger"
 FAULT_WINDOW_S: Final = 1.0  # a recovered broker is tried soon, because its gap is measured
 
 
 @asynccontextmanager
-async def open_writer(mq: Client, path: Path, plan: WritingPlan) -> AsyncIterator[LedgerWriter]:
-    """A writer that sends by this client and records in the file at `path`."""
-    with closing(await open_path(path)) as file:
-        yield LedgerWriter(file, sender(mq, plan), RealClock(), _new_id(), plan)
+async def open_writer(
+    mq: Client, path: Path, plan: WritingPlan, account: Credentials | None = None
+) -> AsyncIterator[LedgerWriter]:
+    """A writer that sends by this client or the plan's proxies, and records in the file at `path`.
+
+    At proxies it signs in with `account`, or else with the client's.
+    """
+    async with AsyncExitStack() as stack:
+        send = sender(mq, plan)
+        if plan.proxies:
+            proxies = proxy_sender(mq, plan, account or mq.session.calls.credentials)
+            send = (await stack.enter_async_context(aclosing(proxies))).send
+        file = stack.enter_context(closing(await open_path(path)))
+        yield LedgerWriter(file, send, RealClock(), _new_id(), plan)
+
+
+def proxy_sender(mq: Client, plan: WritingPlan, account: Credentials | None) -> "ProxySender":
+    """Raises `Failure` if the packages for gRPC are not installed."""
+    if not has_packages():
+        raise Failure("gRPC needs h2 and protobuf", INSTALL_PROXY)
+    from broker_trio.ops.ledger.through_proxy import ProxySender  # noqa: PLC0415
+
+    return ProxySender(plan, mq.session.connect, account, mq.options.send_timeout_s)
 
 
 @asynccontextmanager

@@ -37,6 +37,7 @@ class SendResult(NamedTuple):
     tries: int = 1
     cause: str = ""
     why: str = ""
+    proxy: str = ""  # the one that acknowledged it; not recorded
 
 
 Send = Callable[[bytes, str], Awaitable[SendResult]]
@@ -55,6 +56,7 @@ class WritingPlan:
     seconds: float | None = None
     attempts: int = 1
     resend: bool = False
+    proxies: tuple[str, ...] = ()  # send by gRPC through these, in turns
 
     def __post_init__(self) -> None:
         assert self.size >= SIZE_MIN
@@ -121,6 +123,7 @@ class LedgerWriter:
     ) -> None:
         assert len(writer) == WRITER_DIGITS
         self.writer, self.plan, self.tally = writer, plan, WritingTally()
+        self.ok_ms: dict[str, int] = {}  # by proxy: its last acknowledgement
         self._file, self._send, self._clock = file, send, clock
         self._waits: set[trio.CancelScope] = set()  # at most one a task
         self._ends = inf
@@ -172,6 +175,8 @@ class LedgerWriter:
             self._file.add(Attempt(n=n, t=now, wall_ms=clock.wall_ms()))
             sent = await self._send(body, key_of(self.writer, n))
             members = sent._replace(cause=sent.cause[:TEXT_MAX], why=sent.why[:TEXT_MAX])._asdict()
+            if proxy := members.pop("proxy"):
+                self.ok_ms[proxy] = clock.wall_ms()
             outcome = SendOutcome(n=n, t=clock.monotonic(), wall_ms=clock.wall_ms(), **members)
             self._file.add(outcome)
             self.tally.note(outcome)

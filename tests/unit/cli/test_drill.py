@@ -42,6 +42,7 @@ def test_the_list_has_every_drill_and_says_where() -> None:
     rooted = {one["name"] for one in told if one["laptop"]}
     assert rooted == {
         "power_off", "cut_pair", "isolate_master", "disk_full", "slow_disk", "disk_hangs",
+        "kill_proxy",
     }  # fmt: skip
 
 

@@ -18,7 +18,12 @@ from tests.unit.ops.playbooks import PLAYBOOKS, filters, tree
 
 f = filters()
 FOLDER = PLAYBOOKS / "drills"
-RUN = {"pair": "broker-a", "master": "broker-a/2", "slave": "broker-a/1"}
+RUN = {
+    "pair": "broker-a",
+    "master": "broker-a/2",
+    "slave": "broker-a/1",
+    "proxies": ["10.0.0.1:8081", "10.0.0.2:8081"],
+}
 GROUPS = {"nameservers": ["ns1", "ns2", "ns3"], "brokers": ["a0", "a1", "b0"]}
 HOSTVARS: dict[str, dict[str, Any]] = {
     "ns1": {"ansible_host": "10.0.0.1"},
@@ -69,6 +74,13 @@ def test_faults_hit_the_current_master() -> None:
     assert target["words"] == ["kill", "broker-trio-broker@broker-a-2.service"]
     promote = steps_of("kill_master")[1]
     assert promote["command"] == ["promote", "broker-a/1", "--one-copy"]
+
+
+def test_kill_proxy_hits_the_last_proxy_of_the_run() -> None:
+    (target,) = steps_of("kill_proxy")[0]["targets"]
+    assert (target["host"], target["words"]) == ("ns2", ["kill", "broker-trio-proxy.service"])
+    with pytest.raises(ValueError, match="is not in the inventory"):
+        f.drill_steps([{"do": "kill", "whom": "proxy"}], RUN, HOSTVARS, {**GROUPS, "proxies": []})
 
 
 def test_the_steps_of_the_run_replace_those_of_the_row() -> None:

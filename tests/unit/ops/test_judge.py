@@ -14,6 +14,22 @@ def broken(report: Report) -> dict[str, int]:
     return {name: found.count for name, found in report.broken() if found.count}
 
 
+@pytest.mark.parametrize(
+    ("is_stored", "is_complete", "verdict"),
+    [(True, True, "pass"), (False, True, "fail"), (False, False, "inconclusive")],
+)
+def test_receipt_without_a_queue_is_sought_in_all(
+    *, is_stored: bool, is_complete: bool, verdict: str
+) -> None:
+    drill = sound()
+    drill.attempt(9)
+    drill.sent.append(SendOutcome(n=9, t=9.5, wall_ms=wall(9.5), how="ok"))
+    if is_stored:
+        drill.lies(9, 1, 4)
+    drill.read_queue(1, 4 + is_stored, complete=is_complete)
+    assert drill.report().verdict == verdict
+
+
 def test_a_sound_drill_passes() -> None:
     """Everything acknowledged and everything there."""
     report = sound().report()

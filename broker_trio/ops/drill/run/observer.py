@@ -19,6 +19,7 @@ from typing import Any, Final, final
 import msgspec
 import trio
 
+from broker_trio.client.access.credentials import Credentials
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import status_of
 from broker_trio.client.connect import Client
@@ -28,6 +29,7 @@ from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import MemberStatus
+from broker_trio.ops.drill.catalogue import WRITER_TASKS
 from broker_trio.ops.drill.decisions import OrderWatch
 from broker_trio.ops.drill.records import (
     SILENT,
@@ -52,14 +54,18 @@ LOOK_S: Final = 0.25
 ASK_S: Final = 1.0
 STOOD_STILL_S: Final = 0.5
 ALERTS_S: Final = 2.0
-TASKS: Final = 16
 PATIENCE_S: Final = 30.0
 
 
 def plan_of(run: DrillRun) -> WritingPlan:
     """The topic, rate and attempts of the ledger's sends."""
     return WritingPlan(
-        topic=run.topic, rate=run.rate, tasks=TASKS, attempts=run.attempts, resend=False
+        topic=run.topic,
+        rate=run.rate,
+        tasks=WRITER_TASKS,
+        attempts=run.attempts,
+        resend=False,
+        proxies=tuple(run.proxies),
     )
 
 
@@ -88,6 +94,7 @@ class Observer:
 
     def __init__(self, mq: Client, run: DrillRun, folder: Path, prometheus: str = "") -> None:
         self.run, self.folder, self.latest = run, folder, dict[str, StatusSample]()
+        self.account: Credentials | None = None  # for the proxies
         self.heard: dict[str, int] = {}
         self._statuses: dict[str, MemberStatus] = {}  # the newest of each replica
         self.clock = RealClock()
@@ -142,7 +149,8 @@ class Observer:
         """Write and sample while the block runs. At its end, wait for the sends in flight."""
         run = self.run
         self._failed_at: float | None = None
-        async with open_writer(self._mq, self.folder / "written.cbor", plan_of(run)) as writer:
+        path = self.folder / "written.cbor"
+        async with open_writer(self._mq, path, plan_of(run), self.account) as writer:
             self._writer = writer
             session = self._mq.session
             async with RemotingClient(session.connect) as client, trio.open_nursery() as asking:
@@ -179,6 +187,9 @@ class Observer:
 
     def why_not_whole(self, since_ms: int) -> str:
         """Why the pair is not whole, judged by the answers since `since_ms`."""
+        for proxy in self.run.proxies:
+            if self._writer is None or self._writer.ok_ms.get(proxy, 0) < since_ms:
+                return f"the proxy {proxy} has acknowledged no send yet"
         return why_not_whole(self.run, self.latest, self._statuses, since_ms)
 
     async def note_whole(self, since_ms: int, seconds: float) -> str:

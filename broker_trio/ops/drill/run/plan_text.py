@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from broker_trio.ops.drill.catalogue import Drill, Step, seconds_of
-from broker_trio.ops.drill.guards import LEDGER, NAMED, refused_by
+from broker_trio.ops.drill.guards import LEDGER, NAMED, PROXIES, refused_by
 from broker_trio.ops.drill.modes import IN_WORDS
 from broker_trio.ops.drill.records import DrillGuard, DrillRun
 from broker_trio.ops.drill.state import whom
@@ -33,6 +33,8 @@ def show_plan(
     say(f"  master    {run.master or 'none'}, {run.mode} replication, {run.flush}")
     say(f"  failover  {IN_WORDS[run.takeover]}")
     say(f"  load      {run.rate:g} sends/s to topic {run.topic} on {run.pair}, and no other topic")
+    if run.proxies:
+        say(f"            by gRPC through {', '.join(run.proxies)}")
     for guard in guards:
         say(f"  {'ok     ' if guard.ok else 'REFUSED'}  {guard.name}: {guard.fact}")
 
@@ -59,6 +61,7 @@ def refuse(run: DrillRun, guards: list[DrillGuard]) -> None:
         text = "; ".join(f"{guard.name}: {guard.fact}" for guard in refused)
         hints = {
             NAMED: f"--confirm {run.cluster}",
+            PROXIES: "broker-trio doctor",
             LEDGER: f"add a nameserver on a host without a replica of {run.pair}: scale_out.yml",
         }
         hint = hints.get(refused[0].name, f"broker-trio pair status {run.pair}")

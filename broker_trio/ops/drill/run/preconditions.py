@@ -12,11 +12,13 @@ from typing import Final
 import msgspec
 import trio
 
+from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.statistics import Summary
 from broker_trio.client.errors import ClientError
 from broker_trio.model.addresses import host_of
 from broker_trio.model.pair import MemberStatus
+from broker_trio.ops.doctor.cluster_facts import listed_proxies
 from broker_trio.ops.drill.catalogue import OF_THE_HOST, Drill, fault_seconds
 from broker_trio.ops.drill.guards import StateBefore, guards_of, roles
 from broker_trio.ops.drill.modes import drill_of, mode_of
@@ -26,6 +28,7 @@ from broker_trio.ops.drill.run.observer import shown_at
 from broker_trio.ops.drill.state import whom
 from broker_trio.ops.drill.verdict import PATIENCE_S
 from broker_trio.ops.errors import Failure, NobodyReached
+from broker_trio.ops.text import now_ms
 from broker_trio.remoting.client import Unreachable
 from broker_trio.runtime.clock import RealClock
 
@@ -74,6 +77,7 @@ async def before(
         forgot=[address for address, status in view.witnesses.items() if status.forgot],
         alerts=alerts, running=asked.running, freeze=asked.freeze, now_ms=RealClock().wall_ms(),
         ledger_host=asked.ledger_host,
+        proxies=await proxies_of(cluster, asked.nameservers) if drill.uses_proxies else (),
     )  # fmt: skip
     try:
         guards = guards_of(drill, seen, asked.confirm)
@@ -101,6 +105,14 @@ async def beside(cluster: Cluster, drill: Drill, run: DrillRun) -> list[str]:
         for number, address in data.broker_addrs.items()
         if name != run.pair and host_of(address) in hosts
     )
+
+
+async def proxies_of(cluster: Cluster, nameservers: tuple[str, ...]) -> list[str]:
+    """The addresses of the gRPC proxies that send heartbeats."""
+    hosts = cluster.admin.hosts
+    asked = await ask_each({one: one for one in nameservers}, lambda at: hosts.facts(at, now_ms))
+    views = listed_proxies(answer[0] for answer in asked.answers.values() if answer)
+    return [view.address for view in views if not view.is_silent]
 
 
 async def alerts_of(prometheus: str, cluster: str) -> list[str] | None:
@@ -157,7 +169,7 @@ async def run_of(
     return DrillRun(
         drill=drill.name, run=f"{moment:%Y%m%dT%H%M%S}-{drill.name}", cluster=seen.cluster,
         pair=pair, where=asked.where, begun_ms=seen.now_ms, topic=TOPIC,
-        nameservers=list(asked.nameservers),
+        nameservers=list(asked.nameservers), proxies=list(seen.proxies),
         replicas={who: status.address for who, status in sorted(seen.replicas.items())},
         master=master, slave=slave, mode="" if owner is None else owner.mode, flush=flush,
         versions=versions, config=config, rate=asked.rate, timeout_s=asked.timeout_s,

@@ -30,6 +30,7 @@ from broker_trio.ops.drill.run.pause import paused
 from broker_trio.ops.drill.run.plan_text import refuse, show_plan
 from broker_trio.ops.drill.run.polling import until
 from broker_trio.ops.drill.run.preconditions import TOPIC, DrillOptions, before
+from broker_trio.ops.drill.run.proxy_account import proxy_account
 from broker_trio.ops.drill.state import beyond_plan
 from broker_trio.ops.errors import Failure, GuardRefused
 from broker_trio.ops.ledger.through_client import options_of
@@ -236,7 +237,10 @@ class DrillSession:
             await cluster.admin.topics.put(config, "", run.pair)
             observer = Observer(mq, run, folder, self._asked.prometheus)
             try:
-                async with paused(cluster.admin, run, self.say):
+                async with (
+                    proxy_account(mq, cluster.admin, run) as observer.account,
+                    paused(cluster.admin, run, self.say),
+                ):
                     await conduct(observer)
                 with trio.move_on_after(READ_S):
                     await read_back(observer)

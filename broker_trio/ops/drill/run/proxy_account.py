@@ -1,0 +1,54 @@
+"""Prepares the proxies for a drill's ledger. They do not accept the cluster identity."""
+
+from collections.abc import AsyncIterator
+from contextlib import aclosing, asynccontextmanager
+from secrets import token_hex
+from typing import Final
+
+import trio
+
+from broker_trio.client.access.credentials import Credentials
+from broker_trio.client.admin.admin import Admin
+from broker_trio.client.connect import Client
+from broker_trio.client.options import Options
+from broker_trio.ops.drill.records import DrillRun
+from broker_trio.ops.drill.run.observer import plan_of
+from broker_trio.ops.errors import Failure
+from broker_trio.ops.ledger.through_client import proxy_sender
+
+ACCOUNT: Final = "broker-trio-drill"
+SPREAD_S: Final = 40.0
+AGAIN_S: Final = 2.0
+
+
+@asynccontextmanager
+async def proxy_account(
+    mq: Client, admin: Admin, run: DrillRun
+) -> AsyncIterator[Credentials | None]:
+    """An account for sends to the drill's topic only, if the run needs one. Raises `Failure`."""
+    if not run.proxies or (await admin.accounts.whoami()).mode == "disabled":
+        await _wait_until_known(mq, run, None)
+        yield None
+        return
+    secret, rights = token_hex(24), [{"topic": run.topic, "actions": ["Pub"]}]
+    await admin.accounts.apply([{"name": ACCOUNT, "secret": secret, "allow": rights}])
+    try:
+        account = Credentials(Options(user=ACCOUNT, secret=secret))
+        await _wait_until_known(mq, run, account)
+        yield account
+    finally:
+        with trio.move_on_after(SPREAD_S, shield=True):
+            await admin.accounts.delete(ACCOUNT)
+
+
+async def _wait_until_known(mq: Client, run: DrillRun, account: Credentials | None) -> None:
+    """Sends before that would fail, and count against the drill."""
+    end = trio.current_time() + SPREAD_S
+    for address in run.proxies:
+        async with aclosing(proxy_sender(mq, plan_of(run), account)) as sender:
+            while (found := await sender.find_route(address)).how != "ok":
+                if trio.current_time() > end:
+                    raise Failure(
+                        f"a proxy does not serve the drill: {found.why}", "broker-trio doctor"
+                    )
+                await trio.sleep(AGAIN_S)
