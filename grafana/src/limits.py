@@ -23,6 +23,7 @@ NOT_FOUND_RATIO: Final = 0.05
 TIMERS_LATE_S: Final = 60
 TIMERS_USED_RATIO: Final = 0.8
 SEND_ERROR_RATIO: Final = 0.01
+PROXY_ERROR_RATIO: Final = 0.05
 REGISTERED_AGE_S: Final = 65  # a broker registers at least once a minute
 HEARTBEAT_AGE_S: Final = 90.0
 DRILL_AGE_DAYS: Final = 90

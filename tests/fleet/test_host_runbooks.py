@@ -121,6 +121,10 @@ def stop_nameserver(fleet: Watched, host: str) -> None:
     fleet.unit("stop", host, NAMESERVER)
 
 
+def proxy(verb: str) -> Callable[[Watched, str], None]:
+    return lambda fleet, host: fleet.unit(verb, host, "broker-trio-proxy")
+
+
 def ask_in_vain(fleet: Watched, host: str) -> None:
     command = ("broker-trio", "topic", "route", NO_TOPIC, "-n")
     own = f"{fleet.lab.plan.host(host).address}:9876"
@@ -219,6 +223,7 @@ CASES: Final = {
     ),
     "StoreCorruption": Case(master_of, damage, ("reader.corrupt_record",), mend),
     "NameserverDown": Case(on("ns2"), stop_nameserver, ("Active: inactive",)),
+    "ProxyDown": Case(on("ns2"), proxy("stop"), ("Active: inactive",), proxy("start")),
     "RouteNotFound": Case(on("ns1"), ask_in_vain, (NO_TOPIC,), seen=False),
     "HostDown": Case(on(MONITOR), power_off_slave, ("100% packet loss",)),
     "ConfigReloadFailed": Case(on(MONITOR), break_rules("groups: [\n"), (RULES,), mend_rules),

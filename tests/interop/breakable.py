@@ -1,6 +1,6 @@
-"""Runs a pair, two nameservers and their monitoring, each part of which a test can break alone.
+"""Runs a pair, two nameservers, a proxy and their monitoring; a test can break each part alone.
 
-    nameserver 1 ◀─ relay ◀─┬─ replica a ── tmpfs        Prometheus ◀─ /metrics of all four, a node
+    nameserver 1 ◀─ relay ◀─┬─ replica a ── tmpfs        Prometheus ◀─ /metrics of all five, a node
     nameserver 2 ◀─ relay ◀─┴─ replica b ── tmpfs          exporter, and a page of planted figures
                     can be cut              can be filled,      └──▶ Alertmanager
                                             and made to hang or be slow in fsync
@@ -18,6 +18,7 @@ import urllib.request
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
@@ -132,6 +133,16 @@ class Breakable(Pair):
         self.relays = [Relay(address) for address in addresses]
         return self.nameservers[0]
 
+    @cached_property
+    def proxy(self) -> Program:
+        """It reaches the nameservers through their relays; `mend` starts it."""
+        folder, address = self.folder / "proxy", f"127.0.0.1:{take_port()}"
+        folder.mkdir()
+        config = {"listen": address, "nameservers": [relay.address for relay in self.relays]}
+        http = self.http_of(address)
+        command = ours("proxy", folder, config, http)
+        return Program(command, address, folder, {}, lambda _: answers(f"http://{http}/readyz"))
+
     def _one_nameserver(self, number: int, addresses: list[str]) -> Program:
         folder, address = self.folder / f"nameserver-{number + 1}", addresses[number]
         folder.mkdir()
@@ -178,7 +189,7 @@ class Breakable(Pair):
         )
 
     def stop(self) -> None:
-        for program in (self.a, self.b, *self.nameservers):
+        for program in (self.proxy, self.a, self.b, *self.nameservers):
             program.stop(kill=True)
         for relay in self.relays:
             relay.close()
@@ -223,7 +234,7 @@ class Breakable(Pair):
             self.replicas[number - 1].stop()
             self.replicas[number - 1].environment = environment
         self._plain.clear()
-        for program in (*self.nameservers, *self.replicas):
+        for program in (*self.nameservers, *self.replicas, self.proxy):
             if not program.running:
                 program.start()
         self.wait_whole()
@@ -296,7 +307,7 @@ def targets(pair: Breakable) -> list[dict[str, Any]]:
     others = [
         target(pair.http_of(one.address), "nameserver", one.address) for one in pair.nameservers
     ]
-    return [*brokers, *others]
+    return [*brokers, *others, target(pair.http_of(pair.proxy.address), "proxy", "proxy")]
 
 
 def watcher(command: list[str], address: str, folder: Path, ready: str) -> Program:
@@ -317,6 +328,7 @@ def site(folder: Path) -> Iterator[Site]:
         pair = Breakable(folder, disks=holder)
         pair.start()
         stack.callback(pair.stop)
+        pair.proxy.start()
         planted = MetricsPage()
         stack.callback(planted.close)
         command, address = monitored.node_exporter_command(folder)

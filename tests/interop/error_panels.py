@@ -129,6 +129,8 @@ ERRORS: Final[dict[str, tuple[ErrorPanel, ...]]] = {
         alert("WitnessForgot"),
         ErrorPanel("bt-ns", "Ready", lambda _, value: value == 1),
     ),
+    "proxy_killed": (ErrorPanel("bt-proxies", "Ready", below(1)),),
+    "proxy_without_master": (ErrorPanel("bt-proxies", "Failed calls", above(0, code="50400")),),
     "nonsense": (ErrorPanel("bt-ns", "Route requests", above(0, result="not_found")),),
     "left_drained": (ErrorPanel("bt-ns", "Drained brokers", above(0)),),
     "proved_long_ago": (ErrorPanel("bt-drills", "Oldest passed drill", above(90 * 86_400)),),

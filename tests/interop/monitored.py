@@ -163,6 +163,17 @@ def node_exporter(folder: Path) -> Iterator[str]:
         yield address
 
 
+@contextmanager
+def idle_proxy(folder: Path, nameservers: list[str]) -> Iterator[str]:
+    """Runs a proxy and yields its HTTP address. That of `up` would start only for a client."""
+    file, http = folder / "proxy.toml", f"127.0.0.1:{take_port()}"
+    lines = f'listen = "127.0.0.1:0"\nnameservers = {json.dumps(nameservers)}\n'
+    file.write_text(f'{lines}[http]\naddress = "{http}"\n')
+    with child([*COMMAND, "proxy", "--config", str(file)], folder / "proxy.log"):
+        wait_until_ready(f"http://{http}/livez")
+        yield http
+
+
 SILENT: Final = '{"route": {"receiver": "none"}, "receivers": [{"name": "none"}]}'
 """The configuration of an Alertmanager that notifies nobody."""
 
@@ -311,6 +322,8 @@ def monitored(
         node = stack.enter_context(node_exporter(folder))
         jobs = {"broker-trio": targets(told), "node": [target(node, "", "")]}
         if stand_in:
+            http = stack.enter_context(idle_proxy(folder, told["nameservers"]))
+            jobs["broker-trio"].append(target(http, "proxy", "proxy"))
             drills = stack.enter_context(closing(MetricsPage(drill_figures)))
             jobs["drills"] = [target(drills.address, "drill", "drill")]
         address = stack.enter_context(prometheus(folder / "prometheus", jobs, tested))

@@ -8,6 +8,7 @@ from grafana.src.alerts.groups import GROUPS
 from grafana.src.alerts.monitoring import MONITORING
 from grafana.src.alerts.nameservers import NAMESERVERS
 from grafana.src.alerts.pairs import PAIRS
+from grafana.src.alerts.proxies import PROXIES
 from grafana.src.alerts.security import SECURITY
 from grafana.src.alerts.timers import TIMERS
 from grafana.src.alerts.transactions import TRANSACTIONS
@@ -19,6 +20,7 @@ BY_GROUP: Final[dict[str, tuple[AlertRule, ...]]] = {
     "groups": GROUPS,
     "timers": TIMERS,
     "nameservers": NAMESERVERS,
+    "proxies": PROXIES,
     "security": SECURITY,
     "monitoring": MONITORING,
 }

@@ -19,7 +19,7 @@ MONITORING = (
         summary="Host {{ $labels.host }} in {{ $labels.cluster }} is down",
         description="Prometheus cannot scrape its node exporter.",
         dashboard="bt-hosts",
-        meaning="The host is off or unreachable from the monitor, or its node exporter has stopped. This alert inhibits `TargetMissing` and `NameserverDown` for the same host. If a replica ran there, the alert about its pair comes first and inhibits this one, which then notifies only if the host is still down when that alert ends.",
+        meaning="The host is off or unreachable from the monitor, or its node exporter has stopped. This alert inhibits `TargetMissing`, `NameserverDown` and `ProxyDown` for the same host. If a replica ran there, the alert about its pair comes first and inhibits this one, which then notifies only if the host is still down when that alert ends.",
         affected="With automatic failover, a master on this host was replaced within seconds, and its pair runs degraded. With manual failover, sends to the pair fail until you promote the slave or degrade the pair, and another alert pages.",
         steps=[
             f"{PAIR} Run it for each pair with a replica on this host. If it has failed over or runs degraded, clients are served and only the host needs repair.",

@@ -9,6 +9,7 @@ from grafana.src.dashboards import (
     lag,
     nameservers,
     overview,
+    proxies,
     replication,
     security,
 )
@@ -16,5 +17,15 @@ from grafana.src.dashboards.builder import Dashboard
 
 DASHBOARDS: Final[tuple[Dashboard, ...]] = tuple(
     module.dashboard()
-    for module in (overview, broker, replication, lag, nameservers, security, hosts, drills)
+    for module in (
+        overview,
+        broker,
+        replication,
+        lag,
+        nameservers,
+        proxies,
+        security,
+        hosts,
+        drills,
+    )
 )

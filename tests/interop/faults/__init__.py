@@ -8,8 +8,9 @@ from tests.interop.faults.groups import GROUPS
 from tests.interop.faults.monitoring import MONITORING
 from tests.interop.faults.nameservers import NAMESERVERS
 from tests.interop.faults.pairs import PAIRS
+from tests.interop.faults.proxies import PROXIES
 from tests.interop.faults.transactions import TRANSACTIONS
 
 FAULTS: Final[dict[str, AlertFault]] = (
-    BROKERS | PAIRS | TRANSACTIONS | GROUPS | NAMESERVERS | MONITORING
+    BROKERS | PAIRS | TRANSACTIONS | GROUPS | NAMESERVERS | PROXIES | MONITORING
 )

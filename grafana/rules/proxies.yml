@@ -1,0 +1,47 @@
+# Written by `python -m grafana.src`: change grafana/src instead.
+groups:
+  - name: proxies
+    interval: 15s
+    rules:
+      - alert: ProxyDown
+        expr: "up{node_type=\"proxy\"} == 0 or brokertrio_ready{node_type=\"proxy\"} == 0"
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Proxy {{ $labels.instance }} is down"
+          description: "Prometheus cannot scrape it, or it reports that it is not ready."
+          next: "broker-trio doctor"
+          playbook: "ansible-playbook -i inventory/mine playbooks/proxies.yml"
+          dashboard: bt-proxies
+          runbook_url: https://runbooks.example/ProxyDown
+      - alert: AllProxiesDown
+        expr: "count by (cluster) (up{node_type=\"proxy\"}) and on (cluster) increase(brokertrio_proxy_messages_total[6h]) > 0 unless on (cluster) brokertrio_ready{node_type=\"proxy\"} == 1"
+        for: 30s
+        labels: {severity: page}
+        annotations:
+          summary: "No proxy in {{ $labels.cluster }} is ready"
+          description: "gRPC clients can neither send nor receive."
+          next: "broker-trio doctor"
+          playbook: "ansible-playbook -i inventory/mine playbooks/proxies.yml"
+          dashboard: bt-proxies
+          runbook_url: https://runbooks.example/AllProxiesDown
+      - alert: ProxyCallsFailing
+        expr: "sum by (cluster, node_id, instance) (rate(brokertrio_proxy_calls_total{code=~\"5....\"}[135s])) / sum by (cluster, node_id, instance) (rate(brokertrio_proxy_calls_total[135s])) > 0.05"
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: "Calls fail at proxy {{ $labels.instance }}"
+          description: "{{ $value | humanizePercentage }} of its gRPC calls end with a server error."
+          dashboard: bt-proxies
+          runbook_url: https://runbooks.example/ProxyCallsFailing
+      - alert: ProxyWithoutNameservers
+        expr: "brokertrio_proxy_nameservers_reachable == 0"
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Proxy {{ $labels.instance }} reaches no nameserver"
+          description: "It serves from its last routes."
+          next: "broker-trio cluster nameservers"
+          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          dashboard: bt-proxies
+          runbook_url: https://runbooks.example/ProxyWithoutNameservers

@@ -1,0 +1,95 @@
+"""Alerts on the gRPC proxies."""
+
+from grafana.src import limits
+from grafana.src.alerts.alert import PAIR, PLAY, AlertRule
+from grafana.src.scrapes import TWO_SCRAPES
+
+PROXY = 'cluster="c",node_type="proxy",node_id="p1",instance="p1"'
+PROXY_2 = 'cluster="c",node_type="proxy",node_id="p2",instance="p2"'
+UP, UP_2 = (f'up{{{one},job="broker-trio"}}' for one in (PROXY, PROXY_2))
+READY, READY_2 = (f"brokertrio_ready{{{one}}}" for one in (PROXY, PROXY_2))
+MESSAGES = f'brokertrio_proxy_messages_total{{{PROXY},direction="in"}}'
+SENT, FAILED = (
+    f'brokertrio_proxy_calls_total{{{PROXY},method="SendMessage",code="{code}"}}'
+    for code in (20000, 50400)
+)
+DOCTOR = "`broker-trio doctor` lists the proxies that the nameservers have heard from."
+START = f"Check `systemctl status broker-trio-proxy` on its host, and start the unit or run `{PLAY}proxies.yml`."
+PROXIES = (
+    AlertRule(
+        name="ProxyDown",
+        severity="ticket",
+        expr='up{node_type="proxy"} == 0 or brokertrio_ready{node_type="proxy"} == 0',
+        wait="2m",
+        summary="Proxy {{ $labels.instance }} is down",
+        description="Prometheus cannot scrape it, or it reports that it is not ready.",
+        examples={"instance": "10.0.0.5:8083"},
+        dashboard="bt-proxies",
+        meaning="One gRPC proxy is unavailable. It keeps no data, so nothing is lost.",
+        affected="gRPC clients that know only this address. The others use another proxy.",
+        steps=[DOCTOR, START],
+        checked_at="4m",
+        fires=[{UP: "1x2 0x20"}, {UP: "1x40", READY: "1x2 0x20"}],
+        silent={UP: "1x2 0x4 1x20", READY: "1x40"},
+    ),
+    AlertRule(
+        name="AllProxiesDown",
+        severity="page",
+        # Every cluster has proxies by default, but not every cluster has gRPC clients.
+        expr='count by (cluster) (up{node_type="proxy"}) and on (cluster) increase(brokertrio_proxy_messages_total[6h]) > 0'
+        ' unless on (cluster) brokertrio_ready{node_type="proxy"} == 1',
+        wait="30s",
+        summary="No proxy in {{ $labels.cluster }} is ready",
+        description="gRPC clients can neither send nor receive.",
+        dashboard="bt-proxies",
+        meaning="Every gRPC proxy is down or not ready, and one of them has carried messages in the last six hours. After that only `ProxyDown` remains.",
+        affected="All gRPC clients. Remoting clients do not use the proxies.",
+        steps=[
+            f"{DOCTOR} A proxy that has started is not ready until a nameserver responds.",
+            f"`{PLAY}proxies.yml` starts all of them, and stops at the first that does not become ready.",
+        ],
+        checked_at="3m",
+        fires=[{UP: "1x2 0x20", UP_2: "1x2 0x20", MESSAGES: "0+5x2"}],
+        silent={UP: "1x2 0x20", UP_2: "1x40", READY_2: "1x40", MESSAGES: "0+5x2"},
+    ),
+    AlertRule(
+        name="ProxyCallsFailing",
+        severity="page",
+        expr=f'sum by (cluster, node_id, instance) (rate(brokertrio_proxy_calls_total{{code=~"5...."}}[{TWO_SCRAPES}]))'
+        f" / sum by (cluster, node_id, instance) (rate(brokertrio_proxy_calls_total[{TWO_SCRAPES}])) > {limits.PROXY_ERROR_RATIO}",
+        wait="3m",  # After the alerts about brokers, which inhibit this one.
+        summary="Calls fail at proxy {{ $labels.instance }}",
+        description="{{ $value | humanizePercentage }} of its gRPC calls end with a server error.",
+        examples={"value": "40%", "instance": "10.0.0.5:8083"},
+        dashboard="bt-proxies",
+        meaning="The proxy reaches no master in time, or brokers refuse its requests. Mistakes of clients, such as an unknown topic or a missing permission, do not count.",
+        affected="The gRPC clients of this proxy. They retry, also at other proxies.",
+        steps=[
+            "The panel *Failed calls* shows the method and the status code. 50400 means that no master responded in time.",
+            PAIR,
+            "If the pairs are healthy, check the network from the proxy's host to the brokers: `broker-trio doctor` there tries each port.",
+        ],
+        checked_at="7m",
+        fires=[{SENT: "0+60x40", FAILED: "0+40x40"}],
+        silent={SENT: "0+100x40", FAILED: "0+1x40"},
+    ),
+    AlertRule(
+        name="ProxyWithoutNameservers",
+        severity="ticket",
+        expr="brokertrio_proxy_nameservers_reachable == 0",
+        wait="2m",
+        summary="Proxy {{ $labels.instance }} reaches no nameserver",
+        description="It serves from its last routes.",
+        examples={"instance": "10.0.0.5:8083"},
+        dashboard="bt-proxies",
+        meaning="The nameservers are down, unreachable from the proxy's host, or refuse its cluster secret.",
+        affected="Its clients cannot use topics that are new to it, and it learns of no new broker or account.",
+        steps=[
+            "`broker-trio cluster nameservers` shows which nameservers respond.",
+            f"If they do, run `{PLAY}site.yml`: it gives the proxy the current addresses and secret, and opens the firewalls for its host.",
+        ],
+        checked_at="4m",
+        fires=[{f"brokertrio_proxy_nameservers_reachable{{{PROXY}}}": "1x2 0x20"}],
+        silent={f"brokertrio_proxy_nameservers_reachable{{{PROXY}}}": "1x2 0x4 1x20"},
+    ),
+)

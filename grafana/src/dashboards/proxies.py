@@ -1,0 +1,112 @@
+"""Builds the dashboard of the gRPC proxies: their state, calls, clients and resources."""
+
+from grafana.src.dashboards.builder import (
+    CLUSTER_VARIABLE,
+    GREEN,
+    RATE,
+    RED,
+    Dashboard,
+    Variable,
+    q,
+    states,
+    steps,
+)
+
+PROXY = Variable("proxy", "instance", "brokertrio_proxy_workers{[c]}", title="Proxy")
+OWN = '[c],instance=~"$proxy"'
+OF = f'{OWN},node_type="proxy"'
+NONE = f" or sum(0 * brokertrio_proxy_workers{{{OWN}}})"
+"""A proxy has no series of calls or clients before the first of them."""
+
+
+def dashboard() -> Dashboard:
+    board = Dashboard(
+        "bt-proxies",
+        "Broker Trio / Proxies",
+        "The proxies through which gRPC clients reach the brokers.",
+        variables=(CLUSTER_VARIABLE, PROXY),
+    )
+    _state(board)
+    _calls(board)
+    _resources(board)
+    return board
+
+
+def _state(board: Dashboard) -> None:
+    board.row("State")
+    board.timeline(
+        "Ready",
+        "Whether each proxy serves calls.",
+        q(f"max by (instance) (brokertrio_ready{{{OF}}}) or max by (instance) (0 * up{{{OF}}})", "{{instance}}"),
+        mappings=states(not_ready=(0, RED), ready=(1, GREEN)), width=8, height=8,
+    )  # fmt: skip
+    board.timeline(
+        "Nameservers reachable",
+        "Without a nameserver a proxy serves from its last routes.",
+        q(f"max by (instance) (brokertrio_proxy_nameservers_reachable{{{OWN}}})", "{{instance}}"),
+        mappings=states(no=(0, RED), yes=(1, GREEN)), width=8, height=8,
+    )  # fmt: skip
+    board.stat(
+        "Worker restarts in the last hour",
+        "Worker processes that exited and were started again.",
+        q(f"sum(increase(brokertrio_proxy_worker_restarts_total{{{OWN}}}[1h])) or vector(0)"),
+        width=8, height=8, thresholds=steps(GREEN, (1, RED)),
+    )  # fmt: skip
+
+
+def _calls(board: Dashboard) -> None:
+    board.row("Calls")
+    board.graph(
+        "Messages",
+        "Messages per second: in from producers, out to consumers.",
+        q(f"sum by (direction) (rate(brokertrio_proxy_messages_total{{{OWN}}}{RATE})){NONE}", "{{direction}}"),
+    )  # fmt: skip
+    board.graph(
+        "Calls",
+        "Calls per second by method.",
+        q(f"sum by (method) (rate(brokertrio_proxy_calls_total{{{OWN}}}{RATE})){NONE}", "{{method}}"),
+        unit="reqps",
+    )  # fmt: skip
+    board.graph(
+        "Failed calls",
+        "Calls per second by status code, without successes and empty receives. 4xxxx is the client's mistake, 5xxxx the cluster's.",
+        q(f'sum by (method, code) (rate(brokertrio_proxy_calls_total{{{OWN},code!~"20000|40401"}}{RATE})){NONE}', "{{method}} {{code}}"),
+        unit="reqps",
+    )  # fmt: skip
+    board.graph(
+        "Call latency",
+        "p99 by method, without receives and telemetry streams, which wait on purpose.",
+        q(f"histogram_quantile(0.99, sum by (le, method) (rate(brokertrio_proxy_call_duration_seconds_bucket{{{OWN}}}{RATE}))) >= 0{NONE}", "{{method}}"),
+        unit="s",
+    )  # fmt: skip
+    board.graph(
+        "Calls waiting for a master",
+        "During a failover calls wait here instead of failing.",
+        q(f"brokertrio_proxy_calls_waiting_for_master{{{OWN}}}", "{{instance}}"),
+    )  # fmt: skip
+    board.graph(
+        "Clients",
+        "Connected clients by type.",
+        q(f"sum by (type) (brokertrio_proxy_clients{{{OWN}}}){NONE}", "{{type}}"),
+    )  # fmt: skip
+
+
+def _resources(board: Dashboard) -> None:
+    board.row("Resources")
+    board.graph(
+        "CPU",
+        "Cores used by the main process. Near 1, add workers or proxies.",
+        q(f"rate(process_cpu_seconds_total{{{OF}}}{RATE})", "{{instance}}"),
+    )  # fmt: skip
+    board.graph(
+        "Memory",
+        "Resident memory of the main process.",
+        q(f"process_resident_memory_bytes{{{OF}}}", "{{instance}}"),
+        unit="bytes",
+    )  # fmt: skip
+    board.graph(
+        "Buffered bytes",
+        "Requests and responses that all workers hold.",
+        q(f"sum by (kind) (brokertrio_proxy_buffered_bytes{{{OWN}}}){NONE}", "{{kind}}"),
+        unit="bytes",
+    )  # fmt: skip
