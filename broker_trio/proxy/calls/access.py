@@ -25,6 +25,7 @@ from broker_trio.remoting.tls.network import TlsNetwork
 CLIENT_ID_CHARS_MAX: Final = 255
 NOT_SIGNED_IN: Final = "not allowed: give the access key and the secret of an enabled account"
 TLS_ONLY: Final = "enable TLS in the client, or add its network to tls.plaintext_from of the proxy"
+NO_ACCOUNTS: Final = (StatusCode.TOO_MANY_REQUESTS, "the proxy waits for the accounts", 0.0)
 _AUTHORIZATION: Final = re.compile(
     rb"MQv2-HMAC-SHA1 +Credential=([^/, ]*)[^,]*,.*\bSignature=([0-9A-Fa-f]{40})?"
 )
@@ -46,6 +47,11 @@ class CallSender:
     def is_checked(self) -> bool:
         """False if `require` would let it do anything."""
         return self.known is not None or self.problem is not None
+
+    @property
+    def is_early(self) -> bool:
+        """Whether its call came before the accounts did."""
+        return self.problem is NO_ACCOUNTS
 
     def may(self, *needs: Need) -> bool:
         """Whether it has the rights now. Nothing is counted or logged."""
@@ -77,8 +83,7 @@ class CallAccess:
             text = f"the metadata x-mq-client-id must have 1 to {CLIENT_ID_CHARS_MAX} characters"
             sender.problem = (StatusCode.CLIENT_ID_REQUIRED, text, 0)
         elif self._access.not_ready:
-            text = "the proxy has no accounts yet: it waits for a nameserver"
-            sender.problem = (StatusCode.TOO_MANY_REQUESTS, text, 0)
+            sender.problem = NO_ACCOUNTS
         elif self._access.gate is not None:
             self._sign_in(sender, call)
         return sender

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from broker_trio.model.group import ExponentialRetryPolicy, SubscriptionGroupConfig
+from broker_trio.model.group import ExponentialRetryPolicy, SubscriptionGroupConfig, retry_delay_ms
 from broker_trio.model.message import DELAY_LEVELS_S
 from broker_trio.proxy.calls.leases import INVISIBLE_MS_MAX
 from broker_trio.proxy.grpc.schema import Proto, pb, set_time
@@ -11,7 +11,6 @@ from broker_trio.wire.pop.headers import POP_COUNT_MAX
 SEND_ATTEMPTS: Final = 3
 SEND_BACK_OFF: Final = ExponentialRetryPolicy(initial=10, max=1_000)
 POLL_MS: Final = 20_000
-BACK_OFF_MS: Final = [seconds * 1_000 for seconds in DELAY_LEVELS_S]
 STEPS_MAX: Final = 1_024
 
 
@@ -37,7 +36,8 @@ def completed(given: Proto, group: SubscriptionGroupConfig | None, body_bytes_ma
     set_time(subscription.long_polling_timeout, POLL_MS)
     policy.max_attempts = min(max(group.retry_max_times, 0) + 1, (1 << 31) - 1)
     custom = retry.customized_retry_policy
-    steps_ms = custom.next[:STEPS_MAX] if custom and custom.next else BACK_OFF_MS
+    steps = min(len((custom and custom.next) or DELAY_LEVELS_S), STEPS_MAX)
+    steps_ms = [retry_delay_ms(retry, attempt + 1) for attempt in range(steps)]
     if retry.type == "EXPONENTIAL":
         _exponential(policy, retry.exponential_retry_policy or ExponentialRetryPolicy())
     elif given.user_agent.language == pb.Language.NODE_JS:  # it ignores a customized one

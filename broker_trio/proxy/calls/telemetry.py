@@ -83,6 +83,11 @@ class TelemetryCalls:
         if not command.HasField("settings"):
             return
         stream.settings, stream.told = command.settings, None
+        self._take_settings(stream)
+
+    def _take_settings(self, stream: TelemetryStream) -> None:
+        if stream.sender.is_early:  # the sweep tries again
+            return
         with suppress(CallRefused):  # an illegal name, or a full table: its real calls say so
             self._register(stream)
         if not stream.is_looking_up:
@@ -93,13 +98,15 @@ class TelemetryCalls:
         """Forget the stream of a call that the caller finishes."""
         if stream := self._streams.pop(call, None):
             stream.has_ended, call.on_lost = True, None
-            if stream.client is not None:
-                self._context.clients.publish(stream.client, self._published(stream.client))
+            self._unpublish(stream)
 
-    def _published(self, client: KnownClient) -> tuple[str, ...]:
-        """A client may have opened its next stream before the last one has ended."""
-        has_other = client.topics and any(one.client is client for one in self._streams.values())
-        return client.topics if has_other else ()
+    def _unpublish(self, stream: TelemetryStream) -> None:
+        """A producer may have opened its next stream before the last one has ended."""
+        client, stream.client = stream.client, None
+        if client is not None:
+            client.streams -= 1
+            if not client.streams:
+                self._context.clients.publish(client, ())
 
     def _end(self, stream: TelemetryStream) -> None:
         self.end(stream.call)
@@ -113,10 +120,12 @@ class TelemetryCalls:
     def _register(self, stream: TelemetryStream) -> None:
         clients, sender, settings = self._context.clients, stream.sender, stream.settings
         stream.needs, stream.group_key = [], None
+        self._unpublish(stream)
         if not settings.HasField("subscription"):
             topics = tuple(self._permitted(stream, settings.publishing.topics))
             if topics:
                 stream.client = clients.seen(sender.user, sender.client_id, stream.call, None)
+                stream.client.streams += 1
                 clients.publish(stream.client, topics)
             return
         wanted = settings.subscription
@@ -144,6 +153,8 @@ class TelemetryCalls:
         try:
             if key := stream.group_key:
                 await self._context.facts.groups.get(key, trio.current_time() + LOOKUP_S)
+            elif stream.client is not None:
+                await self._context.facts.first_limit()
         except CallRefused as refusal:
             if refusal.code in NOT_FOUND and not stream.has_ended:
                 self._tell(stream, None)
@@ -173,14 +184,20 @@ class TelemetryCalls:
             await trio.sleep(SWEEP_S)
             self._context.facts.refresh()
             for number, stream in enumerate(list(self._streams.values()), 1):
-                if stream.has_ended or stream.is_looking_up:
-                    continue
-                if not stream.sender.may(*stream.needs):
-                    self._end(stream)
-                elif stream.settings is not None:
-                    self._follow(stream)
+                if not (stream.has_ended or stream.is_looking_up):
+                    self._sweep(stream)
                 if not number % SWEPT_A_STEP:
                     await trio.lowlevel.checkpoint()
+
+    def _sweep(self, stream: TelemetryStream) -> None:
+        if stream.sender.is_early:
+            stream.sender = self._context.access.sender_of(stream.call)
+            if stream.settings is not None:
+                self._take_settings(stream)
+        elif not stream.sender.may(*stream.needs):
+            self._end(stream)
+        elif stream.settings is not None:
+            self._follow(stream)
 
     def on_request(self, address: str, command: Command) -> Command | None:
         """Serve a broker's request."""

@@ -31,7 +31,7 @@ class CacheLoad:
 
     def __init__(self) -> None:
         self.done = trio.Event()
-        self.refusal = (StatusCode.PROXY_TIMEOUT, "the cluster has not responded in time")
+        self.refusal = (StatusCode.PROXY_TIMEOUT, "no nameserver or master has responded in time")
 
 
 @final

@@ -46,6 +46,7 @@ class KnownClient:
         self.group: str | None = None
         self.subscriptions: dict[str, SubscriptionData] = {}
         self.topics: tuple[str, ...] = ()
+        self.streams = 0  # that publish them
         self.poll_s: float | None = None  # of its settings
 
     @property

@@ -76,14 +76,22 @@ class ClusterFacts:
         self._masters, self._nameservers = masters, Nameservers(masters.calls, nameservers)
         self.topics = FactCache(self._load_topic, tasks, masters.now)
         self.groups = FactCache(self._load_group, tasks, masters.now)
-        self.body_bytes_max = BODY_BYTES
+        self.body_bytes_max, self._has_limit = BODY_BYTES, False
         self._brokers = FactCache(self._load_broker, tasks, masters.now)
 
     def refresh(self) -> None:
         """Follow the brokers' limit on bodies: the highest counts, and each checks its own."""
         known = [facts for name in self._masters.names() if (facts := self._brokers.peek(name))]
         if known:
+            self._has_limit = True
             self.body_bytes_max = min(max(one.body_bytes_max for one in known), BODY_BYTES_MAX)
+
+    async def first_limit(self) -> None:
+        """Wait briefly for that limit, unless it is known. Raises `CallRefused`."""
+        if not self._has_limit:
+            for name in self._masters.names()[:1]:
+                await self._brokers.get(name, trio.current_time() + ASIDE_S)
+            self.refresh()
 
     async def _load_broker(self, name: str, _old: object, deadline: float) -> BrokerFacts:
         response = await self._masters.attempt(name, RequestCode.GET_BROKER_CONFIG, None, deadline)
@@ -131,7 +139,7 @@ class ClusterFacts:
             advice = shlex.join(["broker-trio", "topic", "create", topic])
             raise CallRefused(StatusCode.TOPIC_NOT_FOUND, f"topic {topic} does not exist: {advice}")
         try:
-            kind = await self._type_of(topic, brokers, deadline)
+            kind = await self._type_of(topic, brokers, max(deadline, now + ASIDE_S))
         except MasterAway:
             if old is None:
                 raise

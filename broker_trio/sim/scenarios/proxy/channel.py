@@ -24,11 +24,11 @@ PEER_LEFT: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
 
 
 class CallBroken(Exception):
-    """A call has no response. `was_served`: the server may have begun with it."""
+    """A call has no response. `is_late`: its deadline has passed."""
 
-    def __init__(self, why: str, *, was_served: bool = True) -> None:
+    def __init__(self, why: str, *, is_late: bool = False) -> None:
         super().__init__(why)
-        self.was_served = was_served
+        self.is_late = is_late
 
 
 def signed_by(user: str, secret: str, date: str = DATE) -> dict[str, str]:
@@ -117,7 +117,7 @@ class GrpcChannel:
     def _go_away(self, last_id: int) -> None:
         self.is_open = False
         for call in [one for one in self._calls.values() if one.id > last_id]:
-            self._break(call, CallBroken("the server goes away", was_served=False))
+            self._break(call, CallBroken("the server goes away"))
 
     def _handle(self, event: events.Event) -> None:
         if isinstance(event, events.DataReceived):
@@ -134,8 +134,7 @@ class GrpcChannel:
             call.trailers = dict(event.headers)
             self.cancel(call)
         elif isinstance(event, events.StreamReset):
-            was_served = event.error_code != ErrorCodes.REFUSED_STREAM
-            self._break(call, CallBroken(f"reset: {event.error_code!r}", was_served=was_served))
+            self._break(call, CallBroken(f"reset: {event.error_code!r}"))
         call.news.set()
 
     def _break(self, call: ClientStream, why: CallBroken) -> None:
@@ -155,7 +154,7 @@ class GrpcChannel:
     def open(self, method: str, timeout_s: float | None = None) -> ClientStream:
         """Begin a call. Raises `CallBroken`."""
         if not self.is_open:
-            raise CallBroken("the connection takes no more calls", was_served=False)
+            raise CallBroken("the connection takes no more calls")
         known = POOL.FindServiceByName(SERVICE).methods_by_name.get(method)
         call = ClientStream(
             self.h2.get_next_available_stream_id(), known and getattr(pb, known.output_type.name)
@@ -194,7 +193,7 @@ class GrpcChannel:
                 return found
         finally:
             self.cancel(call)
-        raise CallBroken(f"no response to {method} within {timeout_s:g} s")
+        raise CallBroken(f"no response to {method} within {timeout_s:g} s", is_late=True)
 
     async def call(self, method: str, request: Proto, timeout_s: float = 3.0) -> Proto:
         """The only response. Raises `CallBroken`."""

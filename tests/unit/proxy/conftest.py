@@ -1,0 +1,3 @@
+from tests.unit.proxy.rig import rig
+
+__all__ = ["rig"]

@@ -1,0 +1,133 @@
+"""Accounts and rights at a proxy."""
+
+import msgspec
+import pytest
+import trio
+
+from broker_trio.model.access.account import INNER
+from broker_trio.proxy.calls.access import CallAccess
+from broker_trio.sim.scenarios.proxy import requests
+from broker_trio.sim.scenarios.proxy.channel import CallBroken, signed_by
+from broker_trio.testing.options import read_inner_secret
+from tests.unit.proxy.rig import OK, handle_of, ids
+
+SECRET = "a-secret-of-some-length"
+
+
+def account(name, **allow):
+    rules = [{"resource": on.replace("_", ":"), "actions": what} for on, what in allow.items()]
+    return {"name": name, "secret": SECRET, "allow": rules}
+
+
+ACCOUNTS = [
+    account("shop", Topic_t=["Pub"]),
+    account("billing", Topic_t=["Sub"], Group_g=["Sub"]),
+    {"name": "admin", "secret": SECRET, "type": "Super"},
+]
+pytestmark = pytest.mark.rocketmq(proxies=1, accounts=ACCOUNTS)
+
+
+async def signed(rig, user):
+    return await rig.caller(**signed_by(user, SECRET))
+
+
+async def test_each_call_needs_its_right(rig):
+    shop, billing = await signed(rig, "shop"), await signed(rig, "billing")
+    await shop.send("m")
+    (message,) = await billing.receive()
+    handle = handle_of(message)
+    for caller, method, request in (
+        (billing, "SendMessage", requests.send("t", "m")),
+        (billing, "EndTransaction", requests.decision("t", "m", "1 0 0 broker-a", commit=True)),
+        (billing, "QueryAssignment", requests.assignment("other", "t")),
+        (shop, "QueryRoute", requests.route("other")),
+        (shop, "ReceiveMessage", requests.receive("g", "t")),
+        (shop, "AckMessage", requests.ack("g", "t", handle)),
+        (shop, "ChangeInvisibleDuration", requests.change("g", "t", handle, 0)),
+        (shop, "ForwardMessageToDeadLetterQueue", requests.dead_letter("g", "t", handle)),
+    ):
+        status = await caller.status(method, request)
+        assert (method, status.code) == (method, 40300)
+        assert "broker-trio account allow" in status.message
+    assert await billing.ack(message) == OK
+
+
+async def test_every_clients_spelling_of_a_signature_signs_in(rig):
+    java = signed_by("shop", SECRET)
+    head, _, signature = java["authorization"].rpartition("=")
+    go = f"{head.replace('=shop', '=shop//Rocketmq')}={signature.lower()}"
+    rust = signed_by("shop", SECRET, "2026-12-26T11:19:27.123Z")
+    for metadata in (java, {**java, "authorization": go}, rust):
+        await (await rig.caller(**metadata)).send("m")
+
+
+async def test_strangers_are_refused_slowly_and_told_nothing(rig):
+    texts = set()
+    for metadata in (
+        {},
+        signed_by("", ""),
+        signed_by("shop", "wrong"),
+        signed_by("nobody", SECRET),
+        signed_by("shop", SECRET, "shop and the fields of a remoting request"),
+        signed_by(INNER, read_inner_secret("").decode()),
+    ):
+        began = trio.current_time()
+        status = await (await rig.caller(**metadata)).status("QueryRoute", requests.route("t"))
+        assert (status.code, trio.current_time() - began >= 1) == (40100, True)
+        texts.add(status.message)
+    assert len(texts) == 1
+    assert rig.app.access.audit.results["refused"] == 6
+
+
+async def test_guessing_ends_the_connection(rig):
+    caller = await rig.caller(**signed_by("shop", "wrong"))
+    for _ in range(10):
+        await caller.call("Heartbeat", requests.heartbeat("g"))
+    await trio.sleep(0.1)
+    with pytest.raises(CallBroken):
+        await caller.call("Heartbeat", requests.heartbeat("g"))
+
+
+async def test_signature_in_plaintext_from_another_machine_counts_for_nothing(rig):
+    port = rig.app._port
+    port.settings = msgspec.structs.replace(port.settings, plaintext_from=())
+    object.__setattr__(rig.app._service._context, "access", CallAccess(rig.app.access, port))
+    status = await (await signed(rig, "shop")).status("SendMessage", requests.send("t", "m"))
+    assert (status.code, "enable TLS" in status.message) == (40100, True)
+
+
+async def test_settings_without_the_right_create_no_group_and_name_no_client(rig):
+    shop = await signed(rig, "shop")
+    _, settings = await shop.telemetry(requests.consumer_settings("g", "t"))
+    assert settings.backoff_policy.max_attempts == 17
+    assert (await shop.status("Heartbeat", requests.heartbeat("g"))).code == OK
+    await trio.sleep(1)
+    assert rig.mq.parts().groups.get("g") is None
+    assert [one.value for one in rig.app.counted() if one.name.endswith("_clients")] == [0, 0]
+
+
+async def test_stream_that_comes_before_the_accounts_gets_its_groups_settings(rig):
+    await rig.mq.create_topic("t", message_type="FIFO")
+    await rig.mq.kill_proxy()
+    rig.network.stall("proxy-1", "nameserver-1", 1.0)
+    await rig.mq.machines.start("proxy-1")
+    billing = await signed(rig, "billing")
+    assert (await billing.status("QueryRoute", requests.route("t"))).code == 42900
+    _, settings = await billing.telemetry(requests.consumer_settings("g", "t"))
+    assert settings.subscription.fifo
+
+
+@pytest.mark.slow
+async def test_revoked_account_loses_its_stream_and_its_waiting_receive(rig):
+    shop, billing = await signed(rig, "shop"), await signed(rig, "billing")
+    stream, _ = await billing.telemetry(requests.consumer_settings("g", "t"))
+
+    async def revoke_then_send():
+        app = rig.mq.machines.app("nameserver-1")
+        app.access.table.delete("billing", rig.mq.machines.wall_ms())
+        assert await stream.next() is None
+        await shop.send("secret")
+
+    rig.nursery.start_soon(revoke_then_send)
+    status, messages = await billing.receive_by(requests.receive("g", "t", poll_s=20))
+    assert (status.code, ids(messages)) == (40300, [])
