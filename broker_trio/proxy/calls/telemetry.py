@@ -35,6 +35,9 @@ from broker_trio.wire.records.record import decode_record
 SWEEP_S: Final = 2.0
 SWEPT_A_STEP: Final = 100
 LOOKUP_S: Final = 3.0
+REPEATS: Final = 5
+"""Sweeps that repeat the settings to a Node client. It fetches all its routes before it listens for
+them, so with several topics it may miss the first response and not start for five minutes."""
 NOT_FOUND: Final = (StatusCode.TOPIC_NOT_FOUND, StatusCode.CONSUMER_GROUP_NOT_FOUND)
 
 log = structlog.get_logger("proxy")
@@ -52,6 +55,7 @@ class TelemetryStream:
         self.group_key: tuple[str, str] | None = None
         self.told: object = None  # the facts in the last response; None while one is owed
         self.is_looking_up = self.has_ended = False
+        self.sweeps = 0
 
 
 @final
@@ -197,6 +201,10 @@ class TelemetryCalls:
         elif not stream.sender.may(*stream.needs):
             self._end(stream)
         elif stream.settings is not None:
+            stream.sweeps += 1
+            is_node = stream.settings.user_agent.language == pb.Language.NODE_JS
+            if is_node and stream.sweeps <= REPEATS:
+                stream.told = None
             self._follow(stream)
 
     def on_request(self, address: str, command: Command) -> Command | None:

@@ -1,14 +1,18 @@
-"""A client's GOAWAY only says that it opens no more calls."""
+"""The proxy copes with how the official Node client starts and shuts down."""
 
 from unittest.mock import Mock
 
+import pytest
+import trio
 from h2 import events
 from h2.connection import H2Connection
 from hyperframe.frame import GoAwayFrame
 
 from broker_trio.proxy.config import GrpcLimits
 from broker_trio.proxy.grpc.connection import GrpcConnection
+from broker_trio.proxy.grpc.schema import pb
 from broker_trio.proxy.stats import ProxyStats
+from broker_trio.sim.scenarios.proxy.channel import GrpcChannel
 
 HEADERS = [(":method", "POST"), (":scheme", "http"), (":authority", "a"), (":path", "/Telemetry")]
 
@@ -29,3 +33,21 @@ def test_open_calls_end_with_their_status_after_a_clients_goaway():
     (trailers,) = (one for one in happened if isinstance(one, events.TrailersReceived))
     assert trailers.headers == [(b"grpc-status", b"0")]
     assert connection.is_done
+
+
+@pytest.mark.rocketmq(proxies=1)
+@pytest.mark.parametrize(("language", "responses"), [("NODE_JS", 6), ("JAVA", 1)])
+async def test_settings_are_repeated_to_node_alone(
+    rocketmq_simulated, nursery, language, responses
+):
+    """With several topics it may miss the first response, and would not start."""
+    connection = await rocketmq_simulated.machines.world.network.host("test").connect(
+        rocketmq_simulated.proxy
+    )
+    channel = GrpcChannel(connection, {"x-mq-client-id": "client"})
+    nursery.start_soon(channel.run)
+    stream, command = channel.open("Telemetry"), pb.TelemetryCommand()
+    command.settings.user_agent.language = getattr(pb.Language, language)
+    channel.send(stream, command)
+    await trio.sleep(15)
+    assert len(stream.messages) == responses
