@@ -93,6 +93,16 @@ class ReturnFailed(Event):
 
 
 @dataclass(frozen=True, slots=True)
+class LeaseUpdateFailed(Event):
+    """A broker did not take an ack, retry or renewal of a popped message. It is tried again; only
+    the first failure is reported."""
+
+    group: str
+    broker_name: str
+    cause: str
+
+
+@dataclass(frozen=True, slots=True)
 class SubscriptionsDiffer(Event):
     """The group's members subscribe to different topics or filters, so messages are skipped or
     not read. It is reported at every rebalance while they do, and only with our brokers."""

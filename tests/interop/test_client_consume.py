@@ -136,6 +136,46 @@ def test_failures_come_again_and_then_are_dead_letters(
     program.run(failures_come_again, topic, group)
 
 
+async def pop_settles_each_way(program: Program, topic: str, group: str) -> None:
+    tries: list[tuple[str, int]] = []
+
+    async def handle(message: Delivered) -> None:
+        body = message.body.decode()
+        tries.append((body, message.attempt))
+        if body == "m0":
+            message.retry(delay=0.5)
+        elif body == "m1":
+            message.reject("no use")
+        elif body == "m2":
+            await anyio.sleep(7)  # longer than its lease, and than Apache takes to notice an expiry
+
+    async with program.connect() as mq:
+        await create(mq, topic, 20, tag="Aa")
+        await create(mq, topic, 1, "same hash", tag="BB")
+        options: Any = {"mode": "pop", "start": "first", "retries_max": 1, "lease_s": 4}
+        async with (
+            mq.subscribe(topic, group=group, filter="Aa", **options) as sub,
+            anyio.create_task_group() as tasks,
+        ):
+            tasks.start_soon(sub.each, handle)
+            await sub.caught_up()
+            await until(lambda: ("m0", 2) in tries)
+            await anyio.sleep(7)
+            await sub.close()
+        await routed(mq, f"%DLQ%{group}")
+        dead: list[Delivered] = []
+        async with mq.subscribe(f"%DLQ%{group}", group=f"{group}-dead", start="first") as sub:
+            await take(sub, 2, dead)
+    assert sorted(tries) == sorted([("m0", 2), *((body, 1) for body in numbered(20))])
+    assert bodies(dead) == ["m0", "m1"]
+
+
+def test_pop_acknowledges_renews_retries_and_rejects(
+    cluster: Cluster, topic: str, group: str
+) -> None:
+    Program(cluster, "asyncio").run(pop_settles_each_way, topic, group)
+
+
 async def two_of_ours_share(program: Program, topic: str, group: str) -> None:
     got: list[Delivered] = []
     async with program.connect() as one, program.connect() as two:

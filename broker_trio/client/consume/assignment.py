@@ -3,9 +3,10 @@
     each topic:  route                      ──▶ queues ─┐
                  GET_CONSUMER_LIST_BY_GROUP ──▶ members ┴─ strategy ──▶ own queues
 
-In broadcast mode every member reads all queues. All members ask the first broker in alphabetical
-order before the others, so that they calculate with the same list. While a topic has no route, or
-no broker lists this member yet, its queues stay as they are, and the next look comes soon.
+In the modes broadcast and pop every member reads all queues. All members ask the first broker in
+alphabetical order before the others, so that they calculate with the same list. While a topic has
+no route, or no broker lists this member yet, its queues stay as they are, and the next look comes
+soon.
 """
 
 from contextlib import suppress
@@ -84,7 +85,7 @@ class Assignment:
         self._missing.pop(topic, None)
         queues = read_queues(topic, route)
         self._first.setdefault(topic, frozenset(queues))
-        if member.options.broadcast:
+        if member.options.broadcast or member.options.pops:
             return queues
         members = await self._members(route)
         if members is None:

@@ -9,6 +9,7 @@ from typing import Final, final
 
 from broker_trio.client.consumer_events import (
     CommitFailed,
+    LeaseUpdateFailed,
     LockLost,
     MessageOverdue,
     OffsetMoved,
@@ -38,6 +39,7 @@ TEXTS: Final[dict[type[Event], str]] = {
     LockLost: "gave up {queue}: {cause}",
     CommitFailed: "cannot commit its offset of {queue}, retrying: {cause}",
     ReturnFailed: "cannot send message {message_id} back to a broker, retrying: {cause}",
+    LeaseUpdateFailed: "cannot settle or renew messages at {broker_name}, retrying: {cause}",
     MessageOverdue: (
         "message {message_id} of {topic} was not handled within {after_s:g} s, it will be "
         "redelivered"

@@ -7,6 +7,7 @@ from difflib import get_close_matches
 from typing import Final, Literal, TypedDict
 
 from broker_trio.client.arguments import check_fields, check_whole, whole, wrong
+from broker_trio.client.consume.pop.lease import INVISIBLE_MAX_S
 from broker_trio.client.consume.queues.process_queue import Limits
 from broker_trio.client.consume.rebalance import Strategy, average
 from broker_trio.client.consume.tag_filter import EVERYTHING, Filter
@@ -15,7 +16,7 @@ from broker_trio.model.names import check_group, check_topic, is_retry, retry_to
 from broker_trio.model.route import MessageQueue
 from broker_trio.model.subscription import SubscriptionData
 
-Mode = Literal["cluster", "broadcast"]
+Mode = Literal["cluster", "broadcast", "pop"]
 OnError = Literal["retry", "raise"]
 Start = Literal["first", "last"] | datetime | Mapping[MessageQueue, int]
 """Where a group without committed offsets begins: at the first message, behind the last one, at a
@@ -49,6 +50,7 @@ class SubscribeNames(TypedDict, total=False):
     commit_s: float
     rebalance_s: float
     wait_for_topic: bool
+    lease_s: float
 
 
 SYNONYMS: Final = {"tags": "filter", "tag": "filter", "expression": "filter", "topic": "topics"}
@@ -77,7 +79,8 @@ class ConsumerOptions:
     its queue."""
     mode: Mode = "cluster"
     """"cluster": one member of the group gets each message. "broadcast": every member gets it; a
-    failed message is skipped, and offsets are forgotten with the subscription."""
+    failed message is skipped, and offsets are forgotten with the subscription. "pop": like
+    "cluster", but the members share messages instead of queues."""
     start: Start = "last"
     """Where a group without committed offsets begins: "first", "last", a time, or offsets."""
     concurrency: int = 32
@@ -105,7 +108,7 @@ class ConsumerOptions:
     strategy: Strategy = average
     """How the members share the queues. All members of a group need the same strategy."""
     hold_s: float = 15.0
-    """How long a broker waits for a new message before it responds to a pull."""
+    """How long a broker waits for a new message before it responds to a pull or pop."""
     commit_s: float = 5.0
     """How often offsets are committed."""
     rebalance_s: float = 20.0
@@ -114,6 +117,9 @@ class ConsumerOptions:
     """Whether entering waits for topics that do not exist yet and for a cluster that does not
     respond yet. False: it raises `NoRoute` or `Unreachable`.
     """
+    lease_s: float = 30.0
+    """With mode "pop": how long a broker keeps a message from other members. The client renews the
+    lease while a handler runs, so this is how long the messages of a crashed member wait."""
 
     def __post_init__(self) -> None:
         check_fields(self)
@@ -124,10 +130,7 @@ class ConsumerOptions:
             check_whole(f"prefetch.{name}", value)
         object.__setattr__(self, "prefetch", Limits(**limits))
         _check_names(self.group, self.filters)
-        if self.mode not in {"cluster", "broadcast"}:
-            raise InvalidArgument(f"mode = {self.mode!r}, known are 'cluster' and 'broadcast'")
-        if self.ordered and self.broadcast:
-            raise InvalidArgument("ordered=True needs mode='cluster': broadcasts have no locks")
+        self._check_mode()
         if self.on_error not in {"retry", "raise"}:
             raise InvalidArgument(f"on_error = {self.on_error!r}, known are 'retry' and 'raise'")
         _check_start(self.start)
@@ -139,17 +142,38 @@ class ConsumerOptions:
         if self.retries_max is not None and self.retries_max < 0:
             raise InvalidArgument(f"retries_max = {self.retries_max!r}, must not be below 0")
 
+    def _check_mode(self) -> None:
+        if self.mode not in {"cluster", "broadcast", "pop"}:
+            raise InvalidArgument(
+                f"mode = {self.mode!r}, known are 'cluster', 'broadcast' and 'pop'"
+            )
+        if self.ordered and self.pops:
+            raise InvalidArgument("ordered=True needs mode='cluster': 'pop' keeps no order")
+        if not 1 <= self.lease_s <= INVISIBLE_MAX_S:
+            raise InvalidArgument(f"lease_s = {self.lease_s!r}, allowed 1 to {INVISIBLE_MAX_S:g}")
+        if self.ordered and self.broadcast:
+            raise InvalidArgument("ordered=True needs mode='cluster': broadcasts have no locks")
+
     @property
     def broadcast(self) -> bool:
         return self.mode == "broadcast"
 
     @property
+    def pops(self) -> bool:
+        return self.mode == "pop"
+
+    @property
     def hands_over(self) -> bool:
-        return self.handover and not self.ordered and not self.broadcast
+        return self.handover and not self.ordered and self.mode == "cluster"
+
+    @property
+    def consume_type(self) -> str:
+        """The name of the mode in heartbeats."""
+        return "CONSUME_POP" if self.pops else "CONSUME_PASSIVELY"
 
     @property
     def topics(self) -> list[str]:
-        """All topics to consume; in mode "cluster" the group's retry topic is one of them."""
+        """All topics to consume; except in broadcasts, the group's retry topic is one of them."""
         if self.broadcast:
             return list(self.filters)
         return [*self.filters, retry_topic(self.group)]

@@ -5,6 +5,8 @@
             rebalance every 20 s, when a broker reports a change of members, on each new route
     leave   stop reading ─▶ wait for handlers ─▶ commit ─▶ unlock ─▶ unregister
 
+In mode pop a member has all queues, `Pollers` read them, and leaving gives messages back.
+
 Closing the client ends its subscriptions in the same way, from another task: loops over messages
 end, and a subscription that is just being entered hands out none. After a cancellation a
 subscription does not wait for handlers, and unregisters within the client's `leave_timeout_s`.
@@ -28,6 +30,8 @@ from broker_trio.client.consume.errors import NotSubscribed
 from broker_trio.client.consume.group_calls import readable
 from broker_trio.client.consume.membership import Membership
 from broker_trio.client.consume.options import ConsumerOptions
+from broker_trio.client.consume.pop.held import HeldLeases
+from broker_trio.client.consume.pop.pollers import Pollers
 from broker_trio.client.consume.queues.delivered import Delivered
 from broker_trio.client.consume.queues.handover import QueueHandover
 from broker_trio.client.consume.queues.in_flight import InFlightMessages
@@ -98,7 +102,12 @@ class Subscription:
         self._handover = QueueHandover(self._member) if options.hands_over else None
         self._assignment = Assignment(self._member, self._handover)
         self._locks = LockKeeper(self._member, self._lock_lost)
-        self._in_flight = InFlightMessages(self._member, self._poke)
+        self._leases: HeldLeases | None = None
+        self._pollers: Pollers | None = None
+        if options.pops:
+            self._leases = HeldLeases(self._member)
+            self._pollers = Pollers(self._member, self._leases, self._offsets, self._assignment)
+        self._in_flight = InFlightMessages(self._member, self._poke, self._leases)
         self._pullers: dict[MessageQueue, QueuePuller] = {}
         self._retiring: dict[MessageQueue, ProcessQueue | None] = {}
         """Queues that are being given up, each with the offset that still has to be committed."""
@@ -124,7 +133,7 @@ class Subscription:
     @property
     def queues(self) -> list[MessageQueue]:
         """The queues that this member reads now."""
-        return sorted(self._pullers)
+        return sorted(self._pullers if self._pollers is None else self._pollers.queues)
 
     @property
     def positions(self) -> dict[MessageQueue, int]:
@@ -141,6 +150,7 @@ class Subscription:
         settled, and fetches no more than `prefetch`.
         """
         self._in_flight.paused = True
+        self._member.changed()
 
     def resume(self) -> None:
         """Hand out messages again after `pause`."""
@@ -171,8 +181,9 @@ class Subscription:
     async def caught_up(self) -> None:
         """Wait until the group has settled the messages that its topics have now.
 
-        For tests and batch jobs. A failed message counts once a broker has it for its retry. Raises
-        a `ClientError` if the cluster cannot be asked, `ClientClosed` if the subscription ends.
+        For tests and batch jobs. A failed message counts once a broker has it for its retry; with
+        mode "pop", once it is acknowledged or a dead letter. Raises a `ClientError` if the cluster
+        cannot be asked, `ClientClosed` if the subscription ends.
         """
         aiter(self)
         member, ends = self._member, dict[MessageQueue, int]()
@@ -287,6 +298,8 @@ class Subscription:
         with anyio.move_on_after(LOCK_S if self.options.ordered else BEGIN_S):
             for puller in list(self._pullers.values()):
                 await puller.begun.wait()
+            if self._pollers is not None:
+                await self._pollers.begun()
 
     def _check_admitted(self, failures: list[ClientError]) -> None:
         """Raise the refusal of a heartbeat, unless it names another subscription of this client."""
@@ -323,6 +336,7 @@ class Subscription:
         options, version = self.options, self._session.wall_ms()
         return ConsumerData(
             options.group,
+            consume_type=options.consume_type,
             message_model="BROADCASTING" if options.broadcast else "CLUSTERING",
             consume_from_where=options.from_where,
             subscription_data_set=options.subscriptions(version),
@@ -354,20 +368,25 @@ class Subscription:
         if self._handover is not None:
             self._start_soon(self._handover.release_vanished)
         for topic, mine in found.by_topic.items():
-            held = [queue for queue in self._pullers if queue.topic == topic]
-            moved = change(held, mine)
-            for queue in moved.dropped:
-                self._give_up(queue)
-            added = [queue for queue in moved.added if queue not in self._retiring]
-            if self._stopped and self._handover is not None:
-                added = []  # their locks would only delay the next member
-            self._member.inbox.parts = len(self._pullers) + len(added)
-            for queue in added:
-                self._take_up(queue)
+            if self._pollers is None:
+                self._assign(topic, mine)
+            else:
+                self._pollers.assign(topic, mine)
             if self._assigned.get(topic) != tuple(mine):
                 self._assigned[topic] = tuple(mine)
                 self._member.emit(Rebalanced(self.group, topic, tuple(mine)))
         return found.complete
+
+    def _assign(self, topic: str, mine: list[MessageQueue]) -> None:
+        moved = change([queue for queue in self._pullers if queue.topic == topic], mine)
+        for queue in moved.dropped:
+            self._give_up(queue)
+        added = [queue for queue in moved.added if queue not in self._retiring]
+        if self._stopped and self._handover is not None:
+            added = []  # their locks would only delay the next member
+        self._member.inbox.parts = len(self._pullers) + len(added)
+        for queue in added:
+            self._take_up(queue)
 
     def _take_up(self, queue: MessageQueue) -> None:
         late = self._assignment.is_late(queue)
@@ -445,7 +464,7 @@ class Subscription:
         }
         properties = {
             "PROP_CONSUMEORDERLY": str(options.ordered).lower(),
-            "PROP_CONSUME_TYPE": "CONSUME_PASSIVELY",
+            "PROP_CONSUME_TYPE": options.consume_type,
             "PROP_NAMESERVER_ADDR": ";".join(self._session.nameservers.addresses),
             "concurrency": str(options.concurrency),
             "messages out": str(self._in_flight.count),
@@ -493,6 +512,8 @@ class Subscription:
             stop()
         for puller in self._pullers.values():
             puller.scope.cancel()
+        if self._leases is not None:
+            self._leases.close()
         self._in_flight.close()
 
     async def _leave(self) -> None:
@@ -511,6 +532,8 @@ class Subscription:
 
     async def _unregister(self) -> None:
         """Commit before unlocking: a queue's next member begins at the committed offset."""
+        if self._leases is not None:
+            await self._leases.give_back()
         for reached in list(self._retiring.values()):  # others may end meanwhile
             if reached is not None:
                 await self._offsets.commit(reached)

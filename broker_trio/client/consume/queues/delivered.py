@@ -18,12 +18,14 @@ from enum import Enum
 from types import TracebackType
 from typing import Final, NamedTuple, Protocol, Self, TypeVar, final
 
-from broker_trio.client.arguments import check_text
+from broker_trio.client.arguments import check_number, check_text
 from broker_trio.client.consume.errors import MessageSettled
+from broker_trio.client.consume.pop.lease import INVISIBLE_MAX_S, HeldLease
 from broker_trio.client.consume.queues.process_queue import HeldMessage, ProcessQueue
 from broker_trio.client.consume.received import Received
-from broker_trio.client.errors import ClientError
-from broker_trio.client.produce.message import Delay, level_of
+from broker_trio.client.errors import ClientError, InvalidArgument, UnsupportedDelay
+from broker_trio.client.produce.message import Delay, DelayLevel, level_of, seconds_of
+from broker_trio.model.message import DELAY_LEVELS_S
 from broker_trio.runtime.ambient import thread_id
 
 CAUSE_CHARS_MAX: Final = 200
@@ -38,12 +40,14 @@ class Verdict(Enum):
 
 
 class Outcome(NamedTuple):
-    """A verdict with its details. `level`: the delay level of a retry, 0 for longer each time."""
+    """A verdict with its details. `level`: the delay level of a retry, 0 for longer each time.
+    `delay_s` takes its place for a popped message."""
 
     verdict: Verdict
     level: int = 0
     cause: str = ""
     error: BaseException | None = None
+    delay_s: float | None = None
 
 
 Result = TypeVar("Result")
@@ -93,13 +97,13 @@ class Delivered(Received, HandledInBlock[Outcome]):
     """
 
     __slots__ = (
-        "_around", "_entered", "_left", "_settle", "_span", "_thread", "chosen", "held",
-        "on_overdue", "source",
+        "_around", "_entered", "_left", "_settle", "_span", "_thread", "chosen", "extension_s",
+        "held", "on_overdue", "source",
     )  # fmt: skip
 
     def __init__(
         self,
-        source: ProcessQueue,
+        source: ProcessQueue | HeldLease,
         held: HeldMessage,
         settle: Settle,
         span: Span | None = None,
@@ -113,10 +117,11 @@ class Delivered(Received, HandledInBlock[Outcome]):
         self._around: AbstractContextManager[None] | None = None
         self._entered = self._left = False
         self.chosen: Outcome | None = None
+        self.extension_s: float | None = None
 
     @property
     def revoked(self) -> bool:
-        """Whether the queue went to another member, which gets the message as well."""
+        """Whether its queue or its lease was lost, so that another member gets it as well."""
         return self.source.dropped
 
     # ---- verdicts
@@ -138,11 +143,32 @@ class Delivered(Received, HandledInBlock[Outcome]):
     def retry(self, delay: Delay | None = None, cause: str = "") -> None:
         """Have it redelivered.
 
-        `delay` is one of the 18 that brokers know; None means longer with each attempt. Raises
-        `UnsupportedDelay`.
+        `delay` is one of the 18 that brokers know, or with mode "pop" any up to a day; None means
+        longer with each attempt. Raises `UnsupportedDelay`.
         """
         check_text("cause", cause)
-        self._choose(Outcome(Verdict.RETRY, level_of(delay), cause))
+        if delay is None or not isinstance(self.source, HeldLease):
+            self._choose(Outcome(Verdict.RETRY, level_of(delay), cause))
+            return
+        is_level = isinstance(delay, DelayLevel)
+        seconds = DELAY_LEVELS_S[level_of(delay) - 1] if is_level else seconds_of(delay)
+        if not 0 <= seconds <= INVISIBLE_MAX_S:
+            raise UnsupportedDelay(f"delay of {seconds:g} s, allowed 0 to {INVISIBLE_MAX_S:g}")
+        self._choose(Outcome(Verdict.RETRY, cause=cause, delay_s=seconds))
+
+    def extend(self, seconds: float) -> None:
+        """Let its handler run for at least so many more seconds, beyond `handle_timeout_s`.
+
+        For mode "pop". Any thread may call it, any number of times; it does not wait.
+        """
+        check_number("seconds", seconds)
+        if not isinstance(self.source, HeldLease):
+            raise InvalidArgument("extend() needs mode='pop': else raise handle_timeout_s")
+        if seconds <= 0:
+            raise InvalidArgument(f"seconds = {seconds!r}, must be above 0")
+        if self._left:
+            raise MessageSettled(self.message_id)
+        self.extension_s = max(seconds, self.extension_s or 0.0)
 
     def _choose(self, outcome: Outcome) -> None:
         if self._left:

@@ -6,6 +6,8 @@
                              (handle_timeout_s)  ├─ ordered, may retry ─▶ put back, after a pause
                                                  └─ else ───────────────▶ `Returns`: to the broker
 
+In mode pop, `HeldLeases` is the inbox and gets every outcome.
+
 A message whose handler is cancelled counts as failed and is sent back. If the whole subscription is
 cancelled, it cannot be sent back: it stays unresolved, and another member gets it. So a
 cancellation is logged a moment later, and only if the subscription has outlived it.
@@ -21,6 +23,8 @@ import anyio.lowlevel
 
 from broker_trio.client.consume.group_calls import REJECT
 from broker_trio.client.consume.membership import Membership
+from broker_trio.client.consume.pop.held import HeldLeases
+from broker_trio.client.consume.pop.lease import HeldLease
 from broker_trio.client.consume.queues.delivered import Delivered, Outcome, Verdict
 from broker_trio.client.consume.queues.process_queue import ProcessQueue
 from broker_trio.client.consume.queues.send_back import Return, Returns
@@ -49,9 +53,13 @@ STILL_RUNS: Final = (
 class InFlightMessages:
     """The messages that handlers have. `poke` is called for queues that may have room again."""
 
-    def __init__(self, member: Membership, poke: Callable[[ProcessQueue], None]) -> None:
-        self._member, self._poke = member, poke
+    def __init__(
+        self, member: Membership, poke: Callable[[ProcessQueue], None], leases: HeldLeases | None
+    ) -> None:
+        self._member, self._poke, self._leases = member, poke, leases
         self._returns = Returns(member, self._resolved)
+        self._inbox = member.inbox if leases is None else leases
+        self._outbox = self._returns if leases is None else leases
         session = member.session
         self._tracing = tracing_of(session.client_id, wanted=session.options.tracing)
         self._span = None if self._tracing is None else self._around
@@ -83,12 +91,12 @@ class InFlightMessages:
             if len(self._out) >= limit:
                 await self._wait_for_place()
                 continue
-            taken = member.inbox.take(anyio.current_time())
+            taken = self._inbox.take(anyio.current_time())
             if taken is not None:
                 message = Delivered(taken.source, taken.held, self.settle, self._span, self._thread)
                 self._hand_out(message)
                 return message
-            await member.wait(member.inbox.wake_at())
+            await self._wait_for_messages(1, self._inbox.wake_at())
         raise StopAsyncIteration
 
     async def next_batch(self, size: int, wait_s: float) -> list[Delivered]:
@@ -99,12 +107,14 @@ class InFlightMessages:
         belong to another trace. Raises `StopAsyncIteration` once closed.
         """
         await anyio.lowlevel.checkpoint()
-        member, inbox = self._member, self._member.inbox
+        member = self._member
         while not self._closed:
             if len(self._out) >= member.options.concurrency and not self.paused:
                 await self._wait_for_place()
-            elif self.paused or not inbox.waiting:
+            elif self.paused:
                 await member.wait()
+            elif not self._inbox.waiting:
+                await self._wait_for_messages(size)
             else:
                 await self._gather(size, anyio.current_time() + wait_s)
                 if found := self._take(size):
@@ -112,11 +122,21 @@ class InFlightMessages:
         raise StopAsyncIteration
 
     async def _gather(self, size: int, until: float) -> None:
-        member, inbox = self._member, self._member.inbox
+        inbox = self._inbox
         while inbox.waiting < size and not inbox.full and not self._closed:
-            if anyio.current_time() >= until:
+            if anyio.current_time() >= until or self.paused:
                 return
-            await member.wait(until)
+            await self._wait_for_messages(size, until)
+
+    async def _wait_for_messages(self, count: int, until: float | None = None) -> None:
+        if self._leases is None:
+            await self._member.wait(until)
+            return
+        self._leases.want(count)
+        try:
+            await self._member.wait(until)
+        finally:
+            self._leases.want(-count)
 
     def _take(self, size: int) -> list[Delivered]:
         """Take them without waiting, so that a cancelled task has taken none."""
@@ -124,7 +144,7 @@ class InFlightMessages:
         if self.paused:
             return found
         now = anyio.current_time()
-        while not self._closed and len(found) < size and (taken := self._member.inbox.take(now)):
+        while not self._closed and len(found) < size and (taken := self._inbox.take(now)):
             found.append(Delivered(taken.source, taken.held, self.settle, None, self._thread))
             self._hand_out(found[-1])
         return found
@@ -174,27 +194,42 @@ class InFlightMessages:
         if self._traces and (step := self._traced.pop(id(message), None)):
             self._traces.settled(step, outcome)
         source, offset = message.source, message.queue_offset
+        if isinstance(source, HeldLease):
+            self._lease_settled(message, source, outcome)
+            return
         if outcome.verdict is Verdict.ACKNOWLEDGED:
             source.resolve(offset)
         elif source.dropped:
             source.put_back(offset, 0.0)  # unresolved: the queue's new member gets it
         else:
-            self._failed(message, outcome)
+            self._failed(message, source, outcome)
         self._moved(source)
 
-    def _failed(self, message: Delivered, outcome: Outcome) -> None:
-        member, options, source = self._member, self._member.options, message.source
-        rejected = outcome.verdict is Verdict.REJECTED
-        member.emit(
+    def _lease_settled(self, message: Delivered, lease: HeldLease, outcome: Outcome) -> None:
+        assert self._leases is not None
+        if outcome.verdict is not Verdict.ACKNOWLEDGED:
+            self._report_failure(message, outcome)
+        self._leases.settle(lease, outcome)
+        if self._full or self._closed:
+            self._full = False
+            self._member.changed()
+
+    def _report_failure(self, message: Delivered, outcome: Outcome) -> None:
+        self._member.emit(
             MessageFailed(
-                member.group,
+                self._member.group,
                 message.topic,
                 message.message_id,
                 message.attempt,
-                rejected,
+                outcome.verdict is Verdict.REJECTED,
                 outcome.error,
             )
         )
+
+    def _failed(self, message: Delivered, source: ProcessQueue, outcome: Outcome) -> None:
+        member, options = self._member, self._member.options
+        rejected = outcome.verdict is Verdict.REJECTED
+        self._report_failure(message, outcome)
         if options.broadcast:
             member.emit(MessageDropped(member.group, message.topic, message.message_id))
             source.resolve(message.queue_offset)
@@ -226,7 +261,7 @@ class InFlightMessages:
     async def keep(self) -> None:
         """Send back failed and overdue messages, until cancelled."""
         async with anyio.create_task_group() as tasks:
-            tasks.start_soon(self._returns.keep)
+            tasks.start_soon(self._outbox.keep)
             while True:
                 await anyio.sleep(LOOK_S)
                 while self._cancelled and not self._closed:
@@ -237,6 +272,10 @@ class InFlightMessages:
 
     def _give_up_overdue(self, now: float) -> None:
         limit_s = self._member.options.handle_timeout_s
+        for message in self._out.values():
+            if message.extension_s is not None:  # applied here, since a thread has no clock of ours
+                seconds, message.extension_s = message.extension_s, None
+                message.held.since = max(message.held.since, now + seconds - limit_s)
         for message in [each for each in self._out.values() if now - each.held.since > limit_s]:
             member = self._member
             event = MessageOverdue(member.group, message.topic, message.message_id, limit_s)
@@ -267,5 +306,5 @@ class InFlightMessages:
     async def drain(self, within_s: float) -> None:
         """Wait until handlers have ended and failed messages are sent back, at most `within_s`."""
         with anyio.move_on_after(within_s):
-            while len(self._returns) or self._is_handling():
+            while len(self._outbox) or self._is_handling():
                 await self._member.wait()

@@ -14,6 +14,7 @@ from collections import deque
 from collections.abc import Iterator
 from typing import NamedTuple, final
 
+from broker_trio.client.consume.pop.lease import HeldLease
 from broker_trio.client.consume.queues.process_queue import (
     PULL_MAX,
     HeldMessage,
@@ -24,9 +25,9 @@ from broker_trio.model.route import MessageQueue
 
 
 class Taken(NamedTuple):
-    """A message for a handler, and the queue that it came from."""
+    """A message for a handler, and the queue that it came from, or its lease."""
 
-    source: ProcessQueue
+    source: ProcessQueue | HeldLease
     held: HeldMessage
 
 

@@ -1,0 +1,10 @@
+"""Consumes by pop: brokers lease single messages to whichever member has an idle handler.
+
+    broker ──Pollers──▶ HeldLeases ──▶ InFlightMessages ──▶ handler: `Delivered`
+       ▲                 │    ▲                               │ acknowledged, failed or rejected
+       └─ LeaseUpdates ◀─┘    └───────────────────────────────┘
+          ack, retry, dead letter, renewal, give back
+
+Pollers and updates run as tasks of the client, not of the subscription: a broker may answer a
+waiting pop after the subscription has ended, and those messages must be given back.
+"""

@@ -1,0 +1,160 @@
+"""Sends the requests of a popping group to one broker, ours or Apache's.
+
+Errors are those of `GroupCalls`, and retries are up to the callers.
+"""
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Final, NamedTuple, final
+
+import anyio
+from msgspec.structs import replace
+
+from broker_trio.client.consume.group_calls import REJECT
+from broker_trio.client.consume.membership import Membership
+from broker_trio.client.consume.pop.lease import HeldLease, LeaseAction
+from broker_trio.client.consume.queues.process_queue import HeldMessage
+from broker_trio.client.consume.tag_filter import EVERYTHING
+from broker_trio.client.routes.calls import answered
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.message import DELAY_LEVELS_S
+from broker_trio.model.route import MessageQueue
+from broker_trio.wire.bodies.coding.codec import encode_body
+from broker_trio.wire.frames.command import Serialize
+from broker_trio.wire.pop.bodies import BatchAck, BatchAckRequest, ack_bits
+from broker_trio.wire.pop.handles import PopHandle, popped_messages, stored_topic
+from broker_trio.wire.pop.headers import (
+    ANY_QUEUE,
+    FROM_FIRST,
+    ChangeInvisibleTimeRequestHeader,
+    ChangeInvisibleTimeResponseHeader,
+    DeadLetterRequestHeader,
+    PopMessageRequestHeader,
+    PopMessageResponseHeader,
+)
+
+POPPED: Final = (ResponseCode.SUCCESS, ResponseCode.POLLING_TIMEOUT, ResponseCode.PULL_NOT_FOUND)
+
+
+class PopResult(NamedTuple):
+    """`has_more`: another pop would find messages now."""
+
+    leases: list[HeldLease]
+    has_more: bool
+
+
+@final
+class PopCalls:
+    """The requests of one member."""
+
+    def __init__(self, member: Membership) -> None:
+        self._member, self._calls, self._options = member, member.session.calls, member.options
+
+    async def pop(self, topic: str, broker_name: str, count: int, wait_s: float) -> PopResult:
+        """HeldLease up to `count` messages of any queue, and wait up to `wait_s` for the first."""
+        options, wanted = self._options, self._options.filters.get(topic, EVERYTHING)
+        header = PopMessageRequestHeader(
+            consumer_group=options.group,
+            topic=topic,
+            queue_id=ANY_QUEUE,
+            max_msg_nums=count,
+            invisible_time=int(options.lease_s * 1_000),
+            poll_time=int(wait_s * 1_000),
+            born_time=0,  # the broker's own clock, which may differ from ours
+            init_mode=FROM_FIRST,  # only a queue that is newer than the poller has no offset
+            exp_type=wanted.kind,
+            exp=wanted.expression,
+            max_attempts=None if options.retries_max is None else options.retries_max + 1,
+        )
+        address = await self._member.session.broker_address(broker_name)
+        answer = await self._calls.ask(
+            address, RequestCode.POP_MESSAGE, header, accept=POPPED, longer_s=wait_s
+        )
+        if answer.code != ResponseCode.SUCCESS:
+            return PopResult([], has_more=False)
+        found, now = answered(answer, PopMessageResponseHeader), anyio.current_time()
+        leases = [
+            HeldLease(
+                MessageQueue(topic, broker_name, one.handle.queue_id),
+                HeldMessage(one.message, since=now),
+                one.handle,
+                one.attempt,
+                now + options.lease_s,
+                is_apache=answer.serialize is not Serialize.CBOR,
+            )
+            for one in popped_messages(found, answer.body, broker_name)
+        ]
+        return PopResult(leases, found.rest_num > 0)
+
+    async def ack(self, address: str, leases: Sequence[HeldLease]) -> None:
+        """Acknowledge messages of one broker. What it refuses is gone, so the answer is ignored."""
+        offsets: dict[tuple[str, PopHandle], list[int]] = {}
+        for lease in leases:
+            key = (lease.queue.topic, replace(lease.handle, offset=0))
+            offsets.setdefault(key, []).append(lease.handle.offset)
+        acks = [
+            BatchAck(
+                self._options.group,
+                topic,
+                handle.queue_id,
+                handle.start,
+                ack_bits(handle.start, some),
+                handle.retry,
+                handle.revive_qid,
+                handle.pop_time,
+                handle.invisible_time,
+            )
+            for (topic, handle), some in offsets.items()
+        ]
+        body = partial(encode_body, BatchAckRequest(leases[0].queue.broker_name, acks))
+        await self._calls.ask(address, RequestCode.BATCH_ACK_MESSAGE, body=body)
+
+    async def change(self, address: str, lease: HeldLease, action: LeaseAction) -> None:
+        """Set when the message becomes visible again, for a renewal, a retry or a give-back."""
+        backs_off = action is LeaseAction.RETRY and lease.delay_s is None
+        seconds = lease.delay_s or 0.0
+        if action is LeaseAction.RENEW:
+            seconds = self._options.lease_s
+        elif backs_off:  # for Apache's broker: the default policy of a group
+            seconds = DELAY_LEVELS_S[min(lease.attempt, len(DELAY_LEVELS_S)) - 1]
+        header = ChangeInvisibleTimeRequestHeader(
+            consumer_group=self._options.group,
+            topic=self._stored_topic(lease),
+            queue_id=lease.handle.queue_id,
+            extra_info=str(lease.handle),
+            offset=lease.handle.offset,
+            invisible_time=int(seconds * 1_000),
+            attempt=lease.attempt,
+            suspend=action is LeaseAction.GIVE_BACK,
+            back_off=backs_off,
+            extend=action is LeaseAction.RENEW,
+        )
+        asked = anyio.current_time()
+        answer = await self._calls.ask(address, RequestCode.CHANGE_MESSAGE_INVISIBLETIME, header)
+        new = answered(answer, ChangeInvisibleTimeResponseHeader)
+        lease.expires = asked + seconds
+        lease.handle = replace(
+            lease.handle,
+            start=lease.handle.offset,
+            pop_time=new.pop_time,
+            invisible_time=new.invisible_time,
+            revive_qid=new.revive_qid,
+        )
+
+    async def dead_letter(self, address: str, lease: HeldLease) -> None:
+        """Move the message to the group's dead letters, which also acknowledges it."""
+        if lease.is_apache:
+            await self._member.calls.send_back(address, lease.held.message, REJECT)
+            await self.ack(address, [lease])
+            return
+        header = DeadLetterRequestHeader(
+            consumer_group=self._options.group,
+            topic=self._stored_topic(lease),
+            queue_id=lease.handle.queue_id,
+            offset=lease.handle.offset,
+            cause=lease.cause or None,
+        )
+        await self._calls.ask(address, RequestCode.POP_DEAD_LETTER, header)
+
+    def _stored_topic(self, lease: HeldLease) -> str:
+        return stored_topic(self._options.group, lease.queue.topic, lease.handle.retry)

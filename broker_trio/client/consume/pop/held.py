@@ -1,0 +1,169 @@
+"""Holds the leases of one member, renews them, and knows how many more messages it wants.
+
+A member pops only for tasks that wait for a message, because a message that waits here is kept from
+idle members. Pops that wait at several brokers can still bring too many; those are given back.
+"""
+
+from collections import deque
+from typing import Final, final
+
+import anyio
+
+from broker_trio.client.consume.membership import Membership
+from broker_trio.client.consume.pop.lease import HeldLease, LeaseAction
+from broker_trio.client.consume.pop.updates import LeaseUpdates
+from broker_trio.client.consume.queues.delivered import Outcome, Verdict
+from broker_trio.client.consume.queues.inbox import Taken
+from broker_trio.runtime.root_task import is_failure
+
+LOOK_S: Final = 1.0
+SURPLUS_S: Final = 0.2  # a message that no task has wanted for so long is given back
+
+
+@final
+class HeldLeases:
+    """Takes the place of `Inbox` and `Returns` in a subscription that pops."""
+
+    def __init__(self, member: Membership) -> None:
+        self._member, self._options = member, member.options
+        self._updates = LeaseUpdates(member, self._ended)
+        self._leases: dict[HeldLease, None] = {}
+        self._waiting: deque[HeldLease] = deque()
+        self._size = 0
+        self._wanted = self._reserved = 0
+        self._room = anyio.Event()
+        self.is_closed = False
+
+    def __len__(self) -> int:
+        """The requests to wait for before leaving."""
+        return len(self._updates) + self._reserved
+
+    # ---- demand
+
+    def want(self, count: int) -> None:
+        """A task begins to wait for so many messages; with a negative count, it stops."""
+        self._wanted += count
+        if count > 0:
+            self._wake_pollers()
+
+    def reserve(self, count: int) -> None:
+        """A pop that will not wait asks for so many messages; with a negative count, it ended."""
+        self._reserved += count
+        if count < 0:
+            self._wake_pollers()
+            if self.is_closed:
+                self._member.changed()
+
+    def _room_now(self) -> int:
+        if self.full:
+            return 0
+        free = self._options.prefetch.messages - len(self._leases)
+        return min(self._wanted - len(self._waiting), free) - self._reserved
+
+    async def room(self) -> int:
+        """Wait until messages are wanted, and return how many; 0 once closed."""
+        while not self.is_closed and self._room_now() <= 0:
+            await self._room.wait()
+        return 0 if self.is_closed else self._room_now()
+
+    def _wake_pollers(self) -> None:
+        if self._room.statistics().tasks_waiting:
+            self._room.set()
+            self._room = anyio.Event()
+
+    # ---- as an inbox
+
+    @property
+    def waiting(self) -> int:
+        return len(self._waiting)
+
+    @property
+    def full(self) -> bool:
+        limits = self._options.prefetch
+        return len(self._leases) >= limits.messages or self._size >= limits.size
+
+    def arrived(self, lease: HeldLease, *, matches: bool) -> None:
+        """`matches` is False where Apache's broker took another tag with the same hash."""
+        self._leases[lease] = None
+        self._size += lease.held.message.size
+        if not matches:
+            self._end(lease, LeaseAction.ACK)
+        elif self.is_closed:
+            self._end(lease, LeaseAction.GIVE_BACK)
+        else:
+            self._waiting.append(lease)
+
+    def take(self, now: float) -> Taken | None:
+        if not self._waiting:
+            return None
+        lease = self._waiting.popleft()
+        lease.held.since = now
+        return Taken(lease, lease.held)
+
+    def wake_at(self) -> None:
+        """No message waits for a time here."""
+
+    # ---- outcomes
+
+    def settle(self, lease: HeldLease, outcome: Outcome) -> None:
+        """Pass a handler's outcome on, unless the message was given back at the end."""
+        if lease.action is not LeaseAction.RENEW:
+            return
+        lease.delay_s, lease.cause = outcome.delay_s, outcome.cause
+        if outcome.verdict is Verdict.ACKNOWLEDGED:
+            self._end(lease, LeaseAction.ACK)
+        elif outcome.verdict is Verdict.REJECTED:
+            self._end(lease, LeaseAction.DEAD_LETTER)
+        elif outcome.error is None or is_failure(outcome.error):
+            self._fail(lease)
+        else:
+            lease.is_interrupted = True  # it has failed only if the subscription outlives this
+
+    def _fail(self, lease: HeldLease) -> None:
+        knows_limit = lease.is_apache or self._options.retries_max is not None
+        is_spent = knows_limit and self._options.spent(lease.attempt) and not lease.dropped
+        self._end(lease, LeaseAction.DEAD_LETTER if is_spent else LeaseAction.RETRY)
+
+    def _end(self, lease: HeldLease, action: LeaseAction) -> None:
+        lease.action, lease.is_interrupted = action, False
+        if action is LeaseAction.GIVE_BACK:
+            lease.dropped, lease.delay_s = True, None
+        self._updates.put(lease)
+
+    def _ended(self, lease: HeldLease) -> None:
+        was_full = self.full
+        del self._leases[lease]
+        self._size -= lease.held.message.size
+        if was_full:
+            self._wake_pollers()
+
+    # ---- time and leaving
+
+    async def keep(self) -> None:
+        """Renew leases that are half over, and give back surplus messages, until cancelled."""
+        lease_s = self._options.lease_s
+        while True:
+            await anyio.sleep(min(LOOK_S, lease_s / 8))
+            now, waiting = anyio.current_time(), self._waiting
+            while len(waiting) > self._wanted and waiting[0].held.since < now - SURPLUS_S:
+                self._end(waiting.popleft(), LeaseAction.GIVE_BACK)
+            for lease in self._leases:
+                if lease.is_interrupted and not self.is_closed:
+                    self._fail(lease)
+                elif not lease.dropped and lease.expires < now + lease_s / 2:
+                    self._updates.put(lease)
+
+    def close(self) -> None:
+        """Pop no more, and give back the messages that no handler has."""
+        self.is_closed = True
+        self._wake_pollers()
+        while self._waiting:
+            self._end(self._waiting.popleft(), LeaseAction.GIVE_BACK)
+
+    async def give_back(self) -> None:
+        """Give back all unsettled messages, and wait until the brokers know every outcome."""
+        for lease in self._leases:
+            if lease.action is LeaseAction.RENEW:
+                self._end(lease, LeaseAction.GIVE_BACK)
+        while len(self):
+            await self._member.wait()

@@ -1,0 +1,39 @@
+"""A popped message, and what its broker has to be told about it."""
+
+from dataclasses import dataclass
+from enum import Enum
+from typing import Final
+
+from broker_trio.client.consume.queues.process_queue import HeldMessage
+from broker_trio.model.route import MessageQueue
+from broker_trio.wire.pop.handles import PopHandle
+
+INVISIBLE_MAX_S: Final = 86_400.0  # brokers cut longer times
+
+
+class LeaseAction(Enum):
+    """The next request for a lease. All but `RENEW` end it."""
+
+    RENEW = "renew"
+    ACK = "ack"
+    RETRY = "retry"
+    DEAD_LETTER = "dead letter"
+    GIVE_BACK = "give back"
+
+
+@dataclass(slots=True, eq=False)
+class HeldLease:
+    """One delivery. `queue` has the popped topic; times are those of the event loop."""
+
+    queue: MessageQueue
+    held: HeldMessage
+    handle: PopHandle
+    attempt: int
+    expires: float
+    is_apache: bool
+    """Apache's broker leaves the back-off and the dead letters to the client."""
+    action: LeaseAction = LeaseAction.RENEW
+    delay_s: float | None = None  # of a retry; None: the group's back-off
+    cause: str = ""
+    is_interrupted: bool = False  # its handler was cancelled, and the broker does not know yet
+    dropped: bool = False  # another member may have the message

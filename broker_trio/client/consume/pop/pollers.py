@@ -1,0 +1,106 @@
+"""Pops the topics of one subscription, with a task for each topic and broker.
+
+    commit where a new group begins ─▶ wait for an idle task ─▶ pop ─┐
+                                                 ▲───────────────────┘
+
+While a broker has a backlog, its pops do not wait, and reserve the idle tasks that they pop for.
+A pop that waits reserves none, or an empty topic would keep them from all others.
+"""
+
+from collections.abc import Sequence
+from typing import Final, final
+
+import anyio
+
+from broker_trio.client.consume.assignment import Assignment
+from broker_trio.client.consume.membership import Backoff, Membership
+from broker_trio.client.consume.pop.calls import PopCalls
+from broker_trio.client.consume.pop.held import HeldLeases
+from broker_trio.client.consume.queues.offsets import MemberOffsets
+from broker_trio.client.consume.queues.queue_puller import IDLE_S, QUICK_S
+from broker_trio.client.consume.tag_filter import EVERYTHING
+from broker_trio.client.consumer_events import PullFailed, PullRecovered
+from broker_trio.client.errors import ClientError
+from broker_trio.model.route import MessageQueue
+from broker_trio.wire.pop.headers import ANY_QUEUE, POP_COUNT_MAX
+
+PAUSE_MAX_S: Final = 1.0
+
+
+@final
+class Pollers:
+    """The pollers of one member. Each is named by a queue with the id -1: all of one broker."""
+
+    def __init__(
+        self, member: Membership, leases: HeldLeases, offsets: MemberOffsets, found: Assignment
+    ) -> None:
+        self._member, self._leases, self._offsets, self._found = member, leases, offsets, found
+        self._calls = PopCalls(member)
+        self._queues: dict[str, Sequence[MessageQueue]] = {}
+        self._begun: dict[MessageQueue, anyio.Event] = {}  # for each poller that runs
+
+    @property
+    def queues(self) -> list[MessageQueue]:
+        return [queue for queues in self._queues.values() for queue in queues]
+
+    def assign(self, topic: str, queues: Sequence[MessageQueue]) -> None:
+        """Pop the topic at the brokers of these queues, and no longer at others."""
+        self._queues[topic] = queues
+        for queue in queues:
+            source = MessageQueue(topic, queue.broker_name, ANY_QUEUE)
+            if source not in self._begun and not self._leases.is_closed:
+                self._begun[source] = anyio.Event()
+                self._member.session.start_soon(self._poll, source)
+
+    async def begun(self) -> None:
+        """Wait until the group has an offset in every queue."""
+        for event in list(self._begun.values()):
+            await event.wait()
+
+    def _queues_of(self, source: MessageQueue) -> list[MessageQueue]:
+        return [one for one in self._queues[source.topic] if one.broker_name == source.broker_name]
+
+    async def _poll(self, source: MessageQueue) -> None:
+        member, begun = self._member, self._begun[source]
+        backoff, has_backlog = Backoff(member.session, PAUSE_MAX_S), True
+        while not self._leases.is_closed and (queues := self._queues_of(source)):
+            try:
+                if begun.is_set():
+                    has_backlog = await self._pop(source, has_backlog=has_backlog)
+                else:
+                    for queue in queues:
+                        await self._offsets.begin(queue, late=self._found.is_late(queue))
+                    begun.set()
+            except ClientError as error:
+                if not backoff.failures and not self._leases.is_closed:
+                    member.emit(PullFailed(member.group, source, str(error)))
+                has_backlog = False
+                member.session.routes.suspect()
+                await backoff.pause()
+                continue
+            if backoff.failures:
+                backoff.reset()
+                member.emit(PullRecovered(member.group, source))
+        self._begun.pop(source).set()
+
+    async def _pop(self, source: MessageQueue, *, has_backlog: bool) -> bool:
+        """Pop once; returns whether the broker has more."""
+        leases, options = self._leases, self._member.options
+        count = min(await leases.room(), POP_COUNT_MAX)
+        if not count:
+            return False
+        reserved, wait_s = (count, 0.0) if has_backlog else (0, options.hold_s)
+        asked = anyio.current_time()
+        leases.reserve(reserved)
+        try:
+            popped = await self._calls.pop(source.topic, source.broker_name, count, wait_s)
+        finally:
+            leases.reserve(-reserved)
+        wanted = options.filters.get(source.topic, EVERYTHING)
+        for lease in popped.leases:
+            leases.arrived(lease, matches=bool(wanted.only([lease.held.message])))
+        if popped.leases:
+            self._member.changed()
+        elif wait_s and anyio.current_time() - asked < QUICK_S:
+            await anyio.sleep(IDLE_S)
+        return popped.has_more
