@@ -97,6 +97,8 @@ GROUPS: Final = (
     Group("pairs", ("tests/interop/test_pair", *_files("interop", "drill takeover")), 750, 0.7,
           PAIRS + DRILLS),
     Group("secured", ("tests/interop/secured/",), 350, 1.0, SECURITY),
+    Group("grpc", ("tests/interop/grpc/",), 200, 0.6,
+          _product("proxy broker/pop wire/pop")),
     Group("from-apache", _files("interop", "migrate migrate_comparison mixed files"), 610, 0.7,
           (*_product("broker/apache"), *STORE)),
     Group("interop-rest", ("tests/interop/",), 700, 0.7, PROTOCOL + _product("client")),

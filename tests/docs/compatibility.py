@@ -17,6 +17,9 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import encode_host
 from broker_trio.namesrv.app import NameserverApp
 from broker_trio.namesrv.config import NameserverConfig
+from broker_trio.proxy.calls.messages import NO_LITE
+from broker_trio.proxy.calls.service import NO_PULL
+from broker_trio.proxy.grpc.schema import POOL, SERVICE
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Dispatcher, Route
@@ -24,7 +27,7 @@ from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.network import RealNetwork
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.store import Store
-from tests.docs.markdown import GENERATED
+from tests.docs.markdown import GENERATED, table
 
 TO_CLIENTS: Final = {
     RequestCode.CHECK_TRANSACTION_STATE: "checks with a producer about an undecided transaction",
@@ -43,6 +46,29 @@ WHY_REFUSED: Final = {
 }
 """What a refusal means to whoever asks."""
 
+GRPC_CALLS: Final = {
+    "QueryRoute": "routes repeat the client's own endpoints; no topic is created",
+    "Heartbeat": "",
+    "SendMessage": "normal, FIFO, delayed, transactional and priority messages",
+    "QueryAssignment": "",
+    "ReceiveMessage": "a simple consumer gets messages of all masters, whichever queue it names",
+    "AckMessage": "a receipt handle does not expire, and works at any proxy",
+    "ForwardMessageToDeadLetterQueue": "",
+    "EndTransaction": "a transaction id works at any proxy",
+    "Telemetry": "settings, and checks of transactions; no other call depends on it",
+    "NotifyClientTermination": "",
+    "ChangeInvisibleDuration": "the handle stays the same",
+    "RecallMessage": "",
+}
+"""The calls that the proxy serves, with their notes."""
+
+
+def grpc_row(method: Any) -> list[str]:
+    if method.name in GRPC_CALLS:
+        return [method.name, "full", GRPC_CALLS[method.name]]
+    return [method.name, "refused", NO_LITE if "Lite" in method.name else NO_PULL]
+
+
 HEAD: Final = f"""# Compatibility with Apache RocketMQ
 
 {GENERATED}
@@ -52,8 +78,14 @@ HEAD: Final = f"""# Compatibility with Apache RocketMQ
 Clients and tools that use the remoting protocol work unmodified: Java, Go, C++, Node and `mqadmin`.
 Request headers may be JSON (0), ROCKETMQ (1) or our own CBOR (2); the response uses the same.
 
-gRPC (the RocketMQ 5 SDKs) and pop consumption are not supported. Apache's proxy in cluster mode can
-forward the sends of gRPC producers.
+The official gRPC clients connect to [our proxy](clients.md).
+
+## gRPC calls
+
+The calls of `apache.rocketmq.v2.MessagingService`. A refused one gets the status 50100.
+Clients export no metrics to the proxy, and it ignores their namespaces, as Apache's does.
+
+{table(["call", "support", "note"], map(grpc_row, POOL.FindServiceByName(SERVICE).methods))}
 
 ## Request codes
 
@@ -199,14 +231,14 @@ def pair_routes() -> list[Route[Any]]:
 def all_routes() -> tuple[Route[Any], ...]:
     """The routes of brokers, pairs and nameservers. A few codes have two."""
     tables = trio.run(dispatchers).values()
-    return (*pair_routes(), *(route for table in tables for route in table.routes.values()))
+    return (*pair_routes(), *(route for one in tables for route in one.routes.values()))
 
 
 def row(code: RequestCode, tables: dict[str, Dispatcher], in_pairs: set[RequestCode]) -> str:
     """One line of the page."""
     who, support, notes = [], "refused", []
-    for name, table in tables.items():
-        route = table.routes.get(code)
+    for name, dispatcher in tables.items():
+        route = dispatcher.routes.get(code)
         if route is not None:
             who.append(name)
             support = route.support

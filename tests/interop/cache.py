@@ -4,6 +4,7 @@
         lib-<hash of pom.xml>/                   the published jars
         classes-<hash of pom.xml and sources>/   the compiled driver
         node-<hash of package.json>/             node_modules
+        python-<abi>-<hash of requirements>/     packages
 
 A folder is filled under another name and then renamed, so one that exists is complete. What is not
 installed here skips the tests that need it; BROKER_TRIO_REQUIRE_INTEROP=1 makes them fail instead.
@@ -14,6 +15,8 @@ import hashlib
 import os
 import shutil
 import subprocess
+import sys
+import sysconfig
 import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -76,16 +79,26 @@ def java_class_path() -> str:
     return f"{classes}:{jars}/*"
 
 
-def node_modules() -> Path:
+def node_modules(manifest: Path = HERE / "node" / "package.json") -> Path:
     """The folder that holds node_modules."""
     require("node", "npm")
-    manifest = HERE / "node" / "package.json"
 
     def install(folder: Path) -> None:
         shutil.copy(manifest, folder)
         run(["npm", "install", "--no-package-lock", "--no-audit", "--no-fund"], folder)
 
     return built("node", [manifest], install)
+
+
+def python_packages(requirements: Path) -> Path:
+    """A folder for PYTHONPATH, so that a client's pins stay out of our own environment."""
+    require("uv")
+    install = ["uv", "pip", "install", "-q", "--compile-bytecode", "--python", sys.executable]
+    return built(
+        f"python-{sysconfig.get_config_var('SOABI')}",
+        [requirements],
+        lambda folder: run([*install, "-r", str(requirements), "--target", str(folder)], folder),
+    )
 
 
 def copy_jars(pom: Path, folder: Path) -> None:

@@ -10,8 +10,9 @@ import contextlib
 import json
 import subprocess
 import threading
+from collections.abc import Sequence
 from concurrent.futures import Future
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Protocol
 
@@ -40,32 +41,18 @@ class ClientError(Exception):
         return f"{self.kind} (code {self.code}): {self.text}"
 
 
-@dataclass
-class Driver:
-    """One virtual machine. `serialize` is how it writes headers: JSON or ROCKETMQ."""
+class LineProcess:
+    """A process that answers numbered lines with `@` and a JSON object, and number 0 when ready."""
 
-    class_path: str
-    folder: Path
-    serialize: str = "JSON"
-    properties: tuple[str, ...] = ()  # such as -Dtls.enable=true, and those of Account.java
-    inside: tuple[str, ...] = ()  # the command that runs it in a network namespace
-    _waiting: dict[int, "Future[Any]"] = field(default_factory=dict)
-    _number: int = 0
-
-    def __post_init__(self) -> None:
-        self.folder.mkdir(parents=True, exist_ok=True)
-        self._chat = (self.folder / f"{self.serialize}.log").open("ab")
-        ready = self._waiting[0] = Future()
+    def __init__(self, command: Sequence[str], log: Path) -> None:
+        log.parent.mkdir(parents=True, exist_ok=True)
+        self._chat = log.open("ab")
+        self._number = 0
+        ready: Future[Any] = Future()
+        self._waiting = {0: ready}
         self._process = subprocess.Popen(
-            [
-                *self.inside,
-                "java", f"-Xmx{HEAP}", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
-                "-Drocketmq.client.rebalance.waitInterval=1000",  # 20 s: the first look at %RETRY%
-                *self.properties,
-                f"-Duser.home={self.folder}", "-cp", self.class_path, "Scenarios", self.serialize,
-            ],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._chat, text=True,
-            cwd=self.folder,  # commands of the admin tool leave files there
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._chat, text=True,
+            cwd=log.parent,  # commands of the admin tool leave files there
         )  # fmt: skip
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
@@ -75,21 +62,17 @@ class Driver:
     def pid(self) -> int:
         return self._process.pid
 
-    def start(self, cluster: HasNameserver, *words: object, **options: object) -> "Future[Any]":
-        """Put the question; the answer will be a JSON value, or `ClientError` raised."""
+    def request(self, *words: object, **options: object) -> "Future[Any]":
+        """Send a line; the answer will be a JSON value, or `ClientError` raised."""
         assert self._process.stdin is not None
         self._number += 1
         future = self._waiting[self._number] = Future()
         pairs = [f"{key}={value}" for key, value in options.items()]
-        line = [str(self._number), f"namesrv={cluster.nameserver}", *map(str, words), *pairs]
+        line = [str(self._number), *map(str, words), *pairs]
         assert not any(" " in word or "\n" in word for word in line), line
         self._process.stdin.write(" ".join(line) + "\n")
         self._process.stdin.flush()
         return future
-
-    def ask(self, cluster: HasNameserver, *words: object, **options: object) -> Any:
-        """The answer, as a JSON value. Raises `ClientError`, or `TimeoutError` past 45 s."""
-        return self.start(cluster, *words, **options).result(ANSWER_SECONDS)
 
     def close(self) -> None:
         """The end of its stdin is the end of it."""
@@ -121,3 +104,31 @@ class Driver:
                 future.set_result(answer["value"])
         for future in self._waiting.values():
             future.set_exception(RuntimeError(f"the driver ended; see {self._chat.name}"))
+
+
+@dataclass
+class Driver(LineProcess):
+    """One virtual machine. `serialize` is how it writes headers: JSON or ROCKETMQ."""
+
+    class_path: str
+    folder: Path
+    serialize: str = "JSON"
+    properties: tuple[str, ...] = ()  # such as -Dtls.enable=true, and those of Account.java
+    inside: tuple[str, ...] = ()  # the command that runs it in a network namespace
+
+    def __post_init__(self) -> None:
+        command = [
+            *self.inside,
+            "java", f"-Xmx{HEAP}", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+            "-Drocketmq.client.rebalance.waitInterval=1000",  # 20 s: the first look at %RETRY%
+            *self.properties,
+            f"-Duser.home={self.folder}", "-cp", self.class_path, "Scenarios", self.serialize,
+        ]  # fmt: skip
+        super().__init__(command, self.folder / f"{self.serialize}.log")
+
+    def start(self, cluster: HasNameserver, *words: object, **options: object) -> "Future[Any]":
+        return self.request(f"namesrv={cluster.nameserver}", *words, **options)
+
+    def ask(self, cluster: HasNameserver, *words: object, **options: object) -> Any:
+        """The answer, as a JSON value. Raises `ClientError`, or `TimeoutError` past 45 s."""
+        return self.start(cluster, *words, **options).result(ANSWER_SECONDS)

@@ -67,6 +67,7 @@ class Pair:
     settings: dict[str, str] = field(default_factory=dict)
     wrap: Callable[[list[str], Path], list[str]] = lambda command, _store: command
     hosts: Hosts = LOOPBACK
+    sections: str = ""  # TOML for every server
 
     def start(self) -> "Pair":
         self.folder.mkdir(parents=True, exist_ok=True)
@@ -97,7 +98,7 @@ class Pair:
         }
         command = ours("nameserver", folder, config, http="")
         with (folder / "config.toml").open("a") as file:
-            file.write("\n[witness]\nnew = true\n")
+            file.write(f"\n[witness]\nnew = true\n{self.sections}")
         return Program(command, f"{host}:{port}", folder, {}, listening).start()
 
     def _replicating(self, number: int, peer: str) -> dict[str, str]:
@@ -126,6 +127,8 @@ class Pair:
         environment = self._replicating(number, f"{peer}:{other}")
         environment |= {"BROKER_TRIO__STORE__FLUSH_DISK_TYPE": self.flush, **self.settings}
         command = ours("broker", folder, config, http="")
+        with (folder / "config.toml").open("a") as file:
+            file.write(self.sections)
         if number == 2:
             command = self.wrap(command, store)
         command = [*hosts.inside[number - 1], *command]

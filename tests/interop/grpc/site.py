@@ -1,0 +1,141 @@
+"""A nameserver, a pair with automatic failover and a proxy, as processes that tests share."""
+
+import uuid
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any, Final
+
+from broker_trio.cli.up.secure import SecureFiles
+from broker_trio.client import blocking
+from broker_trio.client.errors import ClientError
+from broker_trio.model.codes import RequestCode
+from broker_trio.model.pair import MemberStatus
+from broker_trio.wire.bodies import pair as bodies
+from tests.interop.clusters import Program, listens, ours
+from tests.interop.pairs import NAME, Pair
+from tests.interop.waiting import wait_for
+from tests.ports import take_port
+
+SECRET: Final = "the-secret-of-all-accounts"
+SHOP: Final = {"user": "shop", "secret": SECRET}
+ACCOUNTS: Final = [
+    {
+        "name": "shop",
+        "secret": SECRET,
+        "allow": [
+            {"topic": "shop-*", "actions": ["Pub", "Sub"]},
+            {"group": "shop-*", "actions": ["Sub"]},
+        ],
+    },
+    {"name": "reader", "secret": SECRET, "allow": [{"topic": "shop-*", "actions": ["Sub"]}]},
+]
+SETTINGS: Final = {
+    "BROKER_TRIO__REPLICATION__TAKEOVER": "auto",
+    "BROKER_TRIO__TRANSACTIONS__TIMEOUT_MS": "1000",
+    "BROKER_TRIO__TRANSACTIONS__CHECK_INTERVAL_MS": "1000",
+    "BROKER_TRIO__TRANSACTIONS__CHECKS_MAX": "300",
+}
+
+
+def proxy_program(folder: Path, nameserver: str, sections: str = "", http: str = "") -> Program:
+    """Not yet started."""
+    address = f"127.0.0.1:{take_port()}"
+    folder.mkdir(parents=True)
+    command = ours("proxy", folder, {"listen": address, "nameservers": [nameserver]}, http)
+    with (folder / "config.toml").open("a") as file:
+        file.write(sections)
+    return Program(command, address, folder, {}, listens)
+
+
+class GrpcSite(Pair):
+    """With `files` it enforces accounts and TLS. `access` has the options of a gRPC client."""
+
+    def __init__(self, folder: Path, files: SecureFiles | None, stack: ExitStack) -> None:
+        super().__init__(folder, settings=SETTINGS)
+        self._files, self._stack = files, stack
+        self.sections = "\n".join(files.toml_lines()) if files else ""
+        self.start()
+        stack.callback(self.stop)
+        self.proxy = proxy_program(folder / "proxy", self.nameserver.address, self.sections).start()
+        stack.callback(self.proxy.stop, kill=True)
+        self.access = {"endpoint": self.proxy.address, **({"tls": 1, **SHOP} if files else {})}
+
+    def _nameserver(self) -> Program:
+        """Accounts come before the brokers and the proxy, which then start with them."""
+        program, files = super()._nameserver(), self._files
+        self._stack.callback(program.stop, kill=True)
+        inner = files.identity.account | {"ca_file": files.admin["ca_file"]} if files else {}
+        self.mq = self._stack.enter_context(blocking.connect(program.address, **inner))
+        if files:
+            self.mq.wait(self.mq.client.admin.accounts.apply, ACCOUNTS)
+        return program
+
+    def status(self, program: Program) -> MemberStatus | None:
+        ask, body = self.mq.client.session.calls.ask, bodies.encode(bodies.Naming(broker_name=NAME))
+        try:
+            answer = self.mq.wait(ask, program.address, RequestCode.PAIR_STATUS, None, body)
+        except ClientError:
+            return None
+        return bodies.decode(answer.body, MemberStatus)
+
+    def routed(self, topic: str = "TBW102") -> str:
+        try:
+            route = self.mq.wait(self.mq.client.session.nameservers.route, topic)
+        except ClientError:
+            return ""
+        return route.broker_datas[0].master or ""
+
+    def topic(self, kind: str = "NORMAL") -> str:
+        """Create a topic of that message type."""
+        name, topics = f"shop-{kind}-{uuid.uuid4().hex[:8]}", self.mq.client.admin.topics
+        queues = {"read_queue_nums": 2, "write_queue_nums": 2}
+        self.mq.wait(topics.create, name, queues, attributes=f"+message.type={kind}")
+        wait_for(lambda: self.routed(name), f"the route of {name}")
+        return name
+
+    def group(self, **settings: Any) -> str:
+        """A new name; without settings, its first consumer creates the group."""
+        name = f"shop-{uuid.uuid4().hex[:8]}"
+        if settings:
+            self.mq.wait(self.mq.client.admin.groups.create, name, settings)
+        return name
+
+    def stored(self, topic: str) -> list[str]:
+        """The bodies of a topic, read over remoting; none if it does not exist yet."""
+        mq, found = self.mq, []
+        if self.routed(topic):
+            puller = mq.client.pull("inspector")
+            for queue in mq.wait(puller.queues, topic):
+                found += mq.wait(puller.pull, queue, 0).messages
+        return [message.body.decode() for message in found]
+
+    def unacknowledged(self, group: str, topic: str) -> int:
+        """The messages of a topic from the group's oldest unacknowledged ones on."""
+        mq, puller = self.mq, self.mq.client.pull(group)
+        return sum(
+            mq.wait(puller.bounds, queue).end - (mq.wait(puller.committed, queue) or 0)
+            for queue in mq.wait(puller.queues, topic)
+        )
+
+    def is_armed(self, program: Program) -> bool:
+        status = self.status(program)
+        return bool(status and status.takeover and status.takeover.peer_is_auto)
+
+    @contextmanager
+    def master_killed(self) -> Iterator[None]:
+        """Kill the master. After the block it returns as the slave."""
+        old, new = (self.a, self.b) if self.routed() == self.a.address else (self.b, self.a)
+        wait_for(lambda: self.is_armed(old) and self.is_armed(new), "automatic failover")
+        old.stop(kill=True)
+        try:
+            yield
+        finally:
+            wait_for(lambda: self.routed() == new.address, "the failover")
+            old.start()
+            self.wait_whole(new)
+
+    @contextmanager
+    def proxy_restarted(self) -> Iterator[None]:
+        self.proxy.restart()
+        yield
