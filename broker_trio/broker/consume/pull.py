@@ -372,7 +372,6 @@ class PullRequests:
                 BROADCASTING,
                 f"group {header.consumer_group} may not broadcast (consumeBroadcastEnable)",
             )
-        self._reader.check_subscribed(header.consumer_group, header.topic)
         group.shares_filter = True
         found = group.subscriptions.get(header.topic)
         if found is None:

@@ -57,6 +57,8 @@ class ConsumerReader:
         config = self._topics.get(topic) or self._topics.require(topic)
         if not config.perm & 4:
             raise forbidden(TOPIC, f"topic {topic} is not readable (perm {config.perm})")
+        if self._groups.forbidden and not self._groups.may_read(name, topic):
+            raise forbidden(SUBSCRIBED, f"group {name} may not read {topic}")
         if queue_id is not None and not 0 <= queue_id < config.read_queue_nums:
             raise Refused(
                 ResponseCode.INVALID_PARAMETER,
@@ -64,11 +66,6 @@ class ConsumerReader:
                 f"{config.read_queue_nums} read queues",
             )
         return group
-
-    def check_subscribed(self, group: str, topic: str) -> None:
-        """Raise `Refused` if an operator has forbidden the topic to the group."""
-        if not self._groups.may_read(group, topic):
-            raise forbidden(SUBSCRIBED, f"group {group} may not read {topic}")
 
     def get_nowait(
         self, wanted: Wanted, place: Place, count: int, size: int | None, *, joined: bool

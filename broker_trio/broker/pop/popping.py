@@ -78,8 +78,10 @@ class PopRequests:
         """POP_MESSAGE (200050): lease messages, or wait for some."""
         _check_count(header.max_msg_nums)
         holder, attempt_id = header.holder or "", header.attempt_id or ""
-        if max(len(holder), len(attempt_id)) > NAME_CHARS_MAX:
-            text = f"attemptId and holder may have {NAME_CHARS_MAX} characters"
+        if not all(
+            len(one) <= NAME_CHARS_MAX and one.isprintable() for one in (holder, attempt_id)
+        ):
+            text = f"attemptId and holder may have {NAME_CHARS_MAX} printable characters"
             raise Refused(ResponseCode.INVALID_PARAMETER, text)
         wish = PopWish(
             header.consumer_group, header.topic, max(header.queue_id, ANY_QUEUE), header.order,
@@ -104,9 +106,7 @@ class PopRequests:
     def _check(self, wish: PopWish, *, create: bool = False) -> SubscriptionGroupConfig:
         self._state.role.check_master()
         queue_id = None if wish.queue_id == ANY_QUEUE else wish.queue_id
-        group = self._reader.check(wish.group, wish.topic, queue_id, create=create)
-        self._reader.check_subscribed(wish.group, wish.topic)
-        return group
+        return self._reader.check(wish.group, wish.topic, queue_id, create=create)
 
     def _until(self, poll_ms: int) -> float:
         return self._state.clock.monotonic() + min(poll_ms, self._hold_ms_max) / 1_000
@@ -187,7 +187,6 @@ class PopRequests:
         _check_count(header.max_msg_nums)
         group, topic, state = header.consumer_group, header.topic, self._state
         self._reader.check(group, topic, None if header.queue_id < 0 else header.queue_id)
-        self._reader.check_subscribed(group, topic)
         count = state.topics.require(topic).read_queue_nums
         ids = range(count) if header.queue_id < 0 else (header.queue_id,)
 

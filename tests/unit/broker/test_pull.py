@@ -178,3 +178,12 @@ async def test_pulled_messages_count_as_in_flight(autojump_clock, broker):
     assert broker.ask(11, pull_fields(sysFlag="5")).code == 0
     stats = await broker.ask_later(317, {"isOrder": "false"})
     assert b'"totalInflightDiff":1' in stats.body
+
+
+async def test_barred_group_gets_no_message_by_a_pull_with_its_own_subscription(autojump_clock):
+    async with running("held") as broker:
+        broker.parts.topics.put_many([TopicConfig("T")])
+        broker.put()
+        broker.parts.groups.set_may_read("G", "T", False)
+        answer = broker.ask(11, pull_fields())
+        assert (answer.code, answer.ext) == (16, {"forbiddenType": "5"})
