@@ -40,6 +40,7 @@ class GroupRow(msgspec.Struct, array_like=True, gc=False):
     disagrees: bool = False
     dead_waiting: int = 0
     dead_total: int = 0
+    retrying: int = 0  # popped messages that wait for a retry, which are part of the lag
 
 
 class ConsumerRow(msgspec.Struct, array_like=True, gc=False):

@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: ConsumerLagAge
-        expr: "group:rocketmq_consumer_lag:seconds > 300.0 and on (cluster, topic, consumer_group) deriv(group:rocketmq_consumer_lag:messages[10m]) >= 0"
+        expr: "group:rocketmq_consumer_lag:seconds > 300.0 and on (cluster, topic, consumer_group) deriv(group:rocketmq_consumer_lag:messages[10m]) >= 0 unless on (cluster, topic, consumer_group) (max by (cluster, topic, consumer_group) (rocketmq_consumer_queueing_latency_milliseconds) <= 300000 and on (cluster, topic, consumer_group) brokertrio_pop_leases{state=\"waiting\"} > 0)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -24,7 +24,7 @@ groups:
           dashboard: bt-lag
           runbook_url: https://runbooks.example/ConsumerLagHuge
       - alert: ConsumerGroupEmpty
-        expr: "group:rocketmq_consumer_lag:messages > 0 unless on (cluster, consumer_group) rocketmq_consumer_connections > 0"
+        expr: "group:rocketmq_consumer_lag:messages > 0 unless on (cluster, consumer_group) rocketmq_consumer_connections > 0 unless on (cluster, topic, consumer_group) (increase(rocketmq_messages_out_total[10m]) > 0 and on (cluster, topic, consumer_group) brokertrio_pop_leases)"
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -63,3 +63,13 @@ groups:
           next: "broker-trio group why {{ $labels.consumer_group }}"
           dashboard: bt-lag
           runbook_url: https://runbooks.example/RetentionEatsUnread
+      - alert: PopLeasesNearLimit
+        expr: "brokertrio_pop_leases_used_ratio > 0.8 or (topk by (cluster, node_id) (1, brokertrio_pop_leases_used_ratio) and on (cluster, node_id) brokertrio_pop_table_used_ratio > 0.8)"
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Consumer group {{ $labels.consumer_group }} leaves many messages of topic {{ $labels.topic }} unacknowledged"
+          description: "The group is near pop.group_leases_max at broker {{ $labels.node_id }}, or that broker is near pop.leases_max and this group has the most leases."
+          next: "broker-trio group why {{ $labels.consumer_group }}"
+          dashboard: bt-lag
+          runbook_url: https://runbooks.example/PopLeasesNearLimit

@@ -119,3 +119,36 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"RetentionEatsUnread\",alertstate=\"firing\"})"
         eval_time: 15m
         exp_samples: []
+  - name: "PopLeasesNearLimit fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_pop_leases_used_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"billing\"}", values: "0.9x60"}
+      - {series: "brokertrio_pop_table_used_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0.2x60"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"PopLeasesNearLimit\",alertstate=\"firing\"})"
+        eval_time: 8m
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
+      - expr: "count(brokertrio_pop_leases_used_ratio{} > 0.8) > bool 0"
+        eval_time: 8m
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: "PopLeasesNearLimit fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_pop_leases_used_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"billing\"}", values: "0.5x60"}
+      - {series: "brokertrio_pop_table_used_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0.9x60"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"PopLeasesNearLimit\",alertstate=\"firing\"})"
+        eval_time: 8m
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
+      - expr: "count(topk by (cluster, node_id)(1, brokertrio_pop_leases_used_ratio{}) and on (cluster, node_id) brokertrio_pop_table_used_ratio{} > 0.8) > bool 0"
+        eval_time: 8m
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: "PopLeasesNearLimit is silent"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_pop_leases_used_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"billing\"}", values: "0.7x60"}
+      - {series: "brokertrio_pop_table_used_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0.7x60"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"PopLeasesNearLimit\",alertstate=\"firing\"})"
+        eval_time: 8m
+        exp_samples: []

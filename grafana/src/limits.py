@@ -22,6 +22,7 @@ CLOCK_ERROR_S: Final = 2  # a daemon that asks every 34 minutes lets the kernel'
 NOT_FOUND_RATIO: Final = 0.05
 TIMERS_LATE_S: Final = 60
 TIMERS_USED_RATIO: Final = 0.8
+LEASES_USED_RATIO: Final = 0.8
 SEND_ERROR_RATIO: Final = 0.01
 PROXY_ERROR_RATIO: Final = 0.05
 REGISTERED_AGE_S: Final = 65  # a broker registers at least once a minute

@@ -22,7 +22,7 @@ from tests.hostile.variants import Hostile, made, plausible, storm
 from tests.simulated import simulated
 
 SPECIFIED = frozenset(
-    {0, 1, 2, 3, 13, 14, 16, 17, 19, 20, 21, 22, 23, 24, 25, 26, 29, 206, 207, 604}
+    {0, 1, 2, 3, 13, 14, 16, 17, 19, 20, 21, 22, 23, 24, 25, 26, 29, 206, 207, 208, 210, 604}
 )
 """The response codes that RocketMQ has for these requests."""
 BURST = 64  # frames under way at once

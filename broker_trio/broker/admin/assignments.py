@@ -117,7 +117,9 @@ class AssignmentRequests:
         mode = self._modes.get(asked.topic, asked.consumer_group)
         members = sorted(self._sessions.rebalancing_members(asked.consumer_group))
         own = assigned(queues, members, asked, mode) if queues else None
-        body = QueueAssignments(own and [QueueAssignment(queue, mode.mode) for queue in own])
+        body = QueueAssignments(
+            None if own is None else [QueueAssignment(q, mode.mode) for q in own]
+        )
         return Response(body=encode_body(body, request.command.serialize))
 
     async def _queues(self, topic: str) -> list[MessageQueue]:

@@ -27,6 +27,7 @@ from broker_trio.store.store import Store
 from broker_trio.wire.access.rights import GET_CLUSTER, UPDATE, consume_stats, named, on_topic
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.coding.in_parts import encode_in_parts
+from broker_trio.wire.bodies.heartbeat import CONSUME_POP
 from broker_trio.wire.bodies.offsets import (
     BrokerConsumeStats,
     ConsumerOffsetTable,
@@ -57,8 +58,8 @@ def topics_read(with_offsets: list[str], online: OnlineGroup | None) -> list[str
 
     If they disagree, a topic may have no offset because nobody reads its queues: it counts too.
     """
-    if online is None:
-        return with_offsets
+    if online is None or (online.consume_type == CONSUME_POP and not online.topics):
+        return with_offsets  # a proxy may name a client before it knows its subscriptions
     subscribed = online.topics
     if online.disagrees and not online.is_broadcasting:
         return sorted(subscribed)

@@ -125,6 +125,8 @@ class OverviewAdmin:
                 if config is not None and queue.queue_id < config.read_queue_nums:
                     consumed = max(self._offsets.consumed(group, topic, queue.queue_id), 0)
                     row.lag += max(queue.max_offset - consumed, 0)
+                    if popped := self._offsets.pop_progress(group, topic, queue.queue_id):
+                        row.retrying += popped.waiting
         dead = names.dlq_topic(group)
         for queue in queues_of(dead):
             sent_back = self._offsets.query(names.TOOL_GROUP, dead, queue.queue_id)

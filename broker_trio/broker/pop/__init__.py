@@ -4,4 +4,6 @@ requests ─▶ waiting ─▶ taking ─▶ table: a cursor for each queue, a l
                                    │ journal: records of its changes, in the commit log
                                    ▼
                                  the same table on the slave, and after a restart
+
+docs/internals/pop.md has the rules.
 """

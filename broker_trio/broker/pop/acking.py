@@ -14,6 +14,7 @@ from broker_trio.broker.pop.dead_letters import PopDeadLetters
 from broker_trio.broker.pop.leases import READY, UNCOUNTED, WAITING, PopLease, QueueLeases
 from broker_trio.broker.pop.popping import invisible_ms
 from broker_trio.broker.pop.state import PopState
+from broker_trio.broker.produce.send_back import one_line
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
@@ -139,7 +140,7 @@ class AckRequests:
                 try:
                     self._ack(one.consumer_group, topic, one.queue_id, offset, one.pop_time)
                 except Refused as refusal:
-                    refused[index] = RefusedAck(index, int(refusal.code), refusal.remark[:500])
+                    refused[index] = RefusedAck(index, int(refusal.code), one_line(refusal.remark))
         result = BatchAckResult(list(refused.values()))
         return Response(body=encode_body(result, request.command.serialize) if refused else b"")
 
@@ -192,7 +193,7 @@ class AckRequests:
                 state.journal.write_if_possible()
             outcome = await state.role.confirmed(state.store.log.max_offset)
             if outcome is not AckOutcome.OK:
-                raise Refused(outcome, f"the dead letter is {REMARKS[outcome]}")
+                raise Refused(ResponseCode(outcome), f"the dead letter is {REMARKS[outcome]}")
             return Response()
 
         return later
@@ -217,5 +218,10 @@ class AckRequests:
                 queue.leases_from(header.offset), min(max(header.count, 0), LISTED_MAX)
             )
         ]
-        body = LeaseList(queue.cursor, leases)
+        limits, limit = self._state.limits, ""
+        if self._table.groups[key].count >= limits.group_leases_max:
+            limit = f"pop.group_leases_max = {limits.group_leases_max}"
+        elif self._table.count >= limits.leases_max:
+            limit = f"pop.leases_max = {limits.leases_max}"
+        body = LeaseList(queue.cursor, leases, limit)
         return Response(body=encode_body(body, request.command.serialize))

@@ -84,9 +84,10 @@ def _with_handle(
 
 
 def _order_counts(deliveries: list[PopDelivery]) -> str:
-    """How often each message was delivered before, and the least such count of each queue."""
+    """How often each repeated message was delivered before, and the least count of each queue."""
     counts, least = [], dict[int, int]()
     for queue, offset, attempt, _ in deliveries:
-        counts.append(f"{IN_TOPIC} qo{queue.queue_id}%{offset} {attempt - 1}")
+        if attempt > 1:
+            counts.append(f"{IN_TOPIC} qo{queue.queue_id}%{offset} {attempt - 1}")
         least[queue.queue_id] = min(attempt - 1, least.get(queue.queue_id, attempt))
     return ";".join([*counts, *(f"{IN_TOPIC} {at} {count}" for at, count in least.items())])

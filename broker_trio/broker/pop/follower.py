@@ -65,10 +65,11 @@ class LeaseFollower:
         if self._opening != self._store.log.openings:
             self.restart()
         end = self._store.queues.max_offset(LEASES_TOPIC, 0)
+        first = self._store.queues.min_offset(LEASES_TOPIC, 0)
         if end < self.end:  # a slave has hidden records that it may have to cut
             self.restart()
         try:
-            if self._next is None and end > self.end:
+            if self._next is None and end > max(self.end, first):
                 base = records.decode((await self._read(end - 1, 1))[0].stored_body).base
                 self._next = base if self._bad < base < end else None
             while self._next is not None and self._next < end:

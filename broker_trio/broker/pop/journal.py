@@ -108,12 +108,12 @@ class LeaseJournal:
         self._check_writable()
         draft = RecordDraft(self._table, self._offsets.reset_counts)
         draft.add_changes()
-        self._append(draft, self._follower.base)
+        self._append(draft, self._follower.base if self._table.groups else None)
         draft.mark_logged()
         lowest = [(queue, min(queue.lowest, queue.logged_cursor)) for queue in draft.queues]
         self._unconfirmed.append((self._store.log.max_offset, lowest))
         if not self._table.groups and not self._table.dropped:
-            self._follower.base = None  # the next record needs none before it
+            self._follower.base = None  # retention may delete all records now
         self._store.write_out()
 
     def _check_writable(self) -> None:

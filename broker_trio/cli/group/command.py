@@ -171,6 +171,7 @@ def lag_table(
                 done,
                 time_left(part.messages, less),
                 Styled(age_text(place, now), "dim"),
+                part.retrying if part.is_popped else "",
             )
         )
     columns: tuple[str | Column, ...] = (
@@ -181,10 +182,12 @@ def lag_table(
         "done/s",
         "done in",
         "at messages of",
+        "retrying",
     )
-    if not moved.moving:
-        rows = [(*row[:4], row[6]) for row in rows]
-        columns = (*columns[:4], columns[6])
+    is_popped = any(each.is_popped for each in lags.values())
+    shown = (0, 1, 2, 3, *(7,) * is_popped, *(4, 5) * moved.moving, 6)
+    rows = [tuple(row[at] for at in shown) for row in rows]
+    columns = tuple(columns[at] for at in shown)
     problems = next((each.problems for each in lags.values()), {})
     table = make_table("", columns, rows, empty="no group has consumed anything")
     return Group(table, *problem_lines(problems))
@@ -211,6 +214,7 @@ def queues_table(
             lag_cell(behind(place)),
             moved.per_s(f"{DONE}{name} {queue.topic} {queue.broker_name} {queue.queue_id}"),
             Styled(age_text(place.last_timestamp, now), "dim"),
+            *((place.in_flight, place.waiting) if place.is_popped else ("", "")),
         )
         for name, each in lags.items()
         for queue, place in each.queues.items()
@@ -226,10 +230,13 @@ def queues_table(
         "lag",
         "done/s",
         "at messages of",
+        "in flight",
+        "retrying",
     )
-    if not moved.moving:
-        rows = [(*row[:7], row[8]) for row in rows]
-        columns = (*columns[:7], columns[8])
+    is_popped = any(each.is_popped for each in lags.values())
+    shown = (*range(7), *(9, 10) * is_popped, *(7,) * moved.moving, 8)
+    rows = [tuple(row[at] for at in shown) for row in rows]
+    columns = tuple(columns[at] for at in shown)
     problems = next((each.problems for each in lags.values()), {})
     return Group(make_table("", columns, rows), *problem_lines(problems))
 

@@ -3,6 +3,7 @@
 A client is connected to several brokers, so that their answers are merged by client id. `tracks`
 judges by the committed offsets of the groups, by the subscriptions of their members, and by the
 copies of a message that failed: in a delay level, in the retry topic, or among the dead letters.
+A group that pops has leases instead.
 """
 
 from typing import Literal, NamedTuple, final
@@ -211,7 +212,10 @@ class Connections:
         names, found = await self._broker_of(message), []
         for group in groups:
             online = await self.consumers(group)
-            track = judge(message, await self._offsets.lag(group, message.topic), online, names)
+            lag = await self._offsets.lag(group, message.topic)
+            track = judge(message, lag, online, names)
+            if lag.is_popped and track.verdict in {"consumed", "waiting", "not started"}:
+                track = await self._judge_popped(message, lag, names, track)
             copies, problem = await self._copies(message, group)
             if copies:
                 latest = max(copies, key=lambda one: (one.store_timestamp_ms, one.physical_offset))
@@ -221,6 +225,37 @@ class Connections:
                 doubts.append(f"its members disagree: {online.disagreement}")
             found.append(track._replace(detail="; ".join(filter(None, doubts))))
         return found
+
+    async def _judge_popped(
+        self, message: MessageExt, lag: Lag, broker_names: set[str], track: Track
+    ) -> Track:
+        """A popped message is consumed if it was delivered and has no lease."""
+        queues = [
+            queue
+            for queue, place in lag.queues.items()
+            if place.is_popped
+            and queue.queue_id == message.queue_id
+            and (not broker_names or queue.broker_name in broker_names)
+        ]
+        if len(queues) != 1:
+            return track._replace(detail="doubtful: its broker is not known" if queues else "")
+        address, offset = (
+            (await self._brokers.masters()).get(queues[0].broker_name),
+            message.queue_offset,
+        )
+        if address is None:
+            return track._replace(detail="doubtful: its broker has no master")
+        found = await self._offsets.leases(lag.group, queues[0], address, offset)
+        lease = next((one for one in found.leases if one.offset == offset), None)
+        if lease is None:
+            return track._replace(verdict="consumed" if offset < found.cursor else "waiting")
+        if lease.is_waiting:
+            due = "is not due yet" if lease.due_in_ms else "is due"
+            return track._replace(verdict="retrying", detail=f"attempt {lease.attempt + 1} {due}")
+        holder = f" at {lease.holder}" if lease.holder else ""
+        return track._replace(
+            verdict="waiting", detail=f"attempt {lease.attempt} is in flight{holder}"
+        )
 
     async def _broker_of(self, message: MessageExt) -> set[str]:
         replica = await self._brokers.replica_at(message.store_host)
@@ -278,7 +313,7 @@ def judge(
     if message.queue_offset < start:
         return Track(lag.group, "before the group's start", place)
     wanted = None if online is None else online.subscriptions.get(message.topic)
-    if online is not None and wanted is None:
+    if online is not None and wanted is None and not lag.is_popped:  # its members may differ
         return Track(lag.group, "not subscribed", place)
     if wanted is not None and wanted.tags_set and message.tags not in wanted.tags_set:
         return Track(lag.group, "other tags", place)

@@ -42,6 +42,8 @@ from broker_trio.wire.headers.offset import (
     ForgetConsumerOffsetRequestHeader,
     ResetOffsetRequestHeader,
 )
+from broker_trio.wire.pop.bodies import LeaseList
+from broker_trio.wire.pop.headers import ListLeasesRequestHeader
 
 NONE: Final = -1
 
@@ -79,8 +81,18 @@ class Lag(NamedTuple):
 
     @property
     def in_flight(self) -> int:
-        """How many messages clients have pulled and not acknowledged."""
-        return sum(max(each.pull_offset - each.consumer_offset, 0) for each in self.queues.values())
+        """How many messages clients have fetched, and neither acknowledged nor refused."""
+        fetched = (max(one.pull_offset - one.consumer_offset, 0) for one in self.queues.values())
+        return sum(fetched) - self.retrying
+
+    @property
+    def retrying(self) -> int:
+        """How many popped messages wait for a retry. They are part of the lag."""
+        return sum(each.waiting or 0 for each in self.queues.values())
+
+    @property
+    def is_popped(self) -> bool:
+        return any(each.is_popped for each in self.queues.values())
 
     def by_topic(self) -> dict[str, "Lag"]:
         """The lag of each topic, by name."""
@@ -221,6 +233,20 @@ class Offsets:
         """The group's committed offset in this queue, -1 without one."""
         offset = await GroupCalls(self._calls, group).committed(address, queue)
         return NONE if offset is None else offset
+
+    async def leases(
+        self, group: str, queue: MessageQueue, address: str, offset: int = 0, count: int = 1
+    ) -> LeaseList:
+        """The first unacknowledged messages from `offset` on, in a queue that the group pops."""
+        header = ListLeasesRequestHeader(
+            consumer_group=group,
+            topic=queue.topic,
+            queue_id=queue.queue_id,
+            offset=offset,
+            count=count,
+        )
+        answer = await self._calls.ask(address, RequestCode.LIST_LEASES, header)
+        return decode_body(answer.body, answer.serialize, LeaseList)
 
     async def commit(self, group: str, queue: MessageQueue, address: str, offset: int) -> None:
         """Commit: the group has consumed everything below `offset`."""

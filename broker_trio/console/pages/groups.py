@@ -47,8 +47,10 @@ def _status(row: GroupRow) -> tuple[str, str]:
         return "fail", "members disagree"
     if row.lag and not row.members:
         return "fail", "nobody online"
-    if row.lag > row.out_per_s * BEHIND_S:
+    if row.lag - row.retrying > row.out_per_s * BEHIND_S:
         return "warn", "behind"
+    if row.retrying:
+        return "warn", "retries"
     if row.dead_waiting:
         return "warn", "dead letters"
     if not row.members:

@@ -10,9 +10,9 @@ EVIDENCE_MAX: Final = 8  # lines of one cause
 
 CauseKind = Literal[
     "no_master", "missing_right", "unknown_topic", "nobody_online", "subscriptions_differ",
-    "blocked_queue", "stuck_member", "unassigned_queue", "deleted_unread",
+    "lease_limit", "blocked_queue", "stuck_member", "unassigned_queue", "deleted_unread",
     "filter_matches_nothing", "started_behind", "retries", "too_slow", "idle_members",
-    "empty_topic",
+    "unordered_fifo", "empty_topic",
 ]  # fmt: skip
 
 

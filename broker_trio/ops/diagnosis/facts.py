@@ -10,9 +10,11 @@ from broker_trio.model.names import is_retry
 from broker_trio.model.route import MessageQueue, TopicRouteData
 from broker_trio.model.subscription import SubscriptionData
 from broker_trio.wire.access.reports import AccessGap
+from broker_trio.wire.bodies.heartbeat import CONSUME_POP
 from broker_trio.wire.bodies.offsets import OffsetWrapper
 from broker_trio.wire.bodies.running import RunningInfo
 from broker_trio.wire.bodies.topic_config import TopicOffset
+from broker_trio.wire.pop.bodies import LeaseList
 
 STUCK_S: Final = 30.0  # longer than a held pull and a commit take together
 OBSERVE_S: Final = 6.0  # clients commit every 5 s
@@ -76,6 +78,9 @@ class GroupFacts:
     """The next message for the group, in some of the queues with lag."""
     stalled_s: dict[MessageQueue, float] = field(default_factory=dict)
     """The queues that are stuck, and for how long they are known not to have advanced."""
+    leases: dict[MessageQueue, LeaseList] = field(default_factory=dict)
+    """The oldest lease, in some of the popped queues that have one."""
+    unordered_fifo: list[str] = field(default_factory=list)
     refusals: list[AccessGap] = field(default_factory=list)
     barred: list[str] = field(default_factory=list)
 
@@ -87,6 +92,17 @@ class GroupFacts:
     @property
     def is_broadcast(self) -> bool:
         return self.online is not None and self.online.message_model == "BROADCASTING"
+
+    @property
+    def is_popped(self) -> bool:
+        is_declared = self.online is not None and self.online.consume_type == CONSUME_POP
+        return is_declared or any(place.is_popped for place in self.offsets.values())
+
+    @property
+    def is_consuming(self) -> bool:
+        """Apache's proxy does not name its clients, so only their pops show them."""
+        is_active = self.consumed_per_s or any(place.in_flight for place in self.offsets.values())
+        return self.online is not None or (self.is_popped and bool(is_active))
 
     @property
     def subscriptions(self) -> dict[str, SubscriptionData]:

@@ -3,6 +3,7 @@
     1  brokers    masters, and the group's settings, members and offsets
     2  members    their reports       │  topics     routes, bounds, matches of the filter
     3  stalls     next messages       │  retries    counters, then what waits
+                  leases, if it pops
     4  refusals   only if nobody is online or a queue is stuck
 
 Every step has a limit. A request that fails becomes a line of `unchecked`, because a diagnosis is
@@ -22,6 +23,7 @@ from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.connections import Member
 from broker_trio.client.admin.loss.pending import PendingCounts
+from broker_trio.client.admin.offsets import Lag
 from broker_trio.client.admin.problems import NoSuchGroup
 from broker_trio.client.consume.group_calls import GroupCalls
 from broker_trio.client.consume.received import NOT_USERS
@@ -39,6 +41,8 @@ from broker_trio.ops.diagnosis.facts import (
     GroupFacts,
     TopicFacts,
 )
+from broker_trio.ops.diagnosis.popped import unordered_fifo_topics
+from broker_trio.wire.bodies.heartbeat import CONSUME_POP
 
 TOPICS_MAX: Final = 32
 MEMBERS_MAX: Final = 128  # that are asked for their reports
@@ -83,6 +87,8 @@ class Gathering:
         await together(*(partial(self._topic, name) for name in facts.topics))
         if facts.online and not facts.is_broadcast:
             await together(self._stalls, self._retries)
+        if facts.is_popped:
+            await self._leases()
         if not facts.online or facts.stalled_s:
             await together(self._refusals, self._bars)
 
@@ -138,7 +144,9 @@ class Gathering:
 
     async def _members(self) -> None:
         facts, timeout_s = self._facts, self._cluster.calls.timeout_s
-        members = facts.online.members if facts.online else []
+        if facts.online is None or facts.online.consume_type == CONSUME_POP:
+            return  # such members hold no queues, and a proxy's clients give no reports
+        members = facts.online.members
 
         async def one(member: Member) -> None:
             address = next((self._masters[b] for b in member.brokers if b in self._masters), None)
@@ -254,14 +262,16 @@ class Gathering:
         with self._checking("the next messages"):
             for queue in first[:HEADS_MAX]:
                 place = places[queue]
-                begin = max(place.consumer_offset, facts.first_offset(queue))
+                at = place.pull_offset if place.is_popped else place.consumer_offset
+                begin = max(at, facts.first_offset(queue))
                 found = await self._next(queue, begin, place.broker_offset)
                 if isinstance(found, MessageExt):
                     facts.heads[queue] = replace(found, stored_body=b"")  # each may have 4 MiB
                 elif found == place.broker_offset:  # the filter passes none of those that wait
                     del places[queue]
         doubtful = []
-        for queue, place in places.items():
+        # The offset of a popped queue stands at its oldest lease, which need not be a stall.
+        for queue, place in ((q, p) for q, p in places.items() if not (p.in_flight or p.waiting)):
             held = facts.reports[holders[queue]].mq_table[queue] if queue in holders else None
             if held is not None and held.commit_offset > place.consumer_offset:
                 continue  # it has advanced since its last commit
@@ -272,6 +282,22 @@ class Gathering:
                 facts.stalled_s[queue] = place.stalled_ms / 1_000
         if doubtful:
             await self._observe(doubtful)
+
+    async def _leases(self) -> None:
+        facts, places = self._facts, self._facts.offsets
+        leased = [
+            queue
+            for queue, place in places.items()
+            if (place.in_flight or place.waiting) and queue.broker_name in self._masters
+        ]
+        with self._checking("the leases"):
+            for queue in sorted(leased, key=lambda q: -(places[q].stalled_ms or 0))[:HEADS_MAX]:
+                address = self._masters[queue.broker_name]
+                if (found := await self._admin.offsets.leases(facts.group, queue, address)).leases:
+                    facts.leases[queue] = found
+        with self._checking("the order of FIFO topics"):
+            lag = Lag(facts.group, places, 0.0, {})
+            facts.unordered_fifo = await unordered_fifo_topics(self._cluster, lag)
 
     async def _observe(self, queues: list[MessageQueue]) -> None:
         facts = self._facts

@@ -20,6 +20,7 @@ from broker_trio.ops.diagnosis.causes import (
     some,
 )
 from broker_trio.ops.diagnosis.facts import GroupFacts
+from broker_trio.ops.diagnosis.popped import idle_poppers, popped_queues
 from broker_trio.ops.diagnosis.stalls import process_text, stuck_queues, too_slow
 from broker_trio.ops.text import age_text
 from broker_trio.wire.access.reports import AccessGap
@@ -37,10 +38,10 @@ def judge(facts: GroupFacts) -> Diagnosis:
     """The diagnosis. Causes of one level are in the order of `CauseKind`: root causes first."""
     causes = [*no_master(facts), *refused_accounts(facts), *forbidden(facts)]
     if not causes:  # otherwise the members are not to blame
-        causes += stuck_queues(facts)
+        causes += (*stuck_queues(facts), *idle_poppers(facts))
     checks = (
         unknown_topics, nobody_online, subscriptions_differ, deleted_unread, unmatched_filters,
-        started_behind, retries, too_slow, idle_members, empty_topics,
+        started_behind, retries, too_slow, idle_members, empty_topics, popped_queues,
     )  # fmt: skip
     causes += [cause for check in checks for cause in check(facts)]
     causes.sort(key=lambda one: (LEVELS.index(one.level), get_args(CauseKind).index(one.kind)))
@@ -125,7 +126,7 @@ def nobody_online(facts: GroupFacts) -> Iterator[GroupCause]:
     """A group that no master knows, or whose consumers are known to be running, is not offline."""
     asked_for = {name for names in facts.unseen.values() for name in names}
     is_running = any(facts.topics[name].no_route for name in asked_for & facts.topics.keys())
-    if facts.online or not facts.configs or is_running:
+    if facts.is_consuming or not facts.configs or is_running:
         return
     waiting = sum(map(facts.waiting, facts.offsets))
     evidence = [f"no consumer is connected to {listed(facts.configs)}"]
@@ -163,7 +164,7 @@ def subscriptions_differ(facts: GroupFacts) -> Iterator[GroupCause]:
 
 def idle_members(facts: GroupFacts) -> Iterator[GroupCause]:
     """Each topic is shared on its own, so the one with most queues decides."""
-    if facts.online is None or facts.is_broadcast:
+    if facts.online is None or facts.is_broadcast or facts.is_popped:
         return
     queues = {name: read_queues(name, t.route) for name, t in facts.topics.items() if t.route}
     name = max(queues, key=lambda topic: len(queues[topic]), default="")

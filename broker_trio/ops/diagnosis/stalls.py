@@ -31,7 +31,7 @@ def stuck_queues(facts: GroupFacts) -> Iterator[GroupCause]:
     """One cause for each member with stuck queues, and for each blocked ordered queue."""
     members = {each.client_id: each for each in (facts.online.members if facts.online else ())}
     holders, by_holder = facts.holders, dict[str | None, list[MessageQueue]]()
-    for queue in sorted(facts.stalled_s):
+    for queue in sorted(one for one in facts.stalled_s if not facts.offsets[one].is_popped):
         holder = holders.get(queue)
         place = facts.offsets[queue]  # Java's report leaves out the message in an ordered handler
         is_fetched = place.pull_offset > place.consumer_offset and queue in facts.heads

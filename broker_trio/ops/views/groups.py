@@ -18,6 +18,7 @@ def lag_tree(lags: "Mapping[str, Lag]") -> dict[str, Any]:
             "group": name,
             "lag": each.messages,
             "in_flight": each.in_flight,
+            **({"retrying": each.retrying} if each.is_popped else {}),
             "consumed_per_s": round(each.consumed_per_s, 3),
             "queues": [
                 {
@@ -29,6 +30,11 @@ def lag_tree(lags: "Mapping[str, Lag]") -> dict[str, Any]:
                     "pull_offset": place.pull_offset,
                     "lag": behind(place),
                     "last_consumed_ms": place.last_timestamp,
+                    **(
+                        {"in_flight": place.in_flight, "retrying": place.waiting}
+                        if place.is_popped
+                        else {}
+                    ),
                 }
                 for queue, place in each.queues.items()
             ],

@@ -65,6 +65,7 @@ async def group_rows(cluster: Cluster) -> Overview[GroupRow]:
             total.disagrees |= row.disagrees
             total.dead_waiting += row.dead_waiting
             total.dead_total += row.dead_total
+            total.retrying += row.retrying
 
     problems = await _ask(cluster, "groups", GroupRow, add)
     if problems is None:

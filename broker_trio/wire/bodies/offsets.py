@@ -28,6 +28,11 @@ class OffsetWrapper(msgspec.Struct, frozen=True, rename="camel"):
     in_flight: int | None = None  # ours, as the next: popped messages without an ack; else None
     waiting: int | None = None  # for a retry
 
+    @property
+    def is_popped(self) -> bool:
+        """If so, `consumer_offset` only gives the lag, and `pull_offset` is the cursor."""
+        return self.in_flight is not None
+
 
 class ConsumeStats(msgspec.Struct, frozen=True, rename="camel"):
     """Answer to GET_CONSUME_STATS."""

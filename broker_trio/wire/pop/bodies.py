@@ -119,10 +119,14 @@ class ListedLease(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class LeaseList(msgspec.Struct, frozen=True, rename="camel"):
-    """Answer to LIST_LEASES (ours). `cursor` is the first offset that was never delivered."""
+    """Answer to LIST_LEASES (ours). `cursor` is the first offset that was never delivered.
+
+    `limit` names the setting that keeps the group from getting new messages, if one does.
+    """
 
     cursor: int
     leases: list[ListedLease] = []
+    limit: str = ""
 
 
 class QueryAssignment(msgspec.Struct, frozen=True, rename="camel"):

@@ -8,6 +8,7 @@ from grafana.src.alerts.groups import GROUPS
 from grafana.src.alerts.monitoring import MONITORING
 from grafana.src.alerts.nameservers import NAMESERVERS
 from grafana.src.alerts.pairs import PAIRS
+from grafana.src.alerts.pop import POP
 from grafana.src.alerts.proxies import PROXIES
 from grafana.src.alerts.security import SECURITY
 from grafana.src.alerts.timers import TIMERS
@@ -17,7 +18,7 @@ BY_GROUP: Final[dict[str, tuple[AlertRule, ...]]] = {
     "brokers": BROKERS,
     "pairs": PAIRS,
     "transactions": TRANSACTIONS,
-    "groups": GROUPS,
+    "groups": (*GROUPS, *POP),
     "timers": TIMERS,
     "nameservers": NAMESERVERS,
     "proxies": PROXIES,

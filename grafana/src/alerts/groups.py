@@ -9,11 +9,14 @@ LAG = (
 )
 WHY = "`broker-trio group why billing` names the cause, its evidence and the next command."
 SUBSCRIPTIONS = f'brokertrio_consumer_subscriptions{{{BROKER},consumer_group="billing"}}'
+OF_GROUP = "(cluster, topic, consumer_group)"
+ONLY_RETRIES = f'max by {OF_GROUP} (rocketmq_consumer_queueing_latency_milliseconds) <= {limits.LAG_AGE_S * 1000:.0f} and on {OF_GROUP} brokertrio_pop_leases{{state="waiting"}} > 0'
+"""A popped message keeps its age while it waits for a retry, and holds up no other."""
 GROUPS = (
     AlertRule(
         name="ConsumerLagAge",
         severity="ticket",
-        expr=f"group:rocketmq_consumer_lag:seconds > {limits.LAG_AGE_S} and on (cluster, topic, consumer_group) deriv(group:rocketmq_consumer_lag:messages[10m]) >= 0",
+        expr=f"group:rocketmq_consumer_lag:seconds > {limits.LAG_AGE_S} and on (cluster, topic, consumer_group) deriv(group:rocketmq_consumer_lag:messages[10m]) >= 0 unless on {OF_GROUP} ({ONLY_RETRIES})",
         wait="5m",
         summary="Consumer group {{ $labels.consumer_group }} is behind on topic {{ $labels.topic }}",
         description="The oldest unconsumed message has waited {{ $value | humanizeDuration }}, and the lag is not shrinking.",
@@ -25,7 +28,7 @@ GROUPS = (
             WHY,
             LAG,
             "`broker-trio client consumers billing` lists the connected consumers. Check that none is missing.",
-            "If they cannot keep up, start more, up to the number of queues.",
+            "If they cannot keep up, start more: up to the number of queues, unless the group pops.",
             "If the group no longer subscribes to this topic, remove its offsets. `broker-trio offset forget billing orders` shows what that would do.",
         ],
         checked_at="20m",
@@ -63,7 +66,7 @@ GROUPS = (
     AlertRule(
         name="ConsumerGroupEmpty",
         severity="ticket",
-        expr="group:rocketmq_consumer_lag:messages > 0 unless on (cluster, consumer_group) rocketmq_consumer_connections > 0",
+        expr=f"group:rocketmq_consumer_lag:messages > 0 unless on (cluster, consumer_group) rocketmq_consumer_connections > 0 unless on {OF_GROUP} (increase(rocketmq_messages_out_total[10m]) > 0 and on {OF_GROUP} brokertrio_pop_leases)",
         wait="10m",
         summary="Consumer group {{ $labels.consumer_group }} has lag on topic {{ $labels.topic }} and no consumers",
         description="{{ $value | humanize }} messages are waiting.",

@@ -43,6 +43,7 @@ def dashboard() -> Dashboard:
         variables=(CLUSTER_VARIABLE, NODE_VARIABLE, TOPIC, GROUP),
     )
     _groups(board)
+    _pop(board)
     _topics(board)
     add_workers(board)
     return board
@@ -102,6 +103,27 @@ def _groups(board: Dashboard) -> None:
         q('max by (consumer_group) (sum by (consumer_group, instance) (rocketmq_consumer_connections{[n],consumer_group=~"$group"})) or max by (consumer_group) (0 * rocketmq_consumer_lag_messages{' + GROUPS + "})", "{{consumer_group}} consumers"),
         q(f"sum by (consumer_group) (increase(rocketmq_send_to_dlq_messages_total{{{GROUPS}}}[10m]) > 0 or (rocketmq_send_to_dlq_messages_total{{{GROUPS}}} unless rocketmq_send_to_dlq_messages_total{{{GROUPS}}} offset 10m)) or max by (consumer_group) (0 * rocketmq_consumer_lag_messages{{{GROUPS}}})", "{{consumer_group}} dead letters"),
         width=6,
+    )  # fmt: skip
+
+
+def _pop(board: Dashboard) -> None:
+    board.row("Pop")
+    board.graph(
+        "Leases",
+        "Popped messages without an ack: in flight at a consumer, or waiting for a retry.",
+        q(f"sum by (topic, consumer_group, state) (brokertrio_pop_leases{{{GROUPS}}}) or on () sum(0 * brokertrio_pop_table_used_ratio{{[n]}})", "{{consumer_group}} {{topic}} {{state}}"),
+    )  # fmt: skip
+    board.graph(
+        "Lease limits",
+        "Used share of pop.group_leases_max and of pop.leases_max. At 100%, only redeliveries go on.",
+        q(f"max by {BY} (brokertrio_pop_leases_used_ratio{{{GROUPS}}}) or max by (node_id) (brokertrio_pop_table_used_ratio{{[n]}})", "{{node_id}}{{consumer_group}} {{topic}}"),
+        unit="percentunit", thresholds=steps(GREEN, (limits.LEASES_USED_RATIO, RED)),
+    )  # fmt: skip
+    board.graph(
+        "Acks and redeliveries",
+        "Leases of all groups per second: acknowledged, redelivered, expired in flight, released from a client that left, or deleted by retention.",
+        q(f"sum by (event) (rate(brokertrio_pop_events_total{{[n]}}{RATE}))", "{{event}}"),
+        unit="ops",
     )  # fmt: skip
 
 

@@ -36,6 +36,7 @@ from broker_trio.wire.headers.send import (
     SendMessageV2RequestHeader,
 )
 from broker_trio.wire.headers.transaction import CheckTransactionStateRequestHeader
+from broker_trio.wire.pop.headers import PopMessageResponseHeader
 from tests.docs.compatibility import dispatchers
 
 CODES_JSON = Path(__file__).parents[4] / "shared" / "spec" / "codes.json"
@@ -111,6 +112,7 @@ def struct_of() -> dict[str, dict[int, type[Header]]]:
     responses = {
         RequestCode.GET_BROKER_CONFIG: GetBrokerConfigResponseHeader,
         RequestCode.HEART_BEAT: HeartbeatResponseHeader,
+        RequestCode.PEEK_MESSAGE: PopMessageResponseHeader,
         RequestCode.SEND_MESSAGE_V2: SendMessageResponseHeader,
         RequestCode.SEND_BATCH_MESSAGE: SendMessageResponseHeader,
         RequestCode.SEND_REPLY_MESSAGE_V2: SendMessageResponseHeader,

@@ -155,7 +155,7 @@ async def test_filter_skips_a_long_backlog_and_a_tag_with_the_same_hash(
         ({"count": 33}, 29), ({"count": 0}, 29), ({"queue_id": 1}, 29), ({"topic": "U"}, 17),
         ({"exp": "||"}, 23), ({"exp": "a >", "exp_type": "SQL92"}, 23), ({"holder": "x" * 256}, 29),
         ({"consumer_group": "a b"}, 29), ({"consumer_group": "off"}, 16),
-        ({"consumer_group": "barred"}, 16),
+        ({"consumer_group": "barred"}, 16), ({"attempt_id": "\ud800"}, 29),
     ],
 )  # fmt: skip
 async def test_bad_pop_is_refused_and_leases_nothing(autojump_clock, fields, code):
@@ -247,10 +247,10 @@ async def test_message_keeps_its_lease_while_the_log_takes_no_dead_letter(autoju
         rig.put(2)
         await rig.pop(1, invisible=1)
         await trio.sleep(2)
-        rig.broker.store.log.refuse("test", Refused(ResponseCode.SERVICE_NOT_AVAILABLE, "no"))
+        rig.broker.store.log.refuse("derived", Refused(ResponseCode.SERVICE_NOT_AVAILABLE, "no"))
         assert seen(await rig.pop(max_attempts=1)) == [(1, 1)]
         assert (await rig.ask_pop(order=True, consumer_group="H")).code == 14
-        rig.broker.store.log.refuse("test", None)
+        rig.broker.store.log.refuse("derived", None)
         assert await rig.pop(poll=10, max_attempts=1) == []
         assert len(rig.broker.messages("%DLQ%G")) == 1
         assert seen(await rig.pop(order=True, consumer_group="H")) == [(0, 1), (1, 1)]
@@ -394,3 +394,15 @@ async def test_proxys_clients_are_listed_and_checked_but_get_no_queues(autojump_
         assert (await rig.call(RequestCode.GET_CONSUMER_LIST_BY_GROUP, GROUP)).code == 1
         await rig.name()
         assert (rig.parts.sessions.channels, rig.session.sent) == (0, [])
+
+
+async def test_deleted_topic_takes_its_leases_along(autojump_clock):
+    async with opened() as rig:
+        rig.put(2)
+        await rig.pop()
+        assert (await rig.call(RequestCode.DELETE_TOPIC_IN_BROKER, {"topic": "T"})).code == 0
+        rig.parts.topics.put(TopicConfig("T", 1, 1))
+        await trio.sleep(31)
+        assert (rig.parts.pending.counts(), rig.state.table.groups) == ((), {})
+        rig.put()
+        assert seen(await rig.pop()) == [(2, 1)]

@@ -1,0 +1,108 @@
+"""Judges the queues that a group pops: no member holds them, so their leases are the evidence."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.offsets import Lag
+from broker_trio.client.admin.problems import listed
+from broker_trio.model.route import MessageQueue
+from broker_trio.ops.diagnosis.causes import GroupCause, command, counted, queue_text, some
+from broker_trio.ops.diagnosis.facts import GroupFacts
+from broker_trio.ops.diagnosis.stalls import LATE_S
+from broker_trio.ops.text import span_text
+
+FIFO_TOPICS_MAX: Final = 32
+
+
+async def unordered_fifo_topics(cluster: Cluster, lag: Lag) -> list[str]:
+    """The FIFO topics that a group pops although it is not ordered. Raises `ClientError`."""
+    topics = sorted({queue.topic for queue, place in lag.queues.items() if place.is_popped})
+    fifo = []
+    for topic in topics[:FIFO_TOPICS_MAX]:
+        configs = (await cluster.admin.topics.configs(topic)).values()
+        if any(config.attributes.get("message.type") == "FIFO" for config in configs):
+            fifo.append(topic)
+    groups = (await cluster.admin.groups.configs(lag.group)).values() if fifo else ()
+    return [] if all(config.consume_message_orderly for config in groups) else fifo
+
+
+def unordered_cause(group: str, topics: list[str]) -> GroupCause:
+    text = (
+        f"the group is not ordered, so gRPC clients get the FIFO topic {listed(topics)} unordered"
+    )
+    evidence = ("consumeMessageOrderly is false",)
+    advice = command("group", "change", group, "--ordered")
+    return GroupCause("unordered_fifo", "warn", text, evidence, advice)
+
+
+def popped_queues(facts: GroupFacts) -> Iterator[GroupCause]:
+    if facts.unordered_fifo:
+        yield unordered_cause(facts.group, facts.unordered_fifo)
+    yield from _lease_limit(facts)
+    yield from _old_leases(facts)
+    waiting = {queue: count for queue, place in facts.offsets.items() if (count := place.waiting)}
+    if waiting and facts.is_consuming:
+        text = f"handlers have failed: {counted(sum(waiting.values()), 'message')} to be retried"
+        evidence = some(_lease_text(facts, queue) for queue in waiting if queue in facts.leases)
+        yield GroupCause("retries", "warn", text, evidence, _lag_command(facts))
+
+
+def idle_poppers(facts: GroupFacts) -> Iterator[GroupCause]:
+    idle = [queue for queue in facts.stalled_s if facts.offsets[queue].is_popped]
+    if idle:
+        text = "members are online and pop nothing: their pops fail, or all their handlers hang"
+        evidence = some(
+            f"{queue_text(queue)} has had a message ready for {span_text(facts.stalled_s[queue])}"
+            for queue in idle
+        )
+        advice = command("client", "consumers", facts.group)
+        yield GroupCause("stuck_member", "fail", text, evidence, advice)
+
+
+def _lag_command(facts: GroupFacts) -> str:
+    return command("group", "lag", facts.group, "--queues")
+
+
+def _lease_text(facts: GroupFacts, queue: MessageQueue) -> str:
+    lease = facts.leases[queue].leases[0]
+    state = "waits after" if lease.is_waiting else "is in flight at"
+    holder = f", held by {lease.holder}" if lease.holder else ""
+    return (
+        f"offset {lease.offset} of {queue_text(queue)} {state} attempt {lease.attempt}{holder}, "
+        f"and is due again in {span_text(lease.due_in_ms / 1_000)}"
+    )
+
+
+def _lease_limit(facts: GroupFacts) -> Iterator[GroupCause]:
+    limits = {
+        f"{queue.topic} at {queue.broker_name} is at {found.limit}"
+        for queue, found in facts.leases.items()
+        if found.limit
+    }
+    if limits:
+        text = "too many popped messages are not acknowledged, so only redeliveries go on"
+        yield GroupCause("lease_limit", "fail", text, some(sorted(limits)), _lag_command(facts))
+
+
+def _old_leases(facts: GroupFacts) -> Iterator[GroupCause]:
+    """In an ordered queue the oldest lease holds up all later messages, elsewhere only itself."""
+    is_ordered = any(config.consume_message_orderly for config in facts.configs.values())
+    held = []
+    for queue, found in facts.leases.items():
+        place, lease = facts.offsets[queue], found.leases[0]
+        age_s = (place.stalled_ms or 0) / 1_000
+        if is_ordered and age_s >= facts.stuck_s and facts.is_consuming:
+            skip = command(
+                *("offset", "reset", facts.group, queue.topic, "--broker", queue.broker_name),
+                *("--queue", queue.queue_id, "--to-offset", lease.offset + 1),
+            )
+            text = f"a message has blocked an ordered queue for at least {span_text(age_s)}"
+            evidence = (_lease_text(facts, queue), f"to skip it: {skip}")
+            yield GroupCause("blocked_queue", "fail", text, evidence, _lag_command(facts))
+        elif age_s >= LATE_S and not lease.is_waiting and lease.attempt == 1:
+            held.append(_lease_text(facts, queue))
+    if held:
+        text = f"a message has been in flight for more than {span_text(LATE_S)}: a handler hangs"
+        advice = command("client", "consumers", facts.group)
+        yield GroupCause("stuck_member", "warn", text, some(held), advice)

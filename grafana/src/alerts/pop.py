@@ -1,0 +1,29 @@
+"""Alerts on popped groups: the limits of their leases."""
+
+from grafana.src import limits
+from grafana.src.alerts.alert import BROKER, AlertRule
+from grafana.src.alerts.groups import GROUP, WHY
+
+OWN = f"brokertrio_pop_leases_used_ratio{{{GROUP}}}"
+ALL = f"brokertrio_pop_table_used_ratio{{{BROKER}}}"
+POP = (
+    AlertRule(
+        name="PopLeasesNearLimit",
+        severity="ticket",
+        expr=f"brokertrio_pop_leases_used_ratio > {limits.LEASES_USED_RATIO} or (topk by (cluster, node_id) (1, brokertrio_pop_leases_used_ratio) and on (cluster, node_id) brokertrio_pop_table_used_ratio > {limits.LEASES_USED_RATIO})",
+        wait="5m",
+        summary="Consumer group {{ $labels.consumer_group }} leaves many messages of topic {{ $labels.topic }} unacknowledged",
+        description="The group is near pop.group_leases_max at broker {{ $labels.node_id }}, or that broker is near pop.leases_max and this group has the most leases.",
+        dashboard="bt-lag",
+        meaning="Each popped message has a lease until it is acknowledged or becomes a dead letter. Leases pile up when handlers keep failing.",
+        affected="None yet. At its limit the group gets only redeliveries, and at the broker's limit all popped groups do.",
+        steps=[
+            WHY,
+            "Fix the handler. To make failing messages dead letters sooner, `broker-trio group change billing --retries 3` lowers their attempts.",
+            "If the leases are intended, raise `pop.group_leases_max` or `pop.leases_max`, and restart the broker.",
+        ],
+        checked_at="8m",
+        fires=[{OWN: "0.9x60", ALL: "0.2x60"}, {OWN: "0.5x60", ALL: "0.9x60"}],
+        silent={OWN: "0.7x60", ALL: "0.7x60"},
+    ),
+)
