@@ -103,7 +103,7 @@ GROUPS: Final = (
           (*_product("broker/apache"), *STORE)),
     Group("interop-rest", ("tests/interop/",), 700, 0.7, PROTOCOL + _product("client")),
     Group("sim-bugs", _files("sim", "access_bugs cluster_bugs feature_bugs pair_bugs "
-                             "takeover_bugs timer_bugs transaction_bugs"),
+                             "pop_bugs takeover_bugs timer_bugs transaction_bugs"),
           120, 1.0, _product("sim")),
     Group("sim-promises", _files("sim", "promises promises_disk"), 250, 1.0, PAIRS + STORE),
     Group("sim-rest", ("tests/sim/",), 600, 1.0, PAIRS + STORE + _product("sim client")),

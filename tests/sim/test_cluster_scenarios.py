@@ -18,6 +18,8 @@ SEEDS = {
     "timers": 2,
     "pending_full": 3,
     "pair_pending_full": 1,
+    "pop": 3,
+    "pair_pop": 2,
     "sql_filters": 2,
     "replies": 2,
     "traces": 2,

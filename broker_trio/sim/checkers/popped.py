@@ -1,0 +1,106 @@
+"""Checks what the consumers of one popped group see.
+
+    I39  each acknowledged message is acknowledged by a consumer, or becomes a dead letter
+    I40  a message comes again on time: not early, not after its ack, and not late
+    I41  an ordered queue has one consumer at a time, who gets its messages in order
+
+A request counts from the moment it is sent, since it may take effect without an answer.
+"""
+
+from dataclasses import dataclass
+from math import inf
+from typing import Final, final
+
+import trio
+
+from broker_trio.sim.checkers.verdict import Violation
+from broker_trio.wire.pop.handles import PoppedMessage
+
+DURABLE_S: Final = 0.5  # from an ack until its record is safe, without a fault
+LATE_S: Final = 0.1
+TRAVEL_S: Final = 0.1  # for a request, an answer, and a flush between them
+
+
+@dataclass(slots=True)
+class PopFate:
+    """What happened to one stored message. Its lease ends between `from_s` and `until_s`."""
+
+    body: bytes
+    from_s: float = 0.0
+    until_s: float = inf
+    changed_s: float = 0.0  # when these two were last set
+    is_ack_sent: bool = False
+    acked_s: float = inf
+
+
+@final
+class PopBook:
+    """The messages of one group, by queue and offset. Methods raise `Violation`."""
+
+    def __init__(self, *, is_ordered: bool) -> None:
+        self.is_ordered = is_ordered
+        self.fates: dict[tuple[int, int], PopFate] = {}
+        self.faults = (inf, inf)  # when they began and ended
+        self.redeliveries = 0
+
+    def _is_calm(self, since_s: float, until_s: float) -> bool:
+        return until_s < self.faults[0] or since_s > self.faults[1]
+
+    def _is_kept(self, at_s: float) -> bool:
+        """Whether no fault can have lost a change of this time."""
+        return self._is_calm(at_s, at_s + DURABLE_S)
+
+    def fate(self, one: PoppedMessage) -> PopFate:
+        place = one.handle.queue_id, one.handle.offset
+        return self.fates.setdefault(place, PopFate(one.message.body))
+
+    def got(self, popped: list[PoppedMessage], asked_s: float, invisible_s: float) -> None:
+        """Note the answer, maybe empty, to a pop that was sent at `asked_s`."""
+        now = trio.current_time()
+        if self.is_ordered:
+            self._check_order(popped, now)
+        else:
+            self._check_punctual(asked_s, now)
+        for one in popped:
+            fate = self.fate(one)
+            if fate.acked_s < asked_s and self._is_kept(fate.acked_s):
+                raise Violation("I40", f"{fate.body!r} came again after its ack")
+            if now < fate.from_s and self._is_kept(fate.changed_s):
+                raise Violation("I40", f"{fate.body!r} came again {fate.from_s - now:.2f} s early")
+            self.redeliveries += one.attempt > 1
+            fate.from_s, fate.until_s, fate.changed_s = (
+                asked_s + invisible_s,
+                now + invisible_s,
+                now,
+            )
+
+    def _check_order(self, popped: list[PoppedMessage], now: float) -> None:
+        places = [(one.handle.queue_id, one.handle.offset) for one in popped]
+        for index, (queue_id, offset) in enumerate(places):
+            before = self.fates.get((queue_id, offset - 1))
+            is_settled = before is not None and before.is_ack_sent
+            if offset and not is_settled and (queue_id, offset - 1) not in places[:index]:
+                raise Violation("I41", f"offset {offset} of queue {queue_id} came out of order")
+        queues = {queue_id for queue_id, _ in places}
+        for (queue_id, offset), fate in self.fates.items():
+            if queue_id in queues and now < fate.from_s and not fate.is_ack_sent:
+                text = f"queue {queue_id} went to a second consumer while {offset} was leased"
+                raise Violation("I41", text)
+
+    def _check_punctual(self, asked_s: float, now: float) -> None:
+        """No lease can have ended long ago while this pop was waiting."""
+        for fate in self.fates.values():
+            due_s = max(fate.until_s, asked_s)
+            is_late = due_s + LATE_S + TRAVEL_S < now and not fate.is_ack_sent
+            if is_late and self._is_calm(fate.changed_s, now):
+                raise Violation("I40", f"{fate.body!r} is {now - due_s:.2f} s late")
+
+    def check_committed(self, queue_id: int, offset: int) -> None:
+        """A pull consumer or an older release would begin at this offset."""
+        for before in range(offset):
+            fate = self.fates.get((queue_id, before))
+            if fate is None or not fate.is_ack_sent:
+                raise Violation("I39", f"offset {offset} is committed, and {before} has no ack")
+
+    def settled(self) -> set[bytes]:
+        return {fate.body for fate in self.fates.values() if fate.is_ack_sent}
