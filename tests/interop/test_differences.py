@@ -71,7 +71,7 @@ _BROKER: dict[str, dict[str, str]] = {
     "query, no such key": {
         "ext.indexLastUpdateTimestamp": "ours tells it also where nothing was found"
     },
-    "system topics": {"body.topicList": "POP's and RocksDB's topics are not there yet"},
+    "system topics": {"body.topicList": "ours has no revive topic, and no RocksDB"},
     "group config, none": {
         "body": "Apache makes a group of any name that is looked at; ours of those that are used",
         "code": "26, as the protocol has it",

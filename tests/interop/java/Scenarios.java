@@ -321,11 +321,12 @@ public class Scenarios {
         return s;
     }
 
-    /** subscribe NAME TOPIC [group=] [filter=A||B] [sql=HEX] [model=BROADCASTING] [ordered=] [fail=N] [level=] [max=] [reply=] [last=] [hang=]. */
+    /** subscribe NAME TOPIC [group=] [filter=A||B] [sql=HEX] [model=BROADCASTING] [ordered=] [fail=N] [level=] [max=] [reply=] [last=] [hang=] [pop=]. */
     static Object subscribe(String name, String topic, Map<String, String> opt) throws Exception {
         DefaultMQPushConsumer c = new DefaultMQPushConsumer(opt.get("group"), Account.HOOK);
         configure(c, opt);
         if (!opt.containsKey("last")) c.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
+        if (opt.containsKey("pop")) c.setClientRebalance(false);
         if (opt.containsKey("model")) c.setMessageModel(MessageModel.valueOf(opt.get("model")));
         if (opt.containsKey("max")) c.setMaxReconsumeTimes(Integer.parseInt(opt.get("max")));
         if (opt.containsKey("sql")) c.subscribe(topic, MessageSelector.bySql(Filters.decoded(opt.get("sql"))));
