@@ -185,6 +185,36 @@ CHOICES: Final = (
         "it always has it, so that [traces](client/traces.md) need no setting of brokers",
     ),
     (
+        "a popped message is not acknowledged",
+        "it is copied to a pop retry topic, some seconds late",
+        "it is [delivered again where it lies](operating/pop.md), within 0.1 s",
+    ),
+    (
+        "a popped message has used up the group's `retryMaxTimes`",
+        "the proxy makes a dead letter; Java's push consumer drops it after four hours",
+        "the broker makes a dead letter, whatever the consumer's `maxReconsumeTimes` is",
+    ),
+    (
+        "a pop has a `bornTime`",
+        "it waits until `bornTime` + `pollTime`",
+        "it waits for `pollTime` from its arrival, because clocks differ",
+    ),
+    (
+        "a new group pops an old queue from its end",
+        "it gets the last stored message too",
+        "it gets only newer ones, like a group that pulls",
+    ),
+    (
+        "an ack or a change names a message that the group never got",
+        "it succeeds",
+        "208; a change also gets it for an acknowledged message",
+    ),
+    (
+        "a group is barred from a topic (353)",
+        "only pulls without their own subscription are refused",
+        "all pulls and pops are",
+    ),
+    (
         "client ids of one connection",
         "unlimited",
         "64, then heartbeats are refused with 29: each member of a group costs the others. A proxy "
