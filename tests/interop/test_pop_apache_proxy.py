@@ -1,0 +1,59 @@
+"""Apache's proxy and its gRPC client consume from our broker."""
+
+from contextlib import closing
+
+import pytest
+
+from tests.interop import cache, raw
+from tests.interop.clusters import Program, listens
+from tests.interop.differ import Side, create_topic
+from tests.interop.grpc.clients import GrpcClient, no_dns, start_driver
+from tests.interop.test_pop import admin, ask_pop, committed, popped
+from tests.interop.waiting import wait_for
+from tests.ports import take_port
+
+
+@pytest.mark.slow
+def test_apaches_proxy_consumes_from_our_broker(ours, driver, topic, group, tmp_path):
+    """A simple, a push and an ordered consumer, with a filter, retries and dead letters."""
+    fifo, port = f"{topic}-fifo", take_port() + 1  # its remoting port is the one below
+    with raw.connected(ours.broker) as broker:
+        for name, kind in ((topic, "NORMAL"), (fifo, "FIFO")):
+            made = create_topic(
+                Side(ours, broker, broker), name, attributes=f"+message.type={kind}"
+            )
+            assert made.code == 0
+    for kind in ("simple", "push", "fifo"):
+        admin(driver, ours, f"updateSubGroup -g {group}-{kind} -r 1 -o {kind == 'fifo'}")
+    command = [str(cache.apache()), "proxy", str(port), ours.nameserver, str(tmp_path)]
+    options = f"-XX:TieredStopAtLevel=1 {no_dns(tmp_path)}"
+    environment = {"HEAP": "384m", "JAVA_TOOL_OPTIONS": options}
+    proxy = Program(command, f"127.0.0.1:{port}", tmp_path, environment, listens).start()
+    try:
+        with closing(start_driver("java", tmp_path / "client")) as java:
+
+            def start(kind, topics, **more):
+                return GrpcClient(java, kind, {"endpoint": proxy.address, "topics": topics, **more})
+
+            producer = start("producer", f"{topic},{fifo}")
+            for body in ("fine", "flaky", "poison"):
+                producer.send(topic, body, tag=body)
+                producer.send(fifo, body, fifo="k")
+            simple = start("simple", topic, group=f"{group}-simple", filter="poison", wait_s=5)
+            push = start("push", topic, group=f"{group}-push")
+            ordered = start("push", fifo, group=f"{group}-fifo")
+            received = []
+            wait_for(lambda: received.extend(simple.receive()) or received, "a message")
+            (only,) = received
+            simple.ask("ack", message=only["id"])
+            for kind, name in (("simple", topic), ("push", topic), ("fifo", fifo)):
+                asked = ours.broker, f"{group}-{kind}", name
+                wait_for(lambda asked=asked: committed(*asked) == 3, f"the acks of {kind}")
+            expected = [("fine", 1), ("flaky", 1), ("flaky", 2), ("poison", 1), ("poison", 2)]
+            assert sorted((one["body"], one["attempt"]) for one in push.seen()) == expected
+            assert [one["body"] for one in ordered.seen()] == [body for body, _ in expected]
+    finally:
+        proxy.stop(kill=True)
+    for kind in ("push", "fifo"):
+        dead = popped(ask_pop(ours.broker, group, f"%DLQ%{group}-{kind}"))
+        assert [one.message.body for one in dead] == [b"poison"]
