@@ -16,6 +16,10 @@ tests:
     input_series:
       - {series: "rocketmq_consumer_lag_latency_milliseconds{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"billing\"}", values: "400000x100"}
       - {series: "rocketmq_consumer_lag_messages{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"billing\"}", values: "9000-5x100"}
+      - {series: "rocketmq_consumer_lag_latency_milliseconds{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"popping\"}", values: "400000x100"}
+      - {series: "rocketmq_consumer_lag_messages{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"popping\"}", values: "3x100"}
+      - {series: "rocketmq_consumer_queueing_latency_milliseconds{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"popping\"}", values: "0x100"}
+      - {series: "brokertrio_pop_leases{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"popping\",state=\"waiting\"}", values: "3x100"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"ConsumerLagAge\",alertstate=\"firing\"})"
         eval_time: 20m
@@ -49,6 +53,9 @@ tests:
     input_series:
       - {series: "rocketmq_consumer_lag_messages{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"billing\"}", values: "5x100"}
       - {series: "rocketmq_consumer_connections{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",consumer_group=\"billing\"}", values: "1x100"}
+      - {series: "rocketmq_consumer_lag_messages{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"popping\"}", values: "5x100"}
+      - {series: "rocketmq_messages_out_total{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"popping\"}", values: "0+5x100"}
+      - {series: "brokertrio_pop_leases{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"popping\",state=\"in_flight\"}", values: "5x100"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"ConsumerGroupEmpty\",alertstate=\"firing\"})"
         eval_time: 15m

@@ -4,6 +4,7 @@ from grafana.src import limits
 from grafana.src.alerts.alert import BROKER, AlertRule
 
 GROUP = f'{BROKER},topic="orders",consumer_group="billing"'
+POPPING = f'{BROKER},topic="orders",consumer_group="popping"'
 LAG = (
     "`broker-trio group lag billing --queues` shows whether all queues are behind or one is stuck."
 )
@@ -41,6 +42,10 @@ GROUPS = (
         silent={
             f"rocketmq_consumer_lag_latency_milliseconds{{{GROUP}}}": "400000x100",
             f"rocketmq_consumer_lag_messages{{{GROUP}}}": "9000-5x100",
+            f"rocketmq_consumer_lag_latency_milliseconds{{{POPPING}}}": "400000x100",
+            f"rocketmq_consumer_lag_messages{{{POPPING}}}": "3x100",
+            f"rocketmq_consumer_queueing_latency_milliseconds{{{POPPING}}}": "0x100",
+            f'brokertrio_pop_leases{{{POPPING},state="waiting"}}': "3x100",
         },
     ),
     AlertRule(
@@ -84,6 +89,9 @@ GROUPS = (
         silent={
             f"rocketmq_consumer_lag_messages{{{GROUP}}}": "5x100",
             f'rocketmq_consumer_connections{{{BROKER},consumer_group="billing"}}': "1x100",
+            f"rocketmq_consumer_lag_messages{{{POPPING}}}": "5x100",
+            f"rocketmq_messages_out_total{{{POPPING}}}": "0+5x100",
+            f'brokertrio_pop_leases{{{POPPING},state="in_flight"}}': "5x100",
         },
     ),
     AlertRule(
