@@ -52,7 +52,7 @@
         destroy_stores: "{{ hostvars | bt_stores_of(ansible_play_hosts_all) }}"
 
 - name: Destroy consoles, and proxies on hosts of their own
-  hosts: "{{ groups['consoles'] | default([]) + groups | bt_proxy_hosts | difference(groups['nameservers'] + groups['brokers']) or '!all' }}"
+  hosts: "{{ groups['consoles'] | default([]) + groups | bt_proxy_only_hosts or '!all' }}"
   gather_facts: false
   any_errors_fatal: false
   become: true

@@ -36,7 +36,7 @@ FILTERS = (
     hosts.problems_of,
     instances.address_of, instances.all_instances, instances.instances_of, instances.members_of,
     instances.nameserver_of, instances.nameservers_of, instances.paths_of, instances.peer_of,
-    instances.ports_of, instances.proxy_hosts, instances.role_now,
+    instances.ports_of, instances.proxy_hosts, instances.proxy_only_hosts, instances.role_now,
     join_address,
     operations.answered, operations.asker, operations.can_ask, operations.collected,
     operations.draining, operations.emptied, operations.pair_command, operations.restart_plan,

@@ -34,6 +34,11 @@ def proxy_hosts(groups: Groups) -> list[str]:
     return list(groups.get("proxies", groups.get("nameservers", [])))
 
 
+def proxy_only_hosts(groups: Groups) -> list[str]:
+    """The proxies' hosts that have no nameserver and no broker."""
+    return [host for host in proxy_hosts(groups) if host not in hosts_of(groups, PROGRAMS)]
+
+
 def proxy_ports(variables: Variables, groups: Sequence[str]) -> list[int]:
     """The ports of the proxy of a host that is in these groups; none if it has no proxy."""
     by_default = "nameservers" in groups and "proxies" not in variables.get("groups", ())

@@ -43,6 +43,7 @@ def test_group_decides_hosts_ports_and_targets(
 ) -> None:
     hosts = with_lines(folder, tmp_path, f"[all:vars]\n{lines}")
     assert hosts.say("ns1", "base", "groups | bt_proxy_hosts") == expected == scraped(hosts)
+    assert hosts.say("ns1", "base", "groups | bt_proxy_only_hosts") == ["edge"] * ("edge" in lines)
     assert ({8081, 8083} <= set(hosts.say("ns1", "base", "base_ports"))) == ("ns1" in expected)
 
 
