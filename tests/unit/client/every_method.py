@@ -17,14 +17,17 @@ import msgspec
 from broker_trio.client.admin.pairs.plans import PairPlan
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.client.connect import Client
+from broker_trio.client.consume.pop.calls import POPPED
 from broker_trio.client.consume.received import Received
 from broker_trio.client.errors import ClientError, NoReply
 from broker_trio.client.events import Event
 from broker_trio.model.access.account import Account
+from broker_trio.model.codes import RequestCode
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.route import MessageQueue
 from broker_trio.model.topic import TopicConfig
 from broker_trio.testing import RocketMQ
+from broker_trio.wire.pop.headers import FROM_FIRST, PopMessageRequestHeader
 
 TOPIC, GROUP = "orders", "billing"
 QUEUE = MessageQueue(TOPIC, "broker-a", 0)
@@ -156,6 +159,16 @@ async def reset(scene: Scene) -> None:
     await offsets.reset(GROUP, await offsets.plan_reset(GROUP, TOPIC, "first"))
 
 
+async def leases(scene: Scene) -> None:
+    """Only a group that has popped a queue has leases there."""
+    header = PopMessageRequestHeader(
+        consumer_group="popping", topic=TOPIC, queue_id=QUEUE.queue_id, max_msg_nums=1,
+        invisible_time=1_000, poll_time=0, born_time=0, init_mode=FROM_FIRST,
+    )  # fmt: skip
+    await scene.mq.session.calls.ask(scene.address, RequestCode.POP_MESSAGE, header, accept=POPPED)
+    await scene.admin.offsets.leases("popping", QUEUE, scene.address)
+
+
 async def count(scene: Scene) -> None:
     letters = scene.admin.dead_letters
     await letters.count(await letters.of(GROUP), "cause", everything=True)
@@ -234,6 +247,7 @@ METHODS: dict[str, Call] = {
     "Offsets.commit": lambda s: s.admin.offsets.commit(GROUP, QUEUE, s.address, 2),
     "Offsets.plan_reset": lambda s: s.admin.offsets.plan_reset(GROUP, TOPIC, "first"),
     "Offsets.reset": reset,
+    "Offsets.leases": leases,
     "Offsets.clone": lambda s: s.admin.offsets.clone(GROUP, "copy", TOPIC),
     "Offsets.forget": lambda s: s.admin.offsets.forget(GROUP, TOPIC, accept_loss=True),
     "Messages.by_id": lambda s: s.admin.messages.by_id(s.offset_id),
