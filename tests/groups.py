@@ -103,14 +103,15 @@ GROUPS: Final = (
           (*_product("broker/apache"), *STORE)),
     Group("interop-rest", ("tests/interop/",), 700, 0.7, PROTOCOL + _product("client")),
     Group("sim-bugs", _files("sim", "access_bugs cluster_bugs feature_bugs pair_bugs "
-                             "pop_bugs takeover_bugs timer_bugs transaction_bugs"),
-          120, 1.0, _product("sim")),
+                             "pop_bugs proxy_bugs takeover_bugs timer_bugs transaction_bugs"),
+          150, 1.0, _product("sim")),
     Group("sim-promises", _files("sim", "promises promises_disk"), 250, 1.0, PAIRS + STORE),
     Group("sim-rest", ("tests/sim/",), 600, 1.0, PAIRS + STORE + _product("sim client")),
     Group("bench", ("tests/bench/",), 620, 1.0, PROTOCOL + STORE),
     Group("packaging", ("tests/install/", "tests/native/"), 200, 1.0,
           ("pyproject.toml", "broker_trio/ops/bundle.py", *_product("native"))),
-    Group("hostile", ("tests/fuzz/", "tests/hostile/"), 100, 1.0, PROTOCOL + SECURITY),
+    Group("hostile", ("tests/fuzz/", "tests/hostile/"), 120, 1.0,
+          PROTOCOL + SECURITY + _product("proxy")),
     Group("console", ("tests/unit/console/",), 90, 1.0, _product("console ops/views ops/actions")),
     Group("rest", ("tests/",), 400, 0.9, ("docs/", *PLAYBOOKS, *_product("cli client testing"))),
 )  # fmt: skip

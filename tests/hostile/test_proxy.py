@@ -179,7 +179,7 @@ async def test_flood_of_frames_is_read_slowly(rig, kind):
     await trio.sleep(seconds)
     allowed = 2 * connection.WASTE_BURST + seconds * connection.WASTE_A_SECOND
     assert allowed / 4 < rig.app.stats.bytes_in < 2 * allowed < len(flood)
-    assert rig.app.stats.calls_count == 0
+    assert rig.app.stats.calls_count <= 1  # a read may end before a call's reset
     assert await is_served(rig)
 
 

@@ -58,6 +58,8 @@ SEEDS = {
     "pair_auto_courses": 1,
     "pair_auto_variants": 1,
     "pair_auto_walks": 1,
+    "proxy": 3,
+    "pair_proxy": 1,
 }
 """Some 30 s of one core together; the seeds are 0, 1, …"""
 

@@ -133,6 +133,8 @@ class BrokerMasters:
                 self._addresses[name] = address
                 self._faults.succeeded(address)
                 self._remoting.drop_silent(old, self.now() - SILENT_S)
+                if old in self._connecting:  # a host without power lets that take its full time
+                    self._connecting[old].set()
                 self._moved.set()
                 self._moved = trio.Event()
 

@@ -13,6 +13,7 @@ from typing import Final, Protocol
 
 import structlog
 
+from broker_trio.proxy import has_packages
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios import crashes, network, plain, resources, retries
@@ -30,6 +31,7 @@ from broker_trio.sim.scenarios.features import (
 from broker_trio.sim.scenarios.pair import crashes as pair_crashes
 from broker_trio.sim.scenarios.pair import disks, orders, promises, rules
 from broker_trio.sim.scenarios.pair import network as pair_network
+from broker_trio.sim.scenarios.proxy import scenarios as grpc
 from broker_trio.sim.scenarios.takeover import courses, faults, variants, walks
 from broker_trio.sim.simulate import SimResult, simulate
 from broker_trio.sim.world import World
@@ -91,6 +93,8 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "pair_auto_variants": variants.pair_auto_variants,
     "pair_auto_walks": walks.pair_auto_walks,
 }
+if has_packages():
+    SCENARIOS.update(proxy=grpc.proxy, pair_proxy=grpc.pair_proxy)
 
 
 def run(name: str, seed: int, *, plant: Plant = sound, logs: bool = False) -> SimResult[PassedRun]:

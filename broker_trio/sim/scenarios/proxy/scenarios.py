@@ -1,0 +1,27 @@
+"""The two scenarios. They import the workload only when they run, since it needs the extra."""
+
+from broker_trio.broker.config import TransactionsSection
+from broker_trio.sim.checkers.verdict import PassedRun
+from broker_trio.sim.cluster.cluster import Plant, SimCluster, sound
+from broker_trio.sim.scenarios.features.run import Faults, alone, in_pair
+from broker_trio.sim.world import World
+
+PATIENT = TransactionsSection(timeout_ms=1_000, check_interval_ms=2_000, checks_max=1_000)
+
+
+async def _workload(cluster: SimCluster, faults: Faults) -> None:
+    from broker_trio.sim.scenarios.proxy.workload import run_workload  # noqa: PLC0415
+
+    await run_workload(cluster, faults)
+
+
+async def proxy(world: World, *, plant: Plant = sound) -> PassedRun:
+    """gRPC clients at two proxies and one broker, under any fault of each."""
+    world.broker_settings["transactions"] = PATIENT
+    return await alone(world, plant, _workload)
+
+
+async def pair_proxy(world: World, *, plant: Plant = sound) -> PassedRun:
+    """gRPC clients at two proxies and a pair, under any fault of each."""
+    world.broker_settings["transactions"] = PATIENT
+    return await in_pair(world, plant, _workload)

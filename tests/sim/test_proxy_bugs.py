@@ -1,0 +1,141 @@
+"""Plants bugs in the proxy, which its scenarios must find, and kills the master behind one."""
+
+import re
+from contextlib import suppress
+
+import msgspec
+import pytest
+import trio
+
+from broker_trio.proxy.calls import leases, produce, receive
+from broker_trio.proxy.calls.telemetry import TelemetryCalls
+from broker_trio.proxy.cluster.masters import BrokerMasters, MasterAway
+from broker_trio.proxy.status import StatusCode
+from broker_trio.sim.checkers.verdict import Violation
+from broker_trio.sim.cluster.pair import MODES, Pair
+from broker_trio.sim.scenarios.catalogue import run
+from broker_trio.sim.scenarios.features.run import client_on
+from broker_trio.sim.scenarios.proxy import requests
+from broker_trio.sim.scenarios.proxy.proxies import SimCaller, SimProxies
+from broker_trio.sim.time import until
+from tests.simulated import simulated
+
+pytestmark = pytest.mark.slow
+
+
+def a_send_of_unknown_outcome_is_repeated(patch):
+    retry = BrokerMasters.retry
+    patch.setattr(BrokerMasters, "retry", lambda *given, **_: retry(*given))
+
+
+def a_send_without_a_master_is_confirmed(patch):
+    store = produce.ProduceCalls._store
+
+    async def hopeful(calls, topic, facts, message, entry, deadline):
+        entry.status.code = StatusCode.OK
+        with suppress(MasterAway):
+            await store(calls, topic, facts, message, entry, deadline)
+
+    patch.setattr(produce.ProduceCalls, "_store", hopeful)
+
+
+def a_rollback_commits(patch):
+    patch.setattr(produce, "DECISIONS", dict.fromkeys(produce.DECISIONS, 8))
+
+
+def checks_reach_no_producer(patch):
+    patch.setattr(TelemetryCalls, "_check_transaction", lambda *_: None)
+
+
+def unread_messages_are_not_given_back(patch):
+    async def nothing(*_):
+        await trio.lowlevel.checkpoint()
+
+    patch.setattr(receive, "give_back", nothing)
+
+
+def an_ordered_group_pops_in_any_order(patch):
+    pop = receive.ReceiveCalls._pop
+
+    def unordered(calls, name, header):
+        return pop(calls, name, msgspec.structs.replace(header, order=False))
+
+    patch.setattr(receive.ReceiveCalls, "_pop", unordered)
+
+
+def a_failed_message_is_hidden_for_hours(patch):
+    change = leases._change
+    patch.setattr(leases, "_change", lambda *given, **how: change(*given[:3], 3_600_000, **how))
+
+
+def the_first_master_stays_the_master(patch):
+    see = BrokerMasters._see
+    patch.setattr(BrokerMasters, "_see", lambda one, *given: one.has_heard or see(one, *given))
+
+
+BUGS = [
+    (a_send_of_unknown_outcome_is_repeated, "proxy", 17, "twice"),
+    (a_send_without_a_master_is_confirmed, "proxy", 0, "not consumed"),
+    (a_rollback_commits, "proxy", 0, "not sent or committed"),
+    (checks_reach_no_producer, "proxy", 0, r"not consumed.*'t\d"),
+    (unread_messages_are_not_given_back, "proxy", 1, "not consumed"),
+    (an_ordered_group_pops_in_any_order, "proxy", 0, "I41"),
+    (a_failed_message_is_hidden_for_hours, "proxy", 0, "not consumed.* in push"),
+    (the_first_master_stays_the_master, "pair_proxy", 0, "I42"),
+]
+
+
+def is_found(scenario, seed, said):
+    try:
+        run(scenario, seed)
+    except* Violation as found:
+        violations = found
+    else:
+        return False
+    return any(re.search(said, str(one)) for one in leaves(violations))
+
+
+def leaves(error):
+    return (
+        [x for one in error.exceptions for x in leaves(one)]
+        if isinstance(error, ExceptionGroup)
+        else [error]
+    )
+
+
+@pytest.mark.parametrize(("bug", "scenario", "first", "said"), BUGS)
+def test_a_planted_bug_is_found(monkeypatch, bug, scenario, first, said):
+    """`first` is a seed that found it; a change of the scenario may need later ones."""
+    bug(monkeypatch)
+    assert any(is_found(scenario, seed, said) for seed in range(first, first + 40))
+
+
+@pytest.mark.parametrize("power", [False, True])
+@simulated(1)
+async def test_failover_fails_only_the_sends_in_flight(world, power):
+    """One client sends in turns, and goes on within half a second of the new master."""
+    pair, results = Pair(world, MODES[0]), []
+    for keys in pair.settings.values():
+        keys.update(takeover="auto")
+    await pair.whole()
+    async with client_on(pair, "operator") as mq:
+        await mq.admin.topics.create("t", {})
+    SimProxies(pair).start()
+
+    async def send(caller):
+        while True:
+            results.append(
+                (await caller.succeeds("SendMessage", requests.send("t", "m")), trio.current_time())
+            )
+            await trio.sleep(0.05)
+
+    async with trio.open_nursery() as tasks:
+        tasks.start_soon(send, SimCaller(pair, "producer", tasks))
+        await trio.sleep(4)
+        pair.kill("b0", power=power)
+        assert await until(lambda: pair.owner() == "b1", 10)
+        promoted = trio.current_time()
+        await trio.sleep(2)
+        tasks.cancel_scope.cancel()
+    assert sum(not is_stored for is_stored, _ in results) <= 1
+    assert any(is_stored and 0 < at - promoted < 0.5 for is_stored, at in results)
