@@ -41,6 +41,7 @@ class GroupRow(msgspec.Struct, array_like=True, gc=False):
     dead_waiting: int = 0
     dead_total: int = 0
     retrying: int = 0  # popped messages that wait for a retry, which are part of the lag
+    has_topic: bool = False  # at least one of its topics exists
 
 
 class ConsumerRow(msgspec.Struct, array_like=True, gc=False):

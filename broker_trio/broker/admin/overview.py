@@ -116,6 +116,7 @@ class OverviewAdmin:
             one for one in (online.topics if online else with_offsets) if not names.is_retry(one)
         ]
         row = GroupRow(group, tuple(sorted(named)[:TOPICS_NAMED_MAX]))
+        row.has_topic = any(self._topics.get(topic) is not None for topic in named)
         if online is not None:
             row.members, row.disagrees = len(online.channels), online.disagrees
         for topic in topics_read(with_offsets, online):

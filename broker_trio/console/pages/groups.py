@@ -45,6 +45,8 @@ def ranked(rows: Iterable[GroupRow]) -> list[RankedGroup]:
 def _status(row: GroupRow) -> tuple[str, str]:
     if row.disagrees:
         return "fail", "members disagree"
+    if row.members and row.topics and not row.has_topic:
+        return "fail", "unknown topic"
     if row.lag and not row.members:
         return "fail", "nobody online"
     if row.lag - row.retrying > row.out_per_s * BEHIND_S:

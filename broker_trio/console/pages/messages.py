@@ -148,6 +148,10 @@ async def story(visit: Visit) -> Response:
     if not visit.text("id"):
         if topic := visit.text("topic") or None:
             return RedirectResponse(link("topics", topic, "messages", key=visit.text("key")), 303)
+        if key := visit.text("key"):
+            return visit.render(
+                "find_message", 400, failure=Failure(f"give the topic of key {key}")
+            )
         return visit.render("find_message", failure=None)
     await visit.read_bodies()
     cluster, target = visit.cluster, visit.target

@@ -66,6 +66,7 @@ async def group_rows(cluster: Cluster) -> Overview[GroupRow]:
             total.dead_waiting += row.dead_waiting
             total.dead_total += row.dead_total
             total.retrying += row.retrying
+            total.has_topic |= row.has_topic
 
     problems = await _ask(cluster, "groups", GroupRow, add)
     if problems is None:
@@ -127,12 +128,14 @@ async def groups_one_by_one(cluster: Cluster) -> Overview[GroupRow]:
     """`group_rows` by Apache's requests."""
     admin, problems = cluster.admin, dict[str, str]()
     dead = {one.group: one for one in await admin.dead_letters.groups()}
+    topics = set(await admin.topics.names(system=True))
 
     async def one(name: str) -> GroupRow:
         lag, online = await admin.offsets.lag(name), await admin.connections.consumers(name)
         problems.update(lag.problems)
         named = [t for t in (online.subscriptions if online else lag.by_topic()) if not is_retry(t)]
         row = GroupRow(name, tuple(named[:TOPICS_NAMED_MAX]), lag.messages, lag.consumed_per_s)
+        row.has_topic = not topics.isdisjoint(named)
         if online is not None:
             row.members, row.disagrees = len(online.members), bool(online.disagreement)
         if name in dead:

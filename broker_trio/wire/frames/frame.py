@@ -17,7 +17,7 @@ from copy import copy
 from struct import Struct
 from typing import Final, final
 
-from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT
+from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT, PROXY_PORT
 from broker_trio.model.errors import RemoteProtocolError, TooLarge
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.frames.serialize import DECODERS, FRAME_SIZE_MAX
@@ -44,6 +44,8 @@ def of_http(length: int) -> str:
     if letters == b"HTTP":
         ports = f"a broker's port is {BROKER_PORT}, a nameserver's {NAMESERVER_PORT}"
         return f": it begins with HTTP, {HTTP_PORT}; {ports}"
+    if letters == b"PRI ":
+        return f": it begins with HTTP/2; gRPC clients connect to a proxy, on port {PROXY_PORT}"
     if letters in _REQUESTS:
         return (
             f": it begins with {letters.decode().strip()}, an HTTP request; "

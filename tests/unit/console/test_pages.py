@@ -71,6 +71,7 @@ async def test_unknown_names_and_bad_parameters_say_what_to_do(web, cluster):
         ("/groups/nope", 404, "broker-trio group list"),
         ("/dead-letters/nope", 404, "broker-trio group list"),
         ("/message?id=nope", 404, "--topic TOPIC"),
+        ("/message?key=o-17", 400, "the topic of key o-17"),
         ("/actions/failover", 404, "there are: send"),
         ("/drills/..", 404, "no report"),
         ("/nope", 404, "no page at this address"),
@@ -112,6 +113,18 @@ async def test_group_page_shows_the_diagnosis_and_who_holds_which_queue(web, clu
             while f"queue 1 {mq.client_id}" not in (await web.get("/groups/billing")).text:  # noqa: ASYNC110
                 await trio.sleep(0.05)
         assert f"billing consumer {mq.client_id}" in (await web.get("/clients")).text
+
+
+async def test_group_of_a_misspelt_topic_is_not_up_to_date(web, cluster, mq):
+    await cluster.topic("orders")
+    asked = Cluster(cluster.calls, cluster.nameservers)
+    await cluster.admin.groups.create("billing", {})
+    async with mq.subscribe("orders", group="audit"), mq.subscribe("ordres", group="billing"):
+        with trio.fail_after(60):
+            while "ordres 1" not in (text := (await web.get("/groups")).text):
+                pass  # until its first heartbeat
+        assert "billing unknown topic ordres 1 0 0 0 audit up to date" in text
+        assert await overview.group_rows(asked) == await overview.groups_one_by_one(asked)
 
 
 async def test_pages_show_timers_and_transactions(web, cluster, mq):

@@ -100,6 +100,7 @@ def head(total, serialize, header):
         (b"GET / HT", "begins with GET, an HTTP request; a broker's HTTP port is 10913, a names"),
         (b"POST /v1", "begins with POST"),
         (b"HEAD / H", "begins with HEAD"),
+        (b"PRI * HT", "begins with HTTP/2; gRPC clients connect to a proxy"),
         (head(100, 3, 10), "unknown header serialisation 3"),
         (head(100, 255, 10), "unknown header serialisation 255"),
         (head(100, 0, 97), "a header of 97 bytes in a frame of 100"),
