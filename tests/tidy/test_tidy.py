@@ -5,6 +5,7 @@ import collections
 import functools
 import graphlib
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -172,10 +173,14 @@ def test_every_document_has_one_title(path):
 def test_no_path_of_one_machine_and_no_registry_is_named():
     """What is committed holds no developer's path and no package registry's host."""
     hosts = ("pypi" + ".org", "npmjs" + ".", "maven" + ".org", "deb" + "ian.org", "/wo" + "rk/")
+    # Git knows what is ours: the tools' caches lie among it, and they hold absolute paths.
+    listed = subprocess.run(
+        ["git", "ls-files", "-zco", "--exclude-standard"],
+        cwd=ROOT, capture_output=True, text=True, check=True,
+    )  # fmt: skip
     bad = []
-    for folder in ("broker_trio", "tests", "docs", ".ci", "playbooks", "inventory", "grafana"):
-        for path in (ROOT / folder).rglob("*"):
-            if path.suffix in TEXTS and path.is_file():
-                text = path.read_text(errors="replace")
-                bad += [f"{path.relative_to(ROOT)}: {h}" for h in hosts if h in text]
+    for name in listed.stdout.split("\0"):
+        if (path := ROOT / name).suffix in TEXTS and path.is_file():
+            text = path.read_text(errors="replace")
+            bad += [f"{name}: {host}" for host in hosts if host in text]
     assert bad == []
