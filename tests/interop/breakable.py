@@ -256,9 +256,9 @@ class Breakable(Pair):
         file = self.filler(program)
         told = os.statvfs(file.parent)
         size = told.f_bavail * told.f_frsize - int(leave * told.f_blocks * told.f_frsize)
-        assert size > 0, f"{file.parent} has less than {leave:.0%} already"
-        with file.open("wb") as out:
-            os.posix_fallocate(out.fileno(), 0, size)
+        if size > 0:
+            with file.open("ab") as out:
+                os.posix_fallocate(out.fileno(), out.tell(), size)
 
 
 @dataclass

@@ -28,6 +28,7 @@ OTHER_VERSION: Final = "0.1.99"
 INSECURE: Final = "allow_insecure_listen = true\n"
 SCRAPED_S: Final = 180.0
 FLAPS: Final = 5
+REFILL_S: Final = 0.2
 
 
 def fill_disk(site: Site) -> None:
@@ -35,7 +36,9 @@ def fill_disk(site: Site) -> None:
 
 
 def fill_most(site: Site) -> None:
-    site.pair.fill(site.pair.master, leave=0.13)
+    """Keep filling: above 85 % the broker deletes the segments that earlier faults left."""
+    master = site.pair.master
+    site.held.enter_context(repeating(lambda: site.pair.fill(master, leave=0.13), REFILL_S))
 
 
 def start_on_hanging_disk(site: Site) -> None:
@@ -210,6 +213,7 @@ BROKERS: Final = {
         "the master's disk is filled but for 13 %",
         raises={"DiskFullSoon"},
         do=fill_most,
+        undo=let_go,
     ),
     "recovery_hangs": AlertFault(
         "the slave is killed, and started on a disk whose fsync does not come back",
