@@ -106,7 +106,7 @@ def test_a_store_goes_to_the_other_make_and_back(shared: Shared, first: str, kil
             with connected(program.address) as connection:
                 side = side_of(program, shared.nameserver, connection)
                 if turn:
-                    check(side, book, killed=kill)
+                    check(side, book, kind, killed=kill)
                 write(side, book, turn)
                 remember(side, book)
         except BaseException:
@@ -180,12 +180,11 @@ def remember(side: Side, book: Book) -> None:
 # -- checking ----------------------------------------------------------------------------------
 
 
-def check(side: Side, book: Book, *, killed: bool) -> None:
+def check(side: Side, book: Book, kind: str, *, killed: bool) -> None:
     """All that the owners before acknowledged is here, once, and where it was."""
     assert everything(side) == book.pulled
     assert ends(side) == book.ends
-    for key, body in book.keys.items():
-        assert [one.body for one in query(side, key)] == [body], key
+    check_keys(side, book, may_repeat=killed and kind == "apache")
     for message_id, body in book.ids.items():
         answer = side.broker.ask(Code.VIEW_MESSAGE_BY_ID, ext(offset=int(message_id[16:], 16)))
         assert [one.body for one in decode_records(answer.body)] == [body]
@@ -194,6 +193,16 @@ def check(side: Side, book: Book, *, killed: bool) -> None:
     assert b'"readQueueNums":3' in topic.body.replace(b" ", b"")
     # How far a level was delivered is written every few seconds: a kill may repeat the last ones.
     eventually(lambda: delayed(side), book.delayed, once if killed else sorted)
+
+
+def check_keys(side: Side, book: Book, *, may_repeat: bool) -> None:
+    """After a kill Apache indexes again from the last message of the index, that one included."""
+    repeated = set()
+    for key, body in book.keys.items():
+        found = [one.body for one in query(side, key)]
+        assert found in ([body], [body, body]), key
+        repeated.update(found[1:])
+    assert len(repeated) <= may_repeat, [body[:8] for body in repeated]
 
 
 def check_offset(side: Side, book: Book, *, killed: bool) -> None:

@@ -130,9 +130,7 @@ def test_a_live_cluster_moves_from_apache_to_ours_under_load(
     apache = migration.broker("apache", "apache")
     cluster = migration.cluster(apache)
     driver.ask(cluster, "send", "sync", topic, 300, body="before", size=8_000)
-    driver.ask(cluster, "send", "sync", topic, 1, body="delayed", delay=4)  # 30 s: our turn
     driver.ask(cluster, "send", "sync", topic, 1, body="soon", timer=1)
-    driver.ask(cluster, "send", "sync", topic, 1, body="timer", timer=35)
     driver.ask(cluster, "subscribe", group, topic, group=group)
     load = driver.start(cluster, "send", "until", topic, 0)
 
@@ -144,6 +142,9 @@ def test_a_live_cluster_moves_from_apache_to_ours_under_load(
     )
     refused, told = migration.command("promote", "broker-a/1", "--yes")
     assert (refused, told["verdict"]) == (3, "refused"), "two masters are refused"
+    # These are for our broker to deliver. If Apache did, its log would grow after the last send.
+    driver.ask(cluster, "send", "sync", topic, 1, body="delayed", delay=4)  # 30 s
+    driver.ask(cluster, "send", "sync", topic, 1, body="timer", timer=35)
 
     # The steps of the guide: no more writes, level, off, promote.
     printed = driver.ask(
