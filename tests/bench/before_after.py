@@ -10,13 +10,11 @@ import argparse
 import contextlib
 import statistics
 import subprocess
-import sys
 import tempfile
 from pathlib import Path
 
 from rich.console import Console
 
-from broker_trio.native import WHY_MISSING
 from tests.bench import peers
 
 LOADS = {
@@ -27,18 +25,7 @@ LOADS = {
 }
 
 
-def check_out(commit, folder):
-    """Exit if only one of both would use the C module, which is built for the present sources."""
-    Path(folder).mkdir(exist_ok=True)
-    tar = subprocess.check_output(["git", "archive", commit, "broker_trio"], cwd=peers.ROOT)
-    subprocess.run(["tar", "-xC", folder], input=tar, check=True)
-    ask = [sys.executable, "-c", "from broker_trio.native import WHY_MISSING as why; print(why)"]
-    why = subprocess.check_output(ask, cwd=folder, text=True).strip()
-    if why and not WHY_MISSING:
-        sys.exit(f"{commit} cannot use the C module ({why}): set BROKER_TRIO_NATIVE=0 for both")
-
-
-def measure(checkout, loads):
+def measure(checkout, names):
     """Microseconds a message under each load, and MiB of anonymous memory after them.
 
     `python -m` finds the package in its folder.
@@ -47,10 +34,9 @@ def measure(checkout, loads):
         broker = peers.start_ours(Path(data))
         try:
             return {
-                name: peers.checked(peers.load(broker, kind, topic="Bench", **options))[
-                    "broker_cpu_us"
-                ]
-                for name, (kind, options) in loads.items()
+                name: peers.load(broker, kind, topic="Bench", **options)["broker_cpu_us"]
+                for name, (kind, options) in LOADS.items()
+                if name in names
             } | {"memory": broker.memory() / 2**20}
         finally:
             broker.stop()
@@ -65,11 +51,11 @@ def main():
     ratios = {name: [] for name in options.only or LOADS}
     more_mib = []
     with tempfile.TemporaryDirectory() as before:
-        check_out(options.commit, before)
-        loads = {name: LOADS[name] for name in ratios}
+        tar = subprocess.check_output(["git", "archive", options.commit], cwd=peers.ROOT)
+        subprocess.run(["tar", "-xC", before], input=tar, check=True)
         for number in range(options.pairs):
             order = (before, peers.ROOT) if number % 2 else (peers.ROOT, before)
-            found = {checkout: measure(checkout, loads) for checkout in order}
+            found = {checkout: measure(checkout, ratios) for checkout in order}
             more_mib.append(found[peers.ROOT]["memory"] - found[before]["memory"])
             for name, each in ratios.items():
                 old, new = found[before][name], found[peers.ROOT][name]

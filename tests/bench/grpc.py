@@ -1,16 +1,14 @@
 """Measures the gRPC proxy and pop beside Apache 5.4.0 with its proxy, for docs/benchmarks/grpc.md.
 
-    uv run python -m tests.bench.grpc [--scale 1] [--workers 1] [--before COMMIT]
+    uv run python -m tests.bench.grpc [--scale 1] [--workers 1]
 
-The official Java client loads both in turns. Only a run at scale 1 writes the page. The comparison
-with the earlier commit comes last, and is repeated for as long as `BUDGET_S` allows.
+The official Java client loads both in turns. Only a run at scale 1 writes the page.
 """
 
 import argparse
 import json
 import os
 import re
-import statistics
 import subprocess
 import sys
 import tempfile
@@ -21,8 +19,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from unittest.mock import patch
 
+from broker_trio.broker.takeover.rules import IN_SYNC_S
 from broker_trio.client import blocking
-from tests.bench import before_after, compare, peers
+from tests.bench import compare, peers
 from tests.bench.turns import say
 from tests.docs.markdown import table
 from tests.interop.driver import ClientError
@@ -33,8 +32,6 @@ from tests.ports import take_port
 
 PAGE = peers.ROOT / "docs" / "benchmarks" / "grpc.md"
 BEGIN, END = "<!-- written by tests.bench.grpc -->\n", "<!-- end of the measurement -->\n"
-BEFORE = "42459980"  # the last commit without pop
-BUDGET_S = 345.0
 WARM_UP, COUNT = 20_000, 20_000  # messages of each load
 JIT_WARM_UP = 60_000  # further sends to Apache, whose cost settles after about 100,000 messages
 SAMPLES = 3  # of redeliveries and of failovers
@@ -162,7 +159,9 @@ def failover(driver, folder: Path, samples: int) -> tuple[float, int]:
                 return False
             return True
 
-        for _ in range(samples):
+        for number in range(samples):
+            if number:  # a pair that was in sync only briefly waits a minute for its next failover
+                time.sleep(IN_SYNC_S + 1)
             for _ in range(100):
                 producer.send(topic, "before")
             with site.master_killed():
@@ -208,55 +207,24 @@ def row(what: str, form: str, ours: float, theirs: float) -> list[str]:
     return [what, form.format(ours), form.format(theirs), f"{ours / theirs:.2f}"]
 
 
-def remoting(commit: str, folder: Path, scale: float, until: float) -> list[list[str]]:
-    """The broker's CPU time for sends and pulls, as a ratio to that of the commit."""
-    before_after.check_out(commit, folder)
-    loads = {
-        "sends, 64 threads": ("produce", {"threads": 64, "count": int(100_000 * scale)}),
-        "batches": ("produce", {"threads": 4, "batch": 32, "count": int(320_000 * scale)}),
-        "pulls": ("consume", {"count": int(400_000 * scale)}),
-    }
-    loads = {name: (kind, {"warmup": 0, **options}) for name, (kind, options) in loads.items()}
-    pairs, took_s = [], 0.0
-    while not pairs or time.monotonic() + took_s < until:
-        began = time.monotonic()
-        order = (folder, peers.ROOT) if len(pairs) % 2 else (peers.ROOT, folder)
-        pairs.append({checkout: before_after.measure(checkout, loads) for checkout in order})
-        took_s = 1.2 * (time.monotonic() - began)
-        say(f"now {pairs[-1][peers.ROOT]}, before {pairs[-1][folder]}")
-    rows = []
-    for name in loads:
-        now, before = ([pair[one][name] for pair in pairs] for one in (peers.ROOT, folder))
-        each = [new / old for new, old in zip(now, before, strict=True)]
-        ratio = f"{statistics.median(each):.2f} ({min(each):.2f}–{max(each):.2f})"
-        times = [f"{statistics.median(one):.1f} µs" for one in (now, before)]
-        rows.append([name, *times, ratio, str(len(pairs))])
-    return rows
-
-
 def main(arguments: list[str] | None = None) -> str:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--scale", type=float, default=1.0, help="of the numbers of messages")
     parser.add_argument("--workers", type=int, default=1, help="processes of our proxy")
-    parser.add_argument("--before", default=BEFORE, metavar="COMMIT")
     options = parser.parse_args(arguments)
     if reason := peers.missing():
         sys.exit(reason)
     scale, busy = options.scale, compare.busy_cores()
-    until = time.monotonic() + BUDGET_S * min(scale, 1)
     with tempfile.TemporaryDirectory() as name, ExitStack() as stack:
         folder = Path(name)
         stack.enter_context(patch.dict(os.environ, JDK_JAVA_OPTIONS=no_dns(folder)))
         with closing(start_driver("java", folder / "driver")) as driver:
             rows = beside_apache(folder, driver, scale, options.workers)
             pause_s, failed = failover(driver, folder / "pair", SAMPLES if scale >= 1 else 1)
-        costs = remoting(options.before, folder / "before", scale, until)
     rows.append(["master killed: longest pause of sends", f"{pause_s:.2f} s", "–", "–"])
     rows.append(["… failed sends", str(failed), "–", "–"])
     parts = [
         table(["", "ours", "Apache", "ratio"], rows),
-        "The broker's CPU time per message over remoting, beside the last version without pop:",
-        table(["load", "now", f"at `{options.before}`", "ratio", "pairs of runs"], costs),
         f"`--workers {options.workers}`, version {compare.machine()}. "
         f"Other processes used {busy:.2f} cores before the run.\n",
     ]
