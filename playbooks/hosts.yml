@@ -18,7 +18,7 @@
 
     - name: Show the plan
       ansible.builtin.debug:
-        msg: "{{ hostvars | bt_plan_line(ansible_play_hosts_all, bundle.release) }}"
+        msg: "{{ hostvars | bt_plan_line(ansible_play_hosts_all, bundle.release, bundle.path) }}"
       run_once: true
       tags: [always]
 

@@ -12,12 +12,18 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from hmac import compare_digest
-from typing import Any, Final, NamedTuple, final
+from typing import Any, Final, final
 
 import trio
 
 from broker_trio.access.audit import AccessAudit, FailureCause, log_change
-from broker_trio.access.judge import RESOURCE_CHARS_MAX, ActiveAccount, RightsJudge, signed_with
+from broker_trio.access.judge import (
+    RESOURCE_CHARS_MAX,
+    ActiveAccount,
+    Keys,
+    RightsJudge,
+    signed_with,
+)
 from broker_trio.access.table_file import AccountFile
 from broker_trio.model.access.account import ANONYMOUS, INNER, NAME_CHARS_MAX, Account
 from broker_trio.model.access.policy import Need, allows_anything
@@ -39,15 +45,14 @@ from broker_trio.remoting.dispatch import (
 from broker_trio.wire.access import rights
 from broker_trio.wire.access.signing import (
     ACCESS_KEY,
+    BY,
     REFUSAL,
     SIGNATURE,
     RefusalKind,
-    SigningKey,
-    signatures_of,
     signed_fields,
 )
-from broker_trio.wire.forms.requests import OfForm
 from broker_trio.wire.frames.command import Command
+from broker_trio.wire.sends.burst import Cut
 
 NOT_ALLOWED: Final = "not allowed"
 FAILURE_WAIT_S: Final = 1.0
@@ -65,7 +70,17 @@ ALWAYS_ENFORCED: Final = frozenset(
 class RequestSender:
     """The sender of one request: a `Caller`. Without an `account`, `cause` says why it has none."""
 
-    __slots__ = ("_gate", "account", "cause", "claimed", "is_enforced", "needs", "peer", "secret")
+    __slots__ = (
+        "_gate",
+        "account",
+        "by",
+        "cause",
+        "claimed",
+        "is_enforced",
+        "needs",
+        "peer",
+        "secret",
+    )
 
     def __init__(self, gate: "AccessGate", claimed: str, peer: str) -> None:
         self._gate, self.claimed, self.peer = gate, claimed[: NAME_CHARS_MAX + 1], peer
@@ -74,6 +89,13 @@ class RequestSender:
         self.secret: Secret | None = None
         self.cause: FailureCause = "account"
         self.needs: Sequence[Need] = ()
+        self.by = ""  # the account for which one of our programs acts
+
+    @property
+    def name(self) -> str:
+        if self.account is None:
+            return ""
+        return self.by if self.claimed == INNER else self.account.name
 
     @property
     def has_old_secret(self) -> bool:
@@ -104,15 +126,6 @@ class RequestSender:
             self.account = active.account
         else:
             self.account, self.cause = None, "signature"
-
-
-class BurstSender(NamedTuple):
-    """The sender of requests that have one form, and what its check found."""
-
-    sender: RequestSender
-    active: ActiveAccount | None
-    key: SigningKey | None  # None if the frames name no account
-    is_allowed: bool
 
 
 @final
@@ -148,10 +161,9 @@ class AccessGate:
                 return self._ignore(session)
             sender = request.caller = self._sign_in(command, session)
             sender.is_enforced = is_enforced
-            if sender.account is not None:
-                session.user = sender.account.name
-                if sender.claimed:  # anybody could put an unsigned request between two guesses
-                    self._failures.pop(session.id, None)
+            # Anybody could put an unsigned request between two guesses.
+            if sender.account is not None and sender.claimed:
+                self._failures.pop(session.id, None)
             if self._file.met_day is None and is_enforced and sender.claimed != INNER:
                 raise Refused(ResponseCode.SYSTEM_BUSY, NOT_ALLOWED)
             if sender.account is None and is_enforced:
@@ -172,9 +184,8 @@ class AccessGate:
 
         def check(request: Request) -> None:
             if request.caller is None:
-                claimed = str(request.command.ext.get(ACCESS_KEY, ""))
-                sender = request.caller = RequestSender(self, claimed, request.session.peer_address)
-                active = self.judge.active(claimed or ANONYMOUS)
+                sender = request.caller = self._claimant(request.command, request.session)
+                active = self.judge.active(sender.claimed or ANONYMOUS)
                 sender.account = active.account if active else None
 
         return replace(route, check=check)
@@ -185,41 +196,24 @@ class AccessGate:
             self.is_enforcing and not (session.user and self._file.is_complete)
         )
 
-    def sender_of_burst(
-        self, session: Session, cut: OfForm, last: BurstSender | None = None
-    ) -> BurstSender | None:
-        """Check every frame. After None each must be handled singly. Counts nothing.
+    def sender_of_burst(self, session: Session, cut: Cut) -> RequestSender | None:
+        """Check every frame. After None each must be handled singly. `admit` counts them."""
 
-        `last` is the result for the previous burst of this connection and form. Its rights hold
-        until the table of accounts changes, but each frame needs a signature of its own.
-        """
-        if last is not None and last.is_allowed:
-            name = last.sender.claimed or ANONYMOUS
-            if self.judge.active(name) is last.active and _all_signed(last.key, cut):
-                session.user = name
-                return last
-        command = cut.form.command
-        sender = RequestSender(self, str(command.ext.get(ACCESS_KEY, "")), session.peer_address)
-        active, key = self.judge.active(sender.claimed or ANONYMOUS), None
-        if sender.claimed:
-            for secret, key in active.keys if active else ():
-                if _all_signed(key, cut):
-                    sender.secret = secret
-                    break
-            else:
-                return None
-        self._believe(sender, active, session.is_tls)
-        sender.needs = self._rules[command.code](command, self._cluster)
-        is_allowed = self.allows(sender, sender.needs)
-        if self.is_enforcing and not is_allowed:
+        def secret_of(keys: Keys) -> Secret | None:
+            fields, given = cut.signed_fields(), b" ".join(cut.signatures)
+            for secret, key in keys:
+                if compare_digest(b" ".join(map(key.signature, fields, cut.bodies)), given):
+                    return secret
             return None
-        if sender.account is not None:
-            session.user = sender.account.name
-        return BurstSender(sender, active, key, is_allowed)
 
-    def count_burst(self, burst: BurstSender, count: int) -> None:
-        """Count the requests of a burst, once they are served."""
-        self.admit(burst.sender, count, is_allowed=burst.is_allowed)
+        command = cut.form.command
+        sender = self._find_sender(command, session, secret_of)
+        sender.needs = self._rules[command.code](command, self._cluster)
+        if sender.claimed and sender.secret is None:
+            return None
+        if self.is_enforcing and not self.allows(sender, sender.needs):
+            return None
+        return sender
 
     def sender_by(
         self, user: str, is_proven: Callable[[Secret], bool], peer: str, is_tls: bool
@@ -272,9 +266,9 @@ class AccessGate:
             return name
         return f"{name[:UNKNOWN_CHARS_SHOWN]}…"
 
-    def admit(self, sender: RequestSender, count: int, *, is_allowed: bool = False) -> None:
+    def admit(self, sender: RequestSender, count: int) -> None:
         """Count requests with the sender's `needs`. Raises `Refused` as `decide` does."""
-        if is_allowed or self.decide(sender, sender.needs, count):
+        if self.decide(sender, sender.needs, count):
             self._audit.results["ok" if sender.claimed else "anonymous"] += count
         if sender.has_old_secret:
             self._audit.old_secrets[sender.claimed] += count
@@ -285,15 +279,33 @@ class AccessGate:
         The account's name stays only if it is proven, because `passed_on` believes it.
         """
         ext = command.ext
-        sender = RequestSender(self, str(ext.get(ACCESS_KEY, "")), session.peer_address)
-        active = self.judge.active(sender.claimed or ANONYMOUS)
-        if sender.claimed:
+
+        def secret_of(keys: Keys) -> Secret | None:
             given = str(ext.pop(SIGNATURE, "")).encode(errors="replace")
-            keys = active.keys if active else ()
-            sender.secret = signed_with(keys, signed_fields(command), command.body, given)
-        self._believe(sender, active, session.is_tls)
+            return signed_with(keys, signed_fields(command), command.body, given)
+
+        sender = self._find_sender(command, session, secret_of)
         if sender.account is None:
             ext.pop(ACCESS_KEY, None)
+        return sender
+
+    def _find_sender(
+        self, command: Command, session: Session, secret_of: Callable[[Keys], Secret | None]
+    ) -> RequestSender:
+        """`secret_of` finds the secret that made the signature, if the request names an account."""
+        sender = self._claimant(command, session)
+        active = self.judge.active(sender.claimed or ANONYMOUS)
+        if sender.claimed:
+            sender.secret = secret_of(active.keys if active else ())
+        self._believe(sender, active, session.is_tls)
+        if sender.account is not None:
+            session.user = sender.account.name
+        return sender
+
+    def _claimant(self, command: Command, session: Session) -> RequestSender:
+        sender = RequestSender(self, str(command.ext.get(ACCESS_KEY, "")), session.peer_address)
+        if sender.claimed == INNER:
+            sender.by = str(command.ext.get(BY, ""))[:NAME_CHARS_MAX]
         return sender
 
     def _believe(self, sender: RequestSender, active: ActiveAccount | None, is_tls: bool) -> None:
@@ -353,13 +365,6 @@ class AccessGate:
                 write(response)
 
         request.watch(answered)
-
-
-def _all_signed(key: SigningKey | None, cut: OfForm) -> bool:
-    if key is None:
-        return True
-    fields, bodies, signatures = cut.signed()
-    return compare_digest(signatures_of(key, fields, bodies), signatures)
 
 
 def _refusal(sender: RequestSender, need: Need | None) -> Refused:

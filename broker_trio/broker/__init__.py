@@ -4,7 +4,6 @@ app.py          starts and stops; assembly.py: creates the services; config.py: 
 registrar.py    registers at the nameservers; announcer.py: holds answers until a route exists
 produce/        sends; consume/: pulls and consumers; admin/: the requests of tools
 pending/        the register of delayed messages, timers/ and transactions/
-learnt_forms.py the faster way of sends, batches and pulls that repeat their header
 tables/         topics, groups and consumer offsets; metrics/: counters and samples
 role.py         tells features whether this is the master; pairing.py: connects a pair's parts
 pair/           replication and failover; apache/: replication with an Apache broker

@@ -22,7 +22,6 @@ from broker_trio.broker.apache.follower import Classic, serving
 from broker_trio.broker.apache.samples import classic_samples
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig, check
-from broker_trio.broker.metrics.memory import needed_blocks
 from broker_trio.broker.metrics.pair_samples import detour_samples, pair_samples
 from broker_trio.broker.metrics.remoting_samples import remoting_samples
 from broker_trio.broker.metrics.samples import broker_samples, process_samples, recovery_samples
@@ -41,11 +40,11 @@ from broker_trio.model.hosts import encode_host
 from broker_trio.native import WHY_MISSING
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
+from broker_trio.remoting.outgoing import BatchHooks
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime import host
 from broker_trio.runtime.network import is_local, resolve
-from broker_trio.runtime.pauses.garbage import explain_memory
 from broker_trio.runtime.seams import Clock, Disk, Entropy, Listener, Network, ReadFile
 from broker_trio.runtime.supervise import Service
 from broker_trio.runtime.tls import openssl
@@ -256,15 +255,14 @@ class BrokerApp:
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Serve on the broker's port and, unless the system chose that port, on the VIP port."""
+        store = parts.store
         server = self._server = RemotingServer(
             self._network,
             parts.dispatcher(),
             self._config.remoting,
-            batch_done=parts.store.write_log,
-            batch_sent=parts.store.dispatch_written,
+            batch=BatchHooks(store.has_unwritten, store.write_log, store.dispatch_written),
             on_close=parts.closed,
         )
-        explain_memory(lambda: needed_blocks(parts, server))
         self.access.connections = server.connections
         self.access.client_id_of = parts.sessions.client_id_of
         async with trio.open_nursery() as listeners:

@@ -27,14 +27,12 @@ from broker_trio.broker.announcer import Announcer
 from broker_trio.broker.apache.follower import Classic
 from broker_trio.broker.config import BrokerConfig, Settings
 from broker_trio.broker.consume.held_pulls import HeldPulls
-from broker_trio.broker.consume.known_pulls import PULL_CODES, KnownPulls
 from broker_trio.broker.consume.offset_requests import OffsetRequests
 from broker_trio.broker.consume.pull import PullRequests
 from broker_trio.broker.consume.query import Query
 from broker_trio.broker.consume.reading import ConsumerReader
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
-from broker_trio.broker.learnt_forms import LearntForms
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.metrics.message_ages import Ages
 from broker_trio.broker.metrics.timer_samples import timer_runtime
@@ -52,8 +50,9 @@ from broker_trio.broker.pending.register import PendingWork
 from broker_trio.broker.pop.service import BrokerPop
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.produce.admission import Admission
-from broker_trio.broker.produce.burst import BATCH, Bursts, KnownBatches
+from broker_trio.broker.produce.burst import Bursts
 from broker_trio.broker.produce.delays import Schedule
+from broker_trio.broker.produce.quotas import Quotas
 from broker_trio.broker.produce.replies import ReplyRelay
 from broker_trio.broker.produce.send import Send
 from broker_trio.broker.produce.send_back import Retry
@@ -110,7 +109,7 @@ class BrokerParts:
         self.detour: Detour | None = None
         self.forwarder: ConsumerForwarder | None = None
         self.lingering: Lingering | None = None
-        self._learnt: list[LearntForms[Any, Any]] = []
+        self._bursts: Bursts | None = None
         self._passing: tuple[Service, ...] = ()
         self.stats = BrokerStats(clock)
         self.stats.put_times = store.stats.put_times
@@ -157,8 +156,9 @@ class BrokerParts:
     def _build_services(
         self, clock: Clock, disk: Disk, entropy: Entropy, config: BrokerConfig
     ) -> None:
+        quotas = Quotas(config.quotas, clock, entropy)
         self.admission = Admission(
-            self.store, self.role, self.settings, self.stats, config.store.message_size_max
+            self.store, self.role, self.settings, self.stats, config.store.message_size_max, quotas
         )
         self.schedule = Schedule(disk, self.store, self.admission, clock, self.topics)
         self.timers = TimerService(
@@ -203,8 +203,7 @@ class BrokerParts:
             store, self.admission, topics, groups, self.sessions, self.offsets, self.locks, stats,
             entropy, self.role,
         )  # fmt: skip
-        host = store.store_host
-        self.send = Send(store, self.admission, topics, retry, stats, entropy, config, host)
+        self.send = Send(store, self.admission, topics, retry, stats, entropy, config, self.role)
         pull = self.pull = PullRequests(
             role=self.role,
             store=store,
@@ -342,7 +341,7 @@ class BrokerParts:
         """Make this broker a replica of a pair, before its services start and it listens."""
         self.pairing = self.ha.pairing = pairing
         self.requests += (pairing,)
-        pairing.join(self.role, self.send, self.registrar, self.held)
+        pairing.join(self.role, self.registrar, self.held)
         pairing.requests.pending = self.pending.counts
 
     def pass_on(
@@ -404,8 +403,8 @@ class BrokerParts:
         self.pop.session_closed(session)
         self.send.session_closed(session)
         self.sessions.closed(session)
-        for forms in self._learnt:
-            forms.closed(session)
+        if self._bursts is not None:
+            self._bursts.closed(session)
         if self.access is not None:
             self.access.closed(session)
 
@@ -415,14 +414,8 @@ class BrokerParts:
         gate = None
         if self.access is not None:
             routes, gate = self.access.guarded(routes), self.access.gate
-        bursts = Bursts(self.send, gate, self.transactions.requests.take_commits, self._limits)
-        batches = KnownBatches(self.send, gate, self._limits)
-        pulls = KnownPulls(self.pull, gate, self._limits)
-        self._learnt += bursts, batches, pulls
-        dispatcher = Dispatcher(routes, bursts.take_burst)
-        dispatcher.take_after = {BATCH: batches.take, **dict.fromkeys(PULL_CODES, pulls.take)}
-        dispatcher.reorder = self.transactions.reorder
-        return dispatcher
+        self._bursts = Bursts(self.send, gate, self._limits)
+        return Dispatcher(routes, {RequestCode.SEND_MESSAGE_V2: self._bursts.take})
 
     def _routes(self) -> Iterable[Route[Any]]:
         routes: Iterable[Route[Any]] = (route for one in self.requests for route in one.routes())

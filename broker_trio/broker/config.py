@@ -25,6 +25,7 @@ from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.store.config import StoreConfig
 
 TAKEOVER_AFTER_MS_MIN: Final = 2_000
+ANY_NAME: Final = "*"  # in a quota
 OTHERS_MAX: Final = 6  # learners of one pair
 
 
@@ -53,6 +54,19 @@ class TimersSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
     delay_s_max: int = 40 * 86_400  # how far ahead a timer may be
     pending_max: int = 10_000_000  # more are refused; a million take up to 30 MB of memory
+
+
+class QuotasSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """What an account or a topic may store on this broker; sends beyond it are refused.
+
+    Each is a table by name, such as { shop = 5000, "*" = 1000 }. "*" applies to each of the others,
+    and 0 is no limit.
+    """
+
+    account_messages_per_s: Since08[dict[str, int]] = {}  # each message of a batch counts
+    account_bytes_per_s: Since08[dict[str, int]] = {}  # of records as stored
+    topic_messages_per_s: Since08[dict[str, int]] = {}  # of all producers together
+    topic_bytes_per_s: Since08[dict[str, int]] = {}  # of all producers together
 
 
 class PullSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -168,6 +182,7 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     topics: TopicsSection = TopicsSection()
     transactions: Since07[TransactionsSection] = TransactionsSection()
     timers: Since07[TimersSection] = TimersSection()
+    quotas: Since08[QuotasSection] = QuotasSection()
     pull: PullSection = PullSection()
     pop: Since08[PopSection] = PopSection()
     http: HttpSection = HttpSection()
@@ -229,6 +244,7 @@ def check(config: BrokerConfig) -> list[str]:
     problems += _pair_problems(config)
     problems += _classic_problems(config)
     problems += auth_problems(config.auth)
+    problems += _quota_problems(config)
     if not 10 <= config.register_interval_s <= 60:
         problems.append(f"register_interval_s = {config.register_interval_s}, allowed 10 to 60")
     problems += [
@@ -260,6 +276,19 @@ def check(config: BrokerConfig) -> list[str]:
             f"store.message_size_max = {store.message_size_max} and its properties do not fit "
             f"a segment of store.commit_log_segment_bytes = {store.commit_log_segment_bytes}"
         )
+    return problems
+
+
+def _quota_problems(config: BrokerConfig) -> list[str]:
+    problems = []
+    for setting, rates in msgspec.structs.asdict(config.quotas).items():
+        problems += [
+            f"quotas.{setting} of {name} = {rate}, allowed 0 (no limit) or more"
+            for name, rate in rates.items()
+            if rate < 0
+        ]
+        if rates and setting.startswith("account") and config.auth.mode == "disabled":
+            problems.append(f'quotas.{setting} needs accounts, but auth.mode = "disabled"')
     return problems
 
 

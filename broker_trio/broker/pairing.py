@@ -12,7 +12,6 @@ from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.lease import Lease
 from broker_trio.broker.pair.machine import Machine, Timing
-from broker_trio.broker.pair.receipts import PairReceipts
 from broker_trio.broker.pair.replica import PairReplica, PairSettings
 from broker_trio.broker.pair.requests import PairRequests
 from broker_trio.broker.pair.slave_reads import SlaveService
@@ -23,7 +22,6 @@ from broker_trio.broker.pair.stream.limits import Streaming
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.broker.produce.delays import Schedule
-from broker_trio.broker.produce.send import Send
 from broker_trio.broker.registrar import Registrar
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.takeover.autopilot import Autopilot
@@ -77,7 +75,6 @@ class Pairing:
 
     replica: PairReplica
     replication: Replication
-    receipts: PairReceipts
     service: SlaveService
     requests: PairRequests
     clock: Clock
@@ -122,10 +119,6 @@ class Pairing:
         role.lag, role.lags = lambda: replication.lag, replication.lags
         role.followers = replication.followers
         await replication.open()
-        trace = "true" if config.trace_on else "false"
-        receipts = PairReceipts(
-            replication.acks, role, store, stats.receipts, config.region_id, trace
-        )
         service = SlaveService(
             role, replication.slave, pair.replica_id, pair.mode,
             lambda: role.may_write(clock.monotonic()),
@@ -145,15 +138,14 @@ class Pairing:
                 sign=sign,
             )
         requests = PairRequests(role, clock, store.log)
-        return cls(role, replication, receipts, service, requests, clock, autopilot)
+        return cls(role, replication, service, requests, clock, autopilot)
 
-    def join(self, role: BrokerRole, send: Send, registrar: Registrar, held: HeldPulls) -> None:
+    def join(self, role: BrokerRole, registrar: Registrar, held: HeldPulls) -> None:
         """Make sends wait for copies, and make pulls and registrations follow the role."""
         role.attach(self.service, self.replication.acks.check, self.replication.acks)
         self.replica.on_change.append(lambda: role.changed(leads=self.replica.machine.leads))
         self.replica.before_pause = role.before_pause
         self.replication.slave.on_source.append(held.wake_all)
-        send.join_pair(self.receipts)
         self.replica.on_change.append(lambda: self._register(registrar))
         self.replica.on_taken.append(registrar.again)  # nameservers get a handover's record late
         self._register(registrar)

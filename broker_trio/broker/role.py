@@ -4,13 +4,13 @@ A single broker is always the master. One that is configured as a replica, of a 
 master, is a slave and refuses writes until `attach` has given it the state of its replication.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import final
 
 import trio
 
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.pair.acks import AckOutcome, Acks, Done
+from broker_trio.broker.pair.acks import AckOutcome, Acks, Done, RunDone
 from broker_trio.broker.pair.slave_reads import SlaveService
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
@@ -59,14 +59,28 @@ class BrokerRole:
 
     def when_confirmed(self, end: int, done: Done) -> None:
         """Call `done`, now or later, when the log up to `end` is as durable as a send, or late."""
+        self.when_each_confirmed((end,), lambda outcome, _: done(outcome))
+
+    def when_each_confirmed(self, ends: Sequence[int], done: RunDone) -> None:
+        """The same for messages that were appended together; see `Acks.wait_run`."""
+        count = len(ends)
         if self.acks is not None:
-            self.acks.wait(end, done)
+            self.acks.wait_run(ends, done)
         elif self._store.is_sync:
             self._store.when_durable(
-                end, lambda durable: done(AckOutcome.OK if durable else AckOutcome.NOT_FLUSHED)
+                ends[-1],
+                lambda durable: done(AckOutcome.OK if durable else AckOutcome.NOT_FLUSHED, count),
+                count,
             )
         else:
-            done(AckOutcome.OK)
+            done(AckOutcome.OK, count)
+
+    @property
+    def durability(self) -> str:
+        """The durability that SEND_OK stands for now."""
+        if self.acks is not None:
+            return self.acks.durability
+        return "disk" if self._store.is_sync else "memory"
 
     async def confirmed(self, end: int) -> AckOutcome:
         """The same for a task. Raises `StoreFailed`."""

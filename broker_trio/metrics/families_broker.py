@@ -118,6 +118,11 @@ BROKER_FAMILIES: Final = table(
         "Messages refused: the disk is full or too slow, the broker or topic is not writable, "
         "the message is too large, or the broker is starting or stopping.",
         "reason", "disk_full busy read_only too_large no_permission stopping"),
+    counter("brokertrio_quota_refused_total",
+        "Sends refused for a quota, by its setting and the account or topic. A batch is one send.",
+        "quota name"),
+    gauge("brokertrio_native_module",
+        "1 if the broker runs with its C module, 0 if with the slower Python versions."),
     gauge("brokertrio_store_filesystem_size_bytes", "Size of the file system.", "area"),
     gauge("brokertrio_store_filesystem_avail_bytes", "Free bytes of the file system.", "area"),
     gauge("brokertrio_commitlog_offset_bytes", "Offsets in the commit log.", "end"),

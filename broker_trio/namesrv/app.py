@@ -40,7 +40,6 @@ from broker_trio.remoting.server import RemotingServer
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime import host
 from broker_trio.runtime.loop_lag import LoopLag
-from broker_trio.runtime.pauses.garbage import explain_memory
 from broker_trio.runtime.seams import Clock, Disk, Network, ReadFile
 from broker_trio.runtime.tls import openssl
 from broker_trio.runtime.tls.seam import Tls
@@ -48,7 +47,6 @@ from broker_trio.runtime.tls.seam import Tls
 log = structlog.get_logger("namesrv")
 
 NOT_SERVING: Final = "the remoting listener is not open"
-ENTRY_BLOCKS: Final = 3  # of Python's memory, for one topic of one broker
 
 
 @final
@@ -128,7 +126,6 @@ class NameserverApp:
         folder, `StoreCorrupt` if the key-value file is damaged. A cancel cuts all connections at
         once and loses only answers.
         """
-        explain_memory(self._needed_blocks)
         self._disk.lock()
         self.kv.load()
         self.access.load(self._accounts, is_new=self._config.witness.new)
@@ -162,9 +159,6 @@ class NameserverApp:
                 self.server.stop()
             services.cancel_scope.cancel()
         log.info("nameserver.stopped", address=self.address)
-
-    def _needed_blocks(self) -> int:
-        return self.server.needed_blocks() + ENTRY_BLOCKS * self.table.topics.entry_count
 
     def _owner_of(self, broker_name: str) -> str | None:
         return self.witnessing.witness.owner(broker_name)

@@ -45,7 +45,7 @@ FUNCTION(is_plain_batch) {
 static Span between(Span text, Span added) { return added.size ? closing(text) : TEXT(""); }
 
 typedef struct {
-    Size count, total, largest;
+    Size count, total;
 } Sizes;
 
 static bool measure(Span rest, Span added, Size empty_size, Sizes *sizes) {
@@ -58,7 +58,6 @@ static bool measure(Span rest, Span added, Size empty_size, Sizes *sizes) {
         if (text_size > INT16_MAX || size > INT32_MAX) return misuse("too large for a record");
         sizes->count++;
         sizes->total += size;
-        if (size > sizes->largest) sizes->largest = size;
     } while (rest.size);
     return true;
 }
@@ -70,7 +69,7 @@ FUNCTION(batch_size) {
     if (!PyArg_ParseTuple(args, "y#y#i", &body.at, &body.size, &added.at, &added.size, &empty_size)
         || !measure(body, added, empty_size, &sizes))
         return NULL;
-    return Py_BuildValue("nn", sizes.total, sizes.largest);
+    return PyLong_FromSsize_t(sizes.total);
 }
 
 FUNCTION(pack_batch) {

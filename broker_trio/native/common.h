@@ -15,7 +15,7 @@
 #define FUNCTION(name) static PyObject *name(PyObject *Py_UNUSED(module), PyObject *args)
 #define EXPORT(name) {#name, name, METH_VARARGS, NULL}
 extern PyMethodDef header_functions[], send_functions[], record_functions[], index_functions[],
-    batch_functions[], pull_functions[], client_functions[], signature_functions[], form_functions[];
+    batch_functions[], pull_functions[], client_functions[], form_functions[];
 
 /* A reference and a buffer that are released when their variable goes out of scope. */
 static inline void release(PyObject **object) { Py_XDECREF(*object); }
@@ -203,5 +203,5 @@ static inline void free_rows(Rows *rows) { PyMem_Free(rows->at); }
 Span add_rows(Rows *rows, Span text, Number position, Number stored_ms);
 
 /* The names of the attributes that the module uses. */
-enum { A_BUFFER, A_MAX_OFFSET, A_PHYSICAL_END, A_VALUES, A_CHANGED, A_PATTERN, A_PADS, ATTRIBUTES };
+enum { A_BUFFER, A_MAX_OFFSET, A_PHYSICAL_END, A_VALUES, A_CHANGED, A_PATTERN, ATTRIBUTES };
 extern PyObject *attributes[ATTRIBUTES];

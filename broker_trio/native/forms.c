@@ -103,8 +103,8 @@ static bool is_utf8(Span text) {
 
 /* -- requests -- */
 
-/* The values of up to three varying fields follow the opaque. In a send the first two are numbers. */
-enum { OPAQUE, VALUES, SEND_TEXTS = 3, SIGNATURE, BODY, COLUMNS, ROOM_BYTES = 4096 };
+/* The columns of a send: its opaque and two more numbers, then texts. */
+enum { OPAQUE, SEND_TEXTS = 3, SIGNATURE, BODY, COLUMNS, ROOM_BYTES = 4096 };
 
 typedef struct {
     uint64_t numbers[COLUMNS];
@@ -186,35 +186,6 @@ static PyObject *none_or_error(void) { return PyErr_Occurred() ? NULL : Py_NewRe
 
 static PyObject *value_of(const Request *request, Size column, bool is_text) {
     return is_text ? bytes_of(request->texts[column]) : PyLong_FromLongLong(request->numbers[column]);
-}
-
-FUNCTION(cut_request) {
-    PyObject *type, *forms;
-    Viewed data = {0};
-    Size header_max, size_max, at;
-    if (!PyArg_ParseTuple(args, "OnnO!y*n", &type, &header_max, &size_max, &PyList_Type, &forms,
-                          &data, &at))
-        return NULL;
-    Matched match;
-    if (!take_first(forms, &data, at, header_max, size_max, &match)) return none_or_error();
-    const Request *request = &match.request;
-    Size end = VALUES;
-    for (Size n = 0; n < match.pattern.count; n++) {
-        Size column = match.pattern.columns[n];
-        if (end <= column && column < SIGNATURE) end = column + 1;
-    }
-    Owned values = PyTuple_New(end - VALUES);
-    Owned cut = values ? blank_tuple(type, 6) : NULL;
-    if (!cut) return NULL;
-    for (Size k = VALUES; k < end; k++)
-        PyTuple_SetItem(values, k - VALUES, value_of(request, k, request->texts[k].size));
-    PyTuple_SetItem(cut, 0, Py_NewRef(match.form));
-    PyTuple_SetItem(cut, 1, PyLong_FromSsize_t(data.len - at - match.rest.size));
-    PyTuple_SetItem(cut, 2, value_of(request, OPAQUE, false));
-    PyTuple_SetItem(cut, 3, Py_NewRef(values));
-    PyTuple_SetItem(cut, 4, value_of(request, SIGNATURE, true));
-    PyTuple_SetItem(cut, 5, value_of(request, BODY, true));
-    return PyErr_Occurred() ? NULL : Py_NewRef(cut);
 }
 
 FUNCTION(cut_frames) {
@@ -355,4 +326,4 @@ FUNCTION(encode_replies) {
 }
 
 PyMethodDef form_functions[] = {
-    EXPORT(cut_request), EXPORT(cut_frames), EXPORT(fill_head), EXPORT(encode_replies), {0}};
+    EXPORT(cut_frames), EXPORT(fill_head), EXPORT(encode_replies), {0}};

@@ -9,13 +9,13 @@ static PyModuleDef definition = {
 
 PyMODINIT_FUNC PyInit__broker_trio_native(void) {
     const char *names[ATTRIBUTES] = {
-        "buffer", "max_offset", "physical_end", "values", "changed", "pattern", "pads"};
+        "buffer", "max_offset", "physical_end", "values", "changed", "pattern"};
     for (int n = 0; n < ATTRIBUTES; n++)
         if (!(attributes[n] = PyUnicode_InternFromString(names[n]))) return NULL;
     make_crc_tables();
     PyMethodDef *files[] = {
         header_functions, send_functions, record_functions, index_functions, batch_functions,
-        pull_functions, client_functions, signature_functions, form_functions, NULL};
+        pull_functions, client_functions, form_functions, NULL};
     Owned module = PyModule_Create(&definition);
     for (PyMethodDef **functions = files; module && *functions; functions++)
         if (PyModule_AddFunctions(module, *functions)) return NULL;

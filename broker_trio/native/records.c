@@ -6,8 +6,7 @@
 enum { HEAD_BYTES = 72, NAME_V1_MAX = 128, HIDDEN = 0x4 }; /* the head without its two hosts */
 
 /* The fields of a MessageRun, which msgspec's `astuple` gives in this order. */
-enum { RUN_TOPIC, QUEUE_IDS, FLAGS, RUN_SYS_FLAG, BORN_TIMES, BORN_HOST, BODIES, TEXTS, TAGS_CODES,
-       PREPARED, RECONSUMED };
+enum { RUN_TOPIC, QUEUE_IDS, FLAGS, RUN_SYS_FLAG, BORN_TIMES, BORN_HOST, BODIES, TEXTS, TAGS_CODES };
 
 Size size_when_empty(const Record *record) {
     Size born = record->born_host.size, store = record->store_host.size;
@@ -60,12 +59,12 @@ FUNCTION(run_size) {
     Owned texts = column_of(run, TEXTS);
     if (!bodies || !texts) return NULL;
     Size largest, total = total_size(bodies, texts, empty_size, &largest);
-    return PyErr_Occurred() ? NULL : Py_BuildValue("nn", total, largest);
+    return PyErr_Occurred() ? NULL : PyLong_FromSsize_t(total);
 }
 
 FUNCTION(run_records) {
     PyObject *astuple, *topic_field, *given, *given_offsets;
-    Record record;
+    Record record = {0};
     if (!PyArg_ParseTuple(args, "OOOOOLLy#", &astuple, &record.crc32, &topic_field, &given,
                           &given_offsets, &record.position, &record.stored_ms,
                           &record.store_host.at, &record.store_host.size))
@@ -80,16 +79,13 @@ FUNCTION(run_records) {
     Owned born_ms = column_of(run, BORN_TIMES);
     Owned bodies = column_of(run, BODIES);
     Owned texts = column_of(run, TEXTS);
-    Owned prepared = column_of(run, PREPARED);
     record.name = span_of(topic);
     record.born_host = span_at(run, BORN_HOST);
     record.sys_flag = number_at(run, RUN_SYS_FLAG);
-    record.reconsumed = number_at(run, RECONSUMED);
     Size empty_size = size_when_empty(&record);
     if (PyErr_Occurred()) return NULL;
     Size largest, total = total_size(bodies, texts, empty_size, &largest);
     Size count = PyTuple_Size(bodies);
-    bool are_commits = PyTuple_Size(prepared);
     uint8_t *to;
     Owned records = PyErr_Occurred() ? NULL : blank(total, &to);
     Owned bounds = records ? PyList_New(count + 1) : NULL;
@@ -101,7 +97,6 @@ FUNCTION(run_records) {
         record.flag = number_at(flags, n);
         record.queue_offset = number_at(offsets, n);
         record.born_ms = number_at(born_ms, n);
-        record.prepared = are_commits ? number_at(prepared, n) : 0;
         if (PyErr_Occurred() || record.text.size > INT16_MAX || largest > INT32_MAX)
             return misuse("too large for a record");
         PyList_SetItem(bounds, n, PyLong_FromLongLong(record.position));

@@ -36,7 +36,6 @@ from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime import host
 from broker_trio.runtime.loop_lag import LoopLag
-from broker_trio.runtime.pauses.garbage import explain_memory
 from broker_trio.runtime.pauses.steps import longest_steps
 from broker_trio.runtime.seams import Clock, Listener, Network, ReadFile
 from broker_trio.runtime.tls import openssl
@@ -45,8 +44,6 @@ from broker_trio.runtime.tls.self_signed import self_signed
 from broker_trio.wire.frames.command import Command
 
 ALPN: Final = "h2"
-CONNECTION_BLOCKS: Final = 1_500  # of Python's memory
-CALL_BLOCKS: Final = 150
 LAST_WORK_S: Final = 0.02
 
 log = structlog.get_logger("proxy")
@@ -114,7 +111,6 @@ class ProxyApp:
         self, stopping: trio.Event, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
         """Serve until `stopping` is set. Raises `OSError` if an address is taken."""
-        explain_memory(self._needed_blocks)
         listener = self._listener or await self._port.listen(self._config.listen)
         self.address = listener.address
         async with listener, self._remoting, trio.open_nursery() as services:
@@ -202,7 +198,3 @@ class ProxyApp:
             tls=self._network,
             hides_reasons=config.auth.mode == "enforcing",
         )
-
-    def _needed_blocks(self) -> int:
-        connections = len(self.server.connections)
-        return CONNECTION_BLOCKS * connections + CALL_BLOCKS * self.stats.calls_count

@@ -1,13 +1,11 @@
 """Reads requests from one accepted connection, and sends the answers.
 
-    reader   receive -> feed (parse, dispatch, answer: no await) -> drain -> (feed ->) receive …
-    writer   waits for later answers: held pulls, flushed sends, finished tasks
+    receive ─▶ feed (parse, dispatch, answer: no await) ─▶ outbox ─▶ `Outgoing` sends it
+    later answers: held pulls, flushed sends, finished tasks ──┘
 
 A read brings tens of frames from clients that pipeline. `feed` handles all of them without
-awaiting. Then `batch_done` lets the store write once for all, one send carries all answers, and
-`batch_sent` does the work that no answer depends on. The task that finds queued answers and no
-current send becomes the sender, so that a plain request costs no task switch. While the peer does
-not accept answers, the reader waits in `drain` and TCP slows the peer down.
+awaiting, and one send carries all answers of a loop iteration (`outgoing.py`). Only what the kernel
+does not take at once needs a task. Meanwhile the reader waits, and TCP slows the peer down.
 
 `feed` stops early in two cases. At `outbound_bytes_max` of answers it goes on after they were
 sent, because small requests may ask for gigabytes. After `REQUESTS_AT_ONCE` requests, or one that
@@ -35,11 +33,11 @@ from broker_trio.remoting.dispatch import (
     Parked,
     Request,
     Response,
-    Served,
-    Taken,
+    Take,
     settle,
 )
 from broker_trio.remoting.limits import RemotingLimits
+from broker_trio.remoting.outgoing import Outgoing
 from broker_trio.remoting.stats import RemotingStats
 from broker_trio.runtime.tls.stream import TlsStream
 from broker_trio.wire.frames.command import ONEWAY, RESPONSE, Command
@@ -48,8 +46,10 @@ from broker_trio.wire.frames.serialize import encode_parts
 
 log = structlog.get_logger("remoting")
 REMARK_CHARS_MAX: Final = 1_024  # remarks may repeat text of the peer
-JOIN_BYTES_MAX: Final = 1 << 20  # the most bytes of answers that are joined for one send
+CHUNK_BYTES: Final = 1 << 20  # a peer must accept so many within `write_stall_s`
+SHARED_BYTES_MAX: Final = 16 << 10  # a longer read or outbox does not wait for other connections
 REQUESTS_AT_ONCE: Final = 64  # or bursts, before other connections get their turn
+DELAYED_MAX: Final = 256  # refusals that are kept back; then no further request is read
 AT_ONCE: Final = range(REQUESTS_AT_ONCE)
 SUCCESS: Final = int(ResponseCode.SUCCESS)  # Python 3.11 looks up the members of an enum slowly
 PEER_LEFT: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
@@ -70,8 +70,7 @@ class Connection:
         dispatcher: Dispatcher,
         limits: RemotingLimits,
         stats: RemotingStats,
-        batch_done: Callable[[], None],
-        batch_sent: Callable[[], None],
+        outgoing: Outgoing,
         relieve: Callable[[], None],
     ) -> None:
         """`relieve` closes connections when the buffers of all of them together pass a limit."""
@@ -88,21 +87,20 @@ class Connection:
         self._stream = stream
         self._send_nowait: Callable[[bytes], int] | None = getattr(stream, "send_nowait", None)
         self._dispatcher, self._limits, self._stats = dispatcher, limits, stats
-        self._batch_done, self._batch_sent, self._relieve = batch_done, batch_sent, relieve
+        self.outgoing, self._relieve = outgoing, relieve
         self._frames = FrameBuffer(limits.frame_bytes_max, limits.header_bytes_max)
-        self._take = dispatcher.take_burst
+        self._take: Take | None = None
         self._is_one_by_one = False  # for the rest of a read with an unusual request
         self._outbox: list[bytes] = []
         self._outbox_bytes = 0
         self.buffered = 0  # bytes of an unfinished frame
         self.unsent = 0  # bytes of the outbox and of what is being sent
-        self._sending = False
+        self._sending = False  # a task waits for the peer to accept answers
         self._feeding = False
-        self._wake = trio.Event()
         self._room = trio.Event()
         self._closed = False
         self._parked = 0
-        self._tasks = 0
+        self._tasks = self._delayed = 0
         self._nursery: trio.Nursery | None = None
         self._calls: dict[int, tuple[trio.Event, list[Command]]] = {}
         self._next_opaque = 0
@@ -118,51 +116,40 @@ class Connection:
 
     async def run(self, read_first: ReadFirst | None = None) -> None:
         """Serve until the peer disconnects or breaks the protocol, or `scope` is cancelled."""
-        try:
-            with self.scope:
-                async with trio.open_nursery() as nursery:
-                    self._nursery = nursery
-                    nursery.start_soon(self._write_later)
+        with self.scope:
+            async with trio.open_nursery() as nursery:
+                self._nursery = nursery
+                try:
                     with suppress(*PEER_LEFT):
                         await self._read(read_first)
-                    nursery.cancel_scope.cancel()
-        except* PEER_LEFT:
-            pass  # the peer disconnected, which is no error
-        finally:
-            self._close()
+                finally:
+                    self._close()
+                nursery.cancel_scope.cancel()
 
     async def _read(self, read_first: ReadFirst | None) -> None:
         plain, size = self._stream, self._limits.read_bytes
         data = await (read_first(self, plain) if read_first else plain.receive_some(size))
-        while data:
-            self._stats.bytes_in += len(data)
-            try:
-                while self._feed(data):
-                    data = b""
-                    self._batch_sent()
+        try:
+            while data:
+                self._stats.bytes_in += len(data)
+                self._frames.receive_data(data)
+                self._is_one_by_one = False
+                while self._feed():
                     await self._drain()
                     await trio.lowlevel.checkpoint()
-            except RemoteProtocolError as error:
-                self._stats.protocol_error(error)
-                log.info("connection.protocol_error", peer=self.peer_address, error=str(error))
-                self._batch_sent()
-                await self._drain()
-                return
-            try:
-                is_sent = self._send_now()
-            finally:
-                self._batch_sent()
-            if not is_sent:
-                await self._drain()
-            data = await self._stream.receive_some(size)
+                is_large = max(len(data), self._outbox_bytes) > SHARED_BYTES_MAX
+                if is_large or (self._sending and self._outbox):
+                    await self._drain()
+                data = await self._stream.receive_some(size)
+        except RemoteProtocolError as error:
+            self._stats.protocol_error(error)
+            log.info("connection.protocol_error", peer=self.peer_address, error=str(error))
+        await self._drain()
 
-    def _feed(self, data: bytes | bytearray) -> bool:
+    def _feed(self) -> bool:
         """Handle complete frames; answers wait in the outbox. True: there may be more frames."""
         now = self.last_active = self._now()
         frames, dispatcher = self._frames, self._dispatcher
-        if data:
-            reorder, self._is_one_by_one = dispatcher.reorder, False
-            frames.receive_data(data if reorder is None or frames.buffered else reorder(data))
         self._feeding = True
         count = 0
         try:
@@ -183,29 +170,24 @@ class Connection:
                 else:
                     count += 1
                     self._handle(command, now)
-                    if command.code in dispatcher.long:
+                    if command.code in dispatcher.long or self._delayed >= DELAYED_MAX:
                         break
                 if self._outbox_bytes > self._limits.outbound_bytes_max:
                     break
             return True
         finally:
-            self._batch_done()
+            self.outgoing.handled()
             self._feeding = False
             self._note_frames(count, now)
 
-    def _took(self, taken: Taken, now: float) -> None:
+    def _took(self, burst: Burst, now: float) -> None:
         """Queue the answers of frames that were handled together, now or as they come."""
-        if isinstance(taken, Served):
-            self._stats.answered(taken.code, SUCCESS, self._now() - now, count=taken.frames)
-            if not self._closed:
-                self._queue(taken.answers)
-            return
-        taken.received = now
-        taken.deliver_to(self._answer_burst)
-        if taken.waiting:
-            taken.parked = True
-            self._parked += taken.waiting
-            self._stats.parked += taken.waiting
+        burst.received = now
+        burst.deliver_to(self._answer_burst)
+        if burst.waiting:
+            burst.parked = True
+            self._parked += burst.waiting
+            self._stats.parked += burst.waiting
 
     def _answer_burst(self, burst: Burst, code: int, answers: list[bytes]) -> None:
         """Count and queue the answers of several frames, as `_answer` does for one."""
@@ -249,15 +231,26 @@ class Connection:
             self._answered(command)
             return
         dispatcher = self._dispatcher
-        self._take = dispatcher.take_after.get(command.code, dispatcher.take_burst)
+        self._take = dispatcher.take_after.get(command.code)
         request = Request(self, command, now, self._answer)
         result = dispatcher.dispatch(request)
-        if isinstance(result, Response):
-            request.answer(result)
-        elif isinstance(result, Parked):
+        if isinstance(result, Parked):
             self._park(request)
-        else:
+        elif not isinstance(result, Response):
             self._start_task(request, result)
+        elif result.delay_s:
+            assert self._nursery is not None
+            self._delayed += 1
+            command.ext, command.body = {}, b""
+            self._nursery.start_soon(self._answer_late, request, result)
+        else:
+            request.answer(result)
+
+    async def _answer_late(self, request: Request, response: Response) -> None:
+        await trio.sleep(response.delay_s)
+        self._delayed -= 1
+        request.answer(response)
+        self._wake_reader()
 
     def _park(self, request: Request) -> None:
         if not request.answered:  # a flush may have come before we got here
@@ -289,7 +282,7 @@ class Connection:
             self._park(request)
         else:
             request.answer(result)
-            self._batch_done()
+        self.outgoing.handled()
 
     @property
     def parked_full(self) -> bool:
@@ -329,6 +322,8 @@ class Connection:
         return Response(ResponseCode.SYSTEM_BUSY, remark)
 
     def _queue(self, parts: list[bytes]) -> None:
+        if not self._outbox and not self._sending:
+            self.outgoing.add(self._send_now)
         size = sum(map(len, parts))
         self._outbox += parts
         self._outbox_bytes += size
@@ -336,56 +331,54 @@ class Connection:
         self._stats.outbound_bytes += size
         if self._stats.outbound_bytes > self._limits.outbound_total_bytes_max:
             self._relieve()
-        if not self._feeding and not self._sending:
-            self._wake.set()
 
-    async def _write_later(self) -> None:
-        with suppress(*PEER_LEFT):
-            while True:
-                await self._wake.wait()
-                self._wake = trio.Event()
-                await self._drain()
-        self.scope.cancel()
-
-    def _send_now(self) -> bool:
-        """Send all answers without waiting; returns False if some are left for `_drain`."""
-        if self._send_nowait is None or self._sending or self._closed:
-            return False
-        if not self._outbox:
-            return True
+    def _send_now(self) -> None:
+        """Send the answers that the kernel takes without waiting, and leave the rest to a task."""
+        if self._closed or self._sending:
+            return
         data = b"".join(self._outbox)
-        sent = self._send_nowait(data)
-        self._stats.bytes_out += sent
-        self._stats.outbound_bytes -= sent
-        self.unsent -= sent
-        left = self._outbox_bytes = len(data) - sent
-        self._outbox = [data[sent:]] if left else []
-        return not left
+        try:
+            sent = self._send_nowait(data) if self._send_nowait else 0
+        except PEER_LEFT:
+            self.give_up()
+            return
+        self._outbox, self._outbox_bytes = [], 0
+        self._count_sent(sent)
+        if sent < len(data):
+            assert self._nursery is not None
+            self._sending, self.send_began = True, self._now()
+            self._nursery.start_soon(self._send_rest, memoryview(data)[sent:])
+
+    def _count_sent(self, size: int) -> None:
+        self._stats.bytes_out += size
+        self.last_active = self._now()
+        if not self._closed:
+            self._stats.outbound_bytes -= size
+            self.unsent -= size
+
+    async def _send_rest(self, data: memoryview) -> None:
+        try:
+            for at in range(0, len(data), CHUNK_BYTES):
+                await self._stream.send_all(chunk := data[at : at + CHUNK_BYTES])
+                self._count_sent(len(chunk))
+                self.send_began = self.last_active
+        except PEER_LEFT:
+            self.give_up()
+        self._sending, self.send_began = False, None
+        if self._outbox:
+            self.outgoing.add(self._send_now)
+        self._wake_reader()
+
+    def _wake_reader(self) -> None:
+        self._room.set()
+        self._room = trio.Event()
 
     async def _drain(self) -> None:
-        """Send all queued answers; a task that is sending already sends these as well."""
-        if self._sending:
-            while self._outbox_bytes > self._limits.outbound_bytes_max:
-                await self._room.wait()  # stop reading until the peer accepts answers
-            return
-        self._sending = True
-        try:
-            while self._outbox:
-                parts, self._outbox = self._outbox, []
-                self._outbox_bytes = 0
-                self.send_began = self._now()
-                for chunk in joined(parts):
-                    await self._stream.send_all(chunk)
-                    self._stats.bytes_out += len(chunk)
-                    if not self._closed:
-                        self._stats.outbound_bytes -= len(chunk)
-                        self.unsent -= len(chunk)
-                    self.last_active = self.send_began = self._now()
-                self._room.set()
-                self._room = trio.Event()
-        finally:
-            self._sending = False
-            self.send_began = None
+        """Wait until the peer has accepted all queued answers, and not too many are delayed."""
+        self.outgoing.flush()
+        while self._sending or self._delayed >= DELAYED_MAX:
+            await self._room.wait()
+            self.outgoing.flush()
 
     def _answered(self, command: Command) -> None:
         waiting = self._calls.pop(command.opaque, None)
@@ -463,19 +456,3 @@ def shortened(remark: str | None) -> str | None:
     if remark is None or len(remark) <= REMARK_CHARS_MAX:
         return remark
     return remark[:REMARK_CHARS_MAX] + "…"
-
-
-def joined(parts: list[bytes]) -> list[bytes]:
-    """Join many small parts to a few large chunks, for one send each."""
-    if len(parts) == 1:
-        return parts
-    chunks: list[bytes] = []
-    start = size = 0
-    for index, part in enumerate(parts):
-        size += len(part)
-        if size >= JOIN_BYTES_MAX:
-            chunks.append(b"".join(parts[start : index + 1]))
-            start, size = index + 1, 0
-    if start < len(parts):
-        chunks.append(b"".join(parts[start:]))
-    return chunks

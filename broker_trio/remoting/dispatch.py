@@ -12,7 +12,7 @@ or raises `Refused`. A handler never sees the connection. One-way requests have 
 the connection drops their answers.
 """
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Generic, Literal, Protocol, TypeVar, final
 
@@ -39,6 +39,7 @@ class Response(msgspec.Struct, gc=False):
     ext: Ext | None = None
     body: bytes | list[bytes] = b""
     frame: Callable[[Command], list[bytes]] | None = None
+    delay_s: float = 0.0  # for which the connection keeps it back
 
 
 class Session(Protocol):
@@ -75,6 +76,11 @@ class Session(Protocol):
 
 class Caller(Protocol):
     """The sender of a request, with the rights that its account has now."""
+
+    @property
+    def name(self) -> str:
+        """The account that the request is made for; empty if it names none that is proven."""
+        ...
 
     def require(self, *needs: Need) -> None:
         """See `Request.require`."""
@@ -167,6 +173,14 @@ class Diverted(Refused):
         self.take = take
 
 
+class Throttled(Refused):
+    """A refusal that its sender gets only after `delay_s`, to slow it down."""
+
+    def __init__(self, code: ResponseCode, remark: str, delay_s: float) -> None:
+        super().__init__(code, remark)
+        self.delay_s = delay_s
+
+
 log = structlog.get_logger("remoting")
 PARKED: Final = Parked()
 Later = Callable[[], Awaitable[Response | Parked]]
@@ -207,16 +221,6 @@ class Route(Generic[H]):
 
 
 @final
-class Served(msgspec.Struct, gc=False):
-    """Frames with one request code that were handled together, and have all succeeded."""
-
-    code: int
-    frames: int
-    size: int  # bytes of all frames
-    answers: list[bytes]  # the buffers of their answers; none for one-way requests
-
-
-@final
 class Burst:
     """Frames that were handled together. Their answers come in the same order, at once or later.
 
@@ -226,7 +230,7 @@ class Burst:
     __slots__ = ("_deliver", "_early", "code", "frames", "parked", "received", "size", "waiting")
 
     def __init__(self, code: int, frames: int, size: int) -> None:
-        """The arguments are those of `Served`."""
+        """`size` counts the bytes of all frames."""
         self.code = code
         self.frames, self.size, self.waiting = frames, size, frames
         self.received, self.parked = 0.0, False
@@ -253,8 +257,7 @@ class Burst:
 ONE_BY_ONE: Final = Burst(0, 0, 0)
 """Instead of a burst: some frames are unusual or refused, so that each must go to its route."""
 
-Taken = Served | Burst
-Take = Callable[[Session, bytes | bytearray, int], Taken | None]
+Take = Callable[[Session, bytes | bytearray, int], Burst | None]
 
 
 class Dispatcher:
@@ -265,14 +268,11 @@ class Dispatcher:
     None if the frame must go to its route, and `ONE_BY_ONE` if all frames of the read must.
 
     A request is most likely of the same kind as the one before. So the code of a connection's last
-    routed request chooses its next `Take`: one of `take_after`, or else `take_burst`.
+    routed request chooses its next `Take`, if `take_after` has one.
     """
 
-    def __init__(self, routes: Iterable[Route[Any]], take_burst: Take | None = None) -> None:
-        self.take_burst = take_burst
-        self.take_after: dict[int, Take] = {}
-        self.reorder: Callable[[bytes | bytearray], bytes | bytearray] | None = None
-        """May change the order of the frames of a read that begins with a frame."""
+    def __init__(self, routes: Iterable[Route[Any]], take_after: Mapping[int, Take] = {}) -> None:
+        self.take_after = take_after
         self.routes: dict[int, Route[Any]] = {}
         for route in routes:
             assert route.code not in self.routes, f"two handlers for {route.code.name}"
@@ -304,6 +304,8 @@ class Dispatcher:
 
 def answer_to(error: Refused | msgspec.ValidationError | RemoteProtocolError) -> Response:
     """The answer for a refusal or a malformed request."""
+    if isinstance(error, Throttled):
+        return Response(error.code, error.remark, delay_s=error.delay_s)
     if isinstance(error, Refused):
         return Response(error.code, error.remark, dict(error.fields or {}))
     return Response(ResponseCode.SYSTEM_ERROR, f"{type(error).__name__}: {error}")

@@ -15,6 +15,7 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.remoting.connection import Connection, ReadFirst
 from broker_trio.remoting.dispatch import Dispatcher, Request, Response
 from broker_trio.remoting.limits import MIB, RemotingLimits
+from broker_trio.remoting.outgoing import Outgoing
 from broker_trio.remoting.rate_limited_log import LogLimit
 from broker_trio.remoting.stats import RemotingStats
 
@@ -52,7 +53,9 @@ class ConnectionRefusals:
         self._total = 0
         self._log_limit = LogLimit(LOG_EVERY_S)
 
-    async def refuse(self, stream: trio.abc.Stream, peer: str, setting: str) -> None:
+    async def refuse(
+        self, stream: trio.abc.Stream, peer: str, setting: str, outgoing: Outgoing
+    ) -> None:
         """Log the refusal and answer requests with it for a moment; the caller closes `stream`."""
         limit, setting = getattr(self._limits, setting), f"remoting.{setting}"
         self._total += 1
@@ -71,7 +74,7 @@ class ConnectionRefusals:
         number = self._total
         connection = self._open[number] = Connection(
             number, stream, peer, _Refusing(remark, scope), self._limits, self._stats,
-            lambda: None, lambda: None, partial(self._give_up, number),
+            outgoing, partial(self._give_up, number),
         )  # fmt: skip
         try:
             with scope:

@@ -16,33 +16,27 @@ from broker_trio.model.addresses import host_of
 from broker_trio.remoting.connection import Connection
 from broker_trio.remoting.dispatch import Dispatcher
 from broker_trio.remoting.limits import RemotingLimits
+from broker_trio.remoting.outgoing import BatchHooks, Outgoing
 from broker_trio.remoting.refusals import ConnectionRefusals
 from broker_trio.remoting.stats import RemotingStats
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.remoting.tls.opening import PortOpening
-from broker_trio.remoting.tls.reception import Reception
-from broker_trio.runtime.network import TcpListener, TcpStream
 from broker_trio.runtime.seams import Listener, Network
 from broker_trio.runtime.slices import Slices, for_each, in_slices
-from broker_trio.runtime.tls.lobby import HAS_LOBBY
 
 log = structlog.get_logger("remoting")
 SWEEP_S: Final = 1.0
 CHECKED_A_SLICE: Final = 1_000
 CLOSED_A_SLICE: Final = 16
-BLOCKS_EACH: Final = 100  # of Python's memory, for a connection with its two tasks
-
-
-def _nothing() -> None:
-    """The default of callbacks that are not given."""
+NO_HOOKS: Final = BatchHooks()
 
 
 @final
 class RemotingServer:
     """Serves the routes of a dispatcher on any number of addresses.
 
-    `batch_done` is called after the requests of a socket read were handled and before their answers
-    are sent, `batch_sent` afterwards. `on_close` is called with each connection that has ended.
+    `batch` is done once for all requests of a loop iteration (`outgoing.py`). `on_close` is called
+    with each connection that has ended.
     With a `TlsNetwork`, connections speak TLS as its settings say.
     """
 
@@ -52,19 +46,16 @@ class RemotingServer:
         dispatcher: Dispatcher,
         limits: RemotingLimits,
         *,
-        batch_done: Callable[[], None] = _nothing,
-        batch_sent: Callable[[], None] = _nothing,
+        batch: BatchHooks = NO_HOOKS,
         on_close: Callable[[Connection], None] | None = None,
     ) -> None:
         self.stats = RemotingStats()
         self.connections: dict[int, Connection] = {}
         self.dispatcher = dispatcher
         self._network, self._limits = network, limits
-        self._batch_done, self._batch_sent = batch_done, batch_sent
-        self._on_close = on_close
+        self._batch, self._on_close = batch, on_close
         self._opening = PortOpening(network) if isinstance(network, TlsNetwork) else None
         self._read_first = self._opening.open if self._opening else None
-        self._receptions: list[Reception] = []
         self._refusals = ConnectionRefusals(limits, self._read_first)
         self._next_id = 0
         self._per_host: dict[str, int] = {}
@@ -82,56 +73,45 @@ class RemotingServer:
         `OSError` if the address cannot be bound.
         """
         listener = await self._network.listen(where) if isinstance(where, str) else where
-        async with trio.open_nursery() as connections:
-            async with trio.open_nursery() as doors:
-                self._doors.append(doors.cancel_scope)
-                if len(self._doors) == 1:  # one sweep covers the connections of all listeners
-                    doors.start_soon(self._sweep)
-                if reception := self._reception(listener, connections):
-                    doors.start_soon(reception.run)
-                task_status.started(listener.address)
-                serve_one = partial(self._serve_one, reception)
-                await trio.serve_listeners(serve_one, [listener], handler_nursery=connections)
-            connections.cancel_scope.deadline = trio.current_time() + self._limits.stop_grace_s
-            await in_slices(for_each(self.connections.values(), _close_if_idle, CLOSED_A_SLICE))
+        outgoing = Outgoing(self._batch)
 
-    def _reception(self, listener: Listener, connections: trio.Nursery) -> Reception | None:
-        """None without TLS, and where connections have no descriptor to wait for."""
-        has_tls = isinstance(self._network, TlsNetwork) and self._network.settings.is_on
-        if not (self._opening and has_tls and HAS_LOBBY and isinstance(listener, TcpListener)):
-            return None
-        self._receptions.append(Reception(self._opening, connections, self._end))
-        return self._receptions[-1]
+        async with trio.open_nursery() as sending:
+            sending.start_soon(outgoing.run)
+            async with trio.open_nursery() as connections:
+                async with trio.open_nursery() as doors:
+                    self._doors.append(doors.cancel_scope)
+                    if len(self._doors) == 1:  # one sweep covers the connections of all listeners
+                        doors.start_soon(self._sweep)
+                    task_status.started(listener.address)
+                    serve_one = partial(self._serve_one, outgoing)
+                    await trio.serve_listeners(serve_one, [listener], handler_nursery=connections)
+                connections.cancel_scope.deadline = trio.current_time() + self._limits.stop_grace_s
+                await in_slices(for_each(self.connections.values(), _close_if_idle, CLOSED_A_SLICE))
+            outgoing.flush()
+            sending.cancel_scope.cancel()
 
     def stop(self) -> None:
         """Accept no further connection; open ones have `stop_grace_s` to receive their answers."""
         for scope in self._doors:
             scope.cancel()
 
-    def needed_blocks(self) -> int:
-        """The connections' part of the estimate for `explain_memory`."""
-        return BLOCKS_EACH * len(self.connections)
-
-    async def _serve_one(self, reception: Reception | None, stream: trio.abc.Stream) -> None:
+    async def _serve_one(self, outgoing: Outgoing, stream: trio.abc.Stream) -> None:
         peer: str = getattr(stream, "peer_address", "unknown")
         if reason := self._limit_reached(host_of(peer)):
             self.stats.refuse(reason)
             try:
-                await self._refusals.refuse(stream, peer, f"{reason}_max")
+                await self._refusals.refuse(stream, peer, f"{reason}_max", outgoing)
             finally:
                 await trio.aclose_forcefully(stream)
             return
-        if reception and isinstance(stream, TcpStream):
-            stream = stream.take_over()  # Trio closes the stream of a handler that returns
-            reception.admit(self._add(stream, peer), stream)
-            return
-        connection = self._add(stream, peer)
+        connection = self._add(stream, peer, outgoing)
         try:
             await connection.run(self._read_first)
         finally:
-            await self._end(connection, stream)
+            self._forget(connection, host_of(peer))
+            await trio.aclose_forcefully(stream)
 
-    def _add(self, stream: trio.abc.Stream, peer: str) -> Connection:
+    def _add(self, stream: trio.abc.Stream, peer: str, outgoing: Outgoing) -> Connection:
         host = host_of(peer)
         self._next_id += 1
         connection = Connection(
@@ -141,8 +121,7 @@ class RemotingServer:
             self.dispatcher,
             self._limits,
             self.stats,
-            self._batch_done,
-            self._batch_sent,
+            outgoing,
             self._relieve,
         )
         self.connections[connection.id] = connection
@@ -150,10 +129,6 @@ class RemotingServer:
         self.stats.connections += 1
         self.stats.accepted += 1
         return connection
-
-    async def _end(self, connection: Connection, stream: trio.abc.Stream) -> None:
-        self._forget(connection, host_of(connection.peer_address))
-        await trio.aclose_forcefully(stream)
 
     def _limit_reached(self, host: str) -> str | None:
         if len(self.connections) >= self._limits.connections_max:
@@ -210,8 +185,6 @@ class RemotingServer:
                 self.stats.count_error(cause)
                 log.info("connection.timeout", peer=connection.peer_address, cause=cause)
                 connection.scope.cancel()
-                for reception in self._receptions:
-                    reception.wake(connection.id)
                 closed += 1
             if closed == CLOSED_A_SLICE or not count % CHECKED_A_SLICE:
                 closed = 0
@@ -219,7 +192,8 @@ class RemotingServer:
 
 
 def _close_if_idle(connection: Connection) -> None:
-    if connection.send_began is None:
+    connection.outgoing.flush()
+    if not connection.unsent:
         connection.scope.cancel()
 
 

@@ -17,7 +17,6 @@ from typing import Final, final
 import trio
 
 from broker_trio.model.parse import addresses
-from broker_trio.runtime.pauses.shortcut import read_shortcut
 from broker_trio.runtime.seams import Listener
 
 BACKLOG: Final = 1024  # a fleet of clients reconnects at once; the kernel caps it at somaxconn
@@ -116,7 +115,6 @@ class TcpStream(trio.abc.HalfCloseableStream):
 
     def __init__(self, stream: trio.SocketStream) -> None:
         self._stream, self._fileno = stream, stream.socket.fileno
-        self._wait_alone = read_shortcut().wait
         self.peer_address = _peer_address(stream.socket)
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
@@ -140,24 +138,15 @@ class TcpStream(trio.abc.HalfCloseableStream):
     async def wait_send_all_might_not_block(self) -> None:
         await self._stream.wait_send_all_might_not_block()
 
-    def fileno(self) -> int:
-        return self._fileno()
-
-    def take_over(self) -> "TcpStream":
-        """Move the connection to a new stream; closing this one no longer ends it."""
-        return TcpStream(trio.SocketStream(trio.socket.socket(fileno=self._stream.socket.detach())))
-
     async def send_eof(self) -> None:
         await self._stream.send_eof()
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Trio's own method first tries a read, which after an answer nearly always fails."""
         if isinstance(max_bytes, int) and max_bytes > 0 and (number := self._fileno()) >= 0:
-            if not self._wait_alone(number):
-                await trio.lowlevel.wait_readable(number)
-                number = self._fileno()  # another task may have closed it
+            await trio.lowlevel.wait_readable(number)
             try:
-                return os.read(number, max_bytes)
+                return os.read(self._fileno(), max_bytes)  # another task may have closed it
             except OSError as error:
                 if error.errno not in {errno.EAGAIN, errno.EBADF}:  # Trio handles these two
                     raise trio.BrokenResourceError(str(error)) from error

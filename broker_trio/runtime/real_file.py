@@ -5,7 +5,7 @@ disk, the 2 GiB limit of one call), and an unnoticed short write would be a hole
 Reads loop as well: RWF_NOWAIT returns the cached head of a range whose tail is not cached, and the
 caller must not take such a short answer for the end of the file.
 
-Worker threads use a duplicate of the descriptor, made in the thread under the file's lock. So
+Worker threads use a duplicate of the descriptor, made under the file's lock. So
 `close` on the event loop cannot close a descriptor that a thread uses, nor can its number be reused
 for another file meanwhile. The lock is held for one `dup` or `close`, never during I/O.
 """
@@ -14,6 +14,7 @@ import errno
 import os
 import threading
 from collections.abc import Sequence
+from queue import SimpleQueue
 from typing import Final, final
 
 import trio
@@ -40,6 +41,66 @@ class Threads:
         self.metadata = trio.CapacityLimiter(4)
         # One buffer is enough for read_at_nowait: it runs on the event loop and never awaits.
         self.scratch = memoryview(bytearray(SCRATCH_BYTES))
+
+
+@final
+class FlushThread:
+    """One thread of the process that does nothing but fdatasync, for one caller at a time.
+
+    The commit log is flushed hundreds of times a second. `trio.to_thread` takes three loop
+    iterations for each and twice the CPU time; this thread reports through a pipe, in one.
+    """
+
+    def __init__(self) -> None:
+        self.reset()
+        os.register_at_fork(after_in_child=self.reset)
+
+    def reset(self) -> None:
+        """Begin without a thread, as the child of a fork does."""
+        self._in_use = threading.Lock()
+        self._descriptors: SimpleQueue[int] = SimpleQueue()
+        self._results = -1
+
+    async def try_flush(self, original: int) -> bool:
+        """Flush; False at once if the thread is in use, as it stays after a cancellation."""
+        if not self._in_use.acquire(blocking=False):
+            return False
+        try:
+            if self._results < 0:
+                results, writable = os.pipe()
+                threading.Thread(target=self._work, args=(writable,), daemon=True).start()
+                self._results = results
+            descriptor = os.dup(original)
+        except BaseException:
+            self._in_use.release()
+            raise
+        self._descriptors.put(descriptor)
+        try:
+            await trio.lowlevel.wait_readable(self._results)
+        except BaseException:
+            trio.lowlevel.start_thread_soon(lambda: self._finish(descriptor), lambda _: None)
+            raise
+        if code := self._finish(descriptor):
+            raise OSError(code, os.strerror(code))
+        return True
+
+    def _finish(self, descriptor: int) -> int:
+        (code,) = os.read(self._results, 1)
+        os.close(descriptor)
+        self._in_use.release()
+        return code
+
+    def _work(self, results: int) -> None:
+        while True:
+            descriptor, code = self._descriptors.get(), 0
+            try:
+                _fdatasync(descriptor)
+            except OSError as error:
+                code = error.errno or errno.EIO
+            os.write(results, bytes((code,)))
+
+
+_FLUSH_THREAD: Final = FlushThread()
 
 
 def write_parts(descriptor: int, parts: Sequence[Buffer], at: int) -> int:
@@ -207,13 +268,16 @@ class RealFile:
             descriptor = self._duplicate()
             try:
                 _fdatasync(descriptor)
-            except OSError as error:
-                error.filename = self._full
-                raise
             finally:
                 os.close(descriptor)
 
-        await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=self._threads.flush)
+        try:
+            if not await _FLUSH_THREAD.try_flush(self._descriptor):
+                limiter = self._threads.flush
+                await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=limiter)
+        except OSError as error:
+            error.filename = self._full
+            raise
 
     def close(self) -> None:
         """Close the file; safe to call twice. Every other call afterwards fails with EBADF."""

@@ -33,6 +33,7 @@ import structlog
 import trio
 
 from broker_trio.model.errors import ConfigError, StoreCorrupt, StoreFailed
+from broker_trio.runtime.clock import LoopClock
 from broker_trio.runtime.notify import Notifier
 from broker_trio.runtime.pauses.garbage import GarbageSchedule
 from broker_trio.runtime.pauses.steps import StepWatch
@@ -208,4 +209,4 @@ def run_role(name: str, role: Role, *, grace_s: float) -> int:
     async def main() -> int:
         return await supervise(name, role, grace_s=grace_s, notifier=notifier, on_ready=on_ready)
 
-    return trio.run(main)
+    return trio.run(main, clock=LoopClock())

@@ -195,15 +195,21 @@ class SimStream(trio.abc.HalfCloseableStream):
             rest = memoryview(data)
             while rest:
                 await self._wait_room()
-                size = min(len(rest), self._out.room())
-                self._out.send(bytes(rest[:size]))
-                rest = rest[size:]
-                self.other._expect()
-                if self._peer_forgot:
-                    self.reset(self._into.there.arrival())
+                rest = rest[self.send_nowait(rest) :]
             self._check_send()
         finally:
             self._sending = False
+
+    def send_nowait(self, data: Buffer) -> int:
+        """As `TcpStream.send_nowait`."""
+        self._check_send()
+        size = min(len(data), self._out.room())
+        if size:
+            self._out.send(bytes(data[:size]))
+            self.other._expect()
+            if self._peer_forgot:
+                self.reset(self._into.there.arrival())
+        return size
 
     async def wait_send_all_might_not_block(self) -> None:
         if self._sending:

@@ -47,7 +47,6 @@ class PackedBatch(msgspec.Struct, gc=False):
 
     head: BatchHead
     end: int
-    size_max: int  # of one record
     units: bytes
     rows: bytes
     properties: Sequence[bytes]  # of each record, as stored
@@ -55,13 +54,13 @@ class PackedBatch(msgspec.Struct, gc=False):
 
     @classmethod
     def of(
-        cls, head: BatchHead, size_max: int, units: bytes, rows: bytes, properties: Sequence[bytes]
+        cls, head: BatchHead, units: bytes, rows: bytes, properties: Sequence[bytes]
     ) -> "PackedBatch":
         topic, queue_id, first, _, sys_flag, _, _, stored_ms, _, _ = head
         at, text = len(properties) - 1, properties[-1]
         position, size, code = UNIT.unpack_from(units, at * UNIT_BYTES)
         last = topic, queue_id, first + at, position, size, code, stored_ms, sys_flag, text
-        return cls(head, position + size, size_max, units, rows, properties, _new(Entry, last))
+        return cls(head, position + size, units, rows, properties, _new(Entry, last))
 
     def entries(self) -> list[Entry]:
         return _entries(self.head, self.units, self.properties)
@@ -85,13 +84,12 @@ def _stored(properties: bytes, added: bytes) -> bytes:
 
 
 @compiled()
-def batch_size(body: bytes, added: bytes, empty_size: int) -> tuple[int, int]:
-    """The bytes of all records and of the largest; one without any content has `empty_size`."""
-    sizes = [
+def batch_size(body: bytes, added: bytes, empty_size: int) -> int:
+    """The bytes of all records; one without any content has `empty_size`."""
+    return sum(
         empty_size + len(item.body) + len(_stored(item.properties, added))
         for item in decode_batch(body)
-    ]
-    return sum(sizes), max(sizes)
+    )
 
 
 @compiled(crc32, topic_field, tags_code_of, topic_key_hash)

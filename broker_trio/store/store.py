@@ -1,7 +1,7 @@
 """Joins the commit log, the consume queues and the key index into the store that a broker uses.
 
     handler: appender.append ─▶ (when_durable)               atomic, no system call
-    server, once per socket read: write_out                  one write; ASYNC_FLUSH dispatches
+    server, once per loop iteration: write_out               one write; ASYNC_FLUSH dispatches
     flusher: fsync ─▶ flushed_offset                         SYNC_FLUSH dispatches, then answers
     every queue_flush_interval_ms: fsync queues and index
     every checkpoint_interval_ms: save how far they are on disk, and Apache's checkpoint
@@ -129,6 +129,10 @@ class Store:
         self.write_log()
         self.dispatch_written()
 
+    def has_unwritten(self) -> bool:
+        """Whether records were appended since the last `write_log`."""
+        return self.stats.appended_count != self._put_count
+
     def write_log(self) -> None:
         """Write, as answers require. The caller calls `dispatch_written` before it awaits."""
         count = self.stats.appended_count - self._put_count
@@ -226,6 +230,7 @@ class Store:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._flusher.run)
+                nursery.start_soon(self._flusher.tick)
                 nursery.start_soon(self._flusher.expire)
                 nursery.start_soon(self._durability.run)
                 nursery.start_soon(self.retention.run)

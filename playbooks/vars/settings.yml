@@ -40,6 +40,11 @@ known_settings:
       offsets_persist_interval_ms: {}
       slave_read_enable: {}
       young_queue_bytes: {}
+    quotas:
+      account_bytes_per_s: {}
+      account_messages_per_s: {}
+      topic_bytes_per_s: {}
+      topic_messages_per_s: {}
     region_id: {}
     register_interval_s: {}
     remoting:
@@ -200,6 +205,11 @@ settings_since:
     pop: '0.8'
     pop.group_leases_max: '0.8'
     pop.leases_max: '0.8'
+    quotas: '0.8'
+    quotas.account_bytes_per_s: '0.8'
+    quotas.account_messages_per_s: '0.8'
+    quotas.topic_bytes_per_s: '0.8'
+    quotas.topic_messages_per_s: '0.8'
     replication.alone: '0.6'
     replication.floating_address: '0.6'
     replication.next_key_file: '0.7'

@@ -85,8 +85,6 @@ class Meter:
     def __init__(self, cluster, idle_s):
         self.cluster, self.broker, self.idle_s = cluster, cluster.plan.brokers[0], idle_s
         self.figures, self.steps = {}, {}
-        started = cluster.steps(collect=True)
-        self._others = {name: one["blocks"] - one["explained"] for name, one in started.items()}
 
     def client(self):
         return closing(Client(self.broker.port))
@@ -119,10 +117,6 @@ class Meter:
                 scrape(process.http)
         self.memory()
         found = self.cluster.steps(collect=True)
-        self.figures["Python's blocks, % of the estimate"] = max(
-            100 * one["blocks"] / (self._others[name] + one["explained"])
-            for name, one in found.items()
-        )
         collected = found[self.broker.instance]
         self.figures["a full garbage collection, ms"] = 1e3 * collected["collection_s"]
         self.figures["objects that it freed"] = collected["freed"]

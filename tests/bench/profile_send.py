@@ -27,7 +27,6 @@ import trio
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.pair.acks import Acks
-from broker_trio.broker.pair.receipts import PairReceipts
 from broker_trio.broker.pair.stream.followers import Follower, Followers
 from broker_trio.model.hosts import encode_host
 from broker_trio.model.pair import Epoch
@@ -35,6 +34,7 @@ from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.connection import Connection
 from broker_trio.remoting.limits import RemotingLimits
+from broker_trio.remoting.outgoing import BatchHooks, Outgoing
 from broker_trio.remoting.stats import RemotingStats
 from broker_trio.runtime.ambient import fresh_entropy
 from broker_trio.runtime.clock import RealClock
@@ -88,7 +88,11 @@ def send_frame(number, batch, serialize, varied=False):
 class Sink:
     """A stream nobody reads; answers are counted and dropped."""
 
-    peer_address = "127.0.0.1:50000"
+    peer_address, size = "127.0.0.1:50000", 0
+
+    def send_nowait(self, data):
+        self.size += len(data)
+        return len(data)
 
 
 async def measure(options):
@@ -127,9 +131,8 @@ def paired(parts, store):
     acks = Acks(store, role, followers, clock, slave_timeout_s=60.0, flush_timeout_s=60.0)
     follower = Follower(PARTNER, 2, "b:1", role.epoch, clock.monotonic())
     followers.table[PARTNER] = follower
-    parts.role.checks = [acks.check]
+    parts.role.checks, parts.role.acks = [acks.check], acks
     store.on_progress = acks.release
-    parts.send.join_pair(PairReceipts(acks, role, store, parts.stats.receipts, "R", "true"))
     acks.role_changed()
 
     def ack():
@@ -143,22 +146,27 @@ def paired(parts, store):
 async def drive(parts, store, options, serialize):
     dispatcher = parts.dispatcher()
     if options.alone:
-        dispatcher.take_burst, dispatcher.take_after = None, {}
+        dispatcher.take_after = {}
+    outgoing, sink = Outgoing(BatchHooks(store.has_unwritten, store.write_out)), Sink()
     connection = Connection(
-        1, Sink(), Sink.peer_address, dispatcher, RemotingLimits(), RemotingStats(),
-        store.write_out, lambda: None, lambda: None,
+        1, sink, Sink.peer_address, dispatcher, RemotingLimits(), RemotingStats(),
+        outgoing, lambda: None,
     )  # fmt: skip
     ack = paired(parts, store) if options.mode == "pair" else lambda: None
 
     def feed(data):
-        connection._feed(data)
+        connection._frames.receive_data(data)
+        connection._feed()
+        outgoing.flush()
         ack()
+        outgoing.flush()
 
     async def settled():
         if options.mode == "disk":
             await store.wait_flushed(store.log.max_offset)
-        assert len(connection._outbox) >= frames_a_read
-        connection._outbox.clear()
+            outgoing.flush()
+        assert sink.size >= 100 * frames_a_read
+        sink.size = 0
 
     frames_a_read = FRAMES_A_READ if options.batch == 1 else 4
     reads = []

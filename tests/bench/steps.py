@@ -14,14 +14,12 @@ import gc
 import json
 import os
 import signal
-import sys
 import time
 from pathlib import Path
 
 import trio
 
 from broker_trio.cli.main import main as command_line
-from broker_trio.runtime.pauses.garbage import explained_blocks
 from broker_trio.runtime.pauses.steps import COLLECTOR
 
 
@@ -44,10 +42,9 @@ class Steps(trio.abc.Instrument):
             self.seconds, self.task = taken, COLLECTOR
 
     def collect(self, path):
-        memory = {"blocks": sys.getallocatedblocks(), "explained": explained_blocks()}
         began = time.thread_time()
         freed = gc.collect()
-        self.write(path, collection_s=time.thread_time() - began, freed=freed, **memory)
+        self.write(path, collection_s=time.thread_time() - began, freed=freed)
 
     def before_task_step(self, _task):
         self._began = time.thread_time()

@@ -8,15 +8,13 @@ from dataclasses import replace
 import pytest
 
 from broker_trio.access.table import AccountTable
-from broker_trio.broker.consume.known_pulls import IN_PULLS
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.remoting.dispatch import Dispatcher, Request, Response
 from broker_trio.sim.scenarios.access.secured import ADMIN, APP, acl_command, user_command
 from broker_trio.wire.access import rows
-from broker_trio.wire.forms.requests import cut_request, learn_form
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import decode_header, encode
-from broker_trio.wire.sends.burst import FRAME_MAX, IN_SENDS, cut_frames
+from broker_trio.wire.sends.burst import FRAME_MAX, cut_frames, learn_form
 from tests.fuzz.mutate import hunt, mutate
 from tests.seeds import short_and_long
 from tests.simulated import simulated
@@ -55,8 +53,7 @@ async def test_a_mutated_frame_is_served_only_with_its_signature_and_right(world
     )
     frames = [encode(AS_APP(send(serialize=kind))) for kind in Serialize]
     frames += [encode(AS_APP(one)) for one in (pull(), send("u"))]
-    forms = [learn_form(frame, 0, IN_SENDS) for frame in frames[:3]]
-    pull_forms = [learn_form(frames[3], 0, IN_PULLS)]
+    forms = [learn_form(frame, 0) for frame in frames[:3]]
     for _ in range(rounds):
         frame = rng.choice(frames)
         if rng.random() < 0.5:  # of the same length, so that it may pass for part of a burst
@@ -66,7 +63,7 @@ async def test_a_mutated_frame_is_served_only_with_its_signature_and_right(world
             end = 8 + int.from_bytes(frame[5:8])
             header = mutate(rng, frame[8:end], frames)
             frame = frame[:5] + len(header).to_bytes(3) + header + frame[end:]
-        cut = cut_frames(FRAME_MAX, forms, frame, 0) or cut_request(FRAME_MAX, pull_forms, frame, 0)
+        cut = cut_frames(FRAME_MAX, forms, frame, 0)
         in_burst = bool(cut and gate.sender_of_burst(session, cut))
         try:
             singly = dispatcher.dispatch(Request(session, command_in(frame), 0, print)) is success

@@ -1,11 +1,9 @@
 """Each C function gives the result of its Python reference, for good and for damaged input."""
 
-import hmac
 import os
 import random
 import re
 import struct
-from base64 import b64encode
 from importlib import import_module
 from itertools import pairwise
 from pathlib import Path
@@ -16,7 +14,6 @@ from hypothesis import strategies as st
 
 from broker_trio import native
 from broker_trio.broker.produce.properties import NOTICED
-from broker_trio.model.access.secret import Secret
 from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
 from broker_trio.model.sql.matching import matcher, verdict_of
 from broker_trio.store.batches import BatchHead, batch_size, message_ids, pack_batch
@@ -35,7 +32,6 @@ from broker_trio.store.log.window import (
 from broker_trio.store.queues.adding import add_next_units
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.units import UNIT
-from broker_trio.wire.access.signing import SigningKey, signatures_of
 from broker_trio.wire.frames.binary_header import decode, decode_entries, encode_entries
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX, encode, encode_head
@@ -125,32 +121,11 @@ def send(serialize, opaque, queue_id=12, born_ms=1_795_406_085_767, keys='ü/"',
     return encode(Command(310, opaque, 0, ext, body, serialize=serialize))
 
 
-@given(st.text(max_size=80), st.lists(st.tuples(st.binary(max_size=200), st.binary(max_size=200))))
-def test_signatures(secret, requests):
-    """Both are also compared with the standard library's HMAC."""
-    fields, bodies = [one[0] for one in requests], [one[1] for one in requests]
-    digests = [hmac.digest(secret.encode(), b"".join(one), "sha1") for one in requests]
-    signatures = same(signatures_of, SigningKey(Secret(secret)), fields, bodies)
-    assert signatures == b" ".join(map(b64encode, digests))
-
-
-@pytest.mark.skipif(
-    not Path("/proc/self/maps").exists()
-    or "/libcrypto.so.3" not in Path("/proc/self/maps").read_text(),
-    reason="this Python has not loaded OpenSSL 3 as a library",
-)
-def test_signatures_are_computed_without_the_reference():
-    key = SigningKey(Secret("secret"))
-    expected = native.REFERENCES[signatures_of](key, [b"a"], [b"b"])
-    del key.inner, key.outer
-    assert signatures_of(key, [b"a"], [b"b"]) == expected
-
-
 def packed(body, added, topic="T", begin=0, sys_flag=0, now=0):
     born, store = hosts(sys_flag)
     head = BatchHead(topic, 3, begin // 2, begin, sys_flag, now // 2, born, now, store, -5)
     records, units, _, _ = same(pack_batch, head, body, added)
-    assert same(batch_size, body, added, record_size(topic, 0, 0, sys_flag))[0] == len(records)
+    assert same(batch_size, body, added, record_size(topic, 0, 0, sys_flag)) == len(records)
     same(message_ids, b"7F00", units)
 
 
@@ -200,14 +175,11 @@ def hosts(sys_flag):
     return [bytes([bit]) * (20 if sys_flag & bit else 8) for bit in (0x10, 0x20)]
 
 
-@given(TOPIC, MESSAGES, OFFSET, I32, SYS_FLAG, OFFSET)
-def test_records_and_entries(topic, messages, begin, reconsumed, sys_flag, now):
+@given(TOPIC, MESSAGES, OFFSET, SYS_FLAG, OFFSET)
+def test_records_and_entries(topic, messages, begin, sys_flag, now):
     queue_ids, flags, born_ms, bodies, properties, codes, offsets = zip(*messages, strict=True)
     born, store = hosts(sys_flag)
-    run = MessageRun(
-        topic, queue_ids, flags, sys_flag, born_ms, born, bodies, properties, codes,
-        offsets[::-1] if sys_flag & 0x8 else (), reconsumed,
-    )  # fmt: skip
+    run = MessageRun(topic, queue_ids, flags, sys_flag, born_ms, born, bodies, properties, codes)
     same(run_size, run, 91)
     _, bounds = same(run_records, run, offsets, begin, now, store)
     same(run_entries, run, offsets, bounds, now)

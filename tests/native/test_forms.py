@@ -6,20 +6,19 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from broker_trio.broker.consume.known_pulls import IN_PULLS
+from broker_trio.native import REFERENCES
 from broker_trio.wire.forms.answers import answer_form, fill_head
-from broker_trio.wire.forms.requests import cut_request, learn_form
 from broker_trio.wire.frames.command import Command, Serialize
-from broker_trio.wire.frames.serialize import encode
-from broker_trio.wire.sends.burst import BURST_MAX, FRAME_MAX, IN_SENDS, cut_frames
-from broker_trio.wire.sends.burst_replies import encode_replies, reply_form
-from broker_trio.wire.sends.reply import SendSuffix
+from broker_trio.wire.frames.serialize import encode_head
+from broker_trio.wire.sends.burst import BURST_MAX, FRAME_MAX, VARYING, cut_frames, learn_form
+from broker_trio.wire.sends.passed import decode_round
+from broker_trio.wire.sends.reply import SendSuffix, encode_replies, reply_form
 from tests.native.test_equal import I32, OFFSET, SMALL, damaged, same, send
 from tests.native.test_equal import pytestmark as pytestmark  # noqa: PLC0414
 
 
 def send_form(frame):
-    return learn_form(frame, 0, IN_SENDS)
+    return learn_form(frame, 0)
 
 
 SEND = st.tuples(
@@ -45,13 +44,19 @@ def test_bursts(serialize, sends, times):
 
 @pytest.mark.parametrize("serialize", Serialize)
 def test_damaged_bursts(serialize):
-    """C may leave a frame to the general decoder, but never reads one in another way."""
+    """Both may leave a frame to the general decoder, but never read one in another way."""
     first = send(serialize, 300)
     forms, counts = [send_form(first)], set()
     for data in damaged(first + send(serialize, 301), len(first)):
         cut = cut_frames(FRAME_MAX, forms, data, 0)
         assert same(cut_frames, FRAME_MAX, forms, data[: cut.size], 0) == cut
         counts.add(len(cut.bodies))
+        if len((cut := REFERENCES[cut_frames](FRAME_MAX, forms, data, 0)).bodies) == 2:
+            (_, command), usual = decode_round(data[: cut.size]), forms[0].command
+            e, g, i, signature = (str(command.ext[name]) for name in VARYING.values())
+            read = command.opaque, int(e), int(g), i.encode(), signature.encode(), command.body
+            assert tuple(column[1] for column in cut[2:]) == read
+            assert (command.code, command.flag, command.ext["b"]) == (usual.code, 0, "T")
     assert counts == {1, 2}
 
 
@@ -77,59 +82,17 @@ def test_sends_with_every_field_twice_form_a_burst():
     assert same(cut_frames, FRAME_MAX, [send_form(frames)], frames, 0).queue_ids == [1, 2, 3]
 
 
-def pull(serialize, opaque, *numbers):
-    number = int if serialize is Serialize.CBOR else str
-    ext = {"topic": "T", **dict(zip(IN_PULLS.numbers, map(number, numbers), strict=True))}
-    return encode(Command(11, opaque, 0, ext, serialize=serialize))
-
-
-@given(
-    st.sampled_from(Serialize), SEND, st.lists(st.integers(0, 10**18 - 1), min_size=3, max_size=3)
-)
-def test_requests(serialize, one, numbers):
-    """With three numbers, with two and a text, and with two alone; each at its limit of size."""
-    bare = encode(
-        Command(320, one[0], 0, {"e": "1", "g": str(one[2])}, one[4], serialize=serialize)
-    )
-    forms = [
-        learn_form(pull(serialize, 1, 0, 0, 0), 0, IN_PULLS),
-        send_form(send(serialize, 1)),
-        send_form(bare),
-    ]
-    frames = pull(serialize, one[0], *numbers), send(serialize, *one), bare
-    for form, frame in zip(forms, frames, strict=True):
-        assert same(cut_request, len(frame), forms, bytearray(b"x" + frame * 2), 1).form is form
-        assert same(cut_request, len(frame) - 1, forms, frame, 0) is None
-
-
-def test_a_number_is_no_boolean():
-    usual, odd = [
-        encode(Command(320, 1, 0, {"e": 1, "g": 2, "m": m}, serialize=Serialize.CBOR))
-        for m in (True, 1)
-    ]
-    assert same(cut_request, 999, [send_form(usual)], odd, 0) is None
-
-
-@pytest.mark.parametrize("serialize", Serialize)
-def test_damaged_requests(serialize):
-    frame = pull(serialize, 300, 12, 3, 70_000)
-    forms = [learn_form(frame, 0, IN_PULLS)]
-    taken = [data for data in damaged(frame) if cut_request(999, forms, data, 0)]
-    assert len({same(cut_request, 999, forms, data, 0).values for data in taken}) > 3
-
-
-KEY = st.sampled_from((b"AB12", b"a-_=" * 70, b"k" * 9_000, b'"', "ü".encode(), b""))
+KEY = st.sampled_from((b"AB12", b"a-_=" * 70, b"k" * 9_000, b'"', "ü".encode()))
 
 
 @given(
     st.sampled_from(Serialize),
-    st.lists(st.tuples(SMALL | I32, OFFSET, st.integers(0, 12), OFFSET, KEY, KEY), min_size=1),
-    st.sampled_from((5, 6)),
+    st.lists(st.tuples(SMALL | I32, OFFSET, st.integers(0, 12), OFFSET, KEY), min_size=1),
 )
-def test_replies(serialize, rows, width):
-    form = reply_form(serialize, SendSuffix("R", "true", "disk", "7"), width)
+def test_replies(serialize, rows):
+    form = reply_form(serialize, SendSuffix("R", "true", "disk", "7"))
     for some in (rows, rows[:1]):
-        columns = tuple(zip(*some, strict=True))[:width]
+        columns = tuple(zip(*some, strict=True))
         same(encode_replies, form, b"7F00", columns)
 
 
@@ -142,4 +105,6 @@ VALUE = OFFSET | I32 | KEY.map(bytes.decode)
 @example(Serialize.ROCKETMQ, 1, ("a" * 8_140,) * 2 + ("b" * 40,), 0)
 def test_heads_of_answers(serialize, opaque, values, body_size):
     form = answer_form(serialize, {"a": "0", "same": "0", "b": "0", "c": "0"}, "abc")
-    same(fill_head, form, opaque, values, body_size)
+    ext = dict(zip("abc", map(str, values), strict=True))
+    answer = Command(0, opaque, 1, {"a": "", "same": "0"} | ext, serialize=serialize)
+    assert same(fill_head, form, opaque, values, body_size) == encode_head(answer, body_size)

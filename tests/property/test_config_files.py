@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from broker_trio.model.group import SimpleSubscription, SubscriptionGroupConfig
 from broker_trio.model.topic import DataVersion, TopicConfig
 from broker_trio.wire.bodies.coding import convert as shape
-from broker_trio.wire.files.tables import (
+from tests.unit.wire.whole import (
     encode_consumer_offsets_file,
     encode_groups_file,
     encode_topics_file,

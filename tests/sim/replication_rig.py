@@ -12,7 +12,7 @@ from functools import partial
 import msgspec
 import trio
 
-from broker_trio.broker.config import BrokerConfig, Settings
+from broker_trio.broker.config import BrokerConfig, QuotasSection, Settings
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.acks import AckOutcome, Acks
 from broker_trio.broker.pair.role import Claim
@@ -23,6 +23,7 @@ from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.delays import Schedule
+from broker_trio.broker.produce.quotas import Quotas
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
@@ -189,8 +190,9 @@ class Program:
         settings = Settings()
         stats = BrokerStats(clock)
         self.broker_role = BrokerRole(self.store, BrokerConfig())
+        quotas = Quotas(QuotasSection(), clock, random.Random(0))
         self.admission = Admission(
-            self.store, self.broker_role, settings, stats, rig.config.message_size_max
+            self.store, self.broker_role, settings, stats, rig.config.message_size_max, quotas
         )
         self.topics = BrokerTopics(disk, clock, settings)
         self.groups = BrokerGroups(disk, clock, settings)

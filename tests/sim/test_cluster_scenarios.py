@@ -23,6 +23,7 @@ SEEDS = {
     "sql_filters": 2,
     "replies": 2,
     "traces": 2,
+    "quotas": 2,
     "disk_full": 8,
     "queues_full": 8,
     "overload": 4,

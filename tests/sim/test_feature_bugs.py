@@ -7,6 +7,8 @@ import pytest
 from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
+from broker_trio.broker.produce import quotas
+from broker_trio.broker.produce.quotas import Quotas
 from broker_trio.broker.produce.replies import ReplyRelay
 from broker_trio.client.consume.queues.delivered import Outcome, Verdict
 from broker_trio.client.replies import Requester
@@ -99,3 +101,24 @@ def test_a_planted_bug_is_found(monkeypatch, bug, scenario: str, said: str, wher
         caught.match(said)
     else:
         assert caught.group_contains(Violation, match=said)
+
+
+def a_batch_counts_once(patch: pytest.MonkeyPatch) -> None:
+    charge = Quotas.charge
+    patch.setattr(Quotas, "charge", lambda *given: charge(*given[:3], 1, given[4]))
+
+
+def refusals_are_not_delayed(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(quotas, "DELAY_S", (0.001, 0.001))
+
+
+@pytest.mark.parametrize(
+    ("bug", "said"), [(a_batch_counts_once, "quota"), (refusals_are_not_delayed, "do not slow")]
+)
+def test_a_planted_bug_of_quotas_is_found(monkeypatch, bug, said: str) -> None:
+    bug(monkeypatch)
+    with pytest.raises((Violation, ExceptionGroup)) as caught:
+        run("quotas", 0)
+    assert ExceptionGroup("", [caught.value]).subgroup(
+        lambda error: isinstance(error, Violation) and said in str(error)
+    )

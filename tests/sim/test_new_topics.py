@@ -2,6 +2,7 @@
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from broker_trio.broker.announcer import HOLD_S
 from broker_trio.broker.registrar import INTERVAL_S
@@ -10,7 +11,7 @@ from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
 from tests.hostile import asks
-from tests.hostile.programs import Peer, Target, attacked
+from tests.hostile.programs import STORE, Peer, Target, attacked
 from tests.simulated import simulated
 
 from .clients import client
@@ -37,8 +38,7 @@ async def test_a_topic_made_by_a_send_has_its_route_with_the_answer(
     world: World, flush: str
 ) -> None:
     """Also where the answer waits for an fsync; later answers do not wait."""
-    async with attacked(world) as target:
-        target.parts.send._sync = flush == "SYNC_FLUSH"
+    async with attacked(world, store=replace(STORE, flush_disk_type=flush)) as target:
         broker, nameserver = await peers(world, target)
         for number in range(5):
             assert (await broker.ask(send(f"new-{number}"))).code == 0

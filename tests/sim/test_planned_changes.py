@@ -18,7 +18,7 @@ from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.sim.world import World
-from broker_trio.wire.frames.command import ONEWAY, Command, Serialize
+from broker_trio.wire.frames.command import ONEWAY, Command
 from broker_trio.wire.frames.serialize import encode
 from tests.sim.clients import client, until
 from tests.sim.programs import TOPIC
@@ -325,9 +325,9 @@ async def test_new_master_reads_no_half_message_again(world: World, monkeypatch)
     assert writer.table is table
 
 
-@pytest.mark.parametrize(("end", "is_burst"), [("stop", False), ("end", False), ("stop", True)])
+@pytest.mark.parametrize("end", ["stop", "end"])
 @simulated(16)
-async def test_one_way_commit_degrades_a_master_without_slave(world: World, end, is_burst):
+async def test_one_way_commit_degrades_a_master_without_slave(world: World, end):
     """Otherwise consumers would not see its message until the next send."""
     pair = await auto_pair(world)
     shop, queues = await OldRoute.to(pair, "a"), pair.parts("a").store.queues
@@ -339,13 +339,7 @@ async def test_one_way_commit_degrades_a_master_without_slave(world: World, end,
     await trio.sleep(3)
     assert pair.replica("a").min_copies == 2, "neither a copied commit nor its op record counts"
     commit = decision({**last, "transactionId": last["msgId"]}, flag=ONEWAY)
-    commit.serialize = Serialize.ROCKETMQ
-    frame = encode(commit)
-    if is_burst:  # the simulated network cuts reads at random, so it may form none
-        assert pair.parts("a").transactions.requests.take_commits(frame, 0, len(frame)).frames == 1
-        pair.parts("a").store.write_out()
-    else:
-        await shop.stream.send_all(frame)
+    await shop.stream.send_all(encode(commit))
     await trio.sleep(1)
     assert queues.max_offset(TOPIC, 0) == before + 1
 

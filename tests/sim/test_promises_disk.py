@@ -58,20 +58,20 @@ class Tap:
 
     def install(self, patch: pytest.MonkeyPatch) -> None:
         """Into every world and stream that is made from now on."""
-        begin, send_all = World.__init__, SimStream.send_all
+        begin, send = World.__init__, SimStream.send_nowait
 
         def made(world: World, *arguments: Any) -> None:
             begin(world, *arguments)
             self._world = world
 
-        async def tapped(stream: SimStream, data: bytes) -> None:
-            node = self._sender(stream)
+        def tapped(stream: SimStream, data: bytes) -> int:
+            node, size = self._sender(stream), send(stream, data)
             if node is not None:
-                self._read(node, stream, bytes(data))
-            await send_all(stream, data)
+                self._read(node, stream, bytes(data[:size]))
+            return size
 
         patch.setattr(World, "__init__", made)
-        patch.setattr(SimStream, "send_all", tapped)
+        patch.setattr(SimStream, "send_nowait", tapped)
 
     def _sender(self, stream: SimStream) -> Node | None:
         assert self._world is not None

@@ -12,6 +12,7 @@ from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.registrar import BrokerIdentity, Registrar
 from broker_trio.model.codes import RequestCode
+from broker_trio.native import WHY_MISSING
 from broker_trio.remoting.dispatch import Request, Response, Route
 from broker_trio.remoting.host_facts import answer_facts
 from broker_trio.runtime.seams import Clock, Disk
@@ -53,6 +54,7 @@ class FactsAdmin:
             http_address=self._config.http.address,
             insecure=self._config.allow_insecure_listen,
             nowait=getattr(self._disk, "nowait_supported", None),  # only a real disk has it
+            native=WHY_MISSING or "yes",
             flush=self._config.store.flush_disk_type,
             nameservers=[
                 NameserverView(each.address, each.registered, each.last_success_ms, each.last_error)

@@ -44,7 +44,7 @@ from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.subscription import ALL, SubscriptionData
+from broker_trio.model.subscription import SubscriptionData
 from broker_trio.remoting.dispatch import PARKED, Later, Parked, Request, Response, Route
 from broker_trio.runtime.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock
@@ -52,7 +52,6 @@ from broker_trio.store.log.reader import GetResult, GetStatus
 from broker_trio.store.store import Store
 from broker_trio.wire.access.rights import SUB, named
 from broker_trio.wire.frames.command import Ext
-from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX
 from broker_trio.wire.headers.pull import PullMessageRequestHeader
 
 COMMIT_OFFSET: Final = 1
@@ -62,12 +61,6 @@ MASTER: Final = "0"
 COUNT_MAX: Final = 1_024
 SHORT_POLL_MS: Final = 1_000  # the longest hold without long polling
 COLD_NOW_LOADED: Final = 8  # with so many pulls waiting for the disk, the broker counts as loaded
-BODY_MAX: Final = FRAME_SIZE_MAX - 1_024  # leaves room for the header of an answer
-ANSWER_NAMES: Final = ("suggestWhichBrokerId", "nextBeginOffset", "minOffset", "maxOffset")
-"""The fields that every answer needs, since clients do not check them for null."""
-
-Four = tuple[str, int, int, int]
-"""The values of `ANSWER_NAMES`."""
 
 _CODE_OF: Final = {
     GetStatus.NO_MATCHED_MESSAGE: ResponseCode.PULL_RETRY_IMMEDIATELY,
@@ -127,35 +120,6 @@ class PullRequests:
             for code, handle, processor in handlers
         )
 
-    def may_find_at_once(self, code: int, header: PullMessageRequestHeader) -> bool:
-        """Whether this is a kind of pull that is switched on, and its header has no filter."""
-        if header.sys_flag & SUBSCRIPTION and header.subscription not in {None, "", ALL}:
-            return False
-        is_lite = code == RequestCode.LITE_PULL_MESSAGE
-        return self._config.lite_pull_enable if is_lite else code == RequestCode.PULL_MESSAGE
-
-    def find_at_once(self, header: PullMessageRequestHeader) -> tuple[Four, GetResult] | None:
-        """Serve a pull without a filter that finds messages in memory. Raises `Refused`.
-
-        For any other pull it returns None, and has neither committed nor counted the pull.
-        """
-        if header.sys_flag & COMMIT_OFFSET and self._redirects:
-            return None  # only the route forwards its commit to the master
-        group, topic, queue_id = header.consumer_group, header.topic, header.queue_id
-        if self._checked(header) is not None or self._offsets.has_reset(group, topic, queue_id):
-            return None
-        try:
-            result = self._store.reader.get_nowait(
-                topic, queue_id, header.queue_offset,
-                count_max=_count_of(header), bytes_max=header.max_msg_bytes, joined=True,
-            )  # fmt: skip
-        except trio.WouldBlock:
-            return None
-        if not 0 < result.bytes <= BODY_MAX:
-            return None
-        self._commit(header, result.max_offset)
-        return self._count_found(header, result), result
-
     def _handle_lite(
         self, request: Request, header: PullMessageRequestHeader
     ) -> Response | Parked | Later:
@@ -173,8 +137,13 @@ class PullRequests:
         reset = self._offsets.take_reset(group, topic, queue_id)
         if reset is not None:
             return self._moved(header, reset)
-        self._commit(header, self._store.queues.max_offset(topic, queue_id))
+        end = self._store.queues.max_offset(topic, queue_id)
+        self._commit(header, end)
         hold = header.sys_flag & SUSPEND != 0 and header.suspend_timeout_millis > 0
+        # Most pulls of a consumer that keeps up find nothing. Reading compiles an SQL92 filter.
+        if hold and header.queue_offset == end and not isinstance(wanted, str):
+            self._stats.totals.get_misses += 1
+            return self._hold(request, header, wanted)
         return self._attempt(request, header, wanted, hold=hold)
 
     def _commit(self, header: PullMessageRequestHeader, end: int) -> None:
@@ -290,18 +259,14 @@ class PullRequests:
         return self._role.replica is not None and self._role.replica.redirects
 
     def _found(self, header: PullMessageRequestHeader, result: GetResult) -> Response:
-        return Response(ext=_ext(*self._count_found(header, result)), body=result.records)
-
-    def _count_found(self, header: PullMessageRequestHeader, result: GetResult) -> Four:
-        """Count the messages as delivered, and return the fields of their answer."""
-        group, topic = header.consumer_group, header.topic
+        """Count the messages as delivered, and answer with them."""
+        group, topic, next_begin = header.consumer_group, header.topic, result.next_begin_offset
         self._stats.got(topic, group, result.count, result.bytes)
-        self._offsets.pulled(
-            group, topic, header.queue_id, result.next_begin_offset, header.queue_offset
-        )
+        self._offsets.pulled(group, topic, header.queue_id, next_begin, header.queue_offset)
         service = self._role.replica
         suggested = MASTER if service is None else self._suggest(service, header, result)
-        return suggested, result.next_begin_offset, result.min_offset, result.max_offset
+        ext = _ext(suggested, next_begin, result.min_offset, result.max_offset)
+        return Response(ext=ext, body=result.records)
 
     def _missed(self, header: PullMessageRequestHeader, result: GetResult) -> Response:
         status, next_begin = result.status, result.next_begin_offset
@@ -392,5 +357,11 @@ def _count_of(header: PullMessageRequestHeader) -> int:
     return count if 1 <= count <= COUNT_MAX else min(max(count, 1), COUNT_MAX)
 
 
-def _ext(*four: str | int) -> Ext:
-    return dict(zip(ANSWER_NAMES, map(str, four), strict=True))
+def _ext(suggested: str, next_begin: int, low: int, high: int) -> Ext:
+    """The fields that every answer needs, since clients do not check them for null."""
+    return {
+        "suggestWhichBrokerId": suggested,
+        "nextBeginOffset": str(next_begin),
+        "minOffset": str(low),
+        "maxOffset": str(high),
+    }

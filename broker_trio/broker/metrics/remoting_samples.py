@@ -8,13 +8,13 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from broker_trio.broker.consume.known_pulls import PULL_CODES
 from broker_trio.metrics.collector import Distribution, Sample, sample
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.histogram import CREATE_MILLISECONDS, PUT_SECONDS, RPC_MILLISECONDS
 from broker_trio.remoting.dispatch import Dispatcher
 from broker_trio.remoting.stats import LATENCY_BOUNDS_S, CodeStats, RemotingStats
 
+PULL_CODES: Final = (RequestCode.PULL_MESSAGE, RequestCode.LITE_PULL_MESSAGE)
 SEND_CODES: Final = frozenset(
     {RequestCode.SEND_MESSAGE, RequestCode.SEND_MESSAGE_V2, RequestCode.SEND_BATCH_MESSAGE}
 )

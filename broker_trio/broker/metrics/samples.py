@@ -23,6 +23,7 @@ from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.metrics.client_samples import client_samples
 from broker_trio.broker.metrics.counters import BrokerStats, TopicStats
 from broker_trio.broker.metrics.message_ages import Ages
+from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.replies import ReplyRelay
 from broker_trio.broker.registrar import Registrar
 from broker_trio.broker.tables.groups import BrokerGroups
@@ -30,6 +31,7 @@ from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.metrics.collector import PAUSE, Distribution, Sample, sample
 from broker_trio.model.names import is_dlq, is_retry, is_system_group
+from broker_trio.native import WHY_MISSING
 from broker_trio.runtime.loop_lag import LoopLag
 from broker_trio.runtime.pauses.steps import longest_steps
 from broker_trio.runtime.seams import Usage
@@ -46,6 +48,7 @@ class Observable(Protocol):
     """The parts of a broker that a scrape reads; `BrokerParts` has them."""
 
     store: Store
+    admission: Admission
     stats: BrokerStats
     topics: BrokerTopics
     groups: BrokerGroups
@@ -73,6 +76,7 @@ def process_samples(
     broker_id = 0 if role == MASTER else config.replication.replica_id
     yield sample("brokertrio_broker_info", 1.0, str(broker_id), role, address)
     yield sample("brokertrio_insecure", float(config.allow_insecure_listen))
+    yield sample("brokertrio_native_module", float(not WHY_MISSING))
     for task, seconds in longest_steps():
         yield sample("brokertrio_event_loop_longest_step_seconds", seconds, task)
 
@@ -92,6 +96,7 @@ def broker_samples(parts: Observable, usage: Usage, now_ms: int) -> Iterator[Sam
     yield from _traffic(parts)
     yield from _store(parts.store, parts.stats, usage)
     yield from _tables(parts)
+    yield from _quotas(parts.admission)
     yield from _lags(parts, now_ms)
     yield from client_samples(parts.sessions)
     kept_since = parts.ages.kept_since()
@@ -197,6 +202,12 @@ def _store(store: Store, broker: BrokerStats, usage: Usage) -> Iterator[Sample]:
     yield sample("brokertrio_store_corrupt_records_total", stats.corrupt_records)
     yield sample("brokertrio_store_expired_files_total", stats.expired_by_age, "age")
     yield sample("brokertrio_store_expired_files_total", stats.expired_by_space, "space")
+
+
+def _quotas(admission: Admission) -> Iterator[Sample]:
+    for quota in admission.quotas.active:
+        for name, bucket in list(quota.buckets.items()):
+            yield sample("brokertrio_quota_refused_total", bucket.refused, quota.setting, name)
 
 
 def _tables(parts: Observable) -> Iterator[Sample]:

@@ -122,7 +122,6 @@ class Acks:
         self.outcomes = dict.fromkeys(AckOutcome, 0)
         self.refused_no_slave = self.refused_role = self.refused_busy = 0
         self.waits_s = Histogram(PUT_SECONDS)  # how long sends waited for a second copy
-        self.on_confirm: list[Callable[[], None]] = []
         self._confirmed = -1
 
     # -- before an append -------------------------------------------------------------------------
@@ -168,6 +167,10 @@ class Acks:
         if self._role.min_copies > 1:
             return "replicated_disk" if self._store.is_sync else "replicated"
         return "disk" if self._store.is_sync else "memory"
+
+    @property
+    def epoch_counter(self) -> int:
+        return self._role.epoch.counter
 
     def note_commit(self) -> None:
         """Note that a transaction commit was just appended. A one-way commit has no waiter."""
@@ -242,8 +245,6 @@ class Acks:
         if store.confirm_offset != self._confirmed:
             self._confirmed = store.confirm_offset
             role.confirm(self._confirmed)
-            for tell in self.on_confirm:
-                tell()
 
     def _answer(self, confirm: int, outcome: AckOutcome = AckOutcome.OK) -> None:
         """Answer every message that ends at or before `confirm`."""

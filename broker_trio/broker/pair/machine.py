@@ -106,8 +106,8 @@ class Machine:
         """Return whether it owns the newest record, even a proposed one: slaves may attach."""
         state = self.state
         return (
-            state.current.owner == state.store_id
-            and state.current.epoch == state.promised
+            (state.proposed or state.settled).epoch == state.promised
+            and state.promised.owner == state.store_id
             and not self.must_renew
             and not state.fenced
         )
@@ -281,8 +281,8 @@ class Machine:
 
     def counted(self, store_id: StoreId) -> bool:
         """Return whether this store's acks count in the current epoch (rule 6)."""
-        other = self.state.settled.other(self.store_id)
-        return self.owns and bool(other) and store_id == other
+        state = self.state
+        return store_id != state.store_id and store_id in state.settled.members and self.owns
 
     def refusal(self, now: float) -> Refused:
         """Return why nothing may be written now, with a code on which clients retry."""

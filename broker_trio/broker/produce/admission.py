@@ -10,17 +10,22 @@ test checks that no other module of the broker takes it. A slave's commit log gr
 `Store.replica` instead, by records that the master has admitted.
 """
 
-from typing import final
+from collections.abc import Sequence
+from typing import Final, final
 
 from broker_trio.broker.config import Settings
 from broker_trio.broker.metrics.counters import BrokerStats, TopicStats
+from broker_trio.broker.produce.quotas import Quotas
 from broker_trio.broker.role import BrokerRole
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
+from broker_trio.model.histogram import MESSAGE_BYTES
 from broker_trio.model.names import is_retry
 from broker_trio.model.topic import TopicConfig
 from broker_trio.store.log.appender import Appender
 from broker_trio.store.store import Store
+
+SMALL_BYTES: Final = int(MESSAGE_BYTES[0])  # records up to this size need no counter of their own
 
 
 @final
@@ -45,17 +50,23 @@ class Admission:
     """Decides whether messages may enter the commit log, and counts the refused ones."""
 
     def __init__(
-        self, store: Store, role: BrokerRole, settings: Settings, stats: BrokerStats, size_max: int
+        self,
+        store: Store,
+        role: BrokerRole,
+        settings: Settings,
+        stats: BrokerStats,
+        size_max: int,
+        quotas: Quotas,
     ) -> None:
         """`size_max` limits the bytes of one body and of a whole batch, as in RocketMQ."""
         self._appender, self._check_log = store.appender, store.log.check_writable
         self._settings, self._stats, self._size_max = settings, stats, size_max
-        self._role = role
+        self._role, self.quotas = role, quotas
 
     def admit(
-        self, target: SendTarget | None, count: int, size: int, refusals: int = 1
+        self, target: SendTarget | None, count: int, size: int, refusals: int = 1, account: str = ""
     ) -> Appender:
-        """Admit `count` messages of `size` bytes each and return the appender. Raises `Refused`.
+        """Admit `count` sends of up to `size` bytes, and return the appender. Raises `Refused`.
 
         `target` is None for a message that was acknowledged before: one that a consumer sends back,
         or one whose delay is over. Refusing it for a quota, its size or a permission could lose it,
@@ -77,7 +88,23 @@ class Admission:
                     ResponseCode.MESSAGE_ILLEGAL,
                     f"the body has {size} bytes, limit {limit} (store.message_size_max)",
                 )
+            if self.quotas.active:
+                self.quotas.check(account, target.config.topic_name, count, size, refusals)
         return self._appender
+
+    def stored(self, target: SendTarget, account: str, sizes: Sequence[int]) -> None:
+        """Count the records of admitted sends, each of a batch too, and charge them to quotas."""
+        count, size, stats, totals = len(sizes), sum(sizes), target.stats, self._stats.totals
+        stats.puts += count
+        stats.put_bytes += size
+        totals.puts += count
+        totals.put_bytes += size
+        if max(sizes) > SMALL_BYTES:
+            for one in sizes:
+                if one > SMALL_BYTES:
+                    stats.note_large(1, one)
+        if self.quotas.active:
+            self.quotas.charge(account, target.config.topic_name, count, size)
 
     def check_permission(self, refusals: int = 1) -> None:
         """Raise `Refused` if an operator has removed the broker's write permission.

@@ -1,83 +1,123 @@
-"""Stores sends and batches that have a learnt form (`learnt_forms.py`).
+"""Learns the forms (`wire/sends/burst.py`) of each connection's sends, and stores bursts by them.
 
-    read ─▶ cut_frames ─▶ columns ─▶ one append ─▶ columns of answers
+    frames ─▶ of a known form? ─▶ signed and allowed? ─▶ plain and admitted? ─▶ one append
+                   └─ no ──────────────┴─ no ─────────────────┴─ no ─▶ `Send`, one by one
 
-The sends of one form in a socket read are stored together, as a *burst*; a batch is stored alone.
 The checks of `send.py` that depend on the fields of the form run once, when it is learnt. Queues,
-signatures and properties are checked each time, and each burst must be admitted as any send is.
+signatures, rights and properties are checked each time. A burst only ever succeeds. If a send is
+unusual or refused, nothing has changed, and its route finds the reason again. Only a refusal for
+lack of space in the log is then counted twice. The last frame of a read begins no burst.
 
-A burst waits for the flush or the slave as a whole (`Send.answer_plain`). With the native module a
-burst may have one message; in Python columns do not pay for that.
+Learning a form takes as long as several requests. So a connection tries it at the `PATIENCE_MIN`th
+frame that fits none of its forms, and then after twice as many each time, up to `PATIENCE_MAX`.
 """
 
-from collections.abc import Callable
-from typing import final
+from typing import Final, final
 
 from broker_trio.access.gate import AccessGate
-from broker_trio.broker.learnt_forms import LearntForms
 from broker_trio.broker.produce.send import Plain, Send
 from broker_trio.model.codes import RequestCode
-from broker_trio.native import WHY_MISSING
-from broker_trio.remoting.dispatch import ONE_BY_ONE, Session, Take, Taken
+from broker_trio.model.errors import Refused
+from broker_trio.remoting.dispatch import ONE_BY_ONE, Burst, Session
 from broker_trio.remoting.limits import RemotingLimits
-from broker_trio.wire.forms.pattern import HEAD_BYTES
-from broker_trio.wire.forms.requests import CutRequest, cut_request
-from broker_trio.wire.frames.command import Command
-from broker_trio.wire.sends.burst import FRAME_MAX, IN_SENDS, Cut, cut_frames
+from broker_trio.wire.sends.burst import (
+    FRAME_MAX,
+    HEADER_MAX,
+    Cut,
+    SendForm,
+    cut_frames,
+    learn_form,
+)
 
-TakeCommits = Callable[[bytes | bytearray, int, int], Taken | None]
-SEND, BATCH = int(RequestCode.SEND_MESSAGE_V2), int(RequestCode.SEND_BATCH_MESSAGE)
-
-
-@final
-class Bursts(LearntForms[Plain, Cut]):
-    """Stores the single sends of a form together, and lets one-way commits form bursts too."""
-
-    _after_miss = ONE_BY_ONE  # a new attempt at each frame of the read would take quadratic time
-
-    def __init__(
-        self, send: Send, gate: AccessGate | None, take_commits: TakeCommits, limits: RemotingLimits
-    ) -> None:
-        super().__init__(IN_SENDS, cut_frames, gate, limits)
-        self._send, self._take_commits = send, take_commits
-        self._size_max = min(self._size_max, FRAME_MAX)
-        self.take_burst: Take = self._take_several if WHY_MISSING else self.take
-        send.on_forget.append(self.forget_all)
-
-    def _take_several(self, session: Session, data: bytes | bytearray, at: int) -> Taken | None:
-        is_last = len(data) <= at + 4 + int.from_bytes(data[at : at + 4])
-        return None if is_last else self.take(session, data, at)
-
-    def _facts_of(self, command: Command) -> Plain | None:
-        return self._send.plain_of(command, is_batch=False) if command.code == SEND else None
-
-    def _serve(self, session: Session, facts: Plain, cut: Cut) -> Taken | None:
-        replies = self._send.append_plain(session, facts, cut)
-        return replies and self._send.answer_plain(SEND, cut.size, replies)
-
-    def _take_unknown(self, session: Session, data: bytes | bytearray, at: int) -> Taken | None:
-        head = bytes(data[at : at + HEAD_BYTES])
-        if data.find(b"UNIQ_KEY", at, at + HEAD_BYTES + int.from_bytes(head[5:])) >= 0:
-            return super()._take_unknown(session, data, at)
-        size = 4 + int.from_bytes(head[:4])
-        # With accounts, each decision has its signature and rights checked.
-        if self._gate is None and data.startswith(head, at + size) and len(data) >= at + 2 * size:
-            return self._take_commits(data, at, size)
-        return None
+FORMS_A_CONNECTION_MAX: Final = 8
+FORMS_MAX: Final = 1_024  # learnt by all connections; then all begin again
+PATIENCE_MIN, PATIENCE_MAX = 4, 512
+MISSES_MAX: Final = 16  # times in a row that a form did not serve; then it is dropped
 
 
 @final
-class KnownBatches(LearntForms[Plain, CutRequest]):
-    """Stores the batches of a form, one at a time."""
+class ConnectionForms:
+    """The forms of one connection, newest first."""
+
+    __slots__ = ("forms", "misses", "patience", "plain", "unknown_count")
+
+    def __init__(self) -> None:
+        self.forms: list[SendForm] = []
+        self.plain: dict[SendForm, Plain] = {}
+        self.misses: dict[SendForm, int] = {}
+        self.patience, self.unknown_count = PATIENCE_MIN, 0
+
+    def add(self, form: SendForm, plain: Plain) -> None:
+        if len(self.forms) >= FORMS_A_CONNECTION_MAX:
+            self.drop(self.forms[-1])
+        self.forms.insert(0, form)
+        self.plain[form], self.misses[form] = plain, 0
+
+    def drop(self, form: SendForm) -> None:
+        self.forms.remove(form)
+        del self.plain[form], self.misses[form]
+
+
+@final
+class Bursts:
+    """Stores the sends of one form and one socket read together."""
 
     def __init__(self, send: Send, gate: AccessGate | None, limits: RemotingLimits) -> None:
-        super().__init__(IN_SENDS, cut_request, gate, limits)
-        self._send = send
-        send.on_forget.append(self.forget_all)
+        self._send, self._gate = send, gate
+        self._connections: dict[int, ConnectionForms] = {}
+        self._learnt = 0
+        # These frames do not pass the connection's limits, so they must be within them.
+        self._size_max = min(limits.frame_bytes_max, FRAME_MAX)
+        self._learns = limits.header_bytes_max >= HEADER_MAX
+        send.on_forget.append(self._connections.clear)
 
-    def _facts_of(self, command: Command) -> Plain | None:
-        return self._send.plain_of(command, is_batch=True) if command.code == BATCH else None
+    def take(self, session: Session, data: bytes | bytearray, at: int) -> Burst | None:
+        """See `Dispatcher`."""
+        is_last = len(data) <= at + 4 + int.from_bytes(data[at : at + 4])
+        if is_last or (self._gate is not None and self._gate.is_stranger(session)):
+            return None
+        own = self._connections.get(session.id)
+        if own is None:
+            own = self._connections[session.id] = ConnectionForms()
+        cut = cut_frames(self._size_max, own.forms, data, at) or self._learn(own, data, at)
+        if cut is None:
+            return None
+        try:
+            burst = self._serve(session, own.plain[cut.form], cut)
+        except Refused:
+            burst = None
+        own.misses[cut.form] = 0 if burst else own.misses[cut.form] + 1
+        if own.misses[cut.form] > MISSES_MAX:
+            own.drop(cut.form)
+        return burst or ONE_BY_ONE  # a new attempt at each frame would take quadratic time
 
-    def _serve(self, session: Session, facts: Plain, cut: CutRequest) -> Taken | None:
-        reply = self._send.append_plain_batch(session, facts, cut)
-        return reply and self._send.answer_plain(BATCH, cut.size, reply)
+    def _serve(self, session: Session, plain: Plain, cut: Cut) -> Burst | None:
+        if self._gate is None:
+            return self._send.append_burst(session, "", plain, cut)
+        sender = self._gate.sender_of_burst(session, cut)
+        burst = sender and self._send.append_burst(session, sender.name, plain, cut)
+        if sender and burst:
+            self._gate.admit(sender, burst.frames)
+        return burst
+
+    def _learn(self, own: ConnectionForms, data: bytes | bytearray, at: int) -> Cut | None:
+        """Count a frame of no known form, and learn its form if that is due."""
+        own.unknown_count += 1
+        if own.unknown_count < own.patience or not self._learns:
+            return None
+        own.unknown_count, own.patience = 0, min(2 * own.patience, PATIENCE_MAX)
+        form = learn_form(data, at)
+        if form is None or form.command.code != RequestCode.SEND_MESSAGE_V2:
+            return None
+        plain, cut = self._send.plain_of(form.command), cut_frames(self._size_max, [form], data, at)
+        if plain is None or cut is None:
+            return None
+        self._learnt += 1
+        if self._learnt % FORMS_MAX == 0:
+            for other in self._connections.values():
+                other.forms, other.plain, other.misses = [], {}, {}
+        own.add(form, plain)
+        return cut
+
+    def closed(self, session: Session) -> None:
+        self._connections.pop(session.id, None)

@@ -5,32 +5,21 @@
 `Send` checks, admits, counts and answers such a message like any other.
 """
 
-from collections.abc import Sequence
 from functools import lru_cache
 from typing import Protocol
 
 from broker_trio.store.entry import Appended
-from broker_trio.store.log.appender import AppendedRun, Appender, Draft
-from broker_trio.wire.records.burst_records import MessageRun
+from broker_trio.store.log.appender import Appender, Draft
 
 
 class Diversion(Protocol):
     """Rewrites and appends admitted messages, which still name their own topic and queue.
 
-    Both methods may change their argument. If they raise `Refused`, they have stored nothing.
+    It may change the draft. If it raises `Refused`, it has stored nothing.
     """
 
     def append(self, appender: Appender, draft: Draft, uniq_key: bytes) -> tuple[Appended, bytes]:
         """Append one message, and return it with its recall handle, which may be empty."""
-        ...
-
-    def append_run(
-        self, appender: Appender, run: MessageRun, uniq_keys: Sequence[bytes]
-    ) -> tuple[AppendedRun, Sequence[bytes]]:
-        """Append a burst, and return it with its recall handles, or with none.
-
-        Its properties differ only in UNIQ_KEY, which has the same length in all.
-        """
         ...
 
 

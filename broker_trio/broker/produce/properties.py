@@ -39,7 +39,6 @@ NOTICED: Final = (
 _KEYS: Final = b"\x02KEYS\x01"
 _KEY_NAME: Final = b"UNIQ_KEY\x01"
 SHAPE_BYTES_MAX: Final = 1_024  # larger shapes are not cached
-KEY_MAX: Final = 255  # characters of a UNIQ_KEY in a run of one shape
 SHAPES_MAX: Final = 1_024  # messages that each have their own KEYS gain nothing from the cache
 
 
@@ -55,7 +54,6 @@ class Scanned(msgspec.Struct, gc=False):
     delay_level: int = 0
     special: bool = False
     refusal: Refused | None = None
-    recall_handle: bytes = b""  # for the reply, once a timer is stored
 
 
 class _Shape(msgspec.Struct, gc=False):
@@ -93,26 +91,9 @@ class Scanner:
             self._remember(rest, found)
         return found
 
-    def scan_run(self, raws: Sequence[bytes]) -> tuple[PlainProperties, str] | None:
-        """Scan properties that are all plain, or have one cached shape and keys of one length.
-
-        Also returns the system topic to which they are diverted, if any. None for other properties.
-        """
-        if (plain := plain_properties(raws, NOTICED, self._suffix)) is not None:
-            return plain, ""
-        first = raws[0]
-        key, rest = _without_key(first)
-        shape = self._shapes.get(rest)
-        if shape is None or not 0 < len(key) <= KEY_MAX:
-            return None
-        begin = first.find(_KEY_NAME) + len(_KEY_NAME)
-        end = begin + len(key)
-        keys = [raw[begin:end] for raw in raws]
-        head, tail = first[:begin], first[end:]
-        if list(raws) != [head + one + tail for one in keys] or not b"".join(keys).isalnum():
-            return None
-        stored = [shape.before + one + shape.after for one in keys]
-        return PlainProperties(stored, [shape.tags_code] * len(keys), keys), shape.diverted_to
+    def scan_run(self, raws: Sequence[bytes]) -> PlainProperties | None:
+        """Scan the properties of a burst; None unless all are plain."""
+        return plain_properties(raws, NOTICED, self._suffix)
 
     def added_to_batch(self, body: bytes) -> bytes | None:
         """What is stored behind the properties of each item, if they are all plain."""

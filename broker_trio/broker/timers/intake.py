@@ -5,7 +5,6 @@ has passed or it has TIMER_OUT_MS, which shows that it has waited already.
 """
 
 import re
-from collections.abc import Sequence
 from typing import Final, final
 
 from broker_trio.broker.config import BrokerConfig
@@ -18,8 +17,7 @@ from broker_trio.model.message import PROPERTIES_SIZE_MAX
 from broker_trio.model.names import TIMER_TOPIC
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.entry import Appended
-from broker_trio.store.log.appender import AppendedRun, Appender, Draft
-from broker_trio.wire.records.burst_records import MessageRun
+from broker_trio.store.log.appender import Appender, Draft
 from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.timers import encode_handles
 
@@ -65,21 +63,9 @@ class TimerIntake:
         _check_room(draft.properties)
         draft.topic, draft.queue_id = TIMER_TOPIC, TIMERS
         appended = appender.append(draft)
-        return appended, self._stored(topic, second, (uniq_key,), (appended.size,))[0]
-
-    def append_run(
-        self, appender: Appender, run: MessageRun, uniq_keys: Sequence[bytes]
-    ) -> tuple[AppendedRun, Sequence[bytes]]:
-        second, topic = self._second(run.properties[0]), run.topic
-        if second is None:
-            return appender.append_run(run), ()
-        added = {queue_id: waiting(second, topic, queue_id) for queue_id in set(run.queue_ids)}
-        pairs = zip(run.properties, run.queue_ids, strict=True)
-        run.properties = [properties + added[queue_id] for properties, queue_id in pairs]
-        _check_room(max(run.properties, key=len))
-        run.topic, run.queue_ids = TIMER_TOPIC, (TIMERS,) * len(uniq_keys)
-        appended = appender.append_run(run)
-        return appended, self._stored(topic, second, uniq_keys, appended.sizes())
+        count_for(self._timers.stored, topic, 1)
+        self._stats.topic(topic).note_delayed(appended.size)
+        return appended, encode_handles(topic, self._broker_name, second, (uniq_key,))[0]
 
     def _second(self, properties: bytes) -> int | None:
         """Return the second to wait for, or None for no wait. Raises `Refused`."""
@@ -105,16 +91,6 @@ class TimerIntake:
                 "broker-trio timer status shows their topics",
             )
         return second_of(due_ms)
-
-    def _stored(
-        self, topic: str, second: int, keys: Sequence[bytes], sizes: Sequence[int]
-    ) -> list[bytes]:
-        """Count stored timers, and return their recall handles."""
-        count_for(self._timers.stored, topic, len(keys))
-        stats = self._stats.topic(topic)
-        for size in sizes:
-            stats.note_delayed(size)
-        return encode_handles(topic, self._broker_name, second, keys)
 
 
 def _check_room(properties: bytes) -> None:

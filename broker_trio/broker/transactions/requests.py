@@ -26,15 +26,12 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.hosts import decode_message_id
 from broker_trio.model.message import PROPERTY_REAL_TOPIC, MessageExt, SysFlag
 from broker_trio.remoting.dispatch import (
-    ONE_BY_ONE,
     PARKED,
     Diverted,
     Parked,
     Request,
     Response,
     Route,
-    Served,
-    Taken,
     answer_to,
     settle,
 )
@@ -45,7 +42,6 @@ from broker_trio.wire.headers.transaction import (
     EndTransactionRequestHeader,
     ResumeCheckHalfMessageRequestHeader,
 )
-from broker_trio.wire.sends.decisions import similar_decisions
 
 WAITING_BYTES_MAX: Final = 32 << 20
 BATCH: Final = 32  # waiting requests whose half messages are read at the same time
@@ -130,32 +126,6 @@ class TransactionRequests:
         check_sender(header, one.key)
         self._decide(header, one, one.draft)
         return self._answer(request)
-
-    def take_commits(self, data: bytes | bytearray, at: int, size: int) -> Taken | None:
-        """Store the one-way commits from `at` on together, as far as `_end` would store them now.
-
-        It checks no rights, and so serves only brokers without accounts. `Admission` checks the
-        role. A decision that is not stored here goes to `_end`, which finds the reason again.
-        """
-        drafts: dict[OpenTransaction, Draft] = {}
-        try:
-            for header in similar_decisions(data, at, size):
-                is_commit = header.commit_or_rollback == SysFlag.TRANSACTION_COMMIT
-                one = self._ready(header) if is_commit else None
-                if one is None or one.draft is None or one in drafts:
-                    break
-                check_sender(header, one.key)
-                self._check_immunity(header, one)
-                drafts[one] = one.draft
-            if not drafts:
-                return None
-            self._writer.commit_all(drafts)
-            count = len(drafts)
-        except Refused:
-            count = sum(not self._writer.table.is_open(one) for one in drafts)
-        if count and self._role.acks is not None:
-            self._role.acks.note_commit()
-        return Served(RequestCode.END_TRANSACTION, count, count * size, []) if count else ONE_BY_ONE
 
     def _ready(self, header: EndTransactionRequestHeader) -> OpenTransaction | None:
         """Return the open transaction that a decision names, unless the decision has to wait."""

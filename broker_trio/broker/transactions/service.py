@@ -39,7 +39,6 @@ from broker_trio.runtime.seams import Clock
 from broker_trio.store.queues.units import decode_unit
 from broker_trio.store.replica import NO_BOUND
 from broker_trio.store.store import Store
-from broker_trio.wire.sends.decisions import decisions_first
 
 CHECKS_GROUP: Final = "CID_RMQ_SYS_TRANS"
 TICK_S: Final = 1.0
@@ -87,10 +86,6 @@ class BrokerTransactions:
             self._term.cancel()
             self.writer.forget()
         self._changed.set()
-
-    def reorder(self, data: bytes | bytearray) -> bytes | bytearray:
-        """Prepare a socket read for bursts, if it can hold decisions."""
-        return decisions_first(data) if self.writer.table.by_key else data
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Follow the role until cancelled. Raises `StoreFailed`."""

@@ -4,7 +4,6 @@ If a method raises `Refused`, its transaction is as before.
 """
 
 from collections.abc import Sequence
-from itertools import groupby
 from typing import Final, final
 from zlib import crc32
 
@@ -26,13 +25,11 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.message import PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS, MessageExt, SysFlag
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.entry import Appended
-from broker_trio.store.log.appender import AppendedRun, Appender, Draft
+from broker_trio.store.log.appender import Appender, Draft
 from broker_trio.store.store import Store
-from broker_trio.wire.records.burst_records import MessageRun
 from broker_trio.wire.records.properties import find_property
 
 OP_OFFSETS_MAX: Final = 512  # an op record is written once so many offsets wait for one
-RUN_MIN: Final = 3  # fewer commits are appended singly
 UNIQ_KEY_MAX: Final = 255
 REPEATS_MAX: Final = 32  # half messages of one key, besides the copies for its checks
 _IMMUNITY: Final = PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS.encode()
@@ -43,12 +40,6 @@ log = structlog.get_logger()
 def _may_keep(properties: bytes) -> bool:
     """Whether a commit can use these properties. Else `real_draft` drops the sender's REAL_*."""
     return b"REAL_" not in properties
-
-
-def _shape(commit: tuple[OpenTransaction, Draft]) -> tuple[object, ...]:
-    """Return what the messages of one `MessageRun` have in common."""
-    draft = commit[1]
-    return draft.topic, draft.sys_flag, draft.born_host, draft.reconsume_times
 
 
 @final
@@ -105,7 +96,7 @@ class TransactionWriter:
     def append(self, appender: Appender, draft: Draft, uniq_key: bytes) -> tuple[Appended, bytes]:
         """Store a half message."""
         topic, queue_id = draft.topic, draft.queue_id
-        group, immune_s = self._accept(draft.properties, uniq_key, 1)
+        group, immune_s = self._accept(draft.properties, uniq_key)
         key = self._key(uniq_key, topic, group, draft.body)
         own = records.with_id(draft.properties, uniq_key)
         draft.properties = checked(own + real_place(topic, queue_id))
@@ -115,30 +106,8 @@ class TransactionWriter:
         self._open(key, appended, immune_s, draft if _may_keep(own) else None)
         return appended, b""
 
-    def append_run(
-        self, appender: Appender, run: MessageRun, uniq_keys: Sequence[bytes]
-    ) -> tuple[AppendedRun, Sequence[bytes]]:
-        """Store a burst of half messages."""
-        topic, queue_ids, count = run.topic, run.queue_ids, len(uniq_keys)
-        group, immune_s = self._accept(run.properties[0], uniq_keys[0], count)
-        keys = [self._key(uniq_keys[n], topic, group, run.bodies[n]) for n in range(count)]
-        own = list(map(records.with_id, run.properties, uniq_keys))
-        run.properties = [own[n] + real_place(topic, queue_ids[n]) for n in range(count)]
-        run.topic, run.queue_ids = HALVES, [0] * count
-        appended = appender.append_run(run)
-        ops_from, now_ms = self._store.queues.next_offset(OPS, 0), self._clock.wall_ms()
-        keeps = _may_keep(own[0])
-        for n, key in enumerate(keys):
-            draft = Draft(
-                topic, queue_ids[n], run.bodies[n], own[n], run.flags[n], run.sys_flag,
-                run.born_timestamps_ms[n], run.born_host, run.tags_codes[n],
-            )  # fmt: skip
-            kept, place = draft if keeps else None, (appended.queue_offsets[n], appended.bounds[n])
-            self.table.add(OpenTransaction(key, *place, ops_from, now_ms, immune_s, kept))
-        return appended, ()
-
-    def _accept(self, properties: bytes, uniq_key: bytes, count: int) -> tuple[str, int | None]:
-        """Return the producer group and the immunity of new half messages, or refuse them."""
+    def _accept(self, properties: bytes, uniq_key: bytes) -> tuple[str, int | None]:
+        """Return the producer group and the immunity of a new half message, or refuse it."""
         group = find_property(properties, b"PGROUP") or b""
         if not 0 < len(group) <= PRODUCER_GROUP_MAX or len(uniq_key) > UNIQ_KEY_MAX:
             raise Refused(
@@ -147,7 +116,7 @@ class TransactionWriter:
                 f"UNIQ_KEY of at most {UNIQ_KEY_MAX}; these have {len(group)} and {len(uniq_key)}",
             )
         undecided, limit = len(self.table.by_key), self._config.undecided_max
-        if undecided + count > limit:
+        if undecided >= limit:
             raise Refused(
                 ResponseCode.SYSTEM_BUSY,
                 f"[OVERLOAD]{undecided} transactions are undecided, limit {limit} "
@@ -191,39 +160,6 @@ class TransactionWriter:
         self._deliver(draft)
         self.close(one)
         self.stats.decided(one, self._clock.wall_ms()).commits += 1
-
-    def commit_all(self, commits: dict[OpenTransaction, Draft]) -> None:
-        """Commit kept drafts in their order. After `Refused`, the earlier ones stay committed."""
-        for _, group in groupby(commits.items(), _shape):
-            alike = list(group)
-            if len(alike) >= RUN_MIN and not alike[0][1].reconsume_times:
-                self._commit_run(*zip(*alike, strict=True))
-            else:
-                for one, draft in alike:
-                    self.commit(one, draft, one.physical_offset)
-
-    def _commit_run(self, ones: Sequence[OpenTransaction], drafts: Sequence[Draft]) -> None:
-        if len(self.unmarked) >= OP_OFFSETS_MAX:
-            self.mark()
-        first = drafts[0]
-        run = MessageRun(
-            first.topic,
-            [draft.queue_id for draft in drafts],
-            [draft.flag for draft in drafts],
-            first.sys_flag | SysFlag.TRANSACTION_COMMIT,
-            [draft.born_timestamp_ms for draft in drafts],
-            first.born_host,
-            [draft.body for draft in drafts],
-            [draft.properties for draft in drafts],
-            [draft.tags_code for draft in drafts],
-            [one.physical_offset for one in ones],
-        )
-        self._admission.admit(None, len(ones), max(map(len, run.bodies)), 0).append_run(run)
-        self._make_readable(run.topic, max(run.queue_ids))
-        now_ms = self._clock.wall_ms()
-        for one in ones:
-            self.close(one)
-            self.stats.decided(one, now_ms).commits += 1
 
     def roll_back(self, one: OpenTransaction) -> None:
         """Store the op record at once, because nothing else records this decision."""

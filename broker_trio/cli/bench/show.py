@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker_trio.cli.bench.meter import Meter, spark
 from broker_trio.cli.common.output import console
+from broker_trio.model.parse.sizes import bytes_text
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -48,15 +49,6 @@ def moving_text(meter: Meter, now: float, *, seconds: float | None = None, tail:
 def clock(seconds: float) -> str:
     whole = max(int(seconds), 0)
     return f"{whole // 60:02}:{whole % 60:02}"
-
-
-def size_text(value: float) -> str:
-    """Bytes a second as people say them."""
-    for unit in ("B", "KiB", "MiB"):
-        if value < 1024:
-            return f"{value:,.1f} {unit}"
-        value /= 1024
-    return f"{value:,.1f} GiB"
 
 
 def part_tree(part: Part) -> dict[str, Any]:
@@ -100,7 +92,7 @@ def part_lines(part: Part) -> list["RenderableType"]:
     seconds, rates = meter.seconds(ended), meter.rates(ended)
     a_second = meter.bytes / seconds if seconds else 0.0
     head = f"{part.name}  {meter.messages:,} in {seconds:.2f} s   {meter.rate(ended):,.0f}/s   "
-    lines: list[RenderableType] = [Text(f"{head}{size_text(a_second)}/s")]
+    lines: list[RenderableType] = [Text(f"{head}{bytes_text(round(a_second))}/s")]
     if rates:
         around = f"{min(rates):,.0f} to {max(rates):,.0f}/s"
         text = Text(spark(rates, SPARK_WIDTH), style="cyan")

@@ -6,6 +6,7 @@
     flush_disk_type = "sync_flush"  "SYNC_FLUSH"            fixed words in any letter case
     trace_on = "yes"                True
     delete_when_hours = 4           (4,)                    one value instead of a list
+    topic_bytes_per_s = "1 MiB"     {"*": 1048576}          one value instead of a table
 
 No setting is a secret (keys have their own files), so error texts repeat the value.
 """
@@ -57,6 +58,8 @@ def read_setting(name: str, kind: object, value: object) -> object:
         entry = typing.get_args(kind)[0]
         unit = "_s" if name.endswith("_s") else ""  # `delete_when_hours` are times of day
         return tuple(read_setting(unit, entry, each) for each in _entries(value))
+    if kind == dict[str, int]:
+        return {key: read_setting(name, int, each) for key, each in _table(value).items()}
     if typing.get_origin(kind) is typing.Literal:
         return _read_word(typing.get_args(kind), value)
     if kind is bool:
@@ -93,6 +96,13 @@ def _entries(value: object) -> Iterable[object]:
             inner = value.strip()[1:-1]
             return read_list(value if is_ipv6(inner.partition("]")[0]) else inner)
     return value if isinstance(value, list | tuple) else [value]
+
+
+def _table(value: object) -> dict[str, object]:
+    """The entries of a table or of its text; a single value stands for all names."""
+    if isinstance(value, str) and value.lstrip().startswith("{"):
+        value = read_toml(f"value = {value}")["value"]
+    return value if isinstance(value, dict) else {"*": value}
 
 
 def _read_word(allowed: tuple[object, ...], value: object) -> object:

@@ -39,6 +39,7 @@ def judge(seen: ClusterSeen) -> list[Finding]:
     findings += [*ways_back(answering), *addresses(seen), *masters(seen.brokers), *pairs(seen)]
     findings += [*drained(seen), *subscriptions(answering)]
     findings += [*clocks(seen), *disks(answering), *files(seen), *page_cache(answering)]
+    findings += native_modules(answering)
     return [*findings, *behind(answering), *versions(answering), *insecure(seen)]
 
 
@@ -281,6 +282,26 @@ def files_of(label: str, used: int, limit: int) -> Finding:
     if limit < FILES_WANTED:
         return Finding("warn", "open files", label, f"{text}, wanted {FILES_WANTED}", advice)
     return Finding("ok", "open files", label, text)
+
+
+def native_modules(brokers: list[BrokerSeen]) -> Iterator[Finding]:
+    """Does each broker run with the C module? Those of earlier releases do not say."""
+    for each in brokers:
+        if each.facts is not None and each.facts.native is not None:
+            yield native_of(each.label, each.facts.native)
+
+
+def native_of(label: str, state: str) -> Finding:
+    """`state`: "yes", or why the module is not in use."""
+    if state == "yes":
+        return Finding("ok", "native module", label, "in use")
+    return Finding(
+        "warn",
+        "native module",
+        label,
+        f"not in use ({state}): floods and batches cost several times the CPU time",
+        "install gcc and Python's headers where broker-trio is built, then install it again",
+    )
 
 
 def page_cache(brokers: list[BrokerSeen]) -> Iterator[Finding]:

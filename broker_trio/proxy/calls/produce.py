@@ -27,6 +27,7 @@ from broker_trio.proxy.grpc.call import GrpcCall
 from broker_trio.proxy.grpc.schema import Proto, pb
 from broker_trio.proxy.status import CallRefused, StatusCode, refusal_of
 from broker_trio.wire.access.rights import PUB, on_topic
+from broker_trio.wire.access.signing import BY
 from broker_trio.wire.frames.command import Command, Ext
 from broker_trio.wire.headers.transaction import EndTransactionRequestHeader
 from broker_trio.wire.timers import RecallMessageRequestHeader, decode_handle
@@ -84,7 +85,7 @@ class ProduceCalls:
             entry = response.entries.add(message_id=message.id)
             try:
                 if failure is None:
-                    await self._store(topic, facts, message, entry, deadline)
+                    await self._store(sender, topic, facts, message, entry, deadline)
             except CallRefused as refusal:
                 if message is messages[0]:
                     raise
@@ -106,7 +107,13 @@ class ProduceCalls:
         return messages
 
     async def _store(
-        self, topic: str, facts: KnownTopic, message: BrokerMessage, entry: Proto, deadline: float
+        self,
+        sender: CallSender,
+        topic: str,
+        facts: KnownTopic,
+        message: BrokerMessage,
+        entry: Proto,
+        deadline: float,
     ) -> None:
         async def attempt() -> tuple[str, Command]:
             name, queue_id = self._queue_of(topic, facts, message)
@@ -124,6 +131,8 @@ class ProduceCalls:
                 "m": False,
                 "n": name,
             }
+            if sender.user:
+                header[BY] = sender.user  # the broker charges the quotas of that account
             return name, await self._masters.attempt(name, _SEND, header, deadline, message.body)
 
         name, response = await self._masters.retry(attempt, deadline, unknown_too=False)

@@ -89,24 +89,12 @@ class TlsNetwork:
 
         Raises `trio.BrokenResourceError` if it fails. The caller closes `plain`.
         """
-        stream = self.begin(plain)
-        is_done = await self.advance(stream, first, turns)
-        while not is_done:
-            is_done = await self.advance(stream, None, turns)
-        return stream
-
-    def begin(self, plain: trio.abc.Stream) -> TlsStream:
-        """The stream of an accepted connection, for `advance`."""
         assert self._identity is not None
         stream = TlsStream(plain, self._identity.accept())
         self._accepted.add(stream)
         self._accepted_peak = max(self._accepted_peak, len(self._accepted))
-        return stream
-
-    async def advance(self, stream: TlsStream, first: bytes | None, turns: HandshakeTurns) -> bool:
-        """One step of `accept`; see `TlsStream.advance`."""
         try:
-            is_done = await stream.advance(first, turns)
+            await stream.handshake(first, turns)
         except BaseException as error:
             self.handshakes["failed"] += 1
             if not isinstance(error, OSError):
@@ -118,8 +106,8 @@ class TlsNetwork:
             )
             self._warn("tls.handshake_failed", stream.peer_address, cause)
             raise trio.BrokenResourceError(cause) from error
-        self.handshakes["ok"] += is_done
-        return is_done
+        self.handshakes["ok"] += 1
+        return stream
 
     def refused_plaintext(self, peer: str) -> None:
         """Count and log a peer that was turned away for lack of TLS."""

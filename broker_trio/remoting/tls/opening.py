@@ -5,7 +5,6 @@ its own mistake from a program that is restarting.
 """
 
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Final, final
 
 import trio
@@ -17,23 +16,12 @@ from broker_trio.remoting.connection import Connection, encode_answer
 from broker_trio.remoting.dispatch import Response
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.tls.seam import HELLO
-from broker_trio.runtime.tls.stream import HANDSHAKE_READ_BYTES, HandshakeTurns, TlsStream
+from broker_trio.runtime.tls.stream import HANDSHAKE_READ_BYTES, HandshakeTurns
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.frames.frame import FrameBuffer
 
 REFUSED_HEADER_BYTES_MAX: Final = 64 << 10
 LINGER_S: Final = 1.0
-
-
-@dataclass(slots=True)
-class Arrival:
-    """A connection that is being opened. `first` is None until no step is left to do."""
-
-    connection: Connection
-    plain: trio.abc.Stream
-    allows_plaintext: bool
-    secured: TlsStream | None = None
-    first: bytes | None = None  # plaintext that was read already
 
 
 @final
@@ -51,55 +39,33 @@ class PortOpening:
         where plaintext is allowed, or after a handshake: Java clients keep a connection to each
         nameserver, and use only one.
         """
-        return await self.finish(self.arrive(connection, stream))
-
-    def arrive(self, connection: Connection, stream: trio.abc.Stream) -> Arrival:
-        """Begin `open`, for a caller that calls `step` whenever the peer has sent something."""
-        allows_plaintext = self._network.settings.allows_plaintext(connection.peer_address)
+        network, peer = self._network, connection.peer_address
+        allows_plaintext = network.settings.allows_plaintext(peer)
         connection.frame_began = None if allows_plaintext else connection.opened
-        return Arrival(connection, stream, allows_plaintext)
-
-    async def finish(self, arrival: Arrival) -> bytes:
-        """Do the rest of `open`."""
-        while arrival.first is None:
-            await self.step(arrival)
-        if arrival.secured is None or not arrival.connection.is_tls:
-            return arrival.first
-        requests = await arrival.secured.receive_some(HANDSHAKE_READ_BYTES)
-        async with self._turns.begun:  # clients that connect together also ask together
-            return requests
-
-    async def step(self, arrival: Arrival) -> None:
-        """Read once and answer."""
-        if arrival.secured is not None:
-            await self._secure(arrival, arrival.secured, None)
-            return
-        network, stream = self._network, arrival.plain
         first = bytes(await stream.receive_some(HANDSHAKE_READ_BYTES))
-        if not first or (arrival.allows_plaintext and not first.startswith(HELLO)):
-            arrival.first = first
-        elif not first.startswith(HELLO):
-            arrival.first = b""
-            network.refused_plaintext(arrival.connection.peer_address)
+        if not first or (allows_plaintext and not first.startswith(HELLO)):
+            return first
+        if not first.startswith(HELLO):
+            network.refused_plaintext(peer)
             await _refuse(stream, await _read_header(stream, first), TLS_ONLY)
         elif not network.settings.is_on:
-            arrival.first = b""
             await _refuse(stream, Command(0), "this port speaks no TLS")
         else:
-            arrival.secured = network.begin(stream)
-            await self._secure(arrival, arrival.secured, first)
+            return await self._secure(connection, stream, first)
+        return b""
 
-    async def _secure(self, arrival: Arrival, stream: TlsStream, first: bytes | None) -> None:
-        connection = arrival.connection
+    async def _secure(self, connection: Connection, plain: trio.abc.Stream, first: bytes) -> bytes:
         if connection.frame_began is None:
             connection.frame_began = trio.current_time()
         try:
-            if await self._network.advance(stream, first, self._turns):
-                connection.secured(stream)
-                arrival.first = b""
+            stream = await self._network.accept(plain, first, self._turns)
         except trio.BrokenResourceError:
-            arrival.first = b""
-            await _linger(arrival.plain)
+            await _linger(plain)
+            return b""
+        connection.secured(stream)
+        requests = await stream.receive_some(HANDSHAKE_READ_BYTES)
+        async with self._turns.begun:  # clients that connect together also ask together
+            return requests
 
 
 async def _read_header(stream: trio.abc.Stream, data: bytes) -> Command | None:

@@ -12,9 +12,7 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.runtime.pauses.shortcut import read_shortcut
-
-PRECISION_S: Final = 0.001
+PRECISION_S: Final = 0.005
 WINDOW_S: Final = 60.0
 TASKS_SHOWN: Final = 5
 COLLECT_EVERY_S: Final = 0.02  # of processor time, which bounds the number of young objects
@@ -72,9 +70,8 @@ class StepWatch(trio.abc.Instrument):
         self._used = self._collected = thread_time()
 
     def install(self) -> None:
-        """Watch the running loop from now on. A read that skips its turn ends a step as well."""
+        """Watch the running loop from now on."""
         _STEPS.set(self._steps)
-        read_shortcut().enable(self.after_task_step)
         trio.lowlevel.add_instrument(self)
 
     def after_task_step(self, task: trio.lowlevel.Task) -> None:

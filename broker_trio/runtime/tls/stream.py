@@ -43,25 +43,16 @@ class TlsStream(trio.abc.Stream):
 
     async def handshake(self, received: bytes, turns: HandshakeTurns) -> None:
         """Raises `TlsError`, or `ConnectionError` if the peer leaves. Has no timeout."""
-        is_done = await self.advance(received, turns)
-        while not is_done:
-            is_done = await self.advance(None, turns)
-
-    async def advance(self, received: bytes | None, turns: HandshakeTurns) -> bool:
-        """One step of `handshake`; True: done. All but the first get None, and read themselves."""
         turn = turns.new
         try:
-            if received is None:
+            while not await self._step(received, turn):
                 turn = turns.begun
                 received = bytes(await self._stream.receive_some(HANDSHAKE_READ_BYTES))
                 if not received:
                     raise ConnectionError(CUT_OFF)
-            is_done = await self._step(received, turn)
         except trio.BrokenResourceError as error:
             raise ConnectionError(CUT_OFF) from error
-        if is_done:
-            self._unread = self._session.decrypt(b"")
-        return is_done
+        self._unread = self._session.decrypt(b"")
 
     async def _step(self, received: bytes, turn: trio.Lock) -> bool:
         try:

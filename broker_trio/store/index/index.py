@@ -43,7 +43,7 @@ from broker_trio.store.index.rows import ROW, ROW_BYTES, rows_of
 from broker_trio.store.open_files import OpenFiles
 
 PENDING_MAX: Final = 8_192  # rows
-LINGER_S: Final = 0.05  # wait for more rows: many keys cost little more than one
+LINGER_S: Final = 0.2  # wait for more rows: many keys cost little more than one
 BATCH: Final = 1_024  # rows written before other tasks run
 CHANGED_MAX: Final = 131_072  # slots; a journal of a megabyte
 OPEN_INDEX_FILES_MAX: Final = 16

@@ -11,7 +11,6 @@ tuples are made by `tuple.__new__`, which takes half the time of their own const
 """
 
 from collections.abc import Sequence
-from itertools import pairwise
 from typing import Final, final
 
 import msgspec
@@ -55,17 +54,6 @@ class Draft(msgspec.Struct, gc=False):
     prepared_transaction_offset: int = 0
 
 
-class AppendedRun(msgspec.Struct, gc=False):
-    """The offsets of an appended `MessageRun`: record n lies from `bounds[n]` to the next bound."""
-
-    bounds: Sequence[int]
-    queue_offsets: Sequence[int]
-    size_max: int  # of one record
-
-    def sizes(self) -> list[int]:
-        return [end - begin for begin, end in pairwise(self.bounds)]
-
-
 @final
 class Appender:
     """Encodes records into the commit log's buffer, and queues their entries for dispatch."""
@@ -86,14 +74,20 @@ class Appender:
         self._host_flag = STORE_HOST_V6 if len(store_host) == 20 else 0
         self.newest_ms = 0
 
+    def _place(self, size: int) -> tuple[int, int]:
+        """The offset and the store time of the next `size` bytes. Raises like `append`."""
+        position = self._log.place(size)
+        self._stats.appended_bytes += size
+        self.newest_ms = max(self._clock.wall_ms(), self.newest_ms)
+        return position, self.newest_ms
+
     def append(self, draft: Draft) -> Appended:
         """Append one message, or raise `Refused` or `StoreFailed` and change nothing."""
         log = self._log
         topic, queue_id, properties = draft.topic, draft.queue_id, draft.properties
         sys_flag = draft.sys_flag & ~STORE_HOST_V6 | self._host_flag
         size = record_size(topic, len(draft.body), len(properties), sys_flag)
-        position = log.place(size)
-        now = max(self._clock.wall_ms(), self.newest_ms)
+        position, now = self._place(size)
         queue_offset = 0
         if not sys_flag & UNQUEUED:
             queue_offset = self._queues.next_offset(topic, queue_id)
@@ -104,7 +98,6 @@ class Appender:
             draft.prepared_transaction_offset, draft.body, properties,
         )  # fmt: skip
         log.stage(parts, size)
-        self.newest_ms = now
         tags_code = draft.tags_code
         if topic == SCHEDULE_TOPIC:
             tags_code = dispatch_tags_code(topic, properties, now)
@@ -123,19 +116,20 @@ class Appender:
         log.newest = entry
         self._dispatcher.pending.append(entry)
         self._stats.appended_count += 1
-        self._stats.appended_bytes += size
         appended: Appended = _new(Appended, (position, queue_offset, size, now, position + size))
         return appended
 
-    def append_run(self, run: MessageRun) -> AppendedRun:
-        """Append all messages contiguously in one segment, or none. Raises like `append`."""
+    def append_run(self, run: MessageRun) -> tuple[Sequence[int], Sequence[int]]:
+        """Append all messages contiguously in one segment, or none. Raises like `append`.
+
+        Returns their bounds (record n lies from `bounds[n]` to the next), and their queue offsets.
+        """
         topic, log = run.topic, self._log
         sys_flag = run.sys_flag = run.sys_flag & ~STORE_HOST_V6 | self._host_flag
         assert not sys_flag & UNQUEUED
         assert topic != SCHEDULE_TOPIC
-        total, size_max = run_size(run, record_size(topic, 0, 0, sys_flag))
-        begin = log.place(total)
-        now = self.newest_ms = max(self._clock.wall_ms(), self.newest_ms)
+        total = run_size(run, record_size(topic, 0, 0, sys_flag))
+        begin, now = self._place(total)
         queue_offsets = tuple(self._queues.assign(topic, run.queue_ids))
         records, bounds = run_records(run, queue_offsets, begin, now, self._store_host)
         log.stage((records,), total)
@@ -143,8 +137,7 @@ class Appender:
         log.newest = entries[-1]
         self._dispatcher.pending.extend(entries)
         self._stats.appended_count += len(entries)
-        self._stats.appended_bytes += total
-        return AppendedRun(bounds, queue_offsets, size_max)
+        return bounds, queue_offsets
 
     def append_batch(self, draft: Draft) -> PackedBatch:
         """Append the items of a valid batch, which is the draft's body, as `append_run` does.
@@ -156,9 +149,8 @@ class Appender:
         assert not sys_flag & UNQUEUED
         assert topic != SCHEDULE_TOPIC
         empty_size = record_size(topic, 0, 0, sys_flag)
-        total, size_max = batch_size(draft.body, draft.properties, empty_size)
-        begin = log.place(total)
-        now = self.newest_ms = max(self._clock.wall_ms(), self.newest_ms)
+        total = batch_size(draft.body, draft.properties, empty_size)
+        begin, now = self._place(total)
         fields = (
             topic, queue_id, self._queues.next_offset(topic, queue_id), begin, sys_flag,
             draft.born_timestamp_ms, draft.born_host, now, self._store_host, draft.reconsume_times,
@@ -167,9 +159,8 @@ class Appender:
         records, units, rows, properties = pack_batch(head, draft.body, draft.properties)
         self._queues.advance(topic, queue_id, len(properties))
         log.stage((records,), total)
-        batch = PackedBatch.of(head, size_max, units, rows, properties)
+        batch = PackedBatch.of(head, units, rows, properties)
         log.newest = batch.last
         self._dispatcher.batches.append(batch)
         self._stats.appended_count += len(properties)
-        self._stats.appended_bytes += total
         return batch

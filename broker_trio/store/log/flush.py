@@ -120,17 +120,25 @@ class Flusher:
 
     async def run(self) -> None:
         """Flush until cancelled. Raises `StoreFailed`."""
-        interval_s = self._config.flush_interval_ms / 1000
         while True:
-            with trio.move_on_after(interval_s):
-                await self._wanted.wait()
+            await self._wanted.wait()
             self._wanted = trio.Event()
             await self.flush()
             self._log.prepare_next()
 
+    async def tick(self) -> None:
+        """Ask for a flush at each interval. A timeout in `run` would cost every flush its timer."""
+        while True:
+            await trio.sleep(self._config.flush_interval_ms / 1000)
+            self._wanted.set()
+
     async def flush(self) -> None:
         """Make everything appended so far durable. Raises `StoreFailed`."""
-        async with self._in_flight:
+        try:
+            self._in_flight.acquire_nowait()  # `acquire` would take a loop iteration
+        except trio.WouldBlock:
+            await self._in_flight.acquire()
+        try:
             self._log.write_out()
             if not self._log.is_dirty:
                 return
@@ -142,6 +150,8 @@ class Flusher:
             self._stats.flushes += 1
             self._stats.flush_seconds.observe(self._clock.monotonic() - begun)
             self._log.flushed_to(target, newest)
+        finally:
+            self._in_flight.release()
         self._on_flushed()
         self._release()
 

@@ -38,7 +38,7 @@ from broker_trio.store.log.verify import all_good, good_records
 from broker_trio.store.log.window import close_span, cut_records, join_records
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.queues import ConsumeQueues
-from broker_trio.store.queues.units import UNIT_BYTES, decode_unit
+from broker_trio.store.queues.units import UNIT, UNIT_BYTES, decode_unit
 from broker_trio.store.stats import StoreStats
 from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.records.record import RECORD_SIZE_MIN, RecordInfo, check_record
@@ -124,7 +124,9 @@ class StoreReader:
             return outside(queue, offset)
         limits = self._page.asked(count_max, bytes_max)
         units = queue.units_nowait(offset, self._scan_count(limits, count_max, codes))
-        whole = codes is None and units and self._in_one_read(queue, offset, units, limits, joined)
+        # A held pull mostly wakes for one message, which needs no plan if its tag is wanted.
+        wants_all = codes is None or (len(units) == UNIT_BYTES and UNIT.unpack(units)[2] in codes)
+        whole = wants_all and units and self._in_one_read(queue, offset, units, limits, joined)
         if whole:
             return whole
         plan = plan_reads(units, offset, limits, codes, self._log.min_offset)

@@ -28,10 +28,13 @@ from broker_trio.store.recovery import checkpoint as checkpoints
 from broker_trio.store.recovery import watermarks as watermarks_file
 from broker_trio.store.recovery.watermarks import Anchor, Watermarks
 
-FILES_A_ROUND: Final = 250
+FILES_A_ROUND: Final = 5
+FILES_A_BUSY_ROUND: Final = 250
+BUSY_BYTES: Final = 64 << 20  # of the log since the last flush
 ROUNDS_SKIPPED_MAX: Final = 20
-"""A file costs a flush as much as many sends. So the more queues have new units, the more rounds
-pass between flushes. The log has the messages: a start after a crash only reads more of it."""
+"""A file costs a flush as much as many sends, and delays the log's. So the more queues have new
+units, the more rounds pass between flushes. The log has the messages: a start after a crash only
+reads more of it."""
 
 Rest = Callable[[int], Awaitable[Watermarks]]
 """The part of a recovery that needs space: `Recovery.finish`."""
@@ -99,8 +102,7 @@ class DerivedFlush:
         while True:
             now = trio.current_time()
             if now >= flush_at:
-                wanted = min(self._queues.unflushed_count // FILES_A_ROUND, ROUNDS_SKIPPED_MAX)
-                if skipped < wanted and not self._dispatcher.stalled:
+                if skipped < self._rounds_to_skip() and not self._dispatcher.stalled:
                     skipped += 1
                 else:
                     every = self._config.index_flush_rounds
@@ -112,6 +114,11 @@ class DerivedFlush:
                 await self.checkpoint()
                 checkpoint_at = now + checkpoint_s
             await trio.sleep_until(min(flush_at, checkpoint_at))
+
+    def _rounds_to_skip(self) -> int:
+        is_busy = self._log.max_offset - self._queues_durable > BUSY_BYTES
+        files_a_round = FILES_A_BUSY_ROUND if is_busy else FILES_A_ROUND
+        return min(self._queues.unflushed_count // files_a_round, ROUNDS_SKIPPED_MAX)
 
     async def flush(self, *, closing: bool = False, index: bool = True) -> bool:
         """Fsync queues and index; False if the disk has no space. Raises `StoreFailed`.

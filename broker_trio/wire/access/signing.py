@@ -8,19 +8,17 @@ request code nor the names of the fields nor a time, so only TLS keeps it from b
 
 import hashlib
 from binascii import b2a_base64
-from collections.abc import Sequence
 from typing import Any, Final, Literal, final
 
 import msgspec
 
 from broker_trio.model.access.secret import Secret
-from broker_trio.native import compiled
 from broker_trio.wire.frames.binary_header import text_of
 from broker_trio.wire.frames.command import Command
 
 ACCESS_KEY: Final = "AccessKey"
 SIGNATURE: Final = "Signature"
-BY: Final = "by"  # the person who uses the inner identity, for the audit log; nothing proves it
+BY: Final = "by"  # whom the inner identity acts for, for audit and quotas; nothing proves it
 
 REFUSAL: Final = "refusal"
 """A field of ours in answers with code 16, by which clients tell the kinds of refusal apart."""
@@ -35,31 +33,22 @@ _ADDED_LATE_UNTIL: Final = 399
 class SigningKey:
     """A secret with both pads of HMAC hashed in advance, which `hmac` would do for each call."""
 
-    __slots__ = ("inner", "outer", "pads")
+    __slots__ = ("_inner", "_outer")
 
     def __init__(self, secret: Secret) -> None:
         key = secret.reveal().encode()
         sha1 = hashlib.sha1
         key = (sha1(key).digest() if len(key) > _BLOCK else key).ljust(_BLOCK, b"\0")
-        self.pads = bytes(byte ^ pad for pad in (0x36, 0x5C) for byte in key)
-        self.inner, self.outer = sha1(self.pads[:_BLOCK]), sha1(self.pads[_BLOCK:])
+        pads = bytes(byte ^ pad for pad in (0x36, 0x5C) for byte in key)
+        self._inner, self._outer = sha1(pads[:_BLOCK]), sha1(pads[_BLOCK:])
 
     def signature(self, fields: bytes, body: bytes) -> bytes:
         """The signature of a request, in base64; `fields` is its `signed_fields`."""
-        return signatures_of(self, (fields,), (body,))
-
-
-@compiled(falls_back=True)
-def signatures_of(key: SigningKey, fields: Sequence[bytes], bodies: Sequence[bytes]) -> bytes:
-    """The signatures of several requests, separated by spaces."""
-    signatures = []
-    for head, body in zip(fields, bodies, strict=True):
-        inner, outer = key.inner.copy(), key.outer.copy()
-        inner.update(head)
+        inner, outer = self._inner.copy(), self._outer.copy()
+        inner.update(fields)
         inner.update(body)
         outer.update(inner.digest())
-        signatures.append(b2a_base64(outer.digest(), newline=False))
-    return b" ".join(signatures)
+        return b2a_base64(outer.digest(), newline=False)
 
 
 def signed_names(command: Command) -> list[str]:

@@ -49,6 +49,7 @@ class HostFacts(msgspec.Struct, frozen=True, rename="camel"):
     disk_total: int = 0
     disk_free: int = 0
     nowait: bool | None = None  # whether the store's file system supports RWF_NOWAIT
+    native: str | None = None  # of a broker: "yes", or why it runs without the C module
     flush: str = ""
     nameservers: list[NameserverView] = []
     route_fingerprint: int | None = None  # equal in nameservers with equal route tables

@@ -56,26 +56,6 @@ class RegisterBrokerBody(msgspec.Struct, frozen=True, rename="camel"):
 InParts = tuple[RegisterBrokerBody, Iterator[dict[str, TopicConfig]]]
 
 
-def decode_register_body(
-    data: bytes, serialize: Serialize, *, version: int, compressed: bool = False
-) -> RegisterBrokerBody:
-    """`version` is the request's. Raises `RemoteProtocolError`."""
-    reading = read_register_body(data, serialize, version=version, compressed=compressed)
-    body, parts = _finish(reading)
-    table = {topic: config for part in parts for topic, config in part.items()}
-    wrapper = msgspec.structs.replace(body.topic_config_serialize_wrapper, topic_config_table=table)
-    return msgspec.structs.replace(body, topic_config_serialize_wrapper=wrapper)
-
-
-def _finish(reading: Generator[None, None, InParts]) -> InParts:
-    while True:
-        try:
-            next(reading)
-        except StopIteration as end:
-            result: InParts = end.value
-            return result
-
-
 def read_register_body(
     data: bytes, serialize: Serialize, *, version: int, compressed: bool = False
 ) -> Generator[None, None, InParts]:

@@ -16,19 +16,17 @@ quotes and all on one line, with the brace on the next:
     }
 
 A large table is printed entry by entry (`entry_text`, `offsets_text`), so that the broker can keep
-the texts and print only the entries that changed; `file_text` joins them. `encode_…_file` does the
-same for all entries of a table.
+the texts and print only the entries that changed; `file_text` joins them.
 
 Reading accepts any JSON that Apache's reader accepts, and ignores unknown members.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any, Final, TypeVar
 
 import msgspec
 
 from broker_trio.model.errors import RemoteProtocolError
-from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.topic import DataVersion, TopicConfig
 from broker_trio.wire.bodies.coding import convert
 from broker_trio.wire.bodies.coding.codec import decode_body
@@ -59,10 +57,6 @@ def decode_topics_file(data: bytes) -> TopicsFile:
     return _decode(data, TopicsFile)
 
 
-def encode_topics_file(version: DataVersion, table: dict[str, TopicConfig]) -> bytes:
-    return b"".join(topics_text(version, _all(table, entry_text)))
-
-
 def topics_text(version: DataVersion, topics: Entries) -> list[bytes]:
     """topics.json from the texts of its entries."""
     return file_text(TopicsFile(version), {"topicConfigTable": topics})
@@ -71,14 +65,6 @@ def topics_text(version: DataVersion, topics: Entries) -> list[bytes]:
 def decode_groups_file(data: bytes) -> SubscriptionGroupWrapper:
     """The content of subscriptionGroup.json."""
     return _decode(data, SubscriptionGroupWrapper)
-
-
-def encode_groups_file(
-    version: DataVersion,
-    table: dict[str, SubscriptionGroupConfig],
-    forbidden: dict[str, dict[str, int]],
-) -> bytes:
-    return b"".join(groups_text(version, _all(table, entry_text), forbidden))
 
 
 def groups_text(
@@ -92,16 +78,6 @@ def groups_text(
 def decode_consumer_offsets_file(data: bytes) -> ConsumerOffsetsFile:
     """The content of consumerOffset.json."""
     return _decode(data, ConsumerOffsetsFile)
-
-
-def encode_consumer_offsets_file(
-    version: DataVersion,
-    table: dict[str, dict[int, int]],
-    pair_epoch: str | None = None,
-    pair_resets: dict[str, int] | None = None,
-) -> bytes:
-    offsets, resets = _all(table, offsets_text), _all(pair_resets or {}, entry_text)
-    return b"".join(consumer_offsets_text(version, offsets, pair_epoch, resets))
 
 
 def consumer_offsets_text(
@@ -143,10 +119,6 @@ def offsets_text(key: str, queues: dict[int, int]) -> bytes:
     return b"".join(
         (_ENTRY.encode(), _text(key).encode(), b":", numbers[:-1], _ENTRY.encode(), b"}")
     )
-
-
-def _all(table: Mapping[str, V], text_of: Callable[[str, V], bytes]) -> Entries:
-    return [b",".join(text_of(*entry) for entry in table.items())]
 
 
 def file_text(head: msgspec.Struct, tables: Mapping[str, Entries]) -> list[bytes]:

@@ -1,4 +1,4 @@
-"""Describes headers that differ only in some values, so that C needs no parser of whole headers.
+"""Describes headers that differ only in some values, so that these need not be parsed whole.
 
     bytes │ opaque │ bytes │ queue id │ bytes │ born time │ bytes │ properties │ bytes
 

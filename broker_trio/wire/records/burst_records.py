@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from itertools import accumulate
-from operator import add
 from zlib import crc32
 
 import msgspec
@@ -15,8 +14,8 @@ from broker_trio.wire.records.record import record_parts, topic_field
 class MessageRun(msgspec.Struct, gc=False):
     """Messages of one sender to one topic, which are not delayed.
 
-    Each sequence has one item for each message, and `properties` are in stored form. Only commits
-    have `prepared_transaction_offsets`. The C functions rely on the order of the fields.
+    Each sequence has one item for each message, and `properties` are in stored form. The C
+    functions rely on the order of the fields.
     """
 
     topic: str
@@ -28,15 +27,13 @@ class MessageRun(msgspec.Struct, gc=False):
     bodies: Sequence[bytes]
     properties: Sequence[bytes]
     tags_codes: Sequence[int]
-    prepared_transaction_offsets: Sequence[int] = ()
-    reconsume_times: int = 0
 
 
 @compiled(astuple)
-def run_size(run: MessageRun, empty_size: int) -> tuple[int, int]:
-    """The bytes of all records and of the largest; one without any content has `empty_size`."""
-    contents = list(map(add, map(len, run.bodies), map(len, run.properties)))
-    return empty_size * len(contents) + sum(contents), empty_size + max(contents)
+def run_size(run: MessageRun, empty_size: int) -> int:
+    """The bytes of all records; one without any content has `empty_size`."""
+    contents = sum(map(len, run.bodies)) + sum(map(len, run.properties))
+    return empty_size * len(run.bodies) + contents
 
 
 @compiled(astuple, crc32, topic_field)
@@ -49,12 +46,12 @@ def run_records(
 ) -> tuple[bytes, list[int]]:
     """The adjacent records, and the offset of each one followed by the end of the last."""
     records: list[bytes] = []
-    position, prepared = physical_offset, run.prepared_transaction_offsets
+    position = physical_offset
     for n, body in enumerate(run.bodies):
         parts = record_parts(
             run.topic, run.queue_ids[n], queue_offsets[n], position, run.flags[n], run.sys_flag,
             run.born_timestamps_ms[n], run.born_host, store_timestamp_ms, store_host,
-            run.reconsume_times, prepared[n] if prepared else 0, body, run.properties[n],
+            0, 0, body, run.properties[n],
         )  # fmt: skip
         records.append(record := b"".join(parts))
         position += len(record)

@@ -1,31 +1,72 @@
 """Decodes a burst, the sends of one producer to one topic in one socket read, into columns.
 
 A client with many threads writes its SEND_MESSAGE_V2 frames back to back. Those of one producer and
-topic have one form (`wire/forms/`), in which queue id (e), born time (g) and properties (i) vary.
+topic have one *form*: they differ only in opaque, queue id (e), born time (g), properties (i),
+signature and body. So the other fields need to be decoded and checked only once.
+
+Frames are compared with the form's pattern (`wire/forms/pattern.py`). One that spells the same
+fields in another way does not fit, and goes to the general decoder.
 """
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from struct import Struct
+from typing import Any, Final, NamedTuple, final
 
 from broker_trio.native import compiled
-from broker_trio.wire.forms.requests import (
-    HEADER_MAX,
-    CutRequest,
-    RequestForm,
-    Signed,
-    Varying,
-    read_request,
-)
+from broker_trio.wire.access.signing import SIGNATURE, signed_names
+from broker_trio.wire.forms.pattern import HEAD_BYTES, OPAQUE, Pattern, decoded, pattern_of
+from broker_trio.wire.forms.values import MISFITS, READERS
+from broker_trio.wire.frames.binary_header import text_of
+from broker_trio.wire.frames.command import Command
 
-IN_SENDS: Final = Varying(numbers=("e", "g"), texts=("i",))
+HEADER_MAX: Final = 4_096
 BURST_MAX: Final = 256  # frames cut at once
 FRAME_MAX: Final = 20 << 10  # of one message; for larger ones the extra copy does not pay
+VARYING: Final = {1: "e", 2: "g", 3: "i", 4: SIGNATURE}  # by column, behind the opaque
+NUMBERS: Final = ("e", "g")
+_HEAD: Final = Struct(">II")
+
+
+@final
+class SendForm:
+    """What sends have in common with `command`, the one that the form was made from."""
+
+    __slots__ = ("_first", "_holes", "command", "pattern", "signed")
+
+    def __init__(self, command: Command, pattern: Pattern) -> None:
+        self.command, self.pattern = command, pattern
+        parts: Any = pattern
+        readers = map(READERS[command.serialize].__getitem__, parts[3::3])
+        self._first, self._holes = (
+            parts[1],
+            list(zip(parts[2::3], readers, parts[4::3], strict=True)),
+        )
+        texts = {name: text_of(value).replace("%", "%%") for name, value in command.ext.items()}
+        texts |= {"e": "%d", "g": "%d", "i": "%b"}
+        signed = "".join(texts[name] for name in signed_names(command))
+        self.signed = signed.encode(errors="surrogatepass")  # `% values` gives the signed fields
+
+    def read(self, header: bytes) -> list[Any] | None:
+        """The values of a header by their columns, and a spare place; None unless it fits."""
+        if not header.startswith(self._first):
+            return None
+        row, at = [0, 0, 0, b"", b"", b""], len(self._first)
+        try:
+            for column, read, constant in self._holes:
+                row[column], at = read(header, at)
+                if not header.startswith(constant, at):
+                    return None
+                at += len(constant)
+        except MISFITS:
+            return None
+        opaque: Any = row[OPAQUE]
+        return row if at == len(header) and opaque < 1 << 31 else None
 
 
 class Cut(NamedTuple):
     """The frames of a burst as one column for each field, in the order of arrival."""
 
-    form: RequestForm
+    form: SendForm
     size: int  # bytes of all of them
     opaques: Sequence[int]
     queue_ids: Sequence[int]
@@ -34,23 +75,56 @@ class Cut(NamedTuple):
     signatures: Sequence[bytes]  # each is empty if the form has none
     bodies: Sequence[bytes]
 
-    def signed(self) -> Signed:
+    def signed_fields(self) -> list[bytes]:
+        """The part of each header that its signature covers."""
         values = zip(self.queue_ids, self.born_timestamps_ms, self.properties, strict=True)
-        return list(map(self.form.signed.__mod__, values)), self.bodies, b" ".join(self.signatures)
+        return list(map(self.form.signed.__mod__, values))
+
+
+def learn_form(data: bytes | bytearray, at: int) -> SendForm | None:
+    """Make a form from the frame at `at`; None unless it is a send that wants an answer."""
+    if (frame := _frame_at(data, at)) is None or (command := decoded(*frame[:2])) is None:
+        return None
+    ext = command.ext
+    has_values = all(text_of(ext.get(name, "")).isdecimal() for name in NUMBERS) and ext.get("i")
+    if command.flag or command.remark is not None or not has_values:
+        return None
+    names = {column: name for column, name in VARYING.items() if name in ext}
+    pattern = pattern_of(frame[1], command, names, NUMBERS)
+    form = None if pattern is None else SendForm(command, pattern)
+    row = form and form.read(frame[1])
+    return form if row and type(row[3]) is type(row[4]) is bytes else None
 
 
 @compiled(Cut, BURST_MAX, HEADER_MAX)
 def cut_frames(
-    size_max: int, forms: list[RequestForm], data: bytes | bytearray, at: int
+    size_max: int, forms: list[SendForm], data: bytes | bytearray, at: int
 ) -> Cut | None:
-    """The frames from `at` on that have a body, and one of these forms in common; or None.
+    """The frames from `at` on that have a body, at most `size_max` bytes each, and one form."""
+    for form in forms:
+        rows: list[list[Any]] = []
+        end = at
+        while len(rows) < BURST_MAX and (frame := _frame_at(data, end)):
+            serialize, header, body = frame
+            size = HEAD_BYTES + len(header) + len(body)
+            if serialize != form.pattern[0] or size > size_max or not body:
+                break
+            if (row := form.read(header)) is None:
+                break
+            row[-1] = body
+            rows.append(row)
+            end += size
+        if rows:
+            return Cut(form, end - at, *zip(*rows, strict=True))
+    return None
 
-    The forms must have properties. See `read_request` for `size_max`.
-    """
-    sends: list[CutRequest] = []
-    end = at
-    while len(sends) < BURST_MAX and (one := read_request(size_max, forms, data, end)) and one.body:
-        sends.append(one)
-        forms, end = [one.form], end + one.size
-    rows = [(one.opaque, *one.values, one.signature, one.body) for one in sends]
-    return Cut(forms[0], end - at, *zip(*rows, strict=True)) if rows else None
+
+def _frame_at(data: bytes | bytearray, at: int) -> tuple[int, bytes, bytes] | None:
+    """The serialisation, the header and the body of a whole frame that is not too large."""
+    if len(data) < at + HEAD_BYTES:
+        return None
+    total, word = _HEAD.unpack_from(data, at)
+    middle, end = at + HEAD_BYTES + (word & 0xFFFFFF), at + 4 + total
+    if word & 0xFFFFFF > HEADER_MAX or total > FRAME_MAX or not middle <= end <= len(data):
+        return None
+    return word >> 24, bytes(data[at + HEAD_BYTES : middle]), bytes(data[middle:end])

@@ -1,15 +1,27 @@
-"""The reply to a single send or a batch, whose durability may be known only later.
+"""Encodes the replies to sends, whose durability may be known only later.
 
-msgId  queueId  queueOffset | MSG_REGION  TRACE_ON  durability  epoch | transactionId …
+    msgId  queueId  queueOffset | MSG_REGION  TRACE_ON  durability  epoch | transactionId …
+
+Replies of one serialisation and durability differ only in a few values, which are filled into a
+form (`wire/forms/`).
 """
 
-from typing import final
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Any, Final, final
 
 import msgspec
 
-from broker_trio.model.codes import ResponseCode
-from broker_trio.wire.frames.command import RESPONSE, Command, Ext
-from broker_trio.wire.frames.serialize import encode_head
+from broker_trio.native import compiled
+from broker_trio.wire.forms.answers import AnswerForm, answer_form, fill_head
+from broker_trio.wire.frames.command import RESPONSE, Command, Ext, Serialize
+from broker_trio.wire.frames.serialize import encode
+
+_FORMS_MAX: Final = 256
+_NAMES: Final = ("msgId", "queueId", "queueOffset", "transactionId", "recallHandle")
+
+Columns = tuple[Sequence[Any], ...]
+"""Of a burst: opaques, physical offsets, queue ids, queue offsets and UNIQ_KEYs."""
 
 
 @final
@@ -25,35 +37,55 @@ class SendSuffix:
             self.ext["epoch"] = epoch
 
 
+ReplyValues = tuple[int | str, ...]
+"""The message ids, the queue id and the queue offset; maybe the UNIQ_KEY, and a recall handle."""
+
+
 @final
 class SendReply(msgspec.Struct, gc=False):
     """One reply. Calling it with the request encodes it with that opaque and serialisation."""
 
     suffix: SendSuffix
-    message_id: str
-    queue_id: int
-    queue_offset: int
-    uniq_key: bytes
-    recall_handle: bytes = b""
+    values: ReplyValues
 
-    def ext(self, durability: str | None = None) -> Ext:
-        """The fields of the header; `durability` overrides that of the suffix."""
-        ext: Ext = {
-            "msgId": self.message_id,
-            "queueId": str(self.queue_id),
-            "queueOffset": str(self.queue_offset),
-            **self.suffix.ext,
-        }
-        if self.uniq_key:
-            ext["transactionId"] = self.uniq_key.decode("utf-8", "replace")
-        if self.recall_handle:
-            ext["recallHandle"] = self.recall_handle.decode()
-        if durability is not None:
-            ext["durability"] = durability
-        return ext
+    def ext(self) -> Ext:
+        """The fields of the header."""
+        fields = list(zip(_NAMES, map(str, self.values), strict=False))
+        return {**dict(fields[:3]), **self.suffix.ext, **dict(fields[3:])}
 
     def __call__(self, request: Command) -> list[bytes]:
         """Encode the whole frame, with the code SUCCESS."""
-        answer = Command(ResponseCode.SUCCESS, request.opaque, RESPONSE, self.ext())
-        answer.serialize = request.serialize
-        return [encode_head(answer, 0)]
+        form = reply_form(request.serialize, self.suffix, len(self.values))
+        return [fill_head(form, request.opaque, self.values, 0)]
+
+
+@lru_cache(_FORMS_MAX)
+def reply_form(serialize: Serialize, suffix: SendSuffix, width: int = 4) -> AnswerForm:
+    """The form of replies with `width` values."""
+    sample = SendReply(suffix, ("id", 2, 3, "key", "handle")[:width])
+    return answer_form(serialize, sample.ext(), _NAMES[:width])
+
+
+@compiled(falls_back=True)
+def encode_replies(form: AnswerForm, prefix: bytes, columns: Columns) -> list[bytes]:
+    """Encode a whole frame for each row, with SUCCESS. Message ids begin with `prefix`."""
+    return [fill_head(form, opaque, values, 0) for opaque, values in _rows(prefix, columns)]
+
+
+def encode_doubts(
+    sample: Command, suffix: SendSuffix, prefix: bytes, columns: Columns
+) -> list[bytes]:
+    """As `encode_replies`, with the code, the remark and the serialisation of `sample`."""
+    replace = msgspec.structs.replace
+    return [
+        encode(replace(sample, opaque=opaque, flag=RESPONSE, ext=SendReply(suffix, values).ext()))
+        for opaque, values in _rows(prefix, columns)
+    ]
+
+
+def _rows(prefix: bytes, columns: Columns) -> list[tuple[int, ReplyValues]]:
+    start = prefix.decode()
+    return [
+        (opaque, (f"{start}{position:016X}", queue_id, queue_offset, key.decode()))
+        for opaque, position, queue_id, queue_offset, key in zip(*columns, strict=True)
+    ]

@@ -60,6 +60,12 @@ def _puts(board: Dashboard) -> None:
         q(f"sum by (reason) (rate(brokertrio_replication_sends_refused_total{{[n]}}{RATE})) or sum by (reason) (0 * brokertrio_store_refused_total{{[n]}})", "pair: {{reason}}"),
         unit="mps", width=6,
     )  # fmt: skip
+    board.graph(
+        "Sends refused by quota",
+        "Sends per second beyond a quota, for the ten accounts and topics with the most. 0 without quotas.",
+        q(f"topk(10, sum by (quota, name) (rate(brokertrio_quota_refused_total{{[n]}}{RATE}))) or on () sum(0 * brokertrio_store_refused_total{{[n]}})", "{{name}} {{quota}}"),
+        unit="mps", width=24,
+    )  # fmt: skip
 
 
 def _store(board: Dashboard) -> None:

@@ -10,6 +10,7 @@ A release is called `<version>-<digest of its bundle>`.
 import functools
 import os
 import re
+import tarfile
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -121,8 +122,8 @@ def bundle_keeper(
     return next((host for host, facts in known.items() if release in facts.get("bundles", [])), "")
 
 
-def plan_line(hostvars: HostVars, hosts: Sequence[str], newest: str = "") -> str:
-    """The plan of hosts.yml: which hosts get which release. `newest` is the bundle's release."""
+def plan_line(hostvars: HostVars, hosts: Sequence[str], newest: str = "", bundle: str = "") -> str:
+    """The plan of hosts.yml: which hosts get which release. `newest` is that of the file `bundle`."""
     there = {host: kept_release(hostvars[host].get("host_now")) for host in hosts}
     wanted = {host: hostvars[host]["release_wanted"] for host in hosts}
     parts = []
@@ -140,4 +141,17 @@ def plan_line(hostvars: HostVars, hosts: Sequence[str], newest: str = "") -> str
             parts.append(f"{rest} on {release} already, compared")
     if newest and newest not in wanted.values():
         parts.append(f"{newest}, the bundle's release, is installed by upgrade.yml")
+    elif newest and bundle and lacks_native(bundle):
+        parts.append(
+            f"{newest} lacks the native module for some CPU, so its brokers are slower there: install gcc and build the bundle again"
+        )
     return "plan: " + "; ".join(parts)
+
+
+def lacks_native(bundle: str) -> bool:
+    """Whether a bundle has a pure wheel of ours. Releases up to 0.4 had no other."""
+    with tarfile.open(bundle) as tar:
+        return any(
+            re.fullmatch(r"broker_trio-(?!0\.[0-4]\.).*-none-any\.whl", name)
+            for name in tar.getnames()
+        )

@@ -152,7 +152,9 @@ def unknown_keys(found: Known, known: Known, where: str, path: str = "") -> list
             problems.append(f"unknown key {name} in {where}{hint}")
         elif known[key] and not isinstance(found[key], Mapping):
             problems.append(f"{name} in {where} is a section: {', '.join(sorted(known[key]))}")
-        elif isinstance(found[key], Mapping) and name != "tls.names":  # its keys are addresses
+        elif name == "tls.names" or path == "quotas.":
+            pass  # its keys are addresses, accounts or topics
+        elif isinstance(found[key], Mapping):
             problems += unknown_keys(found[key], known[key], where, f"{name}.")
     return problems
 

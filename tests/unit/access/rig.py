@@ -11,7 +11,6 @@ from broker_trio.sim.scenarios.access.secured import ADMIN, APP, SecuredCluster,
 from broker_trio.wire.frames.command import RESPONSE, Command, Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
-from broker_trio.wire.records.batch import BatchItem, encode_batch
 
 AS_ADMIN, AS_APP = signer_of(ADMIN), signer_of(APP)
 WRONG = signer_of(Account("app", Secret("not its secret")))
@@ -38,14 +37,6 @@ def send(topic="t", number=0, more="", body=None, serialize=Serialize.JSON, code
     values = ["pg", topic, "TBW102", 4, 0, 0, 1_700_000_000_000 + number, 0, properties]
     ext = dict(zip("abcdefghi", values, strict=True))
     return Command(code, 1_000 + number, 0, ext, body or b"%06d" % number, serialize=serialize)
-
-
-def batch():
-    """A batch without properties in its header, as our client sends it."""
-    command = send(body=encode_batch([BatchItem(0, b"body", b"UNIQ_KEY\x01K1")]), code=320)
-    del command.ext["i"]
-    command.ext["m"] = True
-    return command
 
 
 def pull(topic="t", group="cg-1", offset=0, hold_ms=0):

@@ -10,9 +10,9 @@ from structlog.testing import capture_logs
 from broker_trio.access import audit
 from broker_trio.access.gate import AccessGate
 from broker_trio.access.judge import signed_with
-from broker_trio.broker.config import BrokerConfig, check
+from broker_trio.broker.config import BrokerConfig, QuotasSection, check
 from broker_trio.metrics.collector import Identity, MetricsCollector
-from broker_trio.model.access.account import Account
+from broker_trio.model.access.account import INNER, Account
 from broker_trio.model.access.config import AuthSection
 from broker_trio.model.access.policy import read_entry
 from broker_trio.model.access.secret import Secret
@@ -40,7 +40,6 @@ from tests.unit.access.rig import (
     WRONG,
     Line,
     account,
-    batch,
     position_of,
     pull,
     send,
@@ -180,6 +179,21 @@ async def test_an_administrator_is_believed_over_tls_only(world):
     assert (await secured.call("b0", send(), secured.root("b0"))).ext == {"refusal": "tls"}
 
 
+@simulated(8)
+async def test_account_quota_holds_for_the_account_and_for_a_program_that_acts_for_it(world):
+    secured = await started(world)
+    secured.cluster.overrides["b0"]["quotas"] = QuotasSection(account_messages_per_s={"app": 1})
+    await secured.cluster.stop("b0")
+    await secured.cluster.up("b0")
+    line, for_app = await Line.to(secured), Signer(INNER, Secret(INNER_SECRET.decode()), by="app")
+    await line.write(
+        AS_APP(send("t", 0)), AS_APP(send("t", 1)), for_app(send("t", 2)), AS_ADMIN(send("t", 3))
+    )
+    answers = {answer.opaque - 1_000: answer for answer in await line.read(4)}
+    assert [answers[n].code for n in range(4)] == [0, 2, 2, 0]
+    assert "account app is beyond its 1 messages" in answers[2].remark
+
+
 @pytest.mark.parametrize("serialize", Serialize)
 @simulated(8)
 async def test_each_frame_of_a_burst_is_checked(world, serialize, monkeypatch):
@@ -202,38 +216,6 @@ async def test_each_frame_of_a_burst_is_checked(world, serialize, monkeypatch):
     assert await codes() == [0] * 20 + [16] + [0] * 19
     await line.ask(AS_ADMIN(acl_command("app", read_entry("Topic:t", ["Sub"]))))
     assert (await codes(), set(map(bool, verdicts)), stored(secured)) == ([16] * 40, {False}, 79)
-
-
-@pytest.mark.parametrize("serialize", Serialize)
-@pytest.mark.parametrize(
-    ("usual", "field", "other_right"), [(pull(), "queueOffset", "Pub"), (batch(), "g", "Sub")]
-)
-@simulated(1)
-async def test_each_request_of_a_known_form_is_checked(
-    world, usual, field, other_right, serialize, monkeypatch
-):
-    verdicts, admits = [], AccessGate.sender_of_burst
-    monkeypatch.setattr(
-        AccessGate, "sender_of_burst", lambda *a: verdicts.append(admits(*a)) or verdicts[-1]
-    )
-    secured = await started(world)
-    line, signed = await Line.to(secured), AS_APP(usual)
-    signed.serialize = serialize
-    await line.write(*[AS_APP(send("t", n)) for n in range(2)])
-    await line.read(2)
-
-    async def outcome():
-        verdicts.clear()
-        return (await line.ask(signed)).code, list(map(bool, verdicts))
-
-    assert [await outcome() for _ in range(9)][-1] == (0, [True])
-    assert secured.access("b0").audit.results["ok"] == 11
-    signed.ext[field] += 1
-    assert await outcome() == (16, [False])
-    signed.ext[field] -= 1
-    assert [await outcome() for _ in range(2)] == [(0, []), (0, [True])]
-    await secured.call("b0", acl_command("app", read_entry("Topic:t", [other_right])), AS_ADMIN)
-    assert await outcome() == (16, [False])
 
 
 @pytest.mark.parametrize(

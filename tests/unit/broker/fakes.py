@@ -21,6 +21,7 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.connection import Connection
 from broker_trio.remoting.dispatch import Dispatcher, Parked, Request, Response
 from broker_trio.remoting.limits import RemotingLimits
+from broker_trio.remoting.outgoing import BatchHooks, Outgoing
 from broker_trio.remoting.stats import RemotingStats
 from broker_trio.sim.clock import ManualClock, SimClock
 from broker_trio.sim.disk import SimDisk
@@ -201,6 +202,7 @@ class Producer:
     def __init__(self, broker: Broker, *, bursts: bool = True, queues: int = 4) -> None:
         broker.parts.topics.put(TopicConfig("T", queues, queues))
         self.stats = RemotingStats()
+        self._store = broker.store
         self.attempts = []  # the result of each attempt to take a burst
         dispatcher = broker.dispatcher
 
@@ -211,17 +213,21 @@ class Producer:
 
             return attempt if bursts else None
 
-        dispatcher.take_burst = recorded(dispatcher.take_burst)
         dispatcher.take_after = {code: recorded(one) for code, one in dispatcher.take_after.items()}
         self._connection = Connection(
             1, trio.testing.MemorySendStream(), "10.9.9.9:4000", broker.dispatcher,
-            RemotingLimits(), self.stats, broker.store.write_out, lambda: None, lambda: None,
+            RemotingLimits(), self.stats, Outgoing(BatchHooks()), lambda: None,
         )  # fmt: skip
 
     def send(self, data: bytes) -> None:
         """Let the broker handle these bytes as one socket read."""
-        while self._connection._feed(data):
-            data = b""
+        self._connection._frames.receive_data(data)
+        self._connection._is_one_by_one = False
+        try:
+            while self._connection._feed():
+                pass
+        finally:
+            self._store.write_out()
 
     def answers(self) -> bytes:
         return b"".join(self._connection._outbox)

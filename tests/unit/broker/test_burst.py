@@ -9,6 +9,7 @@ import trio.testing
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from broker_trio.broker.produce import burst
 from broker_trio.broker.produce.properties import Scanner
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.remoting.limits import RemotingLimits
@@ -296,3 +297,14 @@ def test_an_opaque_beyond_32_bits_is_an_error() -> None:
 def test_a_second_producer_on_the_connection_forms_bursts_too() -> None:
     other = b"".join(frame(n, a="other") for n in range(600))
     assert compare([learnt(), other]).bursts > compare([learnt()]).bursts
+
+
+async def test_forms_are_bounded_and_end_with_their_connection(autojump_clock, monkeypatch):
+    monkeypatch.setattr(burst, "PATIENCE_MAX", 4)
+    async with running() as broker:
+        producer, kept = Producer(broker), broker.parts._bursts._connections
+        for number in range(20):
+            producer.send(learnt(a=f"group{number}"))
+        assert [len(one.forms) for one in kept.values()] == [burst.FORMS_A_CONNECTION_MAX]
+        broker.parts.closed(producer._connection)
+        assert not kept

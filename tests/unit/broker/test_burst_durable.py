@@ -17,7 +17,6 @@ from hypothesis import strategies as st
 
 from broker_trio.broker.pair import acks as acks_module
 from broker_trio.broker.pair.acks import Acks
-from broker_trio.broker.pair.receipts import PairReceipts
 from broker_trio.broker.pair.stream.followers import Follower, Followers
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
@@ -26,7 +25,6 @@ from broker_trio.wire.replication import Ack
 from tests.unit.broker.fakes import SMALL, Broker, Producer, running
 from tests.unit.broker.lone import Lone
 from tests.unit.broker.test_burst import CODECS, frame, learnt
-from tests.unit.broker.test_known_forms import batch
 
 OURS, THEIRS = "0a" * 16, "0b" * 16
 SLAVE_S, FLUSH_S = 3.0, 5.0
@@ -90,12 +88,9 @@ class Rig:
         )  # fmt: skip
         self.follower = Follower(THEIRS, 2, "b:1", self.role.epoch, clock.monotonic())
         self.followers.table[THEIRS] = self.follower
-        receipts = self.broker.parts.stats.receipts
         self.broker.parts.role.checks = [self.acks.check]
         store.on_progress = self.acks.release
-        self.broker.parts.send.join_pair(
-            PairReceipts(self.acks, self.role, store, receipts, "DefaultRegion", "true")
-        )
+        self.broker.parts.role.acks = self.acks
         self.role.on_change.append(self.acks.role_changed)
         self.change()
 
@@ -230,20 +225,6 @@ def test_a_right_that_is_lost_meanwhile(flush: str, role: dict[str, Any]) -> Non
     assert compare(steps, pair=True, flush=flush).bursts > 1
 
 
-def batches(begin: int, count: int = 8) -> Step:
-    return "read", b"".join(batch(begin + n) for n in range(count))
-
-
-@pytest.mark.parametrize("flush", ["SYNC_FLUSH", "ASYNC_FLUSH"])
-@pytest.mark.parametrize("pair", [True, False])
-def test_batches_of_a_known_form_wait_as_others_do(flush: str, *, pair: bool) -> None:
-    """Some are confirmed, some lack the slave, some the disk, and the last ones are refused."""
-    steps = [batches(0), ("sleep", 0.1), ("ack", 0.9), ("sleep", 4.0), ("ack", 1.0)]
-    steps += [("stall", 20.0), batches(100), ("ack", 0.8), ("sleep", 6.0), ("ack", 1.0)]
-    told = compare([*steps, ("role", {"lease": False}), batches(200)], pair=pair, flush=flush)
-    assert told.bursts >= 12
-
-
 def test_no_more_wait_than_may(monkeypatch: pytest.MonkeyPatch) -> None:
     """The one beyond the limit is refused, not the burst that it came with."""
     monkeypatch.setattr(acks_module, "WAITERS_MAX", 30)
@@ -268,7 +249,6 @@ async def test_one_waiter_for_a_burst(autojump_clock, *, pair: bool) -> None:
 
 steps = st.one_of(
     st.builds(burst, st.integers(100, 60_000), st.integers(1, 40), st.sampled_from(CODECS)),
-    st.builds(batches, st.integers(100, 60_000), st.integers(1, 9)),
     st.builds(read, st.integers(100, 60_000), queue=st.sampled_from(["0", "9", "1"])),
     st.builds(
         read, st.integers(100, 60_000), properties=st.just("UNIQ_KEY\x01{key}\x02WAIT\x01false\x02")

@@ -1,4 +1,4 @@
-"""A diverted send reaches its `Diversion` alone and in a burst, with the same answer."""
+"""A diverted send reaches its `Diversion`, and its reply has the recall handle."""
 
 import pytest
 
@@ -17,19 +17,14 @@ class Elsewhere:
         draft.topic = "elsewhere"
         return appender.append(draft), uniq_key + b"-=="
 
-    def append_run(self, appender, run, uniq_keys):
-        run.topic = "elsewhere"
-        return appender.append_run(run), [key + b"-==" for key in uniq_keys]
-
 
 @pytest.mark.parametrize("how", CODECS)
 async def test_each_reply_has_its_handle(autojump_clock, how):
-    """The first sends go singly and the later ones in a burst."""
     async with running() as broker:
         broker.parts.send.diversions[TIMER_TOPIC] = Elsewhere()
         producer = Producer(broker)
         producer.send(b"".join(frame(n, properties=TIMED, **how) for n in range(100, 130)))
         handles = [answer.ext["recallHandle"] for answer in decode_round(producer.answers())]
         assert handles == [KEY.format(n) + "-==" for n in range(100, 130)]
-        assert (producer.bursts(), len(broker.messages("elsewhere"))) == (1, 30)
+        assert (producer.bursts(), len(broker.messages("elsewhere"))) == (0, 30)
         assert broker.messages("T") == []

@@ -12,7 +12,7 @@ from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.topic import TopicConfig
 from broker_trio.runtime.slices import at_once
-from broker_trio.wire.files.tables import (
+from tests.unit.wire.whole import (
     encode_consumer_offsets_file,
     encode_groups_file,
     encode_topics_file,

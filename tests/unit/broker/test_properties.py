@@ -151,7 +151,7 @@ def test_cached_property_layout_matches_parsing(pairs):
         quick, slow = remembering.scan(one), fresh._slow(one)
         run = remembering.scan_run([one])
         if run is not None:
-            assert [*zip(*run[0], strict=True)] == [(quick.stored, quick.tags_code, quick.uniq_key)]
+            assert [*zip(*run, strict=True)] == [(quick.stored, quick.tags_code, quick.uniq_key)]
         if b"UNIQ_KEY\x01" in one.removeprefix(b"XUNIQ_KEY\x01") and slow.uniq_key in one:
             assert stored(quick) == stored(slow)
             assert quick.uniq_key == slow.uniq_key

@@ -14,11 +14,11 @@ from broker_trio.model.route import QueueData
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.client import Unreachable
 from broker_trio.runtime.slices import at_once
-from broker_trio.wire.bodies.register import decode_register_body
 from broker_trio.wire.bodies.route import decode_route
 from broker_trio.wire.bodies.topic_config import TopicConfigSerializeWrapper
 from broker_trio.wire.frames.command import OUR_VERSION, Command, Serialize
 from broker_trio.wire.records.record import body_crc
+from tests.unit.wire.whole import decode_register_body
 
 NS = ("n1:9876", "n2:9876")
 IDENTITY = BrokerIdentity("C", "b", 0, "10.0.0.1:10911", "10.0.0.1:10912")

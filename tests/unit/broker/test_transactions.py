@@ -19,13 +19,11 @@ from broker_trio.sim.disk import SimDisk
 from broker_trio.store.index import query
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.frames.command import Command, Serialize
-from broker_trio.wire.frames.serialize import encode
 from broker_trio.wire.headers.transaction import UndecidedTransactions
 from broker_trio.wire.records.properties import format_properties
 from broker_trio.wire.records.record import decode_record, encode_record
-from broker_trio.wire.sends.decisions import decisions_first
 from tests.unit.broker.fakes import SMALL, FakeSession, Producer, running, send_fields
-from tests.unit.broker.test_burst import CODECS, compare, frame
+from tests.unit.broker.test_burst import frame
 
 COMMIT, ROLLBACK = 8, 12
 QUICK = TransactionsSection(timeout_ms=500, check_interval_ms=2_000, checks_max=2)
@@ -311,18 +309,6 @@ async def test_a_slave_answers_11(autojump_clock):
         )
 
 
-@pytest.mark.parametrize("how", CODECS)
-def test_half_messages_go_in_bursts(how):
-    """Log and answers are those of single sends, also with queue ids of two widths."""
-    reads = [
-        b"".join(
-            frame(100 + n, queue=str(n % queues), properties=HALF, f="4", **how) for n in range(30)
-        )
-        for queues in (4, 12)
-    ]
-    assert compare(reads, queues=12).bursts > 1
-
-
 async def test_each_of_a_burst_commits_to_its_queue(autojump_clock, monkeypatch):
     """No op record grows beyond its limit."""
     monkeypatch.setattr(writer, "OP_OFFSETS_MAX", 8)
@@ -341,90 +327,6 @@ async def test_each_of_a_burst_commits_to_its_queue(autojump_clock, monkeypatch)
             assert await shop.end(place, COMMIT, msgId=one.uniq_key) == 0
         assert shop.bodies() == [b"20", b"24", b"28", b"32", b"36"]
         assert [op.body.count(b",") for op in shop.broker.messages(OPS)] == [8, 8]
-
-
-@pytest.mark.parametrize("serialize", [Serialize.ROCKETMQ, Serialize.JSON])
-async def test_sends_between_decisions_go_in_a_burst(autojump_clock, serialize):
-    """That is how Java's threads write. A read that begins inside a frame is left as it is."""
-    async with opened() as shop:
-        await trio.sleep(0.1)
-        producer, ends = Producer(shop.broker), []
-        for key in "abcdefghij":
-            fields = ending(await shop.half(key, key.encode()), COMMIT)
-            ends.append(encode(Command(37, 1, 2, fields, serialize=serialize)))
-        sends = [frame(n, properties=HALF, serialize=serialize) for n in range(20, 30)]
-        read = b"".join(map(bytes.__add__, sends, ends))
-        for rest in (ends[0][:5], ends[0][:-1], b"\xff" * 20, bytes(20)):
-            assert decisions_first(read + rest) == b"".join((*ends, *sends, rest))
-        producer.send(read + frame(99, body=read)[: -len(read)])
-        producer.send(read)
-        assert b"".join(shop.bodies()) == b"abcdefghij" + read
-        assert [burst.frames for burst in producer.attempts if burst and burst.frames > 1] == [7]
-
-
-async def commit_twelve(odd, prepare=lambda _shop: None, *, bursts):
-    """Return the stored records and the counted results. The sixth decision has `odd` fields."""
-    async with opened() as shop:
-        await trio.sleep(0.1)
-        producer, halves = Producer(shop.broker), []
-        for n in range(22):
-            half = await shop.half(f"K{n}", b"longer" if n == 19 else b"%d" % n)
-            halves.append(ending(half, COMMIT) | {"transactionId": f"K{n}"})
-        halves[15] |= odd(halves)
-        prepare(shop)
-        if not bursts:
-            shop.broker.dispatcher.take_burst = None
-        producer.send(
-            b"".join(
-                encode(Command(37, n, ext.pop("flag", 2), ext, serialize=Serialize.ROCKETMQ))
-                for n, ext in enumerate(halves[10:])
-            )
-        )
-        await trio.sleep(0.2)
-        stored = [replace(one, store_timestamp_ms=0) for one in shop.broker.messages()]
-        return stored, {key: one.count for key, one in producer.stats.by_code.items()}
-
-
-@pytest.mark.parametrize(
-    ("odd", "count"),
-    [
-        (lambda _: {}, 12),
-        (lambda _: {"flag": 0}, 12),
-        (lambda _: {"producerGroup": "Q"}, 11),
-        (lambda _: {"msgId": "K99", "transactionId": "K99"}, 11),
-        (lambda _: {"commitOrRollback": 0}, 11),
-        (lambda _: {"tranStateTableOffset": "1x"}, 11),
-        (lambda halves: {"commitLogOffset": halves[14]["commitLogOffset"]}, 11),
-        (lambda halves: halves[14], 11),
-        (lambda halves: halves[17] | {"commitOrRollback": ROLLBACK}, 10),
-    ],
-)
-async def test_commits_in_a_burst_equal_single_ones(autojump_clock, odd, count):
-    """A wrong, a repeated and an overruled commit are not stored."""
-    together = await commit_twelve(odd, bursts=True)
-    assert together == await commit_twelve(odd, bursts=False)
-    assert len(together[0]) == count
-
-
-@pytest.mark.parametrize(("admitted", "count"), [(0, 0), (1, 9)])
-async def test_a_burst_of_commits_stops_with_the_role(autojump_clock, admitted, count):
-    """The first nine have one sysFlag, and so need one admission."""
-    asked = []
-
-    def check_role(messages, _refusals):
-        asked.append(messages)
-        if len(asked) > admitted:
-            raise Refused(ResponseCode.NO_PERMISSION, "a slave")
-
-    def prepare(shop):
-        shop.broker.parts.role.checks = [check_role]
-        shop.broker.parts.transactions.writer.table.by_offset[19].draft.sys_flag |= 2
-
-    stored, results = await commit_twelve(lambda _: {}, prepare, bursts=True)
-    assert (len(stored), results[37, ResponseCode.SLAVE_NOT_AVAILABLE, False]) == (
-        count,
-        12 - count,
-    )
 
 
 async def test_offsets_ahead_of_the_log_hide_no_transaction(autojump_clock, disk):

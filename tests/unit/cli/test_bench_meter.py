@@ -9,7 +9,7 @@ from rich.console import Console
 
 from broker_trio.cli.bench.latency import CORRECTIONS_MAX, Latency
 from broker_trio.cli.bench.meter import SLOTS_MAX, Meter, spark
-from broker_trio.cli.bench.show import Part, moving_text, ms_text, part_lines, size_text
+from broker_trio.cli.bench.show import Part, moving_text, ms_text, part_lines
 
 
 def test_percentiles_are_within_three_digits() -> None:
@@ -155,9 +155,6 @@ def test_numbers_as_people_read_them() -> None:
     """Three digits that count."""
     assert [ms_text(v) for v in (0.48, 4.8, 48, 480, 4_800)] == [
         "0.480", "4.80", "48.0", "480", "4,800",
-    ]  # fmt: skip
-    assert [size_text(v) for v in (10, 2_048, 3 << 20, 5 << 30)] == [
-        "10.0 B", "2.0 KiB", "3.0 MiB", "5.0 GiB",
     ]  # fmt: skip
 
 

@@ -185,6 +185,12 @@ def test_open_files(used: int, limit: int, level: str) -> None:
     assert (finding.level, finding.check) == (level, "open files")
 
 
+def test_doctor_reports_a_broker_without_the_native_module() -> None:
+    finding = one([NAMESERVER], [BROKER._replace(facts=facts(native="No module named x"))])
+    assert (finding.level, finding.check) == ("warn", "native module")
+    assert "No module named x" in finding.text
+
+
 def test_doctor_reports_missing_nowait_insecure_listener_and_queue_lag() -> None:
     broker = BROKER._replace(facts=facts(nowait=False))
     assert one([NAMESERVER], [broker]).check == "page cache"

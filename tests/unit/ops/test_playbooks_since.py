@@ -35,6 +35,15 @@ def file_of(found: Found, role: str, release: str) -> str:
     return f.broker_file(*found, "a0", f.instances_of(found[0]["a0"])[0], release)
 
 
+def test_quotas_by_name_reach_the_broker_and_no_earlier_release() -> None:
+    quotas = {"topic_bytes_per_s": {"clicks": "5 MiB", "*": 200}}
+    found = with_settings({"quotas": quotas}, {})
+    earlier, now = (tomllib.loads(file_of(found, "broker", one)) for one in ("0.7.0-0a", ""))
+    assert ("quotas" in earlier, now["quotas"]) == (False, quotas)
+    known = {role: settings_keys.keys_of(struct_of(role)()) for role in settings_keys.ROLES}
+    assert [line for line in f.cluster_problems(*found, known) if "quotas" in line] == []
+
+
 def test_a_release_gets_no_key_and_no_section_that_it_lacks() -> None:
     found = with_settings(TIMERS, {})
     first, second, now = (tomllib.loads(file_of(found, "broker", one)) for one in (*RELEASES, ""))

@@ -13,6 +13,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import PARKED, Dispatcher, Response, Route
 from broker_trio.remoting.limits import RemotingLimits
+from broker_trio.remoting.outgoing import BatchHooks
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.wire.access.rights import ANY_ACCOUNT
 from broker_trio.wire.frames.command import ONEWAY, RESPONSE, Command, Serialize
@@ -100,6 +101,9 @@ class Program:
     def refuse(self, request, header):
         raise Refused(ResponseCode.NO_PERMISSION, "no", {"why": "test"})
 
+    def is_batch_due(self):
+        return bool(self.log) and self.log[-1] != "batch"
+
     def batch_done(self):
         self.log.append("batch")
 
@@ -114,7 +118,7 @@ class Bench:
             self.network,
             Dispatcher(self.program.routes()),
             limits or RemotingLimits(),
-            batch_done=self.program.batch_done,
+            batch=BatchHooks(self.program.is_batch_due, self.program.batch_done),
             on_close=lambda session: self.closed.append(session.id),
         )
 
@@ -149,6 +153,16 @@ async def test_frames_of_one_read_are_one_batch_in_order(peer, bench):
     assert [(a.opaque, a.flag, a.ext["n"]) for a in answers] == [
         (1, RESPONSE, "1"), (2, RESPONSE, "2"), (3, RESPONSE, "3"),
     ]  # fmt: skip
+
+
+async def test_requests_of_several_connections_share_a_batch(bench):
+    peers = [await bench.peer() for _ in range(8)]
+    await trio.testing.wait_all_tasks_blocked()
+    async with trio.open_nursery() as nursery:
+        for n, peer in enumerate(peers):
+            nursery.start_soon(peer.send, ask(n))
+    assert [(await peer.next()).opaque for peer in peers] == list(range(8))
+    assert bench.program.log.count("batch") == 1
 
 
 async def test_requests_that_may_take_long_are_handled_one_at_a_time(bench):
@@ -315,9 +329,11 @@ async def test_a_peer_that_takes_no_answers_is_not_read_from(bench):
     theirs.peer_address = "10.0.0.9:5"
     await bench.network.listener.send.send(theirs)
     await mine.send_all(encode(ask(1, body=bytes(1000))))
+    await trio.sleep(1)
+    await mine.send_all(encode(ask(2)))  # the reader was waiting for this one already
     with trio.move_on_after(5):
-        await mine.send_all(encode(ask(2)))
-    assert 2 not in bench.program.log
+        await mine.send_all(encode(ask(3)))
+    assert 3 not in bench.program.log
     await trio.sleep(40)
     assert bench.server.stats.protocol_errors == {"stalled": 1}
 

@@ -1,17 +1,20 @@
 """Tests the real disk's cold pages, its lock, and file systems without RWF_NOWAIT."""
 
+import errno
 import fcntl
 import os
 import shutil
 import struct
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import trio
 
+from broker_trio.runtime import real_file
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.runtime.host import open_files, sync_file_system
 from broker_trio.runtime.real_file import HOT_WINDOW_BYTES
@@ -228,3 +231,39 @@ async def test_many_files_share_one_sync_and_stay_unflushed_if_it_fails(tmp_path
     assert not files.is_touched
     files.close()
     disk.close()
+
+
+async def test_failed_fdatasync_raises_with_the_file_s_name(disk, monkeypatch):
+    def fail(_descriptor):
+        raise OSError(errno.EIO, "planted")
+
+    file = disk.open("log", create=True)
+    with monkeypatch.context() as patch, pytest.raises(OSError, match="log") as caught:  # noqa: PT012
+        patch.setattr(real_file, "_fdatasync", fail)
+        await file.flush()
+    assert caught.value.errno == errno.EIO
+    await file.flush()
+    file.close()
+
+
+async def test_result_of_a_cancelled_flush_does_not_answer_the_next_one(disk, monkeypatch):
+    """The first hangs and then succeeds. Those after it must wait for their own failures."""
+    began, released = threading.Event(), threading.Event()
+
+    def sync(_descriptor):
+        if began.is_set():
+            raise OSError(errno.EIO, "planted")
+        began.set()
+        released.wait(60)
+
+    monkeypatch.setattr(real_file, "_fdatasync", sync)
+    file = disk.open("log", create=True)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(file.flush)
+        await trio.to_thread.run_sync(began.wait, 60)
+        nursery.cancel_scope.cancel()
+    for _ in range(20):
+        with pytest.raises(OSError, match="log"):
+            await file.flush()
+        released.set()
+    file.close()

@@ -19,19 +19,14 @@ from broker_trio.runtime.pauses.steps import (
 OLD_CYCLE = """
 import weakref
 from broker_trio.runtime.pauses.garbage import FULL_AFTER_S, GarbageSchedule
-explained = 0
-schedule = GarbageSchedule(0, lambda: explained)
+schedule = GarbageSchedule(0)
 def cycle(): pass
 cycle.itself, seen = cycle, weakref.ref(cycle)
 schedule.collect(1)
 del cycle
-growth = [[] for _ in range(500_000)]
-schedule.collect(10)
-assert seen() is not None
-explained = len(growth)
 schedule.collect(2 * FULL_AFTER_S)
-assert seen() is not None, "the program needs this memory"
-explained = 0
+assert seen() is not None, "memory has not grown"
+growth = [[] for _ in range(1_000_000)]
 schedule.collect(2 * FULL_AFTER_S + 10)
 assert seen() is not None, "it may be a burst"
 schedule.collect(3 * FULL_AFTER_S)
@@ -77,12 +72,12 @@ def test_labels_are_few_and_name_no_object():
 
 @pytest.mark.parametrize(
     ("blocks", "waited_s", "due"),
-    [(140, 1e9, False), (160, 1, False), (160, FULL_AFTER_S, True), (2 * URGENT_BLOCKS, 1, True)],
+    [(190, 1e9, False), (210, 1, False), (210, FULL_AFTER_S, True), (2 * URGENT_BLOCKS, 1, True)],
 )
 def test_a_full_collection_needs_growth(blocks, waited_s, due):
     assert is_full_due(blocks, 100, waited_s) == due
 
 
 @pytest.mark.skipif(sys.version_info >= (3, 14), reason="its collector may be incremental")
-def test_an_old_cycle_is_freed_only_once_memory_has_stayed_unexplained():
+def test_an_old_cycle_is_freed_only_once_memory_has_stayed_doubled():
     subprocess.run([sys.executable, "-c", OLD_CYCLE], check=True)

@@ -180,6 +180,7 @@ async def test_async_flush_comes_by_the_clock(nursery: trio.Nursery) -> None:
     """Without a waiter dirty bytes are on disk after flush_interval_ms and one fsync."""
     rig = Rig(TINY)
     nursery.start_soon(rig.flusher.run)
+    nursery.start_soon(rig.flusher.tick)
     rig.put(100)
     await trio.sleep(0.45)
     assert rig.log.flushed_offset == 0

@@ -11,8 +11,10 @@ from broker_trio.wire.files.tables import (
     decode_delay_offsets_file,
     decode_groups_file,
     decode_topics_file,
-    encode_consumer_offsets_file,
     encode_delay_offsets_file,
+)
+from tests.unit.wire.whole import (
+    encode_consumer_offsets_file,
     encode_groups_file,
     encode_topics_file,
 )

@@ -14,12 +14,12 @@ from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.register import (
     PART,
     RegisterBrokerBody,
-    decode_register_body,
     encode_register_body,
     read_register_body,
 )
 from broker_trio.wire.bodies.topic_config import TopicConfigSerializeWrapper
 from broker_trio.wire.frames.command import Serialize
+from tests.unit.wire.whole import decode_register_body
 
 JSON, CBOR = Serialize.JSON, Serialize.CBOR
 NOW = 479

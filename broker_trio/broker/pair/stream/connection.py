@@ -9,6 +9,8 @@ quickly.
 """
 
 import hashlib
+from collections.abc import Callable
+from math import inf
 from typing import Final, NamedTuple, TypeVar, final
 
 import trio
@@ -49,6 +51,8 @@ class ReplicationConnection:
         self._stream = stream
         self._frames = wire.ReplicationFrames()
         self._is_new = True
+        self._waits_since = inf  # for the next message
+        self._send_nowait: Callable[[bytes], int] | None = getattr(stream, "send_nowait", None)
         self.peer_address: str = getattr(stream, "peer_address", "unknown:0")
 
     async def accept_tls(self, network: TlsNetwork) -> None:
@@ -62,6 +66,7 @@ class ReplicationConnection:
                 raise trio.BrokenResourceError("the peer closed the connection")
         if first.startswith(HELLO):
             self._stream = await network.accept(self._stream, first, HandshakeTurns())
+            self._send_nowait = self._stream.send_nowait
         elif allows_plaintext:
             self._frames.receive_data(first)
         else:
@@ -85,15 +90,18 @@ class ReplicationConnection:
             self._frames.receive_data(data)
         return message
 
-    async def hear(self, within_s: float) -> Message | None:
-        """Receive a message. Raises `RefusedPeerError` if none comes within `within_s`."""
-        try:
-            with trio.fail_after(within_s):
-                return await self.receive()
-        except trio.TooSlowError:
-            raise RefusedPeerError(
-                "timeout", f"nothing was received from it for {within_s:g} s"
-            ) from None
+    async def hear(self) -> Message | None:
+        """Receive a message, within the time that `watch` allows."""
+        self._waits_since = trio.current_time()
+        message = await self.receive()
+        self._waits_since = inf
+        return message
+
+    async def watch(self, within_s: float) -> None:
+        """Raise `RefusedPeerError` once a `hear` has waited so long. That needs no timer each."""
+        while (now := trio.current_time()) < self._waits_since + within_s:  # noqa: ASYNC110
+            await trio.sleep_until(min(now, self._waits_since) + within_s)
+        raise RefusedPeerError("timeout", f"nothing was received from it for {within_s:g} s")
 
     async def expect(self, kind: type[T]) -> T:
         """Receive a message of this kind. Raises `RefusedPeerError` for a rejection."""
@@ -114,6 +122,13 @@ class ReplicationConnection:
         else:
             for part in parts:
                 await self._stream.send_all(part)
+
+    async def push(self, *parts: Buffer) -> None:
+        """As `send`, but no checkpoint if the kernel takes all at once, which is the usual case."""
+        if self._send_nowait is None or sum(map(len, parts)) > JOIN_BYTES_MAX:
+            await self.send(*parts)
+        elif rest := (data := b"".join(parts))[self._send_nowait(data) :]:
+            await self._stream.send_all(rest)
 
     async def reject(self, text: str) -> None:
         """Send the reason for a refusal, if the peer is still there."""

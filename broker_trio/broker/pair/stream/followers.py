@@ -21,6 +21,7 @@ LEVEL_BYTES: Final = 8 << 20  # a slave that lacks less is level: it may count a
 SLAVE_TIMEOUT_S: Final = 3.0
 GAP_BYTES_MAX: Final = 256 << 20
 PAIR_IDS_MAX: Final = 2  # replicas 1 and 2 are the pair, further ones are learners
+FRESH_S: Final = 0.01
 NEVER: Final = float("-inf")
 
 
@@ -161,9 +162,10 @@ class Followers:
 
     def look(self, log_end: int, now: float) -> bool:
         """Return whether any slave is in sync, and note the time if so. Each ack calls this."""
-        if any(self.in_sync(one, log_end, now) for one in self.table.values()):
-            self._in_sync_at = now
-            return True
+        for follower in self.table.values():
+            if self.in_sync(follower, log_end, now):
+                self._in_sync_at = now
+                return True
         return False
 
     def begin(self, now: float) -> None:
@@ -172,4 +174,5 @@ class Followers:
 
     def missing(self, log_end: int, now: float) -> float:
         """Return for how many seconds no slave has been in sync, or 0 while one is."""
-        return 0.0 if self.look(log_end, now) else now - self._in_sync_at
+        is_fresh = now - self._in_sync_at < FRESH_S  # each send asks, and acks have just looked
+        return 0.0 if is_fresh or self.look(log_end, now) else now - self._in_sync_at

@@ -69,14 +69,20 @@ class Master:
         self._scopes: dict[StoreId, tuple[Epoch, trio.CancelScope]] = {}
         self._acknowledged: dict[StoreId, int] = {}
         self._connections = 0
+        self._written = -1
         self._news = trio.Event()
         self.counts = MessageEstimate()
 
     # -- events of this broker --------------------------------------------------------------------
 
     def progressed(self) -> None:
-        """Wake the sending tasks, because something was written, flushed or confirmed."""
-        if self._scopes:
+        """Wake the sending tasks if something was written."""
+        written = self._store.log.written_offset
+        if written != self._written:
+            self._written = written
+            self.counts.note(
+                written, self._store.stats.appended_count + self._replica_log.appended_count
+            )
             self._news.set()
 
     def role_changed(self) -> None:
@@ -241,6 +247,7 @@ class Master:
                 await first_of(
                     lambda: self._send(line, follower, outbox),
                     lambda: self._receive(line, follower),
+                    lambda: line.watch(self._streaming.silence_s),
                 )
         finally:
             outbox.close()
@@ -276,11 +283,16 @@ class Master:
             if behind > 0 or now >= speak_at:
                 sent_confirm = await self._send_chunk(line, follower, behind)
                 speak_at = now + self._streaming.heartbeat_s
+            if self._store.log.written_offset > follower.sent_offset:
+                await trio.lowlevel.checkpoint()
                 continue
-            if self._store.confirm_offset != sent_confirm:
-                speak_at = min(speak_at, now + LINGER_S)  # a chunk may come that carries it
-            with trio.move_on_after(min(speak_at, collect_at) - now):
+            wake_at = min(speak_at, collect_at)
+            if sent_confirm < follower.sent_offset:  # a chunk may come that carries the rest
+                wake_at = min(wake_at, now + LINGER_S)
+            with trio.move_on_at(wake_at):
                 await news.wait()
+            if self._store.confirm_offset != sent_confirm:
+                speak_at = 0.0
 
     async def _send_chunk(
         self, line: ReplicationConnection, follower: Follower, behind: int
@@ -310,7 +322,7 @@ class Master:
         wall_ms = self._clock.wall_ms()
         chunk = Chunk(follower.epoch, offset, confirm, end, messages, wall_ms, data)
         follower.sent_offset = offset + len(data)
-        await line.send(*wire.encode_chunk(chunk))
+        await line.push(*wire.encode_chunk(chunk))
         self._stats.bytes_sent += len(data)
         return confirm
 
@@ -318,7 +330,7 @@ class Master:
 
     async def _receive(self, line: ReplicationConnection, follower: Follower) -> None:
         while True:
-            message = await line.hear(self._streaming.silence_s)
+            message = await line.hear()
             if message is None:
                 return
             if isinstance(message, Ack):

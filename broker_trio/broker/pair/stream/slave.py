@@ -92,12 +92,16 @@ class Slave:
         self._epoch: Epoch | None = None
         self._news = trio.Event()
         self._speak = False
+        self._flushed = -1
 
     # -- events of this broker --------------------------------------------------------------------
 
     def progressed(self) -> None:
-        """Wake the acking task, because something was written or flushed."""
-        if self.source is not None:
+        """Wake the acking task if something was flushed, or written where that suffices."""
+        if self.source is not None and (
+            self._flushed != self._store.log.flushed_offset or not self._store.is_sync
+        ):
+            self._flushed = self._store.log.flushed_offset
             self._news.set()
 
     def role_changed(self) -> None:
@@ -222,6 +226,7 @@ class Slave:
             await first_of(
                 lambda: self._receive(line, source, attached, inbox),
                 lambda: self._ack(line, source, own),
+                lambda: line.watch(self._streaming.silence_s),
             )
         finally:
             inbox.hide_deleted()  # this slave may be promoted before it has caught up
@@ -318,7 +323,7 @@ class Slave:
         splitter = self._replica_log.splitter()
         lines = self._lines_to_come(attached)
         while True:
-            message = await line.hear(self._streaming.silence_s)
+            message = await line.hear()
             if message is None:
                 return
             if isinstance(message, Chunk):
@@ -400,7 +405,7 @@ class Slave:
         role, log_ = self._role, self._store.log
         told: tuple[int, bool] | None = None
         while True:
-            news = self._news
+            news = self._news = trio.Event()  # every later event sets it
             await role.level(log_.flushed_offset)  # a handover waits for it, too
             written, fsynced = log_.written_offset, log_.flushed_offset
             settled = role.may_ack(source.epoch)
@@ -408,11 +413,9 @@ class Slave:
             if state != told or self._speak:
                 self._speak = False
                 ack = Ack(role.store_id, source.epoch, written, fsynced, settled)
-                await line.send(wire.encode_ack(ack))
+                await line.push(wire.encode_ack(ack))
                 told = state
-            elif news.is_set():
-                self._news = trio.Event()
-            elif not settled and fsynced < written and self._clock.monotonic() < self._hurry_until:
+            if not settled and fsynced < written and self._clock.monotonic() < self._hurry_until:
                 # Sends wait until this record settles, which needs the log on disk (rule 11).
                 await self._replica_log.flushed(written)
             else:

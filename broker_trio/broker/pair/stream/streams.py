@@ -104,7 +104,6 @@ class Replication:
             log.info("replication.opened", confirmed=known, hidden=hidden)
         self._hold_offsets()
         self._store.on_progress = self._progressed
-        self.acks.on_confirm.append(self.master.progressed)
         self.role.on_change.append(self._role_changed)
         self._role_changed()
 
@@ -135,9 +134,6 @@ class Replication:
     # -- events -----------------------------------------------------------------------------------
 
     def _progressed(self) -> None:
-        store = self._store
-        appended = store.stats.appended_count + self._replica_log.appended_count
-        self.master.counts.note(store.log.written_offset, appended)
         self.acks.release()
         self.master.progressed()
         self.slave.progressed()

@@ -98,14 +98,13 @@ async def test_pending_timers_have_a_limit_and_metrics(autojump_clock):
         }
 
 
-async def test_a_burst_of_timers_keeps_queues_and_handles(autojump_clock):
+async def test_timers_of_one_read_keep_queues_and_handles(autojump_clock):
     """Each handle recalls its own message."""
     timed = "UNIQ_KEY\x01{key}\x02TIMER_DELAY_SEC\x015\x02"
     async with running("timers") as broker:
         producer = Producer(broker)
         producer.send(b"".join(frame(n, properties=timed) for n in range(100, 230)))
         *kept, last = [answer.ext for answer in decode_round(producer.answers())]
-        assert producer.bursts()
         assert (await recall(broker, last["recallHandle"])).ext["msgId"] == last["transactionId"]
         await trio.sleep(7)
         for queue_id in range(4):

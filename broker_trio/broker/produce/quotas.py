@@ -1,0 +1,93 @@
+"""Limits the messages and bytes that an account or a topic may store in a second: `[quotas]`.
+
+Each limit has a token bucket that holds one second of its rate. A send needs a bucket that is not
+empty, and is charged once it is stored. So a batch larger than the rate passes, and its sender
+waits for longer afterwards; a send that is refused for any reason costs nothing.
+
+A refusal is delayed. A producer that got it at once would send again at once, and its refusals
+would take as much of the event loop as its messages did. The delays differ, so that its threads do
+not come back together.
+"""
+
+from collections.abc import Iterator
+from typing import Final, final
+
+import msgspec
+
+from broker_trio.broker.config import ANY_NAME, QuotasSection
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.remoting.dispatch import Throttled
+from broker_trio.runtime.seams import Clock, Entropy
+
+DELAY_S: Final = (0.1, 0.9)  # three attempts fit into the 3 s of a Java producer
+BUCKETS_MAX: Final = 100_000  # of one quota: twice the default of topics; then all begin again
+
+
+class Bucket(msgspec.Struct, gc=False):
+    """The state of one quota for one account or topic."""
+
+    rate: int
+    tokens: float
+    filled_at: float
+    refused: int = 0  # sends
+
+
+@final
+class Quota:
+    """One setting of `[quotas]`, with a bucket for each name that has sent."""
+
+    def __init__(self, setting: str, rates: dict[str, int]) -> None:
+        self.setting, self._rates = setting, rates
+        self.scope, self.unit, *_ = setting.split("_")
+        self.buckets: dict[str, Bucket] = {}
+
+    def bucket(self, name: str, now: float) -> Bucket | None:
+        """The name's bucket, filled up to now; None if it has no limit."""
+        bucket = self.buckets.get(name)
+        if bucket is None:
+            rate = self._rates.get(name, self._rates.get(ANY_NAME, 0))
+            if not rate or not name:
+                return None
+            if len(self.buckets) >= BUCKETS_MAX:
+                self.buckets.clear()
+            bucket = self.buckets[name] = Bucket(rate, rate, now)
+        bucket.tokens = min(bucket.rate, bucket.tokens + (now - bucket.filled_at) * bucket.rate)
+        bucket.filled_at = now
+        return bucket
+
+
+@final
+class Quotas:
+    """All quotas of one broker; `active` are those that are set."""
+
+    def __init__(self, config: QuotasSection, clock: Clock, entropy: Entropy) -> None:
+        self._clock, self._entropy = clock, entropy
+        settings = msgspec.structs.asdict(config).items()
+        self.active = [Quota(setting, rates) for setting, rates in settings if rates]
+
+    def check(self, account: str, topic: str, count: int, size: int, refusals: int) -> None:
+        """Raise `Refused` unless the last of `count` sends of `size` bytes would find a token."""
+        for quota, name, bucket in self._buckets(account, topic):
+            if bucket.tokens < 1 + (count - 1) * (size if quota.unit == "bytes" else 1):
+                bucket.refused += refusals
+                raise self._refusal(quota, name, bucket)
+
+    def charge(self, account: str, topic: str, count: int, size: int) -> None:
+        """Take the tokens for `count` stored messages with `size` bytes in all."""
+        for quota, _, bucket in self._buckets(account, topic):
+            bucket.tokens -= size if quota.unit == "bytes" else count
+
+    def _buckets(self, account: str, topic: str) -> Iterator[tuple[Quota, str, Bucket]]:
+        now = self._clock.monotonic()
+        for quota in self.active:
+            name = account if quota.scope == "account" else topic
+            if (bucket := quota.bucket(name, now)) is not None:
+                yield quota, name, bucket
+
+    def _refusal(self, quota: Quota, name: str, bucket: Bucket) -> Refused:
+        remark = (
+            f"[QUOTA]{quota.scope} {name} is beyond its {bucket.rate} {quota.unit} a second on "
+            f"this broker (quotas.{quota.setting}): send more slowly, or raise that setting"
+        )
+        return Throttled(ResponseCode.SYSTEM_BUSY, remark, self._entropy.uniform(*DELAY_S))

@@ -1,0 +1,75 @@
+"""Floods a topic beyond its quota, and checks what is stored and what is refused (I45)."""
+
+from typing import Final
+
+import trio
+
+from broker_trio.broker.config import QuotasSection
+from broker_trio.model.addresses import BROKER_PORT
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.remoting.bridge import through
+from broker_trio.remoting.client import RemotingClient
+from broker_trio.sim.checkers.verdict import PassedRun, Violation
+from broker_trio.sim.cluster.closing import conclude
+from broker_trio.sim.cluster.cluster import SMALL, SYNC, Plant, SimCluster, sound
+from broker_trio.sim.cluster.history import AttemptOutcome
+from broker_trio.sim.cluster.producer import SimProducer
+from broker_trio.sim.scenarios.plain import TOPIC, always
+from broker_trio.sim.world import World
+from broker_trio.wire.frames.command import Command, Ext
+from broker_trio.wire.records.batch import BatchItem, encode_batch
+
+FLOODED: Final = "flooded"
+RATE: Final = 20  # messages a second
+FLOOD_S: Final = 6.0
+THREADS: Final = 12
+BATCH: Final = 3
+REFUSALS_MAX: Final = (
+    THREADS * FLOOD_S * 5
+)  # a thread that is refused waits half a second on average
+
+
+async def quotas(world: World, *, plant: Plant = sound) -> PassedRun:
+    """A producer floods a topic that has a quota, beside one that sends to another."""
+    is_sync = world.rng("quotas").random() < 0.5
+    cluster = SimCluster(world, store=SYNC if is_sync else SMALL, plant=plant)
+    cluster.overrides["b0"]["quotas"] = QuotasSection(topic_messages_per_s={FLOODED: RATE})
+    other = SimProducer(cluster, "p0", TOPIC, pause_s=0.2)
+    await cluster.start()
+    other.go(20)
+    began, counts = trio.current_time(), {"acked": 0, "refused": 0}
+    connect = through(world.network.boot("flooder"))
+    async with RemotingClient(connect) as client, trio.open_nursery() as threads:
+        for number in range(THREADS):
+            threads.start_soon(_flood, client, BATCH if number < 2 else 1, began + FLOOD_S, counts)
+    allowed = RATE * (1 + trio.current_time() - began) + BATCH
+    stored = cluster.parts("b0").store.queues.next_offset(FLOODED, 0)
+    if stored != counts["acked"]:
+        raise Violation("I45", f"{stored} messages are stored, {counts['acked']} acknowledged")
+    if not RATE * FLOOD_S * 0.8 <= stored <= allowed:
+        raise Violation("I45", f"{stored} messages are stored, the quota allows {allowed:.0f}")
+    await other.done()
+    if refused := cluster.history.count(AttemptOutcome.REFUSED):
+        raise Violation("I45", f"{refused} sends to a topic without a quota were refused")
+    return await conclude(cluster, [], always([], sync=is_sync), topics=(TOPIC,))
+
+
+async def _flood(client: RemotingClient, count: int, until: float, counts: dict[str, int]) -> None:
+    """Send single messages or batches, each as soon as the one before has its answer."""
+    properties = "UNIQ_KEY\x01K\x02"
+    ext: Ext = {"a": "g", "b": FLOODED, "c": "TBW102", "d": 1, "e": 0, "f": 0, "g": 0, "h": 0}
+    ext |= {"i": properties, "m": count > 1}
+    body = encode_batch([BatchItem(0, b"x", properties.encode())] * count) if count > 1 else b"x"
+    while trio.current_time() < until:
+        command = Command(RequestCode.SEND_MESSAGE_V2, ext=dict(ext), body=body)
+        answer = await client.call(f"b0:{BROKER_PORT}", command)
+        if answer.code == ResponseCode.SUCCESS:
+            counts["acked"] += count
+        elif "quotas.topic_messages_per_s" in (answer.remark or ""):
+            counts["refused"] += 1
+        else:
+            raise Violation("I45", f"a refusal names no quota: {answer.code} {answer.remark}")
+        if counts["refused"] > REFUSALS_MAX:
+            raise Violation("I45", f"{counts['refused']} refusals: they do not slow the flood")
+        if counts["acked"] > 2 * RATE * (FLOOD_S + 2):
+            raise Violation("I45", f"{counts['acked']} messages are stored, far beyond the quota")
