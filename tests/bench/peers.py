@@ -14,7 +14,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -34,6 +34,11 @@ PATIENT = {
     "waitTimeMillsInSendQueue": 30_000,
     "waitTimeMillsInTransactionQueue": 30_000,
     "osPageCacheBusyTimeOutMills": 30_000,
+}
+_REPLICA = "flushDiskType=SYNC_FLUSH brokerIP2=127.0.0.1 haListenPort={}"
+PAIR = {
+    "broker": f"brokerRole=SYNC_MASTER totalReplicas=2 inSyncReplicas=2 {_REPLICA}",
+    "slave": f"brokerRole=SLAVE brokerId=1 {_REPLICA}",
 }
 
 
@@ -88,6 +93,7 @@ class Contender:
     broker: str = ""
     http: str = ""
     load_environment: dict[str, str] = field(default_factory=dict)
+    slave_pids: list[int] = field(default_factory=list)
 
     def memory(self) -> int:
         """Anonymous bytes of the broker: file pages are the kernel's to take back."""
@@ -154,33 +160,44 @@ def checked(figures: dict[str, object]) -> dict[str, object]:
     return figures
 
 
-def start_apache(folder: Path, java: str = "", **properties: object) -> Contender:
-    """Nameserver and broker of Apache 5.4.0. `java` are options of both JVMs."""
+def start_apache(
+    folder: Path, java: str = "", *, pair: bool = False, **properties: object
+) -> Contender:
+    """Nameserver and broker of Apache 5.4.0. `java` are options of all JVMs.
+
+    `pair`: a synchronous master and its slave, both with SYNC_FLUSH.
+    """
     env = environment() | {"JDK_JAVA_OPTIONS": java}
     folder.mkdir(parents=True, exist_ok=True)
-    began = time.monotonic()
+    began, brokers, ports = time.monotonic(), [], []
     ns_port = take_port()
+    address = f"127.0.0.1:{ns_port}"
     with ExitStack() as failed:
         nameserver = begin([PEERS, "namesrv", ns_port, folder / "ns"], folder, env=env)
         failed.callback(nameserver.kill)
         wait_port(ns_port, nameserver, 180)
-        port = take_port()
-        extra = [f"{key}={value}" for key, value in properties.items()]
-        address = f"127.0.0.1:{ns_port}"
-        broker = begin([PEERS, "broker", port, address, folder / "broker", *extra], folder, env=env)
-        failed.callback(broker.kill)
-        wait_port(port, broker, 180)
+        for name, role in PAIR.items() if pair else [("broker", "")]:
+            ports.append(port := take_port())
+            extra = [f"{key}={value}" for key, value in properties.items()]
+            extra += role.format(port + 1).split()
+            command = [PEERS, "broker", port, address, folder / name, *extra]
+            brokers.append(broker := begin(command, folder, env=env))
+            failed.callback(broker.kill)
+            wait_port(port, broker, 180)
         failed.pop_all()
-    seconds = time.monotonic() - began
+    master, *slaves = [broker.pid for broker in brokers]
     return Contender(
-        "apache", address, broker.pid, [broker, nameserver], seconds, folder, f"127.0.0.1:{port}"
-    )
+        "apache", address, master, [*brokers, nameserver], time.monotonic() - began, folder,
+        f"127.0.0.1:{ports[0]}", slave_pids=slaves,
+    )  # fmt: skip
 
 
-def start_ours(folder: Path, *options: str, pair: bool = False) -> Contender:
+def start_ours(
+    folder: Path, *options: str, pair: bool = False, settings: Mapping[str, str] = {}
+) -> Contender:
     """`broker-trio up` with one nameserver and one broker, without a slave as Apache's is.
 
-    Or with one: `pair`. Its first replica is the master.
+    Or with one: `pair`. Its first replica is the master. `settings` are environment variables.
     """
     folder.mkdir(parents=True, exist_ok=True)
     began = time.monotonic()
@@ -188,7 +205,7 @@ def start_ours(folder: Path, *options: str, pair: bool = False) -> Contender:
         *OURS, "up", *(() if pair else ("--single",)), "--dir", str(folder), "--json",
         "--nameserver-port", "0", "--broker-port", "0", *options,
     ]  # fmt: skip
-    up = begin(command, folder, stdout=subprocess.PIPE)
+    up = begin(command, folder, stdout=subprocess.PIPE, env={**environment(), **settings})
     assert up.stdout is not None
     line = up.stdout.readline()
     if not line:
@@ -205,6 +222,7 @@ def start_ours(folder: Path, *options: str, pair: bool = False) -> Contender:
         folder,
         broker["address"],
         broker["http"],
+        slave_pids=[slave["pid"] for slave in ready["brokers"][1:]],
     )
 
 
@@ -262,7 +280,7 @@ def wait_route(contender: Contender, seconds: float = 180.0) -> None:
     figures: dict[str, object] = {}
     while time.monotonic() < end:
         figures = load(contender, "produce", topic="Warm", threads=1, count=10, warmup=0)
-        if figures["failed"] == 0:
+        if figures["failed"] == figures["not_ok"] == 0:
             return
         time.sleep(0.5)
     raise RuntimeError(f"{contender.name} takes no message: {figures}")

@@ -27,7 +27,7 @@ USER, SECRET = "benchmark", "a-secret-of-the-benchmark"
 AUTH = "org.apache.rocketmq.auth"
 HOOK = (
     "new org.apache.rocketmq.acl.common.AclClientRPCHook(new org.apache.rocketmq.acl.common"
-    f'.SessionCredentials("{USER}", opt("secret", "{SECRET}")))'
+    f'.SessionCredentials("{USER}", {{}}))'
 )
 
 
@@ -58,7 +58,7 @@ class Access:
                     )
                 assert answer.code == 0, f"{contender.name}: {answer.remark}"
 
-    def start_apache(self, folder: Path) -> peers.Contender:
+    def start_apache(self, folder: Path, **properties: object) -> peers.Contender:
         pem = self.folder / "server.pem"
         return peers.start_apache(
             folder,
@@ -73,20 +73,33 @@ class Access:
                 f"{AUTH}.authorization.provider.LocalAuthorizationMetadataProvider"
             ),
             initAuthenticationUser=f'{{"username":"admin","password":"{self.admin_secret}"}}',
-            **peers.PATIENT,
+            innerClientAuthenticationCredentials=(  # by which a slave asks its master for tables
+                f'{{"accessKey":"admin","secretKey":"{self.admin_secret}"}}'
+            ),
+            **peers.PATIENT | properties,
         )
+
+    def admit(self, contender: peers.Contender) -> None:
+        """Give it the load's account and wait for it. Fails if it accepts a wrong secret."""
+        trio.run(self.add_account, contender)
+        peers.wait_route(contender)
+        wrong = peers.load(contender, "produce", topic="Warm", count=1, warmup=0, secret="wrong")
+        assert wrong["failed"] == 1, f"{contender.name} checks no signature"
 
 
 def signing_load(home: Path) -> dict[str, str]:
-    """Compile a copy of the load generator that signs; returns the environment that runs it."""
-    source = (peers.PEERS.parent / "Load.java").read_text()
-    source, count = re.subn(r"(= new DefaultMQ\w+\(.*)\);", rf"\1, {HOOK});", source)
-    assert count == 2, "Load.java no longer makes one producer and one consumer"
+    """Compile copies of the load generators that sign; returns the environment that runs them."""
     home.mkdir()
-    (home / "Load.java").write_text(source)
+    hooks = {"Load.java": HOOK.format(f'opt("secret", "{SECRET}")')}
+    hooks["Services.java"] = HOOK.format(f'"{SECRET}"')
+    for name, hook in hooks.items():
+        source = (peers.PEERS.parent / name).read_text()
+        source, count = re.subn(r"(= new DefaultMQ\w+\(.*)\);", rf"\1, {hook});", source)
+        assert count == 2, f"{name} no longer makes one producer and one consumer"
+        (home / name).write_text(source)
     (home / "lib").symlink_to(peers.HOME / "lib")
     shutil.copytree(peers.HOME / "classes", home / "classes")  # or `peers` compiles its own again
-    command = ["javac", "-nowarn", "-cp", "lib/*", "-d", "classes", "Load.java"]
+    command = ["javac", "-nowarn", "-cp", "lib/*", "-d", "classes", *hooks]
     subprocess.run(command, cwd=home, check=True, timeout=300)
     (home / "ready").touch()
     return {"PEERS_HOME": str(home), "JDK_JAVA_OPTIONS": f"-Dtls.enable=true {peers.SLOW_CONNECT}"}
@@ -103,10 +116,5 @@ def both(folder: Path) -> Iterator[tuple[peers.Contender, peers.Contender]]:
         stack.callback(apache.stop)
         ours.load_environment = apache.load_environment = signing_load(folder / "load")
         for contender in (ours, apache):
-            trio.run(access.add_account, contender)
-            peers.wait_route(contender)
-            wrong = peers.load(
-                contender, "produce", topic="Warm", count=1, warmup=0, secret="wrong"
-            )
-            assert wrong["failed"] == 1, f"{contender.name} checks no signature"
+            access.admit(contender)
         yield ours, apache
