@@ -4,6 +4,7 @@ Whatever the last life left: a clean stop, or a crash at any operation with anyt
 disk may be full for several lives. Nothing that was acknowledged is missing, at any time.
 """
 
+import errno
 import random
 
 import msgspec
@@ -142,3 +143,21 @@ async def test_lost_queues_are_rebuilt_in_memory_until_there_is_space(
     for path in files(disk, "consumequeue") | files(disk, "index"):
         disk.unlink(path)
     await full_lives(disk, journal, lives=3, stop=False)
+
+
+async def test_deleted_index_files_do_not_come_back_after_a_power_loss(
+    autojump_clock: object,
+) -> None:
+    """Without the journal, a start would trust those that came back, and miss the gaps."""
+    for seed in range(6):
+        disk, journal = SimDisk(random.Random(seed)), SentJournal()
+        await live(disk, SYNC, sending(seed, journal), stop=True)
+        disk.restart()
+        for path in files(disk, "index"):
+            disk.unlink(path)
+        disk.faults.fail("create", path="index/", number=errno.ENOSPC, times=None)  # so no flush
+        async with running(disk, SYNC):
+            await disk.sync_folder("broker_trio")
+        reboot(disk, power=True)
+        disk.faults.clear()
+        await live(disk, SYNC, lambda store, j=journal: check_all(store, j))

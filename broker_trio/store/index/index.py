@@ -262,6 +262,16 @@ class Index:
         log.info("index.recovered", begin=begin, durable=durable, files=len(self._files))
         return begin
 
+    async def drop_void_journal(self) -> None:
+        """After `recover`: delete a journal that does not fit the files. Raises `OSError`.
+
+        Only it tells that files are missing, so none of them may come back after a power loss.
+        """
+        if self._journal.physical_end < 0 and self._disk.exists(INDEX_JOURNAL_PATH):
+            if self._disk.exists(INDEX_FOLDER):
+                await self._disk.sync_folder(INDEX_FOLDER)
+            self._disk.unlink(INDEX_JOURNAL_PATH)
+
     # -- removing ---------------------------------------------------------------------------------
 
     def truncate(self, physical_end: int) -> None:

@@ -99,8 +99,6 @@ class IndexStart:
             if files:
                 self._drop_newest()
             begin = self._step_back()
-        if self._disk.exists(INDEX_JOURNAL_PATH):
-            self._disk.unlink(INDEX_JOURNAL_PATH)
         return begin, IndexJournal(physical_end=-1)
 
     def _drop_unfinished(self) -> None:

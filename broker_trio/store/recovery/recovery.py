@@ -246,6 +246,7 @@ class Recovery:
             is_foreign=facts.is_foreign,
         )
         index_from = self._index.recover(begin.index_from, clean=facts.clean, marks_hold=ours)
+        await self._index.drop_void_journal()
         self._was_marked_cut = facts.marks is not None and facts.marks.truncated_at >= 0
         if self._was_marked_cut and index_from > begin.index_from:
             self._index.truncate(begin.index_from)  # it may have keys of records that were cut
