@@ -30,7 +30,7 @@ from broker_trio.store.recovery.watermarks import Anchor, Watermarks
 
 FILES_A_ROUND: Final = 5
 FILES_A_BUSY_ROUND: Final = 250
-BUSY_BYTES: Final = 64 << 20  # of the log since the last flush
+BUSY_SEGMENTS: Final = 1 / 16  # of the log since the last flush: 64 MiB by default
 ROUNDS_SKIPPED_MAX: Final = 20
 """A file costs a flush as much as many sends, and delays the log's. So the more queues have new
 units, the more rounds pass between flushes. The log has the messages: a start after a crash only
@@ -116,7 +116,8 @@ class DerivedFlush:
             await trio.sleep_until(min(flush_at, checkpoint_at))
 
     def _rounds_to_skip(self) -> int:
-        is_busy = self._log.max_offset - self._queues_durable > BUSY_BYTES
+        busy_bytes = BUSY_SEGMENTS * self._config.commit_log_segment_bytes
+        is_busy = self._log.max_offset - self._queues_durable > busy_bytes
         files_a_round = FILES_A_BUSY_ROUND if is_busy else FILES_A_ROUND
         return min(self._queues.unflushed_count // files_a_round, ROUNDS_SKIPPED_MAX)
 

@@ -391,6 +391,7 @@ async def test_many_queues_are_flushed_less_often(
     disk: SimDisk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("broker_trio.store.recovery.durability.FILES_A_ROUND", 1)
+    monkeypatch.setattr("broker_trio.store.recovery.durability.BUSY_SEGMENTS", 1)
     round_s = ASYNC.queue_flush_interval_ms / 1_000
     async with running(disk, ASYNC) as store:
         await trio.sleep(1)
@@ -407,7 +408,6 @@ async def test_much_log_is_not_left_waiting_for_a_flush_of_few_queues(
     disk: SimDisk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("broker_trio.store.recovery.durability.FILES_A_ROUND", 1)
-    monkeypatch.setattr("broker_trio.store.recovery.durability.BUSY_BYTES", 100)
     async with running(disk, ASYNC) as store:
         for n in range(8):
             store.appender.append(draft(f"m{n:031d}", queue_id=n))
