@@ -197,20 +197,20 @@ class LyingDisk:
         return LyingFile(file) if path.startswith(self._folder) else file
 
 
-async def planted(seed: int, folder: str) -> None:
+async def planted(seed: int, folder: str, operation: int) -> None:
     disk, journal = SimDisk(random.Random(seed)), SentJournal()
-    disk.faults.power_off_at(400)
+    disk.faults.power_off_at(operation)
     lying = LyingDisk(disk, folder)
     await dies(lying, SYNC, sending(seed, journal))  # type: ignore[arg-type]
     await live(disk, SYNC, lambda store: check_all(store, journal))
 
 
-def caught(folder: str) -> int:
+def caught(folder: str, operation: int) -> int:
     """In how many of twenty seeds a store that does not sync `folder` is found out."""
     found = 0
     for seed in range(20):
         try:
-            replayable(seed, planted, seed, folder)
+            replayable(seed, planted, seed, folder, operation)
         except* (AssertionError, StoreCorrupt):
             found += 1
     return found
@@ -218,9 +218,12 @@ def caught(folder: str) -> int:
 
 def test_a_planted_early_ack_is_caught() -> None:
     """A flusher that answers before the log is on disk does not get past these checks."""
-    assert caught("commitlog/") >= 10
+    assert caught("commitlog/", 300) >= 15
 
 
 def test_planted_unsynced_queues_are_caught() -> None:
-    """Marks that claim more than what was synced of the queues do not either."""
-    assert caught("consumequeue/") >= 1
+    """Marks that claim more than what was synced of the queues do not either.
+
+    Recovery repairs most such holes by itself, so it takes several moments to find one.
+    """
+    assert any(caught("consumequeue/", operation) for operation in range(300, 500, 20))
