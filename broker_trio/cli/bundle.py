@@ -17,6 +17,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import tomllib
 import zipfile
 from pathlib import Path
 from typing import Final
@@ -139,8 +140,11 @@ def required(uv: str, source: Path, python: str) -> list[str]:
     """
     resolve = [uv, "pip", "compile", "--quiet", "--no-header", "--no-annotate"]
     resolve += ["--python", sys.executable, "--python-version", f"3.{minor_of(python)}"]
-    resolve += ["--extra", "proxy"]
-    pins = call([*resolve, "--python-platform", "linux", str(source / "pyproject.toml")], {})
+    project = source / "pyproject.toml"
+    extras = tomllib.loads(project.read_text("utf-8"))["project"].get("optional-dependencies", {})
+    if "proxy" in extras:  # releases before 0.8 lack it, and uv refuses an unknown extra
+        resolve += ["--extra", "proxy"]
+    pins = call([*resolve, "--python-platform", "linux", str(project)], {})
     return re.findall(r"^([\w.-]+)==", pins, re.MULTILINE)
 
 
