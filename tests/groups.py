@@ -88,7 +88,7 @@ GROUPS: Final = (
     Group("alerts-brokers", _files("interop", "pages_brokers"), 290, 0.5, ALERTS),
     Group("alerts-groups", _files("interop", "pages_groups"), 400, 0.4, ALERTS),
     Group("alerts-pairs", _files("interop", "pages_pairs"), 480, 0.4, ALERTS),
-    Group("alerts-rest", _files("interop", "pages runbooks"), 500, 0.4, ALERTS),
+    Group("alerts-rest", _files("interop", "pages runbooks"), 260, 0.4, ALERTS),
     Group("dashboards", _files("interop", "dashboards drill_panels exposed"), 200, 0.6, ALERTS),
     Group("timed",
           (*_files("bench", "returning tables"), *_files("unit/testing", "plugin_pytest"),
