@@ -6,11 +6,13 @@ import socket
 import time
 from typing import Final
 
+from broker_trio.model.codes import RequestCode
 from grafana.src.alerts.pairs import FAILED_OVER
+from tests.interop import raw
 from tests.interop.breakable import PATIENT_S, SHORTER, Site
 from tests.interop.clusters import Program
 from tests.interop.faults.fault import MANY_LARGE, SENDS, AlertFault, let_go, plant
-from tests.interop.pairs import KEY, NAME
+from tests.interop.pairs import KEY, NAME, PROBE
 from tests.interop.waiting import wait_for
 
 FEW: Final = ("bills", "--rate", "20", "--tasks", "4", "--size", "4096")
@@ -39,7 +41,16 @@ def take_lease(site: Site) -> None:
 
 
 def hang_slaves_disk(site: Site) -> None:
-    """Its fsync does not come back; everything else of it goes on."""
+    """Its fsync does not come back; everything else of it goes on.
+
+    A slave saves its state before the first message of an epoch. If that hung, it would go silent.
+    """
+    master, fields = site.pair.master.address, {**PROBE, "topic": "orders"}
+
+    def is_stored() -> bool:
+        return raw.ask(master, RequestCode.SEND_MESSAGE, fields, b"first").code == 0
+
+    wait_for(is_stored, "a message on both replicas", STORED_S)
     site.pair.hang_file(site.pair.slave).touch()
 
 
