@@ -8,6 +8,7 @@ rule_files:
   - rules/monitoring.yml
   - rules/nameservers.yml
   - rules/pairs.yml
+  - rules/proxies.yml
   - rules/recording.yml
   - rules/security.yml
   - rules/timers.yml
