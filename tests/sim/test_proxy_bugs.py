@@ -31,10 +31,10 @@ def a_send_of_unknown_outcome_is_repeated(patch):
 def a_send_without_a_master_is_confirmed(patch):
     store = produce.ProduceCalls._store
 
-    async def hopeful(calls, topic, facts, message, entry, deadline):
+    async def hopeful(calls, sender, topic, facts, message, entry, deadline):
         entry.status.code = StatusCode.OK
         with suppress(MasterAway):
-            await store(calls, topic, facts, message, entry, deadline)
+            await store(calls, sender, topic, facts, message, entry, deadline)
 
     patch.setattr(produce.ProduceCalls, "_store", hopeful)
 
