@@ -19,7 +19,6 @@ from broker_trio.namesrv.app import NameserverApp
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios.catalogue import run
-from broker_trio.store.recovery.recovery import Recovery
 from broker_trio.wire.records.batch import decode_batch, encode_batch
 
 SEEDS_MAX = 40
@@ -222,18 +221,6 @@ def takes_everything(app: BrokerApp) -> None:
 def test_planted_bug_is_caught(name: str, plant: Plant, invariants: set[str]) -> None:
     """By a checker of the promise that it breaks."""
     assert caught(name, plant) in invariants
-
-
-@pytest.mark.slow
-def test_tail_that_is_not_written_again_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
-    """After kill −9 the tail is in the page cache only: a recovery that trusts it loses it with
-    the power."""
-
-    async def trusting(_self: Recovery, _plan: Any) -> list[Any]:
-        return []
-
-    monkeypatch.setattr(Recovery, "_write_again", trusting)
-    assert caught("kill9") in {"I1", "I5", "I16"}
 
 
 def test_broker_that_stays_in_the_routes_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:

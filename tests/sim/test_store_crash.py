@@ -18,8 +18,20 @@ from broker_trio.sim.checkers.stored import SentJournal, check_all
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.simulate import simulate
 from broker_trio.store.config import StoreConfig
+from broker_trio.store.recovery.recovery import Recovery
 from tests.seeds import drawn
-from tests.sim.store_workload import ASYNC, SYNC, arm, dies, live, nothing, sending
+from tests.sim.store_workload import (
+    ASYNC,
+    SYNC,
+    Workload,
+    arm,
+    dies,
+    live,
+    nothing,
+    reboot,
+    running,
+    sending,
+)
 
 OPERATIONS_MAX = 1_500  # a clean run of the workload has fewer
 
@@ -227,3 +239,29 @@ def test_planted_unsynced_queues_are_caught() -> None:
     Recovery repairs most such holes by itself, so it takes several moments to find one.
     """
     assert any(caught("consumequeue/", operation) for operation in range(300, 500, 20))
+
+
+async def killed_and_then_without_power(seed: int) -> None:
+    """The kill leaves a tail of several segments that no flush has reached."""
+    disk, journal = SimDisk(random.Random(seed)), SentJournal()
+    async with running(disk, ASYNC) as store:
+        workload = Workload(seed, journal)
+        for _ in range(10):
+            workload.step(store, sync=False)
+    reboot(disk, power=False)
+    await live(disk, ASYNC, nothing)
+    reboot(disk, power=True)
+    await live(disk, ASYNC, lambda store: check_all(store, journal))
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_tail_that_is_not_written_again_is_caught(monkeypatch, seed) -> None:
+    """After kill −9 the tail is in the page cache only; a recovery that trusts it loses it."""
+
+    async def trusting(_recovery, _plan):
+        return []
+
+    replayable(seed, killed_and_then_without_power, seed)
+    monkeypatch.setattr(Recovery, "_write_again", trusting)
+    with pytest.raises(StoreCorrupt, match="the log was on disk up to"):
+        replayable(seed, killed_and_then_without_power, seed)
