@@ -6,7 +6,7 @@ Those that cannot be kept or stored are reported by the event `TracesDropped`.
 
 from collections import deque
 from collections.abc import Awaitable, Callable
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
 import anyio
 import msgspec
@@ -27,13 +27,15 @@ from broker_trio.model.message import (
     SysFlag,
 )
 from broker_trio.model.names import TRACE_TOPIC
-from broker_trio.runtime.seams import Entropy
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.transaction import EndTransactionRequestHeader
 from broker_trio.wire.records import traces
 from broker_trio.wire.records.properties import parse_properties
 from broker_trio.wire.records.traces import TraceStep
 from broker_trio.wire.timers import decode_handle
+
+if TYPE_CHECKING:  # the seams import Trio, which a client on asyncio need not have
+    from broker_trio.runtime.seams import Entropy
 
 COLLECT_S: Final = 0.2
 WAITING_BYTES_MAX: Final = 4 << 20
@@ -47,7 +49,7 @@ class TraceWriter:
     def __init__(
         self,
         options: Options,
-        entropy: Entropy,
+        entropy: "Entropy",
         events: Events,
         send: Callable[..., Awaitable[Receipt]],
     ) -> None:
