@@ -37,12 +37,12 @@ tests:
   - name: "AllProxiesDown fires"
     interval: 15s
     input_series:
-      - {series: "up{cluster=\"c\",node_type=\"proxy\",node_id=\"p1\",instance=\"p1\",job=\"broker-trio\"}", values: "1x2 0x20"}
-      - {series: "up{cluster=\"c\",node_type=\"proxy\",node_id=\"p2\",instance=\"p2\",job=\"broker-trio\"}", values: "1x2 0x20"}
-      - {series: "brokertrio_proxy_messages_total{cluster=\"c\",node_type=\"proxy\",node_id=\"p1\",instance=\"p1\",direction=\"in\"}", values: "0+5x2"}
+      - {series: "up{cluster=\"c\",node_type=\"proxy\",node_id=\"p1\",instance=\"p1\",job=\"broker-trio\"}", values: "1x6 0x20"}
+      - {series: "up{cluster=\"c\",node_type=\"proxy\",node_id=\"p2\",instance=\"p2\",job=\"broker-trio\"}", values: "1x6 0x20"}
+      - {series: "brokertrio_proxy_messages_total{cluster=\"c\",node_type=\"proxy\",node_id=\"p1\",instance=\"p1\",direction=\"in\"}", values: "0+5x6"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"AllProxiesDown\",alertstate=\"firing\"})"
-        eval_time: 3m
+        eval_time: 4m
         exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
   - name: "AllProxiesDown is silent"
     interval: 15s
@@ -53,7 +53,7 @@ tests:
       - {series: "brokertrio_proxy_messages_total{cluster=\"c\",node_type=\"proxy\",node_id=\"p1\",instance=\"p1\",direction=\"in\"}", values: "0+5x2"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"AllProxiesDown\",alertstate=\"firing\"})"
-        eval_time: 3m
+        eval_time: 4m
         exp_samples: []
   - name: "ProxyCallsFailing fires"
     interval: 15s

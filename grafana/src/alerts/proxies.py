@@ -48,8 +48,8 @@ PROXIES = (
             f"{DOCTOR} A proxy that has started is not ready until a nameserver responds.",
             f"`{PLAY}proxies.yml` starts all of them, and stops at the first that does not become ready.",
         ],
-        checked_at="3m",
-        fires=[{UP: "1x2 0x20", UP_2: "1x2 0x20", MESSAGES: "0+5x2"}],
+        checked_at="4m",
+        fires=[{UP: "1x6 0x20", UP_2: "1x6 0x20", MESSAGES: "0+5x6"}],
         silent={UP: "1x2 0x20", UP_2: "1x40", READY_2: "1x40", MESSAGES: "0+5x2"},
     ),
     AlertRule(
