@@ -12,6 +12,7 @@ from broker_trio.cli.common.output import answer, json_option, print_json, print
 from broker_trio.cli.lab import harm
 from broker_trio.cli.lab.options import VARIABLE, lab_option, unasked
 from broker_trio.ops.lab import files, needs
+from broker_trio.ops.lab.base import SUITES, SYSTEM
 from broker_trio.ops.lab.base_cache import base_folder, ensure_base
 from broker_trio.ops.lab.faults import Faults, State
 from broker_trio.ops.lab.machines import LAB, Lab, all_labs, labs_up
@@ -33,6 +34,10 @@ from broker_trio.ops.lab.plan import (
 )
 
 DEFAULT_VOLUME: Final = Volume(DATA_PATH, DATA_BYTES)
+SYSTEMS: Final = click.Choice(list(SUITES))
+system_option = click.option(
+    "--system", type=SYSTEMS, default=SYSTEM, show_default=True, help="The hosts' operating system."
+)
 
 
 @click.group()
@@ -76,6 +81,7 @@ def lab() -> None:
     ),
 )
 @click.option("--mirror", default="", help="Debian mirror for the base image.", metavar="URL")
+@system_option
 @lab_option
 @json_option
 def up(
@@ -85,6 +91,7 @@ def up(
     volumes: tuple[str, ...],
     mounts: tuple[str, ...],
     mirror: str,
+    system: str,
     lab_name: str,
     as_json: bool,
     **numbers: int | None,
@@ -102,6 +109,7 @@ def up(
         disk=parse_size(disk),
         volumes=named if volumes else [DEFAULT_VOLUME],
         mounts=[parse_mount(text) for text in mounts],
+        system=system,
     )
     lab = Lab(lab_name)
     lab.up(plan, mirror=mirror, say=lambda text: click.echo(text, err=True))
@@ -212,6 +220,7 @@ def row(lab: Lab, state: State) -> dict[str, Any]:
         "name": host.name,
         "group": host.group,
         "address": host.address,
+        "system": host.system,
         "user": "root",
         "key": str(lab.folder / "key"),
         "ssh_config": str(lab.folder / "ssh_config"),
@@ -226,11 +235,22 @@ def row(lab: Lab, state: State) -> dict[str, Any]:
 @lab.command()
 @click.argument("name")
 @click.argument("group", type=click.Choice(GROUPS))
+@click.option("--system", type=SYSTEMS, help="Its operating system. Default: the first host's.")
 @lab_option
-def add(*, name: str, group: str, lab_name: str) -> None:
+def add(*, name: str, group: str, system: str | None, lab_name: str) -> None:
     """Boot one more host. A pair's brokers are called broker-c0, broker-c1."""
-    host = Lab(lab_name).add(name, group)
+    host = Lab(lab_name).add(name, group, system or "")
     click.echo(f"{host.name} is up at {host.address}")
+
+
+@lab.command()
+@click.argument("name")
+@click.option("--system", type=SYSTEMS, help="The new operating system. Default: the same.")
+@lab_option
+def reinstall(*, name: str, system: str | None, lab_name: str) -> None:
+    """Replace a host's system disk by a new one. Its volumes and address stay."""
+    host = Lab(lab_name).reinstall(name, system or "")
+    click.echo(f"{host.name} is up with a new {host.system}")
 
 
 @lab.command(context_settings={"ignore_unknown_options": True})
@@ -273,10 +293,11 @@ def needs_(*, hosts: int, as_json: bool) -> None:
 
 @lab.command()
 @click.option("--mirror", default="", help="Debian mirror for the base image.", metavar="URL")
-def base(*, mirror: str) -> None:
+@system_option
+def base(*, mirror: str, system: str) -> None:
     """Build the hosts' base image. Prints its path; a cached one is reused."""
     needs.check(0)
-    click.echo(ensure_base(mirror, lambda text: click.echo(text, err=True)))
+    click.echo(ensure_base(mirror, lambda text: click.echo(text, err=True), system))
 
 
 for fault in harm.COMMANDS:

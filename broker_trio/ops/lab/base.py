@@ -1,4 +1,4 @@
-"""Lists the packages and steps that make the Debian 12 tree of all hosts.
+"""Lists the packages and steps that make the Debian trees of the hosts.
 
 Hosts have no way out of the lab, so that every package they will need is in the base from the
 start. Services of the packages are installed and disabled, as in an image that is built once for
@@ -8,7 +8,8 @@ another recipe makes another tree. It is built in a folder beside it and renamed
 
 from typing import Final
 
-SUITE: Final = "bookworm"
+SYSTEM: Final = "debian-12"  # the default
+SUITES: Final = {SYSTEM: "bookworm", "debian-13": "trixie"}
 RECIPE: Final = "2"  # count up when the steps after the installation of packages change
 
 HOST_PACKAGES: Final = (
@@ -95,19 +96,19 @@ MACHINE_NEEDS: Final = {
 """Programs that the machine under the lab needs, each with its Debian package."""
 
 
-def recipe_text() -> str:
+def recipe_text(system: str = SYSTEM) -> str:
     """Everything that decides the contents of the tree; its digest names the cached tree."""
-    parts = (SUITE, RECIPE, *HOST_PACKAGES, *DISABLED, *MASKED, *REMOVED)
+    parts = (SUITES[system], RECIPE, *HOST_PACKAGES, *DISABLED, *MASKED, *REMOVED)
     return "\n".join(parts)
 
 
-def debootstrap_command(target: str, mirror: str = "") -> list[str]:
+def debootstrap_command(target: str, mirror: str = "", system: str = SYSTEM) -> list[str]:
     """The command that fills the tree; without a mirror debootstrap uses Debian's own."""
     command = [
         "debootstrap",
         "--variant=minbase",
         f"--include={','.join(HOST_PACKAGES)}",
-        SUITE,
+        SUITES[system],
         target,
     ]
     return [*command, mirror] if mirror else command

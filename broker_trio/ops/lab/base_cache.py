@@ -1,4 +1,4 @@
-"""Builds the Debian tree of all hosts once, under a lock, and caches it.
+"""Builds the Debian tree of each system once, under a lock, and caches it.
 
 $XDG_CACHE_HOME/broker-trio/lab/
   lock                              one builder at a time
@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from broker_trio.ops.lab.base import DISABLED, MASKED, REMOVED, SUITE, debootstrap_command
+from broker_trio.ops.lab.base import DISABLED, MASKED, REMOVED, SUITES, SYSTEM, debootstrap_command
 from broker_trio.ops.lab.base import recipe_text as recipe
 from broker_trio.ops.lab.needs import search_path
 from broker_trio.ops.lab.plan import LabError
@@ -30,22 +30,22 @@ def cache_folder() -> Path:
     return user_folder(os.environ, "CACHE") / "lab"
 
 
-def base_folder() -> Path:
+def base_folder(system: str = SYSTEM) -> Path:
     """The path of this recipe's tree, built or not."""
-    digest = hashlib.sha256(recipe().encode()).hexdigest()[:12]
-    return cache_folder() / f"{SUITE}-{digest}"
+    digest = hashlib.sha256(recipe(system).encode()).hexdigest()[:12]
+    return cache_folder() / f"{SUITES[system]}-{digest}"
 
 
-def ensure_base(mirror: str, say: Callable[[str], None]) -> Path:
+def ensure_base(mirror: str, say: Callable[[str], None], system: str = SYSTEM) -> Path:
     """The tree, built now if it is missing: about two minutes, 250 MB from Debian's mirror."""
-    base = base_folder()
+    base = base_folder(system)
     if base.is_dir():
         return base
     base.parent.mkdir(parents=True, exist_ok=True)
     with locked(base.parent / "lock"):
         if not base.is_dir():
-            say(f"building the base image for all hosts in {base}: only once, about two minutes")
-            build(base, mirror)
+            say(f"building the base image of {system} in {base}: only once, about two minutes")
+            build(base, mirror, system)
     return base
 
 
@@ -57,14 +57,14 @@ def locked(path: Path) -> Iterator[None]:
         yield
 
 
-def build(base: Path, mirror: str) -> None:
+def build(base: Path, mirror: str, system: str) -> None:
     """Run debootstrap into a folder beside the tree, strip it, rename it."""
     building = base.parent / "building"
     shutil.rmtree(building, ignore_errors=True)
     log = base.parent / "debootstrap.log"
     with log.open("w") as file:
         done = subprocess.run(
-            debootstrap_command(str(building), mirror),
+            debootstrap_command(str(building), mirror, system),
             stdin=subprocess.DEVNULL,
             stdout=file,
             stderr=subprocess.STDOUT,

@@ -1,7 +1,7 @@
 """Writes the files of a host before it boots, and those with which the controller reaches it.
 
 A host differs from the base only by its name, keys, address and mounts: Ansible finds a bare
-Debian 12.
+Debian.
 """
 
 from collections.abc import Mapping

@@ -30,7 +30,14 @@ from broker_trio.ops.lab import files, needs, network
 from broker_trio.ops.lab.base_cache import ensure_base
 from broker_trio.ops.lab.connect import find_holder, in_network
 from broker_trio.ops.lab.holder import remove_group
-from broker_trio.ops.lab.plan import Host, LabError, LabPlan, check_lab_name, with_host
+from broker_trio.ops.lab.plan import (
+    Host,
+    LabError,
+    LabPlan,
+    check_lab_name,
+    with_host,
+    with_system,
+)
 from broker_trio.ops.lab.processes import (
     Text,
     children_of,
@@ -206,7 +213,8 @@ class Lab:
                 f"broker-trio lab down --lab {self.name}",
             )
         self.down()
-        base = ensure_base(mirror, say)
+        for system in {host.system for host in plan.hosts}:
+            ensure_base(mirror, say, system)
         self.folder.mkdir(parents=True, mode=0o700)
         try:
             self._write_plan(plan)
@@ -214,22 +222,34 @@ class Lab:
             self._start_holder(plan, tied=tied)
             for host in plan.hosts:
                 self._make(host)
-                self._boot(plan, host, base, new=True)
+                self._boot(plan, host, new=True)
             self._write_access(plan)
             self.wait(plan.hosts)
         except BaseException:
             self.down()
             raise
 
-    def add(self, name: str, group: str) -> Host:
+    def add(self, name: str, group: str, system: str = "") -> Host:
         """Boot one more host beside the others."""
         needs.check(1)
-        plan, host = with_host(self.plan, name, group)
-        base = ensure_base("", lambda _: None)
+        plan, host = with_host(self.plan, name, group, system)
+        ensure_base("", lambda _: None, host.system)
         self._write_plan(plan)
         self._make(host)
-        self._boot(plan, host, base, new=True)
+        self._boot(plan, host, new=True)
         self._write_access(plan)
+        self.wait([host])
+        return host
+
+    def reinstall(self, name: str, system: str = "") -> Host:
+        """Shut a host down and boot it from a new system disk. Its volumes and ssh key stay."""
+        plan = with_system(self.plan, name, system or self.plan.host(name).system)
+        host = plan.host(name)
+        ensure_base("", lambda _: None, host.system)
+        self.power_off(name, clean=True)
+        self._make_image(host, "disk", host.disk)
+        self._write_plan(plan)
+        self._boot(plan, host, new=True)
         self.wait([host])
         return host
 
@@ -289,7 +309,7 @@ class Lab:
         host = plan.host(name)
         if self._nspawn(host):
             return
-        self._boot(plan, host, ensure_base("", lambda _: None), new=False)
+        self._boot(plan, host, new=False)
         self.wait([host])
 
     def wait(self, hosts: Sequence[Host]) -> None:
@@ -375,11 +395,14 @@ class Lab:
         folder.mkdir(parents=True)
         sizes = [host.disk, *(volume.size for volume in host.volumes)]
         for name, size in zip(parts_of(host), sizes, strict=True):
-            make_image(folder / f"{name}.img", size, self.folder / f"empty-{size}.img")
+            self._make_image(host, name, size)
         key = str(folder / "host_key")
         run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", host.name, "-f", key])
 
-    def _boot(self, plan: LabPlan, host: Host, base: Path, *, new: bool) -> None:
+    def _make_image(self, host: Host, part: str, size: int) -> None:
+        make_image(self._files(host) / f"{part}.img", size, self.folder / f"empty-{size}.img")
+
+    def _boot(self, plan: LabPlan, host: Host, *, new: bool) -> None:
         """Start host.py as a child of the lab's process 1; returns at once."""
         folder, groups = self._files(host), self.groups(host)
         for group in groups:
@@ -395,7 +418,7 @@ class Lab:
         spec = {
             "groups": [str(group / "cgroup.procs") for group in groups],
             "place": place,
-            "base": str(base),
+            "base": str(ensure_base("", lambda _: None, host.system)),
             "images": [str(folder / f"{part}.img") for part in parts],
             "files": self._own_files(plan, host) if new else {},
             "links": files.host_links() if new else {},

@@ -20,6 +20,7 @@ from typing import Final
 import msgspec
 
 from broker_trio.ops.errors import Failure
+from broker_trio.ops.lab.base import SYSTEM
 
 NETWORK: Final = "10.86.0."
 CONTROLLER: Final = NETWORK + "1"
@@ -67,6 +68,7 @@ class Host(msgspec.Struct, frozen=True):
     pair: str = ""
     broker_id: int = 0
     mounts: tuple[Mount, ...] = ()
+    system: str = SYSTEM
 
     @property
     def address(self) -> str:
@@ -124,8 +126,9 @@ def make_plan(
     disk: int = DISK_BYTES,
     volumes: Sequence[Volume] = (Volume(DATA_PATH, DATA_BYTES),),
     mounts: Sequence[Mount] = (),
+    system: str = SYSTEM,
 ) -> LabPlan:
-    """A lab of these hosts, all with the same disks and mounts. Raises LabError."""
+    """A lab of these hosts, all with the same system, disks and mounts. Raises LabError."""
     check_lab_name(lab)
     if not 1 <= counts.hosts <= HOSTS_MAX:
         raise LabError(f"a lab has 1 to {HOSTS_MAX} hosts, not {counts.hosts}")
@@ -137,14 +140,14 @@ def make_plan(
     named += [(f"monitor{n}", "monitors", "", 0) for n in range(1, counts.monitors + 1)]
     named += [(f"spare{n}", "spares", "", 0) for n in range(1, counts.spares + 1)]
     hosts = (
-        Host(name, group, number, disk, tuple(volumes), pair, broker_id, tuple(mounts))
+        Host(name, group, number, disk, tuple(volumes), pair, broker_id, tuple(mounts), system)
         for number, (name, group, pair, broker_id) in enumerate(named)
     )
     return LabPlan(lab, tuple(hosts))
 
 
-def with_host(plan: LabPlan, name: str, group: str) -> tuple[LabPlan, Host]:
-    """The plan with one more host, with the disks of the first one. Raises LabError."""
+def with_host(plan: LabPlan, name: str, group: str, system: str = "") -> tuple[LabPlan, Host]:
+    """The plan with one more host, by default like the first one. Raises LabError."""
     check_host_name(name)
     if any(host.name == name for host in plan.hosts):
         raise LabError(f"the lab {plan.lab} has a host {name!r} already")
@@ -156,8 +159,16 @@ def with_host(plan: LabPlan, name: str, group: str) -> tuple[LabPlan, Host]:
     number = plan.hosts[-1].number + 1
     paired = re.fullmatch(r"(broker-[a-z])([0-9])", name) if group == "brokers" else None
     pair, broker_id = (paired[1], int(paired[2])) if paired else ("", 0)
-    host = Host(name, group, number, like.disk, like.volumes, pair, broker_id, like.mounts)
+    system = system or like.system
+    host = Host(name, group, number, like.disk, like.volumes, pair, broker_id, like.mounts, system)
     return msgspec.structs.replace(plan, hosts=(*plan.hosts, host)), host
+
+
+def with_system(plan: LabPlan, name: str, system: str) -> LabPlan:
+    """The plan in which a host has another system. Raises LabError."""
+    changed = msgspec.structs.replace(plan.host(name), system=system)
+    hosts = tuple(changed if host.name == name else host for host in plan.hosts)
+    return msgspec.structs.replace(plan, hosts=hosts)
 
 
 def pair_letter(index: int) -> str:

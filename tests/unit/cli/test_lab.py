@@ -90,7 +90,9 @@ def test_the_base_is_made_once_and_never_half(
     """A build that fails says what debootstrap said; the next one begins anew; then it is kept."""
     made: list[str] = []
     script = f"test -e {tmp_path}/broken && echo no mirror && exit 7; mkdir $0 && touch $0/tree"
-    monkeypatch.setattr(base, "debootstrap_command", lambda target, _: ["sh", "-c", script, target])
+    monkeypatch.setattr(
+        base, "debootstrap_command", lambda target, *_: ["sh", "-c", script, target]
+    )
     monkeypatch.setattr(base, "strip", lambda tree: made.append(tree.name))
     (tmp_path / "broken").touch()
     with pytest.raises(LabError, match=r"debootstrap exited with 7:\nno mirror"):
