@@ -19,20 +19,21 @@ import sys
 import tempfile
 import tomllib
 import zipfile
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 import click
 
 from broker_trio.cli.common.output import answer, json_option
-from broker_trio.native import SWITCH
+from broker_trio.native import CPUS, CROSS, SWITCH
 from broker_trio.ops.errors import Failure
 
 TOOL_TIMEOUT_S: Final = 600
 SHOWN_LINES: Final = 12  # of a tool's last words
 NOT_NATIVE: Final = (
-    "note: this bundle lacks the native module, so its brokers are slower. To include it, build on "
-    "Linux with the hosts' CPU architecture, after: apt install gcc; uv python install {python}"
+    "note: this bundle lacks the native module for {cpu}, so its brokers are slower. To include "
+    "it, build again after: uv python install {python}"
 )
 GLIBC_MIN: Final = 28  # cbor2 has no wheels for an older glibc 2.x
 GLIBC_2014: Final = 17
@@ -46,31 +47,51 @@ GLIBC_2014: Final = 17
     help="The checkout to build from. Default: this one.",
 )
 @click.option(
-    "--python", default="3.11", show_default=True, help="The hosts' Python version, such as 3.11."
+    "--python", default="3.11", show_default=True, help="The oldest Python version of the hosts."
+)
+@click.option(
+    "--up-to", default="3.13", show_default=True, help="The newest Python version of the hosts."
+)
+@click.option(
+    "--cpu",
+    "cpus",
+    multiple=True,
+    type=click.Choice(CPUS),
+    help="The hosts' CPU architecture; may be repeated. Default: this machine's.",
 )
 @click.option(
     "--platform",
     "platforms",
     multiple=True,
-    help="The hosts' wheel platform tag, if it differs from this machine's.",
+    help="A wheel platform tag of hosts that --cpu does not describe.",
 )
 @json_option
 def bundle(
-    out: Path, *, project: Path | None, python: str, platforms: tuple[str, ...], as_json: bool
+    out: Path,
+    *,
+    project: Path | None,
+    python: str,
+    up_to: str,
+    cpus: tuple[str, ...],
+    platforms: tuple[str, ...],
+    as_json: bool,
 ) -> None:
     """Build the wheelhouse for hosts without internet access, as one file in OUT."""
     from broker_trio.model.errors import ConfigError  # noqa: PLC0415
     from broker_trio.ops.bundle import manifest_of, tar_of  # noqa: PLC0415
 
     source = checkout(project)
+    oldest = minor_of(python)
+    pythons = [f"3.{minor}" for minor in range(oldest, max(oldest, minor_of(up_to)) + 1)]
+    tags = tags_by_cpu(cpus, platforms)
     with tempfile.TemporaryDirectory(prefix="broker-trio-bundle-") as folder:
         house = Path(folder)
-        collect(source, house, python, platforms)
+        collect(source, house, pythons, tags)
         files = {path.name: path.read_bytes() for path in house.iterdir() if path.suffix == ".whl"}
         here = f"{sys.version_info.major}.{sys.version_info.minor}"
-        compiled = bytecode(house, house / "compiled") if python == here else b""
+        compiled = bytecode(house, house / "compiled") if here in pythons else b""
     try:
-        manifest = manifest_of(files, python, compiled)
+        manifest = manifest_of(files, pythons, compiled)
     except ConfigError as error:
         raise Failure(f"bundle: {error}") from error
     out.mkdir(parents=True, exist_ok=True)
@@ -81,8 +102,16 @@ def bundle(
     digest, version = manifest.digest, manifest.version
     size = sum(wheel.size for wheel in manifest.wheels) / 1e6
     answer(
-        {"file": str(target), "version": version, "digest": digest, "python": python},
-        f"{target}: {version}, {len(manifest.wheels)} wheels, {size:.1f} MB",
+        {
+            "file": str(target),
+            "version": version,
+            "digest": digest,
+            "python": python,
+            "pythons": pythons,
+            "cpus": list(tags),
+        },
+        f"{target}: {version}, {len(manifest.wheels)} wheels, {size:.1f} MB, "
+        f"for Python {', '.join(pythons)} on {' and '.join(tags)}",
         as_json=as_json,
     )
 
@@ -98,38 +127,85 @@ def checkout(project: Path | None) -> Path:
     return found
 
 
-def collect(source: Path, house: Path, python: str, platforms: tuple[str, ...]) -> None:
-    """Bring our wheel, pip's, and all that ours requires into `house`."""
+def collect(
+    source: Path, house: Path, pythons: Sequence[str], tags: Mapping[str, list[str]]
+) -> None:
+    """Bring our wheel, pip's, and all that ours requires into `house`, for each Python and CPU."""
     uv = shutil.which("uv")
     if uv is None:
         raise Failure("uv is not on the PATH, and it builds the wheel", "pip install uv")
-    build = [uv, "build", "--quiet", "--wheel", "--out-dir", str(house), str(source)]
-    call([*build, "--python", builder(uv, python)], {})
-    (ours,) = house.glob("*.whl")
-    if not suits(ours.name, python, platforms):
-        ours.unlink()
-        call(build, {SWITCH: "0"})
-        (ours,) = house.glob("*.whl")
-    our_tag = ours.stem.rpartition("-")[2]
-    if our_tag == "any":
-        click.echo(NOT_NATIVE.format(python=python), err=True)
     fetch = [uv, "tool", "run", "--quiet", "pip", "download", "--quiet", "--dest", str(house)]
-    fetch += ["--disable-pip-version-check", "--only-binary", ":all:", "--python-version", python]
-    for tag in platforms and (*accepted_tags(platforms), our_tag):
-        fetch += ["--platform", tag]
-    call([*fetch, f"{ours}[proxy]", "pip", *required(uv, source, python)], {})
+    fetch += ["--disable-pip-version-check", "--only-binary", ":all:"]
+    ours = [our_wheel(uv, source, house, pythons[0], cpu, tags[cpu]) for cpu in tags]
+    first, *others = (
+        [f"--python-version={python}", *(f"--platform={tag}" for tag in tags[cpu])]
+        for cpu in tags
+        for python in pythons
+    )
+    names = sorted({name for python in pythons for name in required(uv, source, python)})
+    call([*fetch, *first, f"--platform={tag_of(ours[0])}", f"{ours[0]}[proxy]", "pip", *names], {})
+    # All hosts get the same versions, so only the wheels with compiled code differ.
+    compiled = [path for path in house.glob("*.whl") if path not in ours and tag_of(path) != "any"]
+    pins = ["==".join(path.name.split("-")[:2]) for path in compiled]
+    for target in others if pins else ():
+        call([*fetch, *target, "--no-deps", *pins], {})
+
+
+def tags_by_cpu(cpus: Sequence[str], platforms: Sequence[str]) -> dict[str, list[str]]:
+    """The platform tags that the hosts of each CPU accept."""
+    cpus = cpus or ([] if platforms else [this_cpu()])
+    found: dict[str, list[str]] = {}
+    for tag in accepted_tags((*(f"manylinux_2_{GLIBC_MIN}_{cpu}" for cpu in cpus), *platforms)):
+        cpu = "x86_64" if tag.endswith("x86_64") else tag.rpartition("_")[2]
+        found.setdefault(cpu, []).append(tag)
+    return dict(sorted(found.items()))
+
+
+def this_cpu() -> str:
+    """This machine's CPU, by Linux's name for it."""
+    return {"arm64": "aarch64"}.get(platform.machine(), platform.machine())
+
+
+def tag_of(wheel: Path) -> str:
+    """A wheel's platform tag."""
+    return wheel.stem.rpartition("-")[2]
+
+
+def our_wheel(uv: str, source: Path, house: Path, python: str, cpu: str, tags: list[str]) -> Path:
+    """Build our wheel for a CPU: with this machine's compiler, else with Zig, else without C."""
+    out = house / cpu
+    build = [uv, "build", "--quiet", "--wheel", "--out-dir", str(out), str(source)]
+    has_glibc = all(tag.startswith(("linux", "manylinux")) for tag in tags)
+    is_like_hosts = (sys.platform, this_cpu()) == ("linux", cpu) and has_glibc == (
+        platform.libc_ver()[0] == "glibc"
+    )
+    ways = [{}] * is_like_hosts + [{CROSS: cpu}] * (has_glibc and cpu in CPUS)
+    interpreter = builder(uv, python)
+    for variables in ways if interpreter else ():
+        try:
+            call([*build, "--python", interpreter], variables)
+        except Failure as failure:  # an index may lack Zig; other causes end the last build too
+            click.echo(f"note: {failure.message}", err=True)
+        for wheel in out.glob("*-abi3-*.whl"):
+            return wheel.replace(house / wheel.name)
+    click.echo(NOT_NATIVE.format(cpu=cpu, python=python), err=True)
+    call(build, {SWITCH: "0"})
+    (wheel,) = out.glob("*.whl")
+    return wheel.replace(house / wheel.name)
 
 
 def builder(uv: str, python: str) -> str:
-    """The interpreter that builds our wheel, whose native module does not load on older ones.
+    """The interpreter that compiles the native module, which does not load on older ones.
 
-    This one, unless it is newer than the hosts' and this machine also has theirs.
+    This one, unless it is newer than the hosts'; then theirs, which uv may download; else "".
     """
     if sys.version_info.minor <= minor_of(python):
         return sys.executable
-    find = [uv, "python", "find", "--no-project", f"cpython@3.{minor_of(python)}"]
-    found = subprocess.run(find, capture_output=True, text=True, check=False)
-    return sys.executable if found.returncode else found.stdout.strip()
+    ask = [uv, "run", "--quiet", "--no-project", "--python", f"cpython@{python}", "python"]
+    try:
+        return call([*ask, "-c", "import sys; print(sys.executable)"], {}).strip()
+    except Failure:  # the caller's note names the remedy
+        return ""
 
 
 def required(uv: str, source: Path, python: str) -> list[str]:
@@ -168,19 +244,10 @@ def minor_of(python: str) -> int:
     """11 for "3.11", "311" and "3.11.2". Raises `Failure`."""
     found = re.match(r"3\.?(\d+)", python)
     if found is None:
-        raise Failure(f"--python {python} is not a version", "broker-trio bundle OUT --python 3.11")
+        raise Failure(
+            f"{python} is not a version of Python", "broker-trio bundle OUT --python 3.11"
+        )
     return int(found[1])
-
-
-def suits(wheel: str, python: str, platforms: tuple[str, ...]) -> bool:
-    """Whether hosts with this Python and these tags can load a wheel that was built here."""
-    built = re.search(r"-cp3(\d+)-abi3-linux(\w+)", wheel)
-    if built is None:
-        return True
-    kinds = ("linux", "manylinux" if platform.libc_ver()[0] == "glibc" else "musllinux")
-    return int(built[1]) <= minor_of(python) and all(
-        tag.startswith(kinds) and tag.endswith(built[2]) for tag in platforms
-    )
 
 
 def bytecode(house: Path, folder: Path) -> bytes:

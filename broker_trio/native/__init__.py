@@ -16,6 +16,8 @@ from zlib import crc32
 
 MODULE: Final = "_broker_trio_native"
 SWITCH: Final = "BROKER_TRIO_NATIVE"
+CROSS: Final = "BROKER_TRIO_NATIVE_CPU"  # one of CPUS: Zig compiles the module for Linux on it
+CPUS: Final = ("x86_64", "aarch64")
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -8,6 +8,8 @@ import os
 import platform
 import re
 import runpy
+import shutil
+import subprocess
 import sys
 import sysconfig
 import tempfile
@@ -21,6 +23,15 @@ from setuptools.errors import BaseError, CCompilerError
 HERE = Path(__file__).parent
 BASELINES = {"x86_64": "-march=x86-64", "aarch64": "-march=armv8-a"}
 CPU_FLAG = re.compile(r"(?<!\S)-m(?!(?:32|64)\b)\S+")
+FLAGS = ["-O3", "-g0", "-fwrapv", "-fvisibility=hidden", "-fstack-protector-strong", "-fno-plt"]
+NATIVE = runpy.run_path(str(HERE / "__init__.py"))
+ZIG = "ziglang>=0.14,<0.18"
+PYCONFIG = {
+    "_GNU_SOURCE": 1, "HAVE_SSIZE_T": 1, "HAVE_STDDEF_H": 1, "HAVE_SYS_TYPES_H": 1,
+    "HAVE_UNISTD_H": 1, "SIZEOF_INT": 4, "SIZEOF_LONG": 8, "SIZEOF_LONG_LONG": 8,
+    "SIZEOF_PID_T": 4, "SIZEOF_SIZE_T": 8, "SIZEOF_VOID_P": 8, "SIZEOF_WCHAR_T": 4,
+}  # fmt: skip
+"""All that the headers of the stable ABI need to know about 64-bit Linux."""
 
 
 def baseline_flags() -> list[str]:
@@ -39,8 +50,7 @@ def baseline_flags() -> list[str]:
 def build(name: str, digest: int, folder: str) -> Path:
     """Compile for Python's stable ABI. Equal sources give equal bytes, wherever they lie."""
     sources = sorted(path.name for path in HERE.glob("*.c"))
-    flags = ["-O3", "-g0", "-fwrapv", "-fvisibility=hidden", "-fstack-protector-strong"]
-    flags += ["-fno-plt", f"-DSOURCES={digest}", *baseline_flags()]
+    flags = [*FLAGS, f"-DSOURCES={digest}", *baseline_flags()]
     extension = Extension(name, sources, extra_compile_args=flags, py_limited_api=True)
     # Python's own command may add a search path for libraries, which must not reach other hosts.
     os.environ.setdefault("LDSHARED", f"{os.environ.get('CC', 'cc')} -shared")
@@ -52,22 +62,39 @@ def build(name: str, digest: int, folder: str) -> Path:
     return Path(command.get_ext_fullpath(name))
 
 
+def cross_build(name: str, digest: int, folder: str, cpu: str) -> Path:
+    """Compile for Linux on a CPU, on any system. Only pyconfig.h describes this machine."""
+    headers, file = Path(folder, "include"), Path(folder, f"{name}.abi3.so")
+    shutil.copytree(sysconfig.get_path("include"), headers)
+    defines = "".join(f"#define {macro} {value}\n" for macro, value in PYCONFIG.items())
+    (headers / "pyconfig.h").write_text(defines)
+    command = [sys.executable, "-m", "ziglang", "cc", "-target", f"{cpu}-linux-gnu.2.28", *FLAGS]
+    command += ["-shared", "-fPIC", "-s", "-DNDEBUG", f"-DSOURCES={digest}", f"-I{headers}"]
+    sources = sorted(path.name for path in HERE.glob("*.c"))
+    subprocess.run([*command, "-o", str(file), *sources], cwd=HERE, check=True)  # noqa: S603
+    return file
+
+
 class NativeHook(BuildHookInterface):  # type: ignore[type-arg]  # they differ by version
     """Adds the module beside the package, so that an editable installation gets it too."""
 
+    def dependencies(self) -> list[str]:
+        return [ZIG] if os.environ.get(NATIVE["CROSS"]) and not NATIVE["is_switched_off"]() else []
+
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         self._folder = tempfile.TemporaryDirectory()
-        native = runpy.run_path(str(HERE / "__init__.py"))
-        if sys.platform != "linux" or native["is_switched_off"]():
+        cpu = os.environ.get(NATIVE["CROSS"])
+        if (sys.platform != "linux" and not cpu) or NATIVE["is_switched_off"]():
             return
+        what = (NATIVE["MODULE"], NATIVE["digest_of_sources"](), self._folder.name)
         try:
-            file = build(native["MODULE"], native["digest_of_sources"](), self._folder.name)
-        except (BaseError, CCompilerError, OSError) as error:
+            file = cross_build(*what, cpu) if cpu else build(*what)
+        except (BaseError, CCompilerError, OSError, subprocess.CalledProcessError) as error:
             self.app.display_warning(f"built without the native module, so slower: {error}")
             return
         build_data["force_include"][str(file)] = file.name
         build_data["pure_python"] = False
-        machine = sysconfig.get_platform().replace("-", "_")
+        machine = f"linux_{cpu}" if cpu else sysconfig.get_platform().replace("-", "_")
         # Newer headers may produce code that fails on older Pythons, despite the stable ABI.
         build_data["tag"] = f"cp3{sys.version_info.minor}-abi3-{machine}"
 

@@ -1,10 +1,10 @@
 """Describes a wheelhouse by a manifest with which a host proves that it is complete and unchanged.
 
     OUT/broker-trio-0.3.0-py3.11.tar
-      ├─ manifest.json       version, python, each file's sha256 and size, one digest over all
+      ├─ manifest.json       version, Pythons, each file's sha256 and size, one digest over all
       ├─ requirements.lock   name==version --hash=sha256:…  (pip: --no-index --require-hashes)
-      ├─ compiled.zip        their bytecode, where the builder's Python is the hosts'
-      └─ *.whl               our wheel, all that it requires, and pip itself
+      ├─ compiled.zip        their bytecode, for the builder's Python
+      └─ *.whl               our wheel, all that it requires, and pip, for each Python and CPU
 
 A wheel without a `.data` folder is installed by unpacking it, and its bytecode comes along, so that
 small hosts compile nothing. With `.data` pip installs it; hosts need no pip of their own, for pip's
@@ -16,7 +16,7 @@ import hashlib
 import io
 import re
 import tarfile
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -41,10 +41,11 @@ class Wheel(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """The contents of a bundle. `python`: the minor version that its wheels are for, as `3.11`."""
+    """The contents of a bundle. `pythons`: those that it has wheels for; `python`: the oldest."""
 
     version: str
     python: str
+    pythons: tuple[str, ...]
     pip: str  # the file name of pip's wheel
     digest: str
     wheels: tuple[Wheel, ...]
@@ -66,10 +67,12 @@ def wheel_of(file: str, content: bytes) -> Wheel:
     return Wheel(file=file, name=name, version=found["version"], sha256=digest, size=len(content))
 
 
-def manifest_of(files: Mapping[str, bytes], python: str, compiled: bytes = b"") -> Manifest:
+def manifest_of(
+    files: Mapping[str, bytes], pythons: Sequence[str], compiled: bytes = b""
+) -> Manifest:
     """The manifest of these wheels. Raises `ConfigError` for a missing or a double one."""
     wheels = tuple(wheel_of(file, files[file]) for file in sorted(files))
-    names = [wheel.name for wheel in wheels]
+    names = [name for name, _ in {(wheel.name, wheel.version) for wheel in wheels}]
     if double := sorted({name for name in names if names.count(name) > 1}):
         raise ConfigError(f"two versions of {', '.join(double)} in one bundle")
     by_name = {wheel.name: wheel for wheel in wheels}
@@ -78,9 +81,10 @@ def manifest_of(files: Mapping[str, bytes], python: str, compiled: bytes = b"") 
     whole = "\n".join(f"{wheel.sha256}  {wheel.file}" for wheel in wheels)
     return Manifest(
         version=by_name[OURS].version,
-        python=python,
+        python=pythons[0],
+        pythons=tuple(pythons),
         pip=by_name["pip"].file,
-        digest=hashlib.sha256(f"{python}\n{whole}".encode()).hexdigest(),
+        digest=hashlib.sha256(f"{' '.join(pythons)}\n{whole}".encode()).hexdigest(),
         wheels=wheels,
         compiled=hashlib.sha256(compiled).hexdigest() if compiled else "",
     )
@@ -88,12 +92,12 @@ def manifest_of(files: Mapping[str, bytes], python: str, compiled: bytes = b"") 
 
 def lock_of(manifest: Manifest) -> str:
     """The file for `pip install --require-hashes -r`: every wheel but pip's own."""
-    lines = [
-        f"{wheel.name}=={wheel.version} --hash=sha256:{wheel.sha256}\n"
-        for wheel in manifest.wheels
-        if wheel.name != "pip"
-    ]
-    return "".join(lines)
+    hashes: dict[str, str] = {}
+    for wheel in manifest.wheels:
+        if wheel.name != "pip":
+            pin = f"{wheel.name}=={wheel.version}"
+            hashes[pin] = f"{hashes.get(pin, '')} --hash=sha256:{wheel.sha256}"
+    return "".join(f"{pin}{options}\n" for pin, options in hashes.items())
 
 
 def tar_of(manifest: Manifest, files: Mapping[str, bytes], compiled: bytes = b"") -> bytes:

@@ -7,6 +7,7 @@ short_description: Install a release of broker-trio beside the others
 description:
   - Checks every hash, creates an environment without pip, unpacks the wheels into it and runs the
     command once. If a wheel needs more than unpacking, the bundle's own pip installs all of them.
+  - The environment works with every Python of the bundle, so it survives an upgrade of the host's python3.
   - I(state=current) switches the link C(current) to the release, and C(previous) to the one before.
 author: [broker_trio]
 attributes:
@@ -17,6 +18,7 @@ options:
   digest: {description: Digest of the bundle; empty takes the end of the release's name., type: str, default: ''}
   bundle: {description: The bundle's tar file on this host., type: path}
   root: {description: Where releases are installed., type: path, default: /opt/broker-trio}
+  python: {description: The interpreter that runs the release; by default Ansible's., type: path}
   state: {description: The desired state., type: str, choices: [installed, current], default: installed}
 """
 
@@ -35,10 +37,10 @@ before:
   type: str
 """
 
-import compileall
 import hashlib
 import json
 import os
+import platform
 import shutil
 import sys
 import tarfile
@@ -46,8 +48,10 @@ import tempfile
 import zipfile
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.rmq_links import current, installed, on_disk, switch
+from ansible.module_utils.rmq_bundles import served, wheels_for
+from ansible.module_utils.rmq_links import VERSION, current, installed, on_disk, runs, switch
 
+UNUSED = "/pygments/lexers/[^_]"  # half of all the time for compiling
 MODULE = "broker_trio.cli.main"
 PROGRAM = """#!%s/bin/python
 import sys
@@ -95,15 +99,21 @@ def is_plain(wheel):
         return not any(".data/" in name.split("/", 1)[0] + "/" for name in packed.namelist())
 
 
-def by_unpacking(wheels, house, folder):
+def by_unpacking(module, wheels, house, folder, pythons):
     """Unpack wheels and their bytecode into site-packages, and write the program."""
-    packages = "%s/lib/python%d.%d/site-packages" % (folder, *sys.version_info[:2])
+    (own,) = os.listdir(folder + "/lib")
+    packages = "%s/lib/%s/site-packages" % (folder, own)
+    for other in {"python" + version for version in pythons} - {own}:
+        os.symlink(own, "%s/lib/%s" % (folder, other))
     compiled = house + "/compiled.zip"
     for path in [*wheels, *([compiled] if os.path.exists(compiled) else [])]:
         with zipfile.ZipFile(path) as packed:
             packed.extractall(packages)
-    if not os.path.exists(compiled):
-        compileall.compile_dir(packages, quiet=2)
+    tag = "cpython-" + own[len("python") :].replace(".", "")
+    if not os.path.exists("%s/broker_trio/__pycache__/__init__.%s.pyc" % (packages, tag)):
+        # A file that does not compile is none that we import, or the caller's trial run fails.
+        words = ["-m", "compileall", "-qq", "-j0", "-x", UNUSED, packages]
+        module.run_command([folder + "/bin/python", *words])
     program = folder + "/bin/broker-trio"
     with open(program, "w") as out:
         out.write(PROGRAM % (folder, MODULE))
@@ -120,7 +130,7 @@ def by_pip(module, manifest, house, folder):
 
 
 def install(module, folder):
-    """Install a release, also over an interrupted installation.
+    """Install a release, also over one that was interrupted or has lost its Python.
 
     The file .installed is written when all else is on the disk, and says that the release is complete.
     """
@@ -132,12 +142,16 @@ def install(module, folder):
         if not manifest["digest"].startswith(wanted):
             text = "%s has digest %s, expected %s"
             module.fail_json(msg=text % (params["bundle"], manifest["digest"], wanted))
+        python, serves = params["python"] or sys.executable, served(manifest)
+        version, cpu = run(module, python, "-c", VERSION).strip(), platform.machine()
+        if version not in serves["pythons"] or cpu not in (serves["cpus"] or [cpu]):
+            text = "%s has no wheels for Python %s on %s: broker-trio bundle --help"
+            module.fail_json(msg=text % (params["bundle"], version, cpu))
         shutil.rmtree(folder, ignore_errors=True)
-        run(module, sys.executable, "-m", "venv", "--without-pip", folder)
-        files = [each["file"] for each in manifest["wheels"] if each["file"] != manifest["pip"]]
-        wheels = [os.path.join(house, file) for file in files]
+        run(module, python, "-m", "venv", "--without-pip", folder)
+        wheels = [os.path.join(house, file) for file in wheels_for(manifest, cpu)]
         if all(is_plain(wheel) for wheel in wheels):
-            by_unpacking(wheels, house, folder)
+            by_unpacking(module, wheels, house, folder, serves["pythons"])
         else:
             by_pip(module, manifest, house, folder)
         run(module, folder + "/bin/broker-trio", "broker", "--help")
@@ -159,6 +173,7 @@ def main():
             "digest": {"type": "str", "default": ""},
             "bundle": {"type": "path"},
             "root": {"type": "path", "default": "/opt/broker-trio"},
+            "python": {"type": "path"},
             "state": {"type": "str", "choices": ["installed", "current"], "default": "installed"},
         },
         supports_check_mode=True,
@@ -168,7 +183,7 @@ def main():
     folder, before = os.path.join(root, release), current(root)
     result = {"before": before, "changed": False}
     if params["state"] == "installed":
-        have = installed(root, release)
+        have = installed(root, release) if runs(folder) else ""
         if not have or (params["digest"] and have != params["digest"]):
             result["changed"] = True
             result["diff"] = {

@@ -5,6 +5,9 @@ afterwards has files without contents, and a program that the kernel cannot run.
 """
 
 import os
+import re
+
+VERSION = "import sys; print('%d.%d' % sys.version_info[:2])"
 
 
 def on_disk(module, path):
@@ -36,6 +39,13 @@ def installed(root, release):
             return marker.read().strip()
     except OSError:
         return ""
+
+
+def runs(folder):
+    """Whether the interpreter of a release still exists, and is one that it has packages for."""
+    python = os.path.realpath(folder + "/bin/python")
+    name = re.match(r"python3\.\d+", os.path.basename(python))
+    return os.path.exists(python) and (not name or os.path.isdir(folder + "/lib/" + name.group()))
 
 
 def switch(module, root, release):

@@ -5,11 +5,13 @@ import io
 import json
 import tarfile
 
+import msgspec
 import pytest
 
-from broker_trio.cli.bundle import suits
+from broker_trio.cli.bundle import tags_by_cpu
 from broker_trio.model.errors import ConfigError
 from broker_trio.ops.bundle import lock_of, manifest_of, tar_of, wheel_of
+from tests.unit.ops.playbooks import plugin
 
 FILES = {
     "broker_trio-0.3.0-py3-none-any.whl": b"ours",
@@ -21,7 +23,7 @@ FILES = {
 
 def test_a_manifest_names_every_file_with_its_hash() -> None:
     """Version and pip are told apart, names are as indexes write them, hashes are of the bytes."""
-    manifest = manifest_of(FILES, "3.11")
+    manifest = manifest_of(FILES, ["3.11"])
     assert (manifest.version, manifest.python) == ("0.3.0", "3.11")
     assert manifest.pip == "pip-26.0-py3-none-any.whl"
     assert manifest.tar == "broker-trio-0.3.0-py3.11.tar"
@@ -34,7 +36,7 @@ def test_a_manifest_names_every_file_with_its_hash() -> None:
 
 def test_the_lock_pins_all_but_pip() -> None:
     """Each line is a requirement with one hash; pip installs itself from nowhere."""
-    lines = lock_of(manifest_of(FILES, "3.11")).splitlines()
+    lines = lock_of(manifest_of(FILES, ["3.11"])).splitlines()
     assert [line.split(" ")[0] for line in lines] == [
         "broker-trio==0.3.0", "cbor2==6.1.0", "typing-extensions==4.16.0",
     ]  # fmt: skip
@@ -43,11 +45,14 @@ def test_the_lock_pins_all_but_pip() -> None:
 
 def test_equal_wheels_are_equal_bundles() -> None:
     """The digest and the tar depend on the files alone, and on every byte of them."""
-    manifest, again = manifest_of(FILES, "3.11"), manifest_of(dict(reversed(FILES.items())), "3.11")
+    manifest, again = (
+        manifest_of(FILES, ["3.11"]),
+        manifest_of(dict(reversed(FILES.items())), ["3.11"]),
+    )
     assert tar_of(manifest, FILES) == tar_of(again, FILES)
     changed = {**FILES, "pip-26.0-py3-none-any.whl": b"pap"}
-    assert manifest_of(changed, "3.11").digest != manifest.digest
-    assert manifest_of(FILES, "3.12").digest != manifest.digest
+    assert manifest_of(changed, ["3.11"]).digest != manifest.digest
+    assert manifest_of(FILES, ["3.12"]).digest != manifest.digest
     with tarfile.open(fileobj=io.BytesIO(tar_of(manifest, FILES))) as tar:
         assert sorted(tar.getnames()) == sorted([*FILES, "manifest.json", "requirements.lock"])
         inside = tar.extractfile("manifest.json")
@@ -64,25 +69,46 @@ def test_a_bundle_without_pip_or_with_two_versions_is_refused() -> None:
     """Both are found before anything is copied to a host."""
     without = {file: content for file, content in FILES.items() if not file.startswith("pip")}
     with pytest.raises(ConfigError, match="the bundle lacks pip"):
-        manifest_of(without, "3.11")
+        manifest_of(without, ["3.11"])
     double = {**FILES, "pip-25.0-py3-none-any.whl": b""}
     with pytest.raises(ConfigError, match="two versions of pip"):
-        manifest_of(double, "3.11")
+        manifest_of(double, ["3.11"])
 
 
 def test_bytecode_rides_along_and_does_not_name_the_installation() -> None:
     """Hosts check its hash; equal wheels are the same release with it or without."""
-    plain, with_it = manifest_of(FILES, "3.11"), manifest_of(FILES, "3.11", b"bytecode")
+    plain, with_it = manifest_of(FILES, ["3.11"]), manifest_of(FILES, ["3.11"], b"bytecode")
     assert (plain.compiled, with_it.compiled) == ("", hashlib.sha256(b"bytecode").hexdigest())
     assert plain.digest == with_it.digest
     with tarfile.open(fileobj=io.BytesIO(tar_of(with_it, FILES, b"bytecode"))) as tar:
         assert "compiled.zip" in tar.getnames()
 
 
-def test_a_compiled_wheel_goes_only_to_hosts_that_can_load_it():
-    wheel = "broker_trio-0.7.0-cp312-abi3-linux_x86_64.whl"
-    assert suits(wheel, "3.12", ())
-    assert suits(wheel, "3.13", ("linux_x86_64",))
-    assert not suits(wheel, "3.11", ())
-    assert not suits(wheel, "3.12", ("manylinux_2_17_aarch64",))
-    assert not suits(wheel, "3.12", ("macosx_11_0_x86_64",))
+def test_platform_tags_are_grouped_by_cpu() -> None:
+    tags = tags_by_cpu(["x86_64"], ["manylinux_2_36_aarch64", "musllinux_1_2_s390x"])
+    assert {cpu: each[0] for cpu, each in tags.items()} == {
+        "aarch64": "manylinux_2_36_aarch64",
+        "s390x": "musllinux_1_2_s390x",
+        "x86_64": "manylinux_2_28_x86_64",
+    }
+    assert tags["aarch64"][-1] == "manylinux2014_aarch64"
+
+
+def test_default_cpu_on_a_mac_has_linux_tags(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("platform.machine", lambda: "arm64")
+    assert tags_by_cpu([], [])["aarch64"][0] == "manylinux_2_28_aarch64"
+
+
+def test_host_takes_the_wheels_of_its_cpu_for_all_pythons() -> None:
+    more = {
+        "cbor2-6.1.0-cp313-cp313-manylinux2014_x86_64.manylinux_2_28_x86_64.whl": b"newer",
+        "cbor2-6.1.0-cp311-cp311-manylinux_2_28_aarch64.whl": b"arm",
+    }
+    manifest = manifest_of(FILES | more, ["3.11", "3.13"])
+    assert lock_of(manifest).splitlines()[1].count("--hash") == 3
+    bundles, read = plugin("module_utils/rmq_bundles.py"), msgspec.to_builtins(manifest)
+    assert bundles.served(read) == {"pythons": ("3.11", "3.13"), "cpus": ["aarch64", "x86_64"]}
+    tags = [file.split("-")[2] for file in bundles.wheels_for(read, "x86_64")]
+    assert tags == ["py3", "cp311", "cp313", "py3"]
+    del read["pythons"]  # as the bundles of 0.7
+    assert bundles.served(read)["pythons"] == ["3.11"]

@@ -185,17 +185,22 @@ def test_release_is_synced_before_it_is_reported_installed(
 ) -> None:
     """A host that loses its power then has all of it, or installs it again."""
     release = plugin("library/rmq_release.py")
-    folder, wheels = tmp_path / "1", {"digest": "d", "wheels": [], "pip": "pip.whl"}
+    folder, wheels = (
+        tmp_path / "1",
+        {"digest": "d", "wheels": [], "pip": "pip.whl", "python": "3.11"},
+    )
     folder.joinpath("bin").mkdir(parents=True)
     monkeypatch.setattr(release, "unpack", lambda *_: wheels)
     monkeypatch.setattr(release, "by_unpacking", lambda *_: folder.mkdir(exist_ok=True))
     sync = f"sync --file-system {folder}"
-    played = Syncing({sync: (1, "", "no space")}, root=str(tmp_path), bundle="b", digest="d")
+    version = {f"python -c {release.VERSION}": (0, "3.11", "")}
+    options = {"root": str(tmp_path), "bundle": "b", "digest": "d", "python": "python"}
+    played = Syncing({**version, sync: (1, "", "no space")}, **options)
     with pytest.raises(Ended):
         release.install(played, str(folder))
     assert played.result["msg"] == f"{sync}: no space"
     assert not (folder / ".installed").exists()
-    played.answers = {}
+    played.answers = version
     release.install(played, str(folder))
     assert played.asked[-1] == sync
     assert (folder / ".installed").read_text() == "d\n"
