@@ -3,6 +3,7 @@
 - name: Show the master of each pair
   hosts: nameservers:brokers
   gather_facts: false
+  any_errors_fatal: true
   become: true
   vars_files: [vars/cluster.yml]
   tasks:

@@ -51,6 +51,9 @@
     - name: Find the release that the cluster runs
       ansible.builtin.import_tasks: tasks/cluster_release.yml
 
+    - name: Build the bundle if one is needed
+      ansible.builtin.import_tasks: tasks/bundle.yml
+
     - name: Check that the floating addresses are unused
       ansible.builtin.command:
         argv: "{{ [ansible_python_interpreter | default('python3'), '-I', '-'] + floating_each }}"
@@ -80,7 +83,7 @@
         preflight_all: >-
           {{ (hostvars | bt_cluster_problems(groups, known_settings))
              + (hostvars | bt_first_day_problems(groups))
-             + (playbook_dir | bt_missing_parts(groups))
+             + ('grafana/rules' | bt_shipped | bt_missing_parts(groups))
              + (preflight_needs_bundle | default(false) | ternary([bundle.problem] | select | list, []))
              + (hostvars | bt_floating_obstacles(ansible_play_hosts_all))
              + (hostvars | bt_change_problems(groups, ansible_play_hosts_all, wanted_release))

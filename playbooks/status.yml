@@ -29,6 +29,7 @@
 - name: Status
   hosts: status_asked
   gather_facts: false
+  any_errors_fatal: true
   become: true
   vars_files: [vars/cluster.yml]
   tags: [status]

@@ -1,6 +1,6 @@
 """`broker-trio bundle`: builds the wheelhouse from which hosts without internet install.
 
-    checkout ──▶ our wheel ─┬─▶ the wheels that it requires ──▶ manifest, lock ──▶ one tar file
+    sources  ──▶ our wheel ─┬─▶ the wheels that it requires ──▶ manifest, lock ──▶ one tar file
                             └─▶ pip's wheel
 
 This is the only step that asks a package index, by pip and uv as they are configured here. Nothing
@@ -28,6 +28,7 @@ import click
 from broker_trio.cli.common.output import answer, json_option
 from broker_trio.native import CPUS, CROSS, SWITCH
 from broker_trio.ops.errors import Failure
+from broker_trio.ops.install.project import copy_project
 
 TOOL_TIMEOUT_S: Final = 600
 SHOWN_LINES: Final = 12  # of a tool's last words
@@ -44,7 +45,7 @@ GLIBC_2014: Final = 17
 @click.option(
     "--project",
     type=click.Path(exists=True, file_okay=False, path_type=Path),
-    help="The checkout to build from. Default: this one.",
+    help="The checkout to build from. Default: the installed package.",
 )
 @click.option(
     "--python", default="3.11", show_default=True, help="The oldest Python version of the hosts."
@@ -80,12 +81,12 @@ def bundle(
     from broker_trio.model.errors import ConfigError  # noqa: PLC0415
     from broker_trio.ops.bundle import manifest_of, tar_of  # noqa: PLC0415
 
-    source = checkout(project)
     oldest = minor_of(python)
     pythons = [f"3.{minor}" for minor in range(oldest, max(oldest, minor_of(up_to)) + 1)]
     tags = tags_by_cpu(cpus, platforms)
     with tempfile.TemporaryDirectory(prefix="broker-trio-bundle-") as folder:
         house = Path(folder)
+        source = copy_project(project, house / "source")
         collect(source, house, pythons, tags)
         files = {path.name: path.read_bytes() for path in house.iterdir() if path.suffix == ".whl"}
         here = f"{sys.version_info.major}.{sys.version_info.minor}"
@@ -116,22 +117,11 @@ def bundle(
     )
 
 
-def checkout(project: Path | None) -> Path:
-    """The folder of our sources. Raises `Failure` where this is an installed package."""
-    found = project or Path(__file__).parents[2]
-    if not (found / "pyproject.toml").is_file():
-        raise Failure(
-            f"{found} holds no pyproject.toml: a bundle is built from a checkout",
-            "broker-trio bundle OUT --project CHECKOUT",
-        )
-    return found
-
-
 def collect(
     source: Path, house: Path, pythons: Sequence[str], tags: Mapping[str, list[str]]
 ) -> None:
     """Bring our wheel, pip's, and all that ours requires into `house`, for each Python and CPU."""
-    uv = shutil.which("uv")
+    uv = shutil.which("uv") or shutil.which("uv", path=Path(sys.executable).parent)
     if uv is None:
         raise Failure("uv is not on the PATH, and it builds the wheel", "pip install uv")
     fetch = [uv, "tool", "run", "--quiet", "pip", "download", "--quiet", "--dest", str(house)]

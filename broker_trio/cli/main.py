@@ -82,6 +82,7 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
     "drill": ("broker_trio.cli.drill:drill", "Inject a fault and measure the recovery."),
     "sim": ("broker_trio.cli.sim.command:sim", "Replay a simulated cluster run from its seed."),
     "lab": ("broker_trio.cli.lab.command:lab", "Boot local test hosts and inject faults."),
+    "init": ("broker_trio.cli.init:init", "Write a secured inventory for the playbooks."),
     "bundle": ("broker_trio.cli.bundle:bundle", "Build the wheelhouse that hosts install from."),
     "secure": ("broker_trio.cli.secure:secure", "Create an inventory's CA and secrets."),
     "completion": ("broker_trio.cli.completion:completion", "Print a shell's completion script."),
@@ -89,7 +90,7 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
 """Module and help text of each command: `--help` imports none of them."""
 SECTIONS: Final = {
     "up": "Run", "produce": "Send and read", "topic": "Administer", "pair": "Master and slave",
-    "bench": "Measure and prove", "bundle": "Install",
+    "bench": "Measure and prove", "init": "Install",
 }  # fmt: skip
 """Headings of `--help`, by the first command below each."""
 

@@ -18,17 +18,28 @@ from broker_trio.ops.errors import INSTALL_CRYPTOGRAPHY, Failure
 @json_option
 def secure(inventory: Path, *, next_ca: bool, as_json: bool) -> None:
     """Create the CA and the secrets that the directory INVENTORY lacks. Replaces nothing."""
-    if importlib.util.find_spec("cryptography") is None:
-        raise Failure("a CA needs the package cryptography", INSTALL_CRYPTOGRAPHY)
-    from broker_trio.ops.security.inventory import secure_inventory, unencrypted  # noqa: PLC0415
+    require_cryptography()
+    from broker_trio.ops.security.inventory import secure_inventory  # noqa: PLC0415
 
     made = secure_inventory(inventory, next_ca=next_ca)
-    private = [str(path) for path in unencrypted(inventory)]
+    private, advice = encryption_advice(inventory)
     lines = [f"made {path}" for path in made] or ["nothing is missing"]
-    if private:
-        lines += [
-            "secrets are not encrypted yet; once they are, commit them with git add --force",
-            f" next: ansible-vault encrypt {shlex.join(private)}",
-        ]
-    data = {"made": list(map(str, made)), "encrypt": private}
-    answer(data, *lines, as_json=as_json)
+    answer({"made": list(map(str, made)), "encrypt": private}, *lines, *advice, as_json=as_json)
+
+
+def require_cryptography() -> None:
+    """Raises `Failure` without the extra `ops`."""
+    if importlib.util.find_spec("cryptography") is None:
+        raise Failure("a CA needs the package cryptography", INSTALL_CRYPTOGRAPHY)
+
+
+def encryption_advice(inventory: Path) -> tuple[list[str], list[str]]:
+    """The files with unencrypted secrets, and the lines that say how to encrypt them."""
+    from broker_trio.ops.security.inventory import unencrypted  # noqa: PLC0415
+
+    private = [str(path) for path in unencrypted(inventory)]
+    lines = [
+        "secrets are not encrypted yet; once they are, commit them with git add --force",
+        f" next: ansible-vault encrypt {shlex.join(private)}",
+    ]
+    return private, lines if private else []

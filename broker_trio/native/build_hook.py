@@ -1,4 +1,4 @@
-"""Compiles the C module into the wheel. If that fails, the wheel is made without it.
+"""Adds the Ansible collection and the C module to the wheel; the module only if it compiles.
 
 Hatchling runs this file while it builds; the package never imports it.
 """
@@ -83,6 +83,8 @@ class NativeHook(BuildHookInterface):  # type: ignore[type-arg]  # they differ b
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         self._folder = tempfile.TemporaryDirectory()
+        if Path(self.root, "playbooks").is_dir():  # not in the wheel for hosts or containers
+            self._add_collection(build_data, editable=version == "editable")
         cpu = os.environ.get(NATIVE["CROSS"])
         if (sys.platform != "linux" and not cpu) or NATIVE["is_switched_off"]():
             return
@@ -97,6 +99,12 @@ class NativeHook(BuildHookInterface):  # type: ignore[type-arg]  # they differ b
         machine = f"linux_{cpu}" if cpu else sysconfig.get_platform().replace("-", "_")
         # Newer headers may produce code that fails on older Pythons, despite the stable ABI.
         build_data["tag"] = f"cp3{sys.version_info.minor}-abi3-{machine}"
+
+    def _add_collection(self, build_data: dict[str, Any], *, editable: bool) -> None:
+        collection = runpy.run_path(str(HERE.parent / "ops/install/collection.py"))
+        target, release = Path(self._folder.name, "collection"), self.metadata.version
+        collection["write_collection"](Path(self.root), target, release, editable=editable)
+        build_data["force_include"][str(target)] = collection["PLACE"]
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
         self._folder.cleanup()

@@ -4,4 +4,5 @@
 those of a consumer group.
 `access/` runs work on a cluster, `ledger/` proves that no acknowledged message is lost, `drill/`
 breaks a cluster and measures its recovery, `lab/` boots a fleet of hosts on one machine.
+`install/` makes the Ansible collection and new inventories.
 """

@@ -4,6 +4,7 @@
 - name: Choose the ledger's host
   hosts: nameservers[0]
   gather_facts: false
+  any_errors_fatal: true
   tasks:
     - name: Choose a host that the fault spares
       ansible.builtin.add_host:

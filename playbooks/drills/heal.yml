@@ -3,6 +3,7 @@
 - name: Heal
   hosts: "{{ ['nameservers', 'brokers'] + groups['proxies'] | default([]) }}"
   gather_facts: false
+  any_errors_fatal: true
   become: true
   tasks:
     - name: Copy the fault script

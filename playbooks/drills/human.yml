@@ -5,6 +5,7 @@
 - name: Choose a random drill
   hosts: nameservers[0]
   gather_facts: false
+  any_errors_fatal: true
   tasks:
     - name: Choose a random fault
       ansible.builtin.set_fact:

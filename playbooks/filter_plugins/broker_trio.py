@@ -8,6 +8,7 @@ PLAYBOOKS = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
 sys.path += [os.path.join(PLAYBOOKS, "plugin_utils"), os.path.join(PLAYBOOKS, "module_utils")]
 from rmq_inventory import (
     cluster,
+    controller,
     drills,
     firewall,
     hosts,
@@ -31,6 +32,7 @@ from broker_trio.model.parse.addresses import join_address
 
 FILTERS = (
     cluster.blocking_problems, cluster.cluster_problems,
+    controller.bundle_cache, controller.bundle_in, controller.local, controller.shipped,
     drills.drill_ends, drills.drill_hosts, drills.drill_ledger_host, drills.drill_steps,
     firewall.allowed, firewall.ip_of, firewall.names_to_ask,
     hosts.problems_of,

@@ -5,8 +5,10 @@ my_broker_instances: "{{ hostvars[inventory_hostname] | bt_instances_of if 'brok
 my_ports: "{{ hostvars[inventory_hostname] | bt_ports_of(group_names) }}"
 my_paths: "{{ hostvars[inventory_hostname] | bt_paths_of(group_names) }}"
 my_nameserver: "{{ hostvars[inventory_hostname] | bt_nameserver_of }}"
-newest_bundle: "{{ query('ansible.builtin.fileglob', playbook_dir ~ '/../.bundles/broker-trio-*.tar') | bt_newest_bundle }}"
-bundle: "{{ runtime_bundle | default(newest_bundle, true) | bt_bundle_facts }}"
+newest_bundle: "{{ '.bundles' | bt_local | bt_bundle_in }}"
+bundle: >-
+  {{ (runtime_bundle | default('') or newest_bundle) | bt_bundle_facts if runtime_bundle | default('') or newest_bundle
+     else hostvars.localhost.built_bundle | default('') | bt_bundle_facts(hostvars.localhost.built_bundle_error | default('')) }}
 takes_bundle: "{{ brings_release | default(false) or cluster_release | default('') | length == 0 }}" # in a new cluster, and in upgrade.yml
 wanted_release: >-
   {{ runtime_release | default('') or (bundle.release if takes_bundle else host_now | bt_kept_release or cluster_release) }}

@@ -15,6 +15,8 @@ VAULTS: Final = {
     "vault_security.yml": ("vault_inner_secret", "vault_admin_secret", "vault_prometheus_secret"),
     "vault.yml": ("vault_broker_pair_key",),
 }
+LOGINS: Final = "vault_logins.yml"  # of `broker-trio init`, like the hidden directory
+HIDDEN_TLS: Final = ".tls"
 SECRET_BYTES: Final = 24
 PUBLIC: Final = "ca.pem"
 IGNORED: Final = (
@@ -27,7 +29,8 @@ def secure_inventory(folder: Path, *, next_ca: bool = False) -> list[Path]:
     """Write what is missing, and return the new files. `next_ca` adds the CA for `rotate.yml`."""
     _refuse_to_hide_variables(folder)
     name = f"{folder.resolve().name} CA {datetime.now(UTC):%Y-%m-%d}"
-    files = _authority(folder / "tls/next" if next_ca else folder / "tls", name) | _vaults(folder)
+    tls = _tls_folder(folder)
+    files = _authority(tls / "next" if next_ca else tls, name) | _vaults(folder)
     if files or unencrypted(folder):
         ignore(folder, IGNORED)
     for path, text in files.items():
@@ -42,9 +45,13 @@ def secure_inventory(folder: Path, *, next_ca: bool = False) -> list[Path]:
 
 def unencrypted(folder: Path) -> list[Path]:
     """The CAs' keys and the vaults that Ansible has encrypted neither whole nor by value."""
-    names = ("tls/ca.key", "tls/next/ca.key", *(f"{VARIABLES}/{name}" for name in VAULTS))
-    paths = (folder / name for name in names)
+    paths = [_tls_folder(folder) / name for name in ("ca.key", "next/ca.key")]
+    paths += [folder / VARIABLES / name for name in (*VAULTS, LOGINS)]
     return [path for path in paths if path.is_file() and b"$ANSIBLE_VAULT" not in path.read_bytes()]
+
+
+def _tls_folder(folder: Path) -> Path:
+    return folder / (HIDDEN_TLS if (folder / HIDDEN_TLS).is_dir() else "tls")
 
 
 def _refuse_to_hide_variables(folder: Path) -> None:

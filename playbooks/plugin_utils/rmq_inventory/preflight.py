@@ -34,9 +34,12 @@ UNJUDGED = (
 )
 
 
-def bundle_facts(path: str) -> dict[str, str]:
+def bundle_facts(path: str, build_error: str = "") -> dict[str, str]:
     """Release, version and digest of a bundle; `problem` says why there are none."""
     none = {"path": path, "problem": "", "version": "", "digest": "", "release": "", "python": ""}
+    if not path and build_error:
+        advice = "fix that, or set runtime_bundle to a file from: broker-trio bundle DIRECTORY"
+        return {**none, "problem": f"the bundle could not be built: {build_error}; {advice}"}
     if not path:
         return {**none, "problem": "runtime_bundle names no file: broker-trio bundle .bundles"}
     try:
@@ -49,10 +52,9 @@ def bundle_facts(path: str) -> dict[str, str]:
     return {**none, **{k: manifest[k] for k in ("version", "digest", "python")}, "release": release}
 
 
-def missing_parts(playbooks: str, groups: Groups) -> list[str]:
+def missing_parts(rules: str, groups: Groups) -> list[str]:
     """Folders that must lie beside playbooks/, and are missing where it was copied without them."""
-    rules = Path(playbooks).resolve().parent / "grafana" / "rules"
-    if not groups.get("monitors") or any(rules.glob("*.yml")):
+    if not groups.get("monitors") or any(Path(rules).glob("*.yml")):
         return []
     return [f"no alert rules in {rules}: copy grafana/ of the checkout there, beside playbooks/"]
 

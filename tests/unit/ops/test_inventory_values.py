@@ -7,7 +7,7 @@ import pytest
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 
 from tests.unit.ops.inventories import SETTINGS, Found, cluster, pair_of
-from tests.unit.ops.playbooks import ROOT, filters, inventory_module
+from tests.unit.ops.playbooks import filters, inventory_module
 
 f = filters()
 variables = inventory_module("variables")
@@ -205,6 +205,6 @@ def test_a_key_that_no_instance_has_is_noticed() -> None:
 def test_copied_playbooks_report_missing_alert_rules(tmp_path: Any) -> None:
     """Alert rules stand beside them in a checkout; without them no alert would ever fire."""
     groups = {"monitors": ["m1"]}
-    assert f.missing_parts(str(ROOT / "playbooks"), groups) == []
-    assert "no alert rules in" in f.missing_parts(str(tmp_path / "playbooks"), groups)[0]
-    assert f.missing_parts(str(tmp_path / "playbooks"), {}) == []
+    assert f.missing_parts(f.shipped("grafana/rules"), groups) == []
+    assert "no alert rules in" in f.missing_parts(str(tmp_path / "rules"), groups)[0]
+    assert f.missing_parts(str(tmp_path / "rules"), {}) == []

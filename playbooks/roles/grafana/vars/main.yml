@@ -1,7 +1,7 @@
 ---
 grafana_folder: /var/cache/broker-trio/debs/grafana
 grafana_provisioning: /etc/grafana/provisioning
-grafana_boards: "{{ query('ansible.builtin.fileglob', playbook_dir ~ '/../grafana/dashboards/*.json') | sort }}"
+grafana_boards: "{{ query('ansible.builtin.fileglob', 'grafana/dashboards/*.json' | bt_shipped) | sort }}"
 grafana_folders:
   - {path: "{{ grafana_provisioning }}/datasources", group: grafana, mode: "0750"}
   - {path: "{{ grafana_provisioning }}/dashboards", group: grafana, mode: "0750"}

@@ -6,7 +6,7 @@ prometheus_words: >-
   {{ ['--web.listen-address=' ~ my_address | bt_join_address(prometheus_port),
       '--storage.tsdb.retention.time=' ~ prometheus_retention]
      + prometheus_arguments | bt_read_option('prometheus_arguments') }}
-prometheus_all_rules: "{{ query('ansible.builtin.fileglob', playbook_dir ~ '/../grafana/rules/*.yml') | sort }}"
+prometheus_all_rules: "{{ query('ansible.builtin.fileglob', 'grafana/rules/*.yml' | bt_shipped) | sort }}"
 prometheus_rules: >-
   {{ prometheus_all_rules if prometheus_compat_rocketmq_exporter | bool
      else prometheus_all_rules | reject('search', '/compat_') | list }}

@@ -7,7 +7,8 @@ argument_specs:
         type: str
         default: ""
         description: >-
-          Bundle on the controller, for a new cluster and upgrade.yml; empty means the newest in .bundles/.
+          Bundle on the controller, for a new cluster and upgrade.yml; empty means the newest in .bundles/, or else one
+          that is built from the installed package.
       runtime_release:
         type: str
         default: ""

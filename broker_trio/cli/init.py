@@ -1,0 +1,133 @@
+"""`broker-trio init`: writes a secured inventory, from options or by asking."""
+
+import getpass
+import shlex
+from collections.abc import Callable
+from pathlib import Path
+from typing import NoReturn, TypeVar
+
+import click
+
+from broker_trio.cli.common.output import answer, json_option
+from broker_trio.cli.secure import encryption_advice, require_cryptography
+from broker_trio.ops.errors import Failure
+from broker_trio.ops.install.collection import NAME
+
+T = TypeVar("T")
+
+
+@click.command()
+@click.argument("directory", type=click.Path(file_okay=False, path_type=Path))
+@click.option("--name", help="The cluster's name. Default: that of DIRECTORY.")
+@click.option("--nameservers", metavar="HOST,…", help="Three are recommended.")
+@click.option(
+    "--broker",
+    "brokers",
+    metavar="MASTER[,SLAVE]",
+    multiple=True,
+    help="The hosts of a pair, or of a single broker. Repeat it for each.",
+)
+@click.option("--monitors", metavar="HOST,…", help="For Prometheus, Grafana and the console.")
+@click.option("--ssh-user", help="The user on the hosts, with sudo. Default: your own name.")
+@click.option("--client-networks", metavar="CIDR,…", help="Who may reach brokers and console.")
+@click.option("--operator-networks", metavar="CIDR,…", help="Who may reach the monitoring.")
+@json_option
+def init(
+    directory: Path,
+    *,
+    name: str | None,
+    nameservers: str | None,
+    brokers: tuple[str, ...],
+    monitors: str | None,
+    ssh_user: str | None,
+    client_networks: str | None,
+    operator_networks: str | None,
+    as_json: bool,
+) -> None:
+    """Write a new inventory with a CA and secrets into DIRECTORY.
+
+    Without --nameservers or --broker, it asks for all that the options leave out.
+    """
+    require_cryptography()
+    from broker_trio.ops.install import inventory as new  # noqa: PLC0415
+
+    new.refuse_used(directory)
+    value = Questions(asking=not (nameservers and brokers)).value
+
+    def some_hosts(text: str) -> tuple[str, ...]:
+        return new.read_hosts(text) or missing()
+
+    def some_brokers(text: str) -> tuple[tuple[str, ...], ...]:
+        return tuple(map(new.read_broker, text.replace(", ", ",").split())) or missing()
+
+    own_name, user = directory.resolve().name, ssh_user or getpass.getuser()
+    cluster = new.NewCluster(
+        name=value("--name", name, "Cluster name", new.read_name, own_name),
+        nameservers=value("--nameservers", nameservers, "Nameservers (HOST,…)", some_hosts),
+        brokers=value(
+            "--broker",
+            " ".join(brokers) or None,
+            "Brokers (MASTER,SLAVE MASTER,SLAVE …)",
+            some_brokers,
+        ),
+        monitors=value("--monitors", monitors, "Monitors (HOST,… or empty)", new.read_hosts),
+        ssh_user=value("--ssh-user", ssh_user, "User for ssh", new.read_name, user),
+        client_networks=value(
+            "--client-networks", client_networks, "Client networks (CIDR,…)", new.read_networks
+        ),
+        operator_networks=value(
+            "--operator-networks",
+            operator_networks,
+            "Operator networks (CIDR,…)",
+            new.read_networks,
+        ),
+    )
+    made = new.write_inventory(directory, cluster)
+    private, advice = encryption_advice(directory)
+    deploy = f"ansible-playbook -i {shlex.quote(str(directory))} {NAME}.site"
+    answer(
+        {"made": list(map(str, made)), "encrypt": private, "deploy": deploy},
+        *(f"made {path}" for path in made),
+        *advice,
+        "review group_vars/all/main.yml, and deploy",
+        f" next: {deploy}",
+        as_json=as_json,
+    )
+
+
+def missing() -> NoReturn:
+    raise ValueError("name at least one host")
+
+
+class Questions:
+    """Takes each value from its option, else from an answer or its default."""
+
+    def __init__(self, *, asking: bool) -> None:
+        self.asking = asking
+
+    def value(
+        self,
+        option: str,
+        given: str | None,
+        question: str,
+        read: Callable[[str], T],
+        default: str = "",
+    ) -> T:
+        """A wrong answer is asked for again; a wrong option is a usage error."""
+
+        def checked(text: str) -> T:
+            try:
+                return read(text.strip())
+            except ValueError as error:
+                raise click.BadParameter(str(error), param_hint=option) from error
+
+        if given is not None or not self.asking:
+            return checked(default if given is None else given)
+        try:
+            answered: T = click.prompt(
+                question, default, value_proc=checked, show_default=bool(default), err=True
+            )
+        except click.Abort as error:
+            advice = "broker-trio init DIRECTORY --nameservers HOST,… --broker MASTER,SLAVE"
+            raise Failure(f"no answer for {option}, so nothing was written", advice) from error
+        return answered

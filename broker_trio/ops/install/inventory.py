@@ -1,0 +1,166 @@
+"""Writes a new inventory with a CA, secrets and an operator's account.
+
+It needs no ansible.cfg: the CA and the operator's secret have hidden names, because Ansible takes
+every other file of an inventory's directory for a list of hosts.
+"""
+
+import ipaddress
+import json
+import re
+import secrets
+import string
+from collections import defaultdict
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from broker_trio.model.parse.addresses import read_host
+from broker_trio.model.parse.words import read_list
+from broker_trio.ops.errors import GuardRefused
+from broker_trio.ops.security.inventory import (
+    HIDDEN_TLS,
+    LOGINS,
+    SECRET_BYTES,
+    VARIABLES,
+    secure_inventory,
+)
+
+OPERATOR_SECRET: Final = ".operator.secret"  # noqa: S105 - the name of a file
+MAIN: Final = string.Template("""\
+---
+cluster_name: $name
+ansible_user: $user
+ansible_python_interpreter: /usr/bin/python3
+# Much faster. Set it to false if sudo on the hosts has requiretty.
+ansible_pipelining: true
+
+# The hosts' firewall opens the cluster's ports to these networks and to the inventory's hosts only.
+base_client_networks: $clients
+# Networks that may reach Grafana, and Prometheus and Alertmanager, which have no login.
+base_operator_networks: $operators
+
+# Clients need an account and TLS. The secrets are in the vault files beside this one.
+tls_ca: $tls
+accounts:
+  - {name: operator, secret: "{{ vault_operator_secret }}", type: Super}
+  # - {name: shop, secret: "{{ vault_shop_secret }}", allow: [{topic: orders, actions: [Pub]}]}
+broker_pair_key: "{{ vault_broker_pair_key }}"
+
+# With auto, a pair replaces a lost master by itself. With manual, run the playbook failover.
+broker_takeover: auto
+# Messages belong on a file system of their own, mounted at /var/lib/broker-trio or at broker_data.
+broker_on_root_disk: false
+
+# The playbook site creates these topics and consumer groups, and changes them if they differ.
+topics:
+  - {name: orders, queues: 8}
+groups_of_consumers:
+  - {name: billing, retries: 16}
+""")
+
+
+@dataclass(frozen=True)
+class NewCluster:
+    """Hosts are addresses. Each entry of `brokers` is a master, or a master and its slave."""
+
+    name: str
+    ssh_user: str
+    nameservers: tuple[str, ...]
+    brokers: tuple[tuple[str, ...], ...]
+    monitors: tuple[str, ...]
+    client_networks: tuple[str, ...]
+    operator_networks: tuple[str, ...]
+
+
+def read_name(text: str) -> str:
+    """The name of a cluster or a user. Raises `ValueError`, like the readers below."""
+    if not re.fullmatch(r"\w[\w.@-]{0,63}", text, re.ASCII):
+        raise ValueError(f"{text!r} is not a name of at most 64 letters, digits and _.@-")
+    return text
+
+
+def read_hosts(text: str) -> tuple[str, ...]:
+    return tuple(map(read_host, read_list(text)))
+
+
+def read_broker(text: str) -> tuple[str, ...]:
+    """MASTER, or MASTER,SLAVE."""
+    hosts = read_hosts(text)
+    if len(set(hosts)) != text.count(",") + 1 or len(hosts) not in {1, 2}:
+        raise ValueError(f"{text!r} is not one host, or two different ones as MASTER,SLAVE")
+    return hosts
+
+
+def read_networks(text: str) -> tuple[str, ...]:
+    return tuple(str(ipaddress.ip_network(each, strict=False)) for each in read_list(text))
+
+
+def refuse_used(folder: Path) -> None:
+    """Raises `GuardRefused` unless the directory is missing, empty, or a new git repository."""
+    if folder.is_dir() and any(path.name != ".git" for path in folder.iterdir()):
+        raise GuardRefused(f"{folder} is not empty", "name a new directory")
+
+
+def write_inventory(folder: Path, cluster: NewCluster) -> list[Path]:
+    """Returns the new files. Raises `GuardRefused`."""
+    refuse_used(folder)
+    operator = secrets.token_hex(SECRET_BYTES)
+    public = {"hosts.yml": _hosts_text(cluster), f"{VARIABLES}/main.yml": _main_text(cluster)}
+    private = {
+        f"{VARIABLES}/{LOGINS}": f'---\nvault_operator_secret: "{operator}"\n',
+        OPERATOR_SECRET: f"{operator}\n",
+    }
+    (folder / VARIABLES).mkdir(parents=True)
+    (folder / HIDDEN_TLS).mkdir()
+    made = secure_inventory(folder)  # first, so that git ignores the secrets below
+    for name, text in (public | private).items():
+        (folder / name).touch(0o600 if name in private else 0o644, exist_ok=False)
+        (folder / name).write_text(text)
+    return [*(folder / name for name in public | private), *made]
+
+
+def _main_text(cluster: NewCluster) -> str:
+    return MAIN.substitute(
+        name=json.dumps(cluster.name),
+        user=json.dumps(cluster.ssh_user),
+        clients=json.dumps(cluster.client_networks),
+        operators=json.dumps(cluster.operator_networks),
+        tls=HIDDEN_TLS,
+    )
+
+
+def _hosts_text(cluster: NewCluster) -> str:
+    """A host with several jobs is named after the first."""
+    replicas, broker_hosts = defaultdict[str, list[str]](list), dict[str, str]()
+    for number, addresses in enumerate(cluster.brokers):
+        broker = f"broker-{_letters(number)}"
+        for broker_id, address in enumerate(addresses):
+            replicas[address].append(f"broker_name: {broker}, broker_id: {broker_id}")
+            broker_hosts.setdefault(address, f"{broker}{broker_id}")
+    groups = {
+        "nameservers": {each: f"ns{n}" for n, each in enumerate(cluster.nameservers, 1)},
+        "brokers": broker_hosts,
+        "monitors": {each: f"monitor{n}" for n, each in enumerate(cluster.monitors, 1)},
+        "consoles": dict.fromkeys(cluster.monitors[:1], ""),
+    }
+    lines = ["---", "# A host's groups say what runs on it. broker_id 0 is a pair's first master."]
+    names: dict[str, str] = {}
+    for group, hosts in groups.items():
+        lines += [f"{group}:", "  hosts:" if hosts else "  hosts: {}"]
+        for address, name in hosts.items():
+            variables = [] if address in names else [f"ansible_host: {json.dumps(address)}"]
+            variables += [_replicas_text(replicas[address])] if group == "brokers" else []
+            lines.append(f"    {names.setdefault(address, name)}: {{{', '.join(variables)}}}")
+    return "\n".join(lines) + "\n"
+
+
+def _replicas_text(replicas: list[str]) -> str:
+    if len(replicas) == 1:
+        return replicas[0]
+    return f"broker_instances: [{', '.join(f'{{{each}}}' for each in replicas)}]"
+
+
+def _letters(number: int) -> str:
+    """a to z, then aa, ab and so on."""
+    before, last = divmod(number, len(string.ascii_lowercase))
+    return (_letters(before - 1) if before else "") + string.ascii_lowercase[last]

@@ -1,0 +1,29 @@
+"""Gathers the sources of the hosts' wheel, from a checkout or from the installed package.
+
+Both give the same files, so the same release. The playbooks are not among them: hosts need none.
+"""
+
+import shutil
+from pathlib import Path
+from typing import Final
+
+from broker_trio.ops.errors import Failure
+from broker_trio.ops.install.collection import BUILD_FILES, PLACE, PROJECT, copy_matches
+
+INSTALLED: Final = Path(__file__).parents[3]  # a checkout, or site-packages
+
+
+def copy_project(project: Path | None, target: Path) -> Path:
+    """Fill `target` so that it builds our wheel, and return it. Raises `Failure`."""
+    root = project or INSTALLED
+    places = (root / PLACE / PROJECT, root)
+    build_files = next((each for each in places if (each / "pyproject.toml").is_file()), None)
+    if build_files is None:
+        raise Failure(
+            f"{root} has neither pyproject.toml nor our collection, so no bundle can be built",
+            "broker-trio bundle OUT --project CHECKOUT",
+        )
+    ignored = shutil.ignore_patterns("__pycache__", ".*")
+    shutil.copytree(root / "broker_trio", target / "broker_trio", ignore=ignored)
+    copy_matches(build_files, BUILD_FILES, target)
+    return target

@@ -1,0 +1,70 @@
+"""Ends a run with exit code 2 if Ansible has misread the inventory.
+
+Without our ansible.cfg, as in a collection, Ansible only warns of a file that it cannot parse and
+of a host that is written twice. The playbooks would then take a part of the cluster for all of it.
+"""
+
+import os
+import sys
+
+import yaml
+from ansible import context
+from ansible.inventory.manager import IGNORED
+from ansible.plugins.callback import CallbackBase
+
+DOCUMENTATION = """
+name: strict_inventory
+type: aggregate
+short_description: Refuses an inventory that was read in part
+description: Turns Ansible's warnings about an inventory into errors.
+"""
+KEY_FOLDERS = ("tls", "certs")
+KEY_EXTENSIONS = (".pem", ".key", ".crt", ".cer", ".csr", ".srl", ".p12", ".secret")
+
+
+def files_of(source):
+    """The files that should name hosts."""
+    if not os.path.isdir(source):
+        return [] if source.lower().endswith(KEY_EXTENSIONS) else [source]
+    names = [name for name in sorted(os.listdir(source)) if name not in KEY_FOLDERS]
+    paths = [os.path.join(source, name) for name in names if not IGNORED.search(os.fsencode(name))]
+    return [file for path in paths for file in files_of(path)]
+
+
+def repeated_keys(node):
+    """Keys that one mapping of a YAML document has twice."""
+    if not isinstance(node, yaml.MappingNode):
+        return []
+    keys = [key.value for key, _ in node.value]
+    here = [key for number, key in enumerate(keys) if key in keys[:number]]
+    return here + [key for _, value in node.value for key in repeated_keys(value)]
+
+
+def problems_of(inventory, sources):
+    parsed = {os.path.realpath(each) for each in inventory.processed_sources if each}
+    for file in [file for source in sources if "," not in source for file in files_of(source)]:
+        if os.path.realpath(file) not in parsed:
+            yield "%s could not be parsed: fix it, or move it out of the inventory" % file
+        elif file.endswith((".yml", ".yaml")):
+            with open(file, "rb") as text:
+                for key in repeated_keys(yaml.compose(text, yaml.SafeLoader)):
+                    yield "%s has %s twice: rename or delete one" % (file, key)
+    for file in {str(host.vars.get("inventory_file")) for host in inventory.hosts.values()}:
+        if file.lower().endswith(KEY_EXTENSIONS):
+            yield "%s was taken for a list of hosts: name the file of hosts with -i" % file
+
+
+class CallbackModule(CallbackBase):
+    CALLBACK_VERSION = 2.0
+    CALLBACK_TYPE = "aggregate"
+    CALLBACK_NAME = "strict_inventory"
+    CALLBACK_NEEDS_ENABLED = False
+
+    def v2_playbook_on_start(self, playbook):
+        inventory = playbook.get_plays()[0].get_variable_manager()._inventory._inventory
+        sources = context.CLIARGS.get("inventory") or ()
+        sources = [sources] if isinstance(sources, str) else sources
+        if inventory.hosts and (problems := list(problems_of(inventory, sources))):
+            self._display.error("\n".join(problems))
+            sys.stdout.flush()
+            os._exit(2)  # Ansible would turn an exception of a callback into a warning

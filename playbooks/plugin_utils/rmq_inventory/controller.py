@@ -1,0 +1,42 @@
+"""Finds files on the controller, whether the playbooks run in a checkout or as a collection."""
+
+import hashlib
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+import broker_trio
+from broker_trio.ops.user_folders import user_folder
+from rmq_inventory.releases import newest_bundle
+
+PLAYBOOKS = Path(__file__).resolve().parents[2]
+IS_COLLECTION = (PLAYBOOKS / "galaxy.yml").is_file()
+
+
+def shipped(path: str) -> str:
+    """The place of a path of the checkout below grafana/."""
+    return str((PLAYBOOKS if IS_COLLECTION else PLAYBOOKS.parent) / path)
+
+
+def local(name: str) -> str:
+    """The place of an operator's files: in the checkout, else in the current directory."""
+    return str((Path.cwd() if IS_COLLECTION else PLAYBOOKS.parent) / name)
+
+
+def bundle_in(folder: str) -> str:
+    """The newest bundle in a directory; "" where there is none."""
+    return newest_bundle([str(path) for path in Path(folder).glob("broker-trio-*.tar")])
+
+
+def bundle_cache(options: Sequence[str]) -> str:
+    """The directory for the bundle that these options build from the installed package.
+
+    It is named after the package's content, because commits share a version.
+    """
+    package = Path(broker_trio.__file__).parent
+    digest = hashlib.sha256("\0".join(options).encode())
+    built_from = [*package.rglob("*"), *Path(shipped("project")).rglob("*")]
+    for path in sorted(built_from):
+        if path.is_file() and "__pycache__" not in path.parts:
+            digest.update(path.name.encode() + path.read_bytes())
+    return str(user_folder(os.environ, "CACHE") / "built" / digest.hexdigest()[:16])

@@ -1,0 +1,27 @@
+---
+# Builds a bundle on the controller if the run needs one and has none. It is kept for later runs.
+- name: Build the bundle
+  when: preflight_needs_bundle | default(false) and not bundle.path
+  run_once: true
+  delegate_to: localhost
+  become: false
+  vars:
+    ansible_become: false # the inventory's variable would override the keyword
+    bundle_options: []
+    bundle_cache: "{{ bundle_options | bt_bundle_cache }}"
+    bundle_cached: "{{ bundle_cache | bt_bundle_in }}"
+  block:
+    - name: Build the bundle from the installed package
+      ansible.builtin.command:
+        argv: "{{ [ansible_playbook_python, '-P', '-m', 'broker_trio', 'bundle', bundle_cache] + bundle_options }}"
+      register: bundle_build
+      changed_when: false # no host changes
+      check_mode: false
+      failed_when: false # reported with all other mistakes
+      when: not bundle_cached
+
+    - name: Use the built bundle
+      ansible.builtin.set_fact:
+        built_bundle: "{{ bundle_cached }}"
+        built_bundle_error: "{{ bundle_build.stderr | default('') or bundle_build.msg | default('') }}"
+      delegate_facts: true # later plays have other hosts

@@ -1,0 +1,107 @@
+"""`broker-trio init`: its inventories pass the playbooks' checks."""
+
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner, Result
+
+from broker_trio.cli.main import cli
+from tests.unit.ops.inventories import SETTINGS
+from tests.unit.ops.rendered import Rendered
+
+SMALL = ("--nameservers", "10.0.0.1", "--broker", "10.0.0.1")
+
+
+def init(folder: Path, *words: str, answers: str = "") -> Result:
+    return CliRunner().invoke(cli, ["init", str(folder), *words], input=answers)
+
+
+def replicas(hosts: Rendered) -> list[tuple[str, int, str]]:
+    found = hosts.say("ns1", "base", "hostvars | bt_all_instances(groups['brokers'])")
+    return sorted((each["name"], each["id"], each["address"]) for each in found)
+
+
+def test_options_give_a_secured_inventory_without_problems(tmp_path: Path) -> None:
+    """Also where hosts have several jobs, and two brokers."""
+    done = init(
+        tmp_path / "shop", "--nameservers=10.0.0.1,10.0.0.2,ns.example", "--monitors=10.0.0.9",
+        "--broker=10.0.0.1,10.0.0.4", "--broker=10.0.0.4,10.0.0.5", "--ssh-user=no",
+        "--client-networks=10.1.2.3/16", "--json",
+    )  # fmt: skip
+    assert json.loads(done.stdout)["deploy"].endswith("/shop broker_trio.cluster.site")
+    hosts = Rendered(tmp_path / "shop")
+    assert hosts.say("ns1", "base", "hostvars | bt_cluster_problems(groups, s)", s=SETTINGS) == []
+    assert replicas(hosts) == [
+        ("broker-a", 0, "10.0.0.1:10911"), ("broker-a", 1, "10.0.0.4:10911"),
+        ("broker-b", 0, "10.0.0.4:10921"), ("broker-b", 1, "10.0.0.5:10911"),
+    ]  # fmt: skip
+    values = "[cluster_name, ansible_user, base_client_networks, cluster_auth, cluster_tls]"
+    assert hosts.say("ns1", "base", values) == [
+        "shop", "no", ["10.1.0.0/16"], "enforcing", "enforcing",
+    ]  # fmt: skip
+    assert hosts.say("ns1", "base", "my_tls_sources | list") == ["trust", "key"]
+    assert hosts.say("ns1", "base", "groups.monitors + groups.consoles") == ["monitor1"] * 2
+    secret = (tmp_path / "shop/.operator.secret").read_text().strip()
+    assert hosts.say("ns1", "base", "accounts[0].secret") == secret
+
+
+def test_answers_give_the_same_inventory_as_options(tmp_path: Path) -> None:
+    """A wrong answer is asked for again."""
+    answers = ["shop", "", "10.0.0.1", "a,b,c", "a, b c", "", "deploy", "10.1.0.0/16", ""]
+    asked = init(tmp_path / "asked", answers="\n".join(answers) + "\n")
+    assert asked.exit_code == 0, asked.output
+    assert "name at least one host" in asked.output
+    init(
+        tmp_path / "given", "--name=shop", "--nameservers=10.0.0.1", "--broker=a,b", "--broker=c",
+        "--ssh-user=deploy", "--client-networks=10.1.0.0/16",
+    )  # fmt: skip
+    for name in ("hosts.yml", "group_vars/all/main.yml"):
+        assert (tmp_path / "asked" / name).read_text() == (tmp_path / "given" / name).read_text()
+
+
+def test_secrets_are_private_and_ignored_by_git(tmp_path: Path) -> None:
+    subprocess.run(["git", "init", "--quiet", tmp_path], check=True)
+    made = json.loads(init(tmp_path, *SMALL, "--json").stdout)
+    listed = ["git", "ls-files", "--others", "--exclude-standard"]
+    public = subprocess.check_output(listed, cwd=tmp_path, text=True).split()
+    assert public == [".gitignore", ".tls/ca.pem", "group_vars/all/main.yml", "hosts.yml"]
+    private = set(map(Path, made["made"])) - {tmp_path / name for name in public}
+    assert {path.stat().st_mode & 0o777 for path in private} == {0o600}
+    assert private - set(map(Path, made["encrypt"])) == {tmp_path / ".operator.secret"}
+
+
+def test_secure_finds_the_hidden_ca(tmp_path: Path) -> None:
+    init(tmp_path, *SMALL)
+    done = CliRunner().invoke(cli, ["secure", str(tmp_path), "--next-ca", "--json"])
+    assert json.loads(done.stdout)["made"] == [
+        f"{tmp_path}/.tls/next/ca.key", f"{tmp_path}/.tls/next/ca.pem",
+    ]  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    "option",
+    [
+        "--name={{ x }}", "--monitors=a b", "--broker=a,a", "--broker=a,", "--ssh-user=-x",
+        "--client-networks=10.0.0.0/33", "--operator-networks=all",
+    ],
+)  # fmt: skip
+def test_bad_option_is_named_and_nothing_is_written(option: str, tmp_path: Path) -> None:
+    done = init(tmp_path / "new", *SMALL, option)
+    assert done.exit_code == 2
+    assert option.partition("=")[0] in done.stderr
+    assert not (tmp_path / "new").exists()
+
+
+def test_missing_answers_name_the_options(tmp_path: Path) -> None:
+    done = init(tmp_path / "new")
+    assert done.exit_code == 1
+    assert "--nameservers HOST" in done.stderr
+    assert not (tmp_path / "new").exists()
+
+
+def test_used_directory_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "hosts.yml").write_text("mine")
+    assert init(tmp_path, *SMALL).exit_code == 3
+    assert (tmp_path / "hosts.yml").read_text() == "mine"
