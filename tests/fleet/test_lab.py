@@ -297,6 +297,16 @@ def test_an_orderly_shutdown_keeps_everything(lab: Lab, faults: Faults) -> None:
     assert lab.ssh("broker-a1", "cat /root/written").stdout == "kept\n"
 
 
+def test_host_comes_back_from_its_own_reboot(lab: Lab, faults: Faults) -> None:
+    boot_id = "cat /proc/sys/kernel/random/boot_id"
+    before = lab.ssh("broker-a1", boot_id).stdout
+    lab.execute("broker-a1", "systemctl", "reboot", check=False)
+    booted = lambda: lab.ssh("broker-a1", boot_id, check=False).stdout not in {"", before}  # noqa: E731
+    wait_until(booted, "another boot", 300)
+    lab.wait([lab.plan.host("broker-a1")])
+    assert pings(lab, "ns1", "broker-a1")
+
+
 def test_fill_leaves_the_requested_free_space(lab: Lab, faults: Faults) -> None:
     """It affects one volume, until it is healed."""
     faults.fill("broker-a0", DATA_PATH, leave=1 << 20)

@@ -1,10 +1,11 @@
-"""Mounts a host's disks, writes its files, and becomes the systemd-nspawn that boots it.
+"""Mounts a host's disks, writes its files, and runs the systemd-nspawn that boots it.
 
 Run by file name with Python's own library alone, in a mount namespace of its own within the lab:
 
     holder.py
-      └─ host.py, then systemd-nspawn     a mount namespace with this host's disks alone
-           └─ systemd                     process 1 of the host
+      └─ host.py                 a mount namespace with this host's disks alone
+           └─ systemd-nspawn     started again when the host reboots
+                └─ systemd       process 1 of the host
 
 Each host has its own mount namespace, because nspawn keeps a copy of all mounts of the time when it
 started: in a shared one a disk would stay in use, and in memory, until every host that booted after
@@ -15,16 +16,16 @@ disks are free when its last process has ended.
 """
 
 import json
-import os
+import signal
 import subprocess
 import sys
 from pathlib import Path
 
+REBOOT = 133  # with --keep-unit, nspawn leaves a reboot to whoever started it
 
-def main(spec: dict[str, object]) -> None:
-    """Never returns: becomes nspawn, or fails with the cause on stderr, the console's log."""
-    for group in strings(spec["groups"]):
-        Path(group).write_text("0")  # the writer itself
+
+def main(spec: dict[str, object]) -> int:
+    """Return nspawn's exit code once the host is off. Errors go to stderr, the console's log."""
     place, base = Path(str(spec["place"])), str(spec["base"])
     images = strings(spec["images"])
     mounted = [place / "disk", *(place / f"volume{number}" for number in range(len(images) - 1))]
@@ -38,8 +39,16 @@ def main(spec: dict[str, object]) -> None:
     mount(["-t", "overlay", "overlay", "-o", layers], root)
     write(root, spec)
     subprocess.run(["sync", "--file-system", str(place / "disk")], check=True)
-    spawn = strings(spec["spawn"])
-    os.execvp(spawn[0], spawn)  # noqa: S606
+
+    def join_groups() -> None:
+        for group in strings(spec["groups"]):
+            Path(group).write_text("0")  # the writer itself
+
+    signal.signal(signal.SIGTERM, lambda *_: None)  # nspawn gets it too, and shuts the host down
+    code = REBOOT
+    while code == REBOOT:
+        code = subprocess.call(strings(spec["spawn"]), preexec_fn=join_groups)
+    return code
 
 
 def strings(value: object) -> list[str]:
@@ -69,4 +78,4 @@ def write(root: Path, spec: dict[str, object]) -> None:
 
 
 if __name__ == "__main__":
-    main(json.loads(sys.argv[1]))
+    sys.exit(main(json.loads(sys.argv[1])))

@@ -134,7 +134,8 @@ class Lab:
 
     def leader(self, host: Host) -> int:
         """The id of the host's process 1, as seen from outside; 0 while it is off."""
-        return next(filter(is_init, children_of(self._nspawn(host))), 0)
+        below = (pid for child in children_of(self._nspawn(host)) for pid in children_of(child))
+        return next(filter(is_init, below), 0)
 
     def _nspawn(self, host: Host) -> int:
         """The process that holds the host's disks and waits for its end; 0 while it is off."""
@@ -294,11 +295,11 @@ class Lab:
             self.frozen_file(host).write_text("0")
             self._thaw(host)
         if nspawn and clean:
-            os.kill(nspawn, signal.SIGTERM)
+            os.killpg(nspawn, signal.SIGTERM)
         elif leader:
             cut_power(leader, [self._outside(host, part) for part in parts_of(host)])
         elif nspawn:
-            os.kill(nspawn, signal.SIGKILL)
+            os.killpg(nspawn, signal.SIGKILL)
         folder = self._files(host)
         off = lambda: self._nspawn(host) == 0 and not loops_of(folder)  # noqa: E731
         wait_until(off, f"{name} to be off", CLEAN_TIMEOUT_S)
