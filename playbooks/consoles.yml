@@ -1,6 +1,6 @@
 ---
 # Deploys the web console on the hosts of the group consoles, with the release that the cluster runs.
-# It checks these hosts itself: in preflight.yml, a lost console would block work on the cluster.
+# It checks these hosts itself: preflight.yml passes without a lost console, which must not block work on the cluster.
 - name: Consoles
   hosts: "{{ 'consoles' if groups['consoles'] | default([]) else '!all' }}" # a missing group would cause a warning
   gather_facts: false

@@ -13,7 +13,7 @@
     destroy_paths: >-
       {{ [runtime_root | default('/opt/broker-trio'), '/etc/broker-trio', '/etc/sysctl.d/60-broker-trio.conf',
           '/etc/systemd/system/broker-trio-firewall.service', '/etc/systemd/system/broker-trio-nameserver.service',
-          '/etc/systemd/system/broker-trio-broker@.service', '/usr/local/bin/broker-trio']
+          '/etc/systemd/system/broker-trio-broker@.service', '/usr/local/bin/broker-trio', '/usr/bin/broker-trio']
          + (my_broker_instances | map(attribute='unit') | map('regex_replace', '^(.*)$', '/etc/systemd/system/\1.d') | list) }}
   tags: [always]
   tasks:
@@ -88,7 +88,12 @@
 
     - name: Remove their releases and certificate from a monitor, which keeps running
       rmq_gone:
-        paths: ["{{ runtime_root | default('/opt/broker-trio') }}", /usr/local/bin/broker-trio, /etc/broker-trio/tls, /etc/broker-trio/secrets]
+        paths:
+          - "{{ runtime_root | default('/opt/broker-trio') }}"
+          - /usr/local/bin/broker-trio
+          - /usr/bin/broker-trio
+          - /etc/broker-trio/tls
+          - /etc/broker-trio/secrets
       when: group_names | intersect(['nameservers', 'brokers', 'monitors']) == ['monitors']
 
     - name: Clear a host that has nothing else
@@ -171,6 +176,13 @@
       register: destroy_stopped
       # A removed package leaves its file in /etc/default.
       failed_when: destroy_stopped is failed and 'Could not find the requested service' not in destroy_stopped.msg
+
+    - name: Close the ports that the playbooks opened in firewalld or ufw
+      ansible.builtin.include_tasks: {file: tasks/manager_ports.yml, apply: {tags: [destroy]}}
+      vars:
+        manager: "{{ host_read.facts.firewall | default({}) }}"
+        manager_changes: "{{ manager | bt_port_changes([]) }}"
+      when: manager_changes.close | length > 0
 
     - name: Check for the firewall unit
       ansible.builtin.stat:

@@ -34,6 +34,14 @@
     - role: base
     - role: runtime
   post_tasks:
+    - name: Connect to the ports that the firewalls have just opened
+      rmq_reach:
+        targets: "{{ opened_targets }}"
+      vars:
+        opened_targets: "{{ hostvars | bt_targets_of(groups, inventory_hostname, ansible_play_hosts_all, true) }}"
+      when: check_connections | default(true) | bool and not ansible_check_mode and opened_targets | length > 0
+      tags: [base_verify]
+
     - name: Switch Prometheus to plain HTTP before the servers disable TLS
       ansible.builtin.replace:
         path: /etc/prometheus/broker-trio/targets/broker-trio.json

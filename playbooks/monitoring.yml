@@ -26,6 +26,7 @@
         ports: "{{ my_monitoring_ports }}"
         address: "{{ my_address }}"
         peers: "{{ hostvars | bt_names_to_ask(groups, inventory_hostname) }}"
+        python: "{{ runtime_python | default('', true) }}"
         controller_time: "{{ now(utc=true).timestamp() }}"
       register: host_read
 

@@ -21,33 +21,96 @@
         quiet: true
       run_once: true
 
-- name: Preflight
-  hosts: nameservers:brokers
+- name: Read the hosts
+  hosts: "nameservers:brokers{{ ':monitors' if groups['monitors'] | default([]) else '' }}{{ ':consoles' if groups['consoles'] | default([]) else '' }}"
   gather_facts: false
-  any_errors_fatal: true
+  any_errors_fatal: false # a host that cannot be read is reported with all other mistakes; a lost monitor is none
+  ignore_unreachable: true
   become: true
-  vars_files: [vars/cluster.yml, vars/settings.yml]
+  vars_files: [vars/cluster.yml]
+  vars:
+    servers: "{{ groups['nameservers'] + groups['brokers'] }}"
+    host_ports: "{{ my_ports + (hostvars[inventory_hostname] | bt_monitoring_of(groups)).values() | list }}"
+    host_address: "{{ hostvars[inventory_hostname] | bt_address_of }}"
+    tries_connections: "{{ check_connections | default(true) | bool }}"
   tags: [always]
   tasks:
     - name: Gather facts of every host
       rmq_host:
         root: "{{ runtime_root | default('/opt/broker-trio') }}"
         paths: "{{ my_paths }}"
-        ports: "{{ my_ports }}"
-        address: "{{ hostvars[inventory_hostname] | bt_address_of }}"
+        ports: "{{ host_ports }}"
+        address: "{{ host_address }}"
         peers: "{{ hostvars | bt_names_to_ask(groups, inventory_hostname) }}"
+        python: "{{ runtime_python | default('', true) }}"
+        user: "{{ base_user | default('broker-trio') }}"
+        protected: "{{ hostvars[inventory_hostname] | bt_protected_files(groups) }}"
         controller_time: "{{ now().timestamp() }}"
       register: host_read
-      failed_when: false # a host that cannot be read is reported with all other mistakes
-      ignore_unreachable: true
-      any_errors_fatal: false # for the same reason
+      failed_when: false
+      ignore_errors: true # failed_when does not cover a sudo that asks for a password
 
     - name: Store the host facts
       ansible.builtin.set_fact:
         host_now: "{{ host_read }}"
         host_seen_at: "{{ now().timestamp() }}"
-        host_tls_problems: "{{ hostvars | bt_tls_problems(groups, inventory_hostname, my_tls_texts, host_read) }}"
+        host_tls_problems: "{{ hostvars | bt_tls_problems(groups, inventory_hostname, my_tls_texts, host_read) if inventory_hostname in servers else [] }}"
 
+    - name: Check that missing packages can be installed
+      ansible.builtin.command:
+        argv: [sh, -c, "{{ my_system.offers }}", sh, "{{ package }}"]
+        expand_argument_vars: false
+      loop: "{{ hostvars[inventory_hostname] | bt_missing_packages(groups) }}"
+      loop_control: {loop_var: package}
+      register: host_offers
+      changed_when: false
+      check_mode: false
+      failed_when: false
+
+    - name: Listen on the ports of a new host
+      rmq_reach:
+        address: "{{ host_address }}"
+        listen: "{{ hostvars | bt_ports_to_listen(groups, inventory_hostname, host_ports) }}"
+      register: host_listens
+      failed_when: false # then a refused connection counts as arrived
+      when: tries_connections and hostvars | bt_ports_to_listen(groups, inventory_hostname, host_ports) | length > 0
+
+    - name: Connect to the other hosts
+      rmq_reach:
+        targets: "{{ hostvars | bt_targets_of(groups, inventory_hostname, ansible_play_hosts_all) }}"
+      register: host_reached
+      failed_when: false
+      when: tries_connections and host_now.facts is defined and ansible_play_hosts_all | length > 1
+
+    - name: Stop listening
+      rmq_reach:
+        address: "{{ host_address }}"
+      when: host_listens.listening is defined
+
+    - name: Judge a run that has only monitors or consoles # the next play has no host then
+      ansible.builtin.assert:
+        that: (hostvars | bt_host_findings(groups, {})).problems | length == 0
+        fail_msg: "{{ (hostvars | bt_host_findings(groups, {})).problems }}"
+        quiet: true
+      any_errors_fatal: true
+      run_once: true
+      when: ansible_play_hosts_all | intersect(servers) | length == 0
+
+    - name: Mark monitors and consoles as read
+      ansible.builtin.set_fact:
+        preflight_passed: true
+      when: inventory_hostname not in servers
+
+- name: Preflight
+  hosts: nameservers:brokers
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  vars_files: [vars/cluster.yml, vars/settings.yml]
+  vars:
+    host_findings: "{{ hostvars | bt_host_findings(groups, bundle if takes_bundle else {}) }}"
+  tags: [always]
+  tasks:
     - name: Find the release that the cluster runs
       ansible.builtin.import_tasks: tasks/cluster_release.yml
 
@@ -88,6 +151,8 @@
              + (hostvars | bt_floating_obstacles(ansible_play_hosts_all))
              + (hostvars | bt_change_problems(groups, ansible_play_hosts_all, wanted_release))
              + (lockouts_asked.results | default([]) | bt_lockouts(hostvars[inventory_hostname]))
+             + ([] if takes_bundle else hostvars | bt_release_problems(groups, ansible_play_hosts_all, cluster_release, releases_asked.results | default([])))
+             + host_findings.problems
              + preflight_more | default([])
              + (hostvars | bt_problems_of(groups, ansible_play_hosts_all, bundle if takes_bundle else {})) }}
       run_once: true
@@ -101,7 +166,7 @@
 
     - name: Show warnings
       ansible.builtin.debug:
-        msg: "{{ hostvars | bt_notes(groups) }}"
+        msg: "{{ hostvars | bt_notes(groups) + host_findings.warnings }}"
       run_once: true
 
     - name: Mark preflight as passed

@@ -151,7 +151,14 @@ class Changes:
         if not self.dry:
             if not os.path.isdir(path):
                 os.makedirs(path)
+            self.adopt(path, wanted)
             self.permit(path, wanted)
+
+    def adopt(self, path, wanted):
+        """Give a folder's contents to its new owner: on a reinstalled host users have other ids."""
+        former, (owner, group) = os.stat(path).st_uid, self.ids(wanted)
+        if former not in (0, owner) and owner != 0:
+            self.must("chown -R -h --from=%d %d:%d %s/" % (former, owner, group, shlex.quote(path)))
 
     def permit(self, path, wanted):
         os.chown(path, *self.ids(wanted))

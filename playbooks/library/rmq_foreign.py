@@ -31,35 +31,16 @@ backups:
   type: list
 """
 
-import hashlib
 import os
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.rmq_owned import foreign
 
-MARK = b"# Written by broker-trio's playbooks"
 REFUSAL = (
     "%s: not written by these playbooks, and would be replaced. Move your settings into the "
     "inventory (prometheus_scrape_configs, alertmanager_page, *_arguments) and run again with "
     "-e monitoring_replace_files=true, which keeps backups; or use another host as the monitor"
 )
-
-
-def defaults(module, package):
-    """The MD5 of each configuration file as the package ships it; none if it is not installed."""
-    listed = module.run_command(["dpkg-query", "-W", "-f=${Conffiles}\\n", package])[1]
-    return {row[0]: row[1] for row in map(str.split, listed.splitlines()) if len(row) > 1}
-
-
-def foreign(paths, shipped):
-    """The path of the backup of each foreign file."""
-    found = {}
-    for path in filter(os.path.exists, paths):
-        with open(path, "rb") as file:
-            content = file.read()
-        md5 = hashlib.md5(content, usedforsecurity=False).hexdigest()
-        if not content.startswith(MARK) and md5 != shipped.get(path):
-            found[path] = "%s.before-broker-trio.%s" % (path, md5[:8])
-    return found
 
 
 def main():
@@ -71,7 +52,8 @@ def main():
         },
         supports_check_mode=True,
     )
-    found = foreign(module.params["paths"], defaults(module, module.params["package"]))
+    digests = foreign(module, module.params["package"], module.params["paths"])
+    found = {path: "%s.before-broker-trio.%s" % (path, md5[:8]) for path, md5 in digests.items()}
     if found and not module.params["replace"]:
         module.fail_json(msg=REFUSAL % ", ".join(found))
     for path, backup in found.items():

@@ -16,6 +16,9 @@ options:
   ports: {description: TCP ports that the host's servers need., type: list, elements: int, default: []}
   address: {description: An address that this host must have; empty skips the check., type: str, default: ''}
   peers: {description: Names and IP addresses of other hosts, to be resolved here., type: list, elements: str, default: []}
+  python: {description: Path of an interpreter whose version is read., type: str, default: ''}
+  user: {description: The user that may own I(paths)., type: str, default: broker-trio}
+  protected: {description: "Files that a run would replace, by their Debian package.", type: dict, default: {}}
   controller_time: {description: Seconds since 1970 on the controller., type: float, default: 0}
 """
 
@@ -31,6 +34,8 @@ RETURN = r"""
 facts:
   description:
     - python, systemd, clock, release, previous, releases, bundles, units, taken, volumes, stores, witness.
+    - os, cpu, pythons, firewall, selinux; C(lacks) are missing programs; C(serves) has the Pythons and CPUs of each bundle.
+    - C(foreign) are files of I(protected) and C(occupied) directories of I(paths) that belong to somebody else.
     - C(told) has the nameservers in each broker's file; C(late) the instances that started with other files than are on disk.
     - C(stateless) has C(console) and C(proxy), if their units are installed.
     - C(security) has the modes of each server, the certificates, and digests of the secrets.
@@ -48,11 +53,17 @@ import os
 import re
 import shutil
 import socket
+import struct
 import sys
+import tarfile
 import time
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.rmq_bundles import manifest_in, served
+from ansible.module_utils.rmq_links import runs
+from ansible.module_utils.rmq_owned import foreign, occupied
 from ansible.module_utils.rmq_secured import security_facts
+from ansible.module_utils.rmq_system import system_facts
 
 TOLD = re.compile(r"^nameservers = (\[.*\])$", re.MULTILINE)  # as the playbooks write it
 EMPTIED = ".empty"
@@ -60,9 +71,9 @@ DRAINING = ".draining"
 TAR = ".tar"
 STARTED = "/run/broker-trio/%s/started"
 OURS = re.compile(r"broker-trio-(nameserver|broker@[^.]+)\.service")
-STATELESS = {
-    "broker-trio-%s.service" % kind: kind for kind in ("console", "proxy")
-}  # not among `units`
+# Not among `units`: nothing waits for them.
+STATELESS = {"broker-trio-%s.service" % kind: kind for kind in ("console", "proxy")}
+PROBE = "broker-trio-try"  # rmq_reach, left by an interrupted run; the next one ends it
 
 
 def volumes(paths):
@@ -82,10 +93,9 @@ def volumes(paths):
     return found
 
 
-def listeners():
-    """The inodes of all listening TCP sockets, by port."""
-    found = {}
-    for name in ("/proc/net/tcp", "/proc/net/tcp6"):
+def sockets():
+    """Address, port and inode of each listening TCP socket."""
+    for name, family in (("/proc/net/tcp", socket.AF_INET), ("/proc/net/tcp6", socket.AF_INET6)):
         try:
             with open(name) as lines:
                 rows = [line.split() for line in lines][1:]
@@ -93,8 +103,20 @@ def listeners():
             continue
         for row in rows:
             if row[3] == "0A":
-                found[int(row[1].rpartition(":")[2], 16)] = row[9]
-    return found
+                address, port = row[1].split(":")
+                words = (struct.pack("=I", int(word, 16)) for word in re.findall(".{8}", address))
+                yield socket.inet_ntop(family, b"".join(words)), int(port, 16), row[9]
+
+
+def listeners():
+    """The inodes of all listening TCP sockets, by port."""
+    return {port: inode for _, port, inode in sockets()}
+
+
+def listening_at(addresses, ports):
+    """The ports on which a connection to one of these addresses finds a listener."""
+    fitting = {*addresses, "0.0.0.0", "::"}
+    return sorted({port for address, port, _ in sockets() if address in fitting and port in ports})
 
 
 def owner_of(inode):
@@ -107,7 +129,8 @@ def owner_of(inode):
             with open(process + "/cgroup") as lines:
                 unit = re.search(r"([^/]+\.service)", lines.read())
             with open(process + "/comm") as comm:
-                return unit.group(1).strip() if unit else comm.read().strip()
+                name = comm.read().strip()
+            return unit.group(1).strip() if unit and name != PROBE else name
         except OSError:
             continue
     return "somebody"
@@ -118,7 +141,9 @@ def taken(ports):
     listening = listeners()
     owners = {port: owner_of(listening[port]) for port in ports if port in listening}
     return {
-        str(p): who for p, who in owners.items() if not OURS.search(who) and who not in STATELESS
+        str(p): who
+        for p, who in owners.items()
+        if not OURS.search(who) and who not in (*STATELESS, PROBE)
     }
 
 
@@ -230,8 +255,9 @@ def link_of(path):
 
 
 def installed(root):
-    """The releases that are installed completely."""
-    return sorted(os.path.basename(os.path.dirname(p)) for p in glob.glob(root + "/*/.installed"))
+    """The releases that are installed completely, for a Python that the host still has."""
+    folders = map(os.path.dirname, glob.glob(root + "/*/.installed"))
+    return sorted(os.path.basename(folder) for folder in folders if runs(folder))
 
 
 def bundles(root):
@@ -239,6 +265,17 @@ def bundles(root):
     return sorted(
         os.path.basename(path)[: -len(TAR)] for path in glob.glob(root + "/bundles/*" + TAR)
     )
+
+
+def serves(root):
+    """The Pythons and CPUs of each bundle that this host keeps."""
+    found = {}
+    for release in bundles(root):
+        try:
+            found[release] = served(manifest_in("%s/bundles/%s%s" % (root, release, TAR)))
+        except (KeyError, ValueError, tarfile.TarError):
+            continue  # rmq_release names a damaged bundle if it is ever needed
+    return found
 
 
 def main():
@@ -249,16 +286,23 @@ def main():
             "ports": {"type": "list", "elements": "int", "default": []},
             "address": {"type": "str", "default": ""},
             "peers": {"type": "list", "elements": "str", "default": []},
+            "python": {"type": "str", "default": ""},
+            "user": {"type": "str", "default": "broker-trio"},
+            "protected": {"type": "dict", "default": {}},
             "controller_time": {"type": "float", "default": 0},
         },
         supports_check_mode=True,
     )
     params, now = module.params, time.time()
     files = told()
+    own = peers([params["address"]])[params["address"]]["addresses"] if params["address"] else []
+    protected = params["protected"].items()
     module.exit_json(
         changed=False,
         facts={
             "python": "%d.%d" % sys.version_info[:2],
+            "interpreter": sys.executable,
+            **system_facts(module, params["python"], own),
             "systemd": systemd_version(module),
             "asked_at": params["controller_time"],
             "clock": now,
@@ -266,6 +310,7 @@ def main():
             "previous": link_of(params["root"] + "/previous"),
             "releases": installed(params["root"]),
             "bundles": bundles(params["root"]),
+            "serves": serves(params["root"]),
             "units": units(module),
             "floating": floating(),
             "stateless": [
@@ -277,12 +322,14 @@ def main():
             "emptied": sorted(notes(EMPTIED)),
             "draining": {name: int(text) for name, text in notes(DRAINING).items()},
             "taken": taken(params["ports"]),
+            "listening": listening_at(own, params["ports"]),
+            "foreign": sorted(path for each in protected for path in foreign(module, *each)),
+            "occupied": occupied(params["paths"], params["user"]),
             "volumes": volumes(params["paths"]),
             "stores": [p for p in params["paths"] if os.path.exists(p + "/commitlog")],
             "witness": any(os.path.exists(p + "/witness.cbor") for p in params["paths"]),
             "has_address": has_address(params["address"]),
             "peers": peers(params["peers"]),
-            "has_nft": bool(module.get_bin_path("nft")),
             "has_etc": os.path.isdir("/etc/broker-trio"),
         },
     )

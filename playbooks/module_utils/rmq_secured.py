@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import functools
 import glob
 import hmac
 import http.client
+import json
 import os
 import re
 import ssl
+import subprocess
+import sys
 from typing import Any
 
 ETC = "/etc/broker-trio"
@@ -23,6 +27,8 @@ NEXT = ".next"
 INNER = "broker-trio"
 NO_CHECK_TIME = 0x200000  # OpenSSL's flag: an expired certificate must not block its own renewal
 PAGE_BYTES_MAX = 64 << 20
+COMMAND = "/usr/local/bin/broker-trio"
+TOML_TO_JSON = "import json, sys, tomllib; json.dump(tomllib.load(sys.stdin.buffer), sys.stdout)"
 
 
 def text_of(path: str) -> str:
@@ -52,14 +58,32 @@ def certificates_in(text: str) -> list[str]:
     return [each.replace("\r", "") + "\n" for each in found]
 
 
+@functools.lru_cache(maxsize=64)
+def tables_in(text: str) -> dict[str, Any]:
+    """What a TOML text says; nothing if it is damaged, for site.yml writes it again."""
+    if sys.version_info >= (3, 11):
+        import tomllib  # noqa: PLC0415
+
+        with contextlib.suppress(tomllib.TOMLDecodeError):
+            return tomllib.loads(text)
+        return {}
+    # Ansible's Python is too old for TOML, so the one that runs the servers reads it.
+    own = os.path.join(os.path.dirname(os.path.realpath(COMMAND)), "python")
+    for python in filter(os.path.exists, [own, *glob.glob("/usr/bin/python3.1[1-9]")]):
+        words = [python, "-I", "-S", "-c", TOML_TO_JSON]
+        done = subprocess.run(
+            words, input=text.encode(errors="replace"), capture_output=True, check=False
+        )
+        return dict(json.loads(done.stdout or "{}"))
+    return {}
+
+
 def settings(folder: str = "") -> dict[str, dict[str, Any]]:
     """The settings of this host's programs, by instance."""
-    found = {}
-    for path in sorted(glob.glob(ETC + folder + "/*.toml")):
-        import tomllib  # noqa: PLC0415 - preflight also reads bare hosts whose Python is too old
-
-        with contextlib.suppress(tomllib.TOMLDecodeError):  # site.yml writes it again
-            found[os.path.basename(path).removesuffix(".toml")] = tomllib.loads(text_of(path))
+    found = {
+        os.path.basename(path).removesuffix(".toml"): tables_in(text_of(path))
+        for path in sorted(glob.glob(ETC + folder + "/*.toml"))
+    }
     return {name: each for name, each in found.items() if "listen" in each}
 
 

@@ -7,7 +7,7 @@
   become: false
   vars:
     ansible_become: false # the inventory's variable would override the keyword
-    bundle_options: []
+    bundle_options: "{{ hostvars | bt_bundle_options(groups) }}"
     bundle_cache: "{{ bundle_options | bt_bundle_cache }}"
     bundle_cached: "{{ bundle_cache | bt_bundle_in }}"
   block:

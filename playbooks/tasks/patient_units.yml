@@ -18,8 +18,8 @@
           Restart=on-failure
           RestartSec=5
         validate: >-
-          sh -c 'd=$(mktemp -d) && cat /lib/systemd/system/{{ patient_unit }} %s > $d/{{ patient_unit }}
-          && systemd-analyze verify --man=no --recursive-errors=no $d/{{ patient_unit }}; r=$?; rm -r $d; exit $r'
+          sh -c 'd=$(mktemp -d) && cat $(systemctl show --value -p FragmentPath {{ patient_unit }}) %s > $d/{{ patient_unit }}
+          && {{ verify_unit }} $d/{{ patient_unit }}; r=$?; rm -r $d; exit $r'
     apply:
       - name: "{{ patient_unit }}"
         files: ["{{ patient_file }}"]

@@ -4,6 +4,8 @@ nameserver_addresses: "{{ hostvars | bt_nameservers_of(groups['nameservers'] | d
 my_broker_instances: "{{ hostvars[inventory_hostname] | bt_instances_of if 'brokers' in group_names else [] }}"
 my_ports: "{{ hostvars[inventory_hostname] | bt_ports_of(group_names) }}"
 my_paths: "{{ hostvars[inventory_hostname] | bt_paths_of(group_names) }}"
+my_system: "{{ hostvars[inventory_hostname] | bt_system_of }}" # see vars/systems.yml
+verify_unit: "systemd-analyze verify --man=no{{ ' --recursive-errors=no' if host_now.facts.systemd | default(250) >= 250 else '' }}"
 my_nameserver: "{{ hostvars[inventory_hostname] | bt_nameserver_of }}"
 newest_bundle: "{{ '.bundles' | bt_local | bt_bundle_in }}"
 bundle: >-

@@ -1,10 +1,16 @@
-"""Finds what is wrong with a host by its facts: Python, clock, ports, disks and names.
+"""Finds what is wrong with a host by its facts: system, clock, ports, files, disks and names.
 
-rmq_host on each host ──▶ facts ──▶ problems_of ──▶ preflight refuses
+    rmq_host on each host ──▶ facts ──▶ problems_of ──▶ preflight refuses
+                                  └──▶ host_cautions ──▶ refused on a new host, else a warning
+
+So a cluster that runs can be restarted and repaired, whatever is wrong with its monitoring.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
+from ansible.plugins.loader import module_loader  # type: ignore[import-untyped]
+
+from broker_trio.model.parse.words import read_boolean
 from rmq_inventory.firewall import (
     cut_off,
     entries_of,
@@ -14,13 +20,33 @@ from rmq_inventory.firewall import (
     peers_of,
     unknown_names,
 )
-from rmq_inventory.instances import Facts, Groups, HostVars, address_of, instances_of
-from rmq_inventory.messages import per_mistake
-from rmq_inventory.stateless import port_problems
+from rmq_inventory.instances import (
+    PROGRAMS,
+    Facts,
+    Groups,
+    HostVars,
+    address_of,
+    facts_of,
+    hosts_of,
+    instances_of,
+    ports_of,
+    proxy_ports,
+)
+from rmq_inventory.messages import Found, per_mistake
+from rmq_inventory.reach import blocked, is_new_host
+from rmq_inventory.releases import Answer, kept_release, knows_stateless
+from rmq_inventory.systems import (
+    WITH_RELEASE,
+    monitoring_of,
+    needed_modules,
+    package_problems,
+    python_problems,
+    unsupported,
+)
 from rmq_inventory.variables import Variables, option
 
 CLOCK_SKEW_S = 0.5
-PYTHON_MIN, SYSTEMD_MIN = (3, 11), 247
+SYSTEMD_MIN = 247
 FREE_RATIO_MIN = 0.10
 
 
@@ -52,19 +78,32 @@ def clock_problems(facts: Facts, seen_at: float) -> list[str]:
     return [f"the clock is {off:+.1f} s off the controller's: timedatectl set-ntp true"]
 
 
+def taken(port: int | str, who: str) -> str:
+    return f"port {port} is taken by {who}: stop that, or set another port in the inventory"
+
+
+def port_problems(
+    facts: Facts, variables: Variables, groups: Sequence[str], release: str
+) -> Iterator[str]:
+    """The servers' ports that other programs have. A proxy's count once the release has one."""
+    for port, who in sorted(facts["taken"].items()):
+        if int(port) not in proxy_ports(variables, groups):
+            if int(port) in ports_of(variables, groups):
+                yield taken(port, who)
+        elif knows_stateless(release):
+            yield (
+                f"port {port}, which the gRPC proxy needs, is taken by {who}: set grpc_proxy_port, "
+                "or list other hosts, or none, in the group proxies"
+            )
+
+
 def host_problems(
     facts: Facts, variables: Variables, groups: Sequence[str], bundle: Facts, seen_at: float
 ) -> list[str]:
     """What is wrong with a host by itself; `seen_at` is the controller's time now."""
     problems = []
-    python = tuple(int(part) for part in facts["python"].split("."))
-    if python < PYTHON_MIN:
-        problems.append(f"python3 is {facts['python']}, needs 3.11 or newer")
-    elif bundle.get("python") and bundle["python"] != facts["python"]:
-        problems.append(
-            f"python3 is {facts['python']}, the bundle is for {bundle['python']}: "
-            f"broker-trio bundle .bundles --python {facts['python']}"
-        )
+    if set(groups) & set(WITH_RELEASE):
+        problems += python_problems(variables, bundle, "")
     if facts["systemd"] < SYSTEMD_MIN:
         problems.append(f"systemd is {facts['systemd']}, needs {SYSTEMD_MIN} or newer")
     problems += clock_problems(facts, seen_at)
@@ -76,8 +115,6 @@ def host_problems(
             f"{address_of(variables)} is not an address of this host; write one that it has, such "
             f"as cluster_address: {own_address(facts.get('peers', {}))}"
         )
-    if option(variables, "base_firewall") and not facts["has_nft"]:
-        problems.append("nft is missing: install nftables, or set base_firewall: false")
     return problems + volume_problems(facts, variables, groups)
 
 
@@ -98,6 +135,16 @@ def network_problems(hostvars: HostVars, groups: Groups, host: str) -> list[str]
     return problems + list(cut_off(hostvars, groups, host))
 
 
+def module_problems(variables: Variables) -> Iterator[str]:
+    """Modules that a host needs, and this installation of Ansible lacks."""
+    for module, reason in needed_modules(variables).items():
+        if not module_loader.has_plugin(module):
+            yield (
+                f"has {reason}, and the controller lacks {module}: install the package ansible "
+                "beside ansible-core, as the extra ops does"
+            )
+
+
 def problems_read(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) -> list[str]:
     """What is wrong with a host by its `host_now`, or why `rmq_host` could not read it."""
     variables = hostvars[host]
@@ -105,13 +152,10 @@ def problems_read(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) 
     if "facts" in read:
         mine = [name for name in groups if host in groups[name]]
         problems = host_problems(read["facts"], variables, mine, bundle, seen_at)
+        problems += [*package_problems(variables, groups), *module_problems(variables)]
         return problems + network_problems(hostvars, groups, host)
     told = " ".join(str(read.get("msg", "no answer")).split()).rstrip(".")
-    python = ".".join(map(str, PYTHON_MIN))
-    return [
-        f"cannot gather facts: {told}; needs ssh, a user that may become root, python3 {python} "
-        "or newer"
-    ]
+    return [f"cannot gather facts: {told}; needs ssh, a user that may become root, and python3"]
 
 
 def problems_of(
@@ -122,3 +166,55 @@ def problems_of(
         (host, text) for host in hosts for text in problems_read(hostvars, groups, host, bundle)
     ]
     return per_mistake(found, groups)
+
+
+def release_problems(
+    hostvars: HostVars, groups: Groups, hosts: Sequence[str], release: str, asked: Iterable[Answer]
+) -> list[str]:
+    """Hosts that cannot run the release that they are to get: by default the cluster's `release`."""
+    reads = [*(hostvars[host].get("host_now", {}) for host in hosts), *asked]
+    serves = {k: v for read in reads for k, v in read.get("facts", {}).get("serves", {}).items()}
+    found: list[Found] = []
+    for host in hosts:
+        variables, facts = hostvars[host], facts_of(hostvars, host)
+        wanted = option(variables, "runtime_release") or kept_release({"facts": facts}) or release
+        is_sound = facts and not list(python_problems(variables, {}, ""))
+        if is_sound and wanted in serves and wanted not in facts["releases"]:
+            found += [(host, text) for text in python_problems(variables, serves[wanted], wanted)]
+    return per_mistake(found, groups)
+
+
+def host_cautions(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) -> Iterator[str]:
+    """An unsupported system, what belongs to others, and all problems of a monitor or console."""
+    variables, facts = hostvars[host], facts_of(hostvars, host)
+    yield from unsupported(variables)
+    if host not in hosts_of(groups, PROGRAMS):
+        yield from problems_read(hostvars, groups, host, bundle)
+        yield from blocked(variables)
+    for name, port in monitoring_of(variables, groups).items():
+        if (who := facts["taken"].get(str(port))) not in (None, f"{name}.service"):
+            yield taken(port, who)
+    replaces = read_boolean(variables.get("monitoring_replace_files", False))
+    for path in facts["foreign"]:
+        if path.endswith("/broker-trio"):
+            yield f"{path} is not the playbooks' link, and would be replaced: remove or rename it"
+        elif not replaces:
+            yield (
+                f"{path} was not written by these playbooks: move its settings into the inventory, "
+                "and run again with -e monitoring_replace_files=true, which keeps a backup"
+            )
+    for path, owner in facts["occupied"].items():
+        yield f"{path} holds files of {owner} and no store: empty it, or choose another directory"
+
+
+def host_findings(hostvars: HostVars, groups: Groups, bundle: Facts) -> dict[str, list[str]]:
+    """The cautions of all hosts that were read, as `problems` and `warnings`."""
+    hosts = [host for host in hosts_of(groups) if facts_of(hostvars, host)]
+    problems: list[Found] = []
+    warnings: list[Found] = []
+    for host in hosts:
+        found = problems if is_new_host(hostvars, host) else warnings
+        found += [(host, text) for text in host_cautions(hostvars, groups, host, bundle)]
+        if host in hosts_of(groups, PROGRAMS):
+            problems += [(host, text) for text in blocked(hostvars[host])]
+    return {"problems": per_mistake(problems, groups), "warnings": per_mistake(warnings, groups)}

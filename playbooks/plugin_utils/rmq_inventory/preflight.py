@@ -1,10 +1,11 @@
 """Reads the bundle of a run, tells a new cluster from a running one, and writes preflight's notes."""
 
-import json
 import tarfile
 from collections.abc import Sequence
 from pathlib import Path
-from typing import IO, cast
+from typing import Any
+
+from rmq_bundles import manifest_in, served
 
 from rmq_inventory.cluster import misspelt
 from rmq_inventory.instances import (
@@ -34,22 +35,22 @@ UNJUDGED = (
 )
 
 
-def bundle_facts(path: str, build_error: str = "") -> dict[str, str]:
-    """Release, version and digest of a bundle; `problem` says why there are none."""
-    none = {"path": path, "problem": "", "version": "", "digest": "", "release": "", "python": ""}
+def bundle_facts(path: str, build_error: str = "") -> dict[str, Any]:
+    """Release, version, digest, Pythons and CPUs of a bundle; `problem` says why there are none."""
+    none = {"path": path, "problem": "", "version": "", "digest": "", "release": ""}
     if not path and build_error:
         advice = "fix that, or set runtime_bundle to a file from: broker-trio bundle DIRECTORY"
         return {**none, "problem": f"the bundle could not be built: {build_error}; {advice}"}
     if not path:
         return {**none, "problem": "runtime_bundle names no file: broker-trio bundle .bundles"}
     try:
-        with tarfile.open(path) as tar:
-            manifest = json.load(cast(IO[bytes], tar.extractfile("manifest.json")))
+        manifest = manifest_in(path)
     except (OSError, KeyError, ValueError, tarfile.TarError) as error:
         text = f"runtime_bundle {path}: {error}; build it: broker-trio bundle .bundles"
         return {**none, "problem": text}
     release = f"{manifest['version']}-{manifest['digest'][:8]}"
-    return {**none, **{k: manifest[k] for k in ("version", "digest", "python")}, "release": release}
+    named = {key: manifest[key] for key in ("version", "digest")}
+    return {**none, **named, **served(manifest), "release": release}
 
 
 def missing_parts(rules: str, groups: Groups) -> list[str]:

@@ -12,7 +12,6 @@ from rmq_secured import known_as
 
 from broker_trio.model.parse.addresses import join_address
 from rmq_inventory.instances import (
-    Facts,
     Groups,
     HostVars,
     address_of,
@@ -20,7 +19,6 @@ from rmq_inventory.instances import (
     nameservers_of,
     ports_of,
     proxy_hosts,
-    proxy_ports,
 )
 from rmq_inventory.messages import per_mistake
 from rmq_inventory.programs import merged, to_toml
@@ -127,22 +125,6 @@ def proxies_to_remove(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) 
         if "proxy" in facts_of(hostvars, host).get("stateless", [])
         and not (host in proxy_hosts(groups) and knows_stateless(hostvars[host]["release_wanted"]))
     ]
-
-
-def port_problems(
-    facts: Facts, variables: Variables, groups: Sequence[str], release: str
-) -> list[str]:
-    """The ports that other programs have taken. Those of a proxy count once the release has one."""
-    problems = []
-    for port, who in sorted(facts["taken"].items()):
-        if int(port) not in proxy_ports(variables, groups):
-            problems.append(f"port {port} is taken by {who}")
-        elif knows_stateless(release):
-            problems.append(
-                f"port {port}, which the gRPC proxy needs, is taken by {who}: set grpc_proxy_port, "
-                "or list other hosts, or none, in the group proxies"
-            )
-    return problems
 
 
 def stateless_problems(hostvars: HostVars, groups: Groups) -> list[str]:

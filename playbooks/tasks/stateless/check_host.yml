@@ -7,6 +7,7 @@
     ports: "{{ my_ports }}"
     address: "{{ hostvars[inventory_hostname] | bt_address_of }}"
     peers: "{{ hostvars | bt_names_to_ask(groups, inventory_hostname) }}"
+    python: "{{ runtime_python | default('', true) }}"
     controller_time: "{{ now().timestamp() }}"
   register: host_read
 

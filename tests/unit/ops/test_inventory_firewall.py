@@ -73,7 +73,7 @@ def test_networks_of_clients_are_let_in_as_they_are_written() -> None:
 
 FACTS: dict[str, Any] = {
     "python": "3.11", "systemd": 252, "asked_at": 0, "clock": 0, "taken": {}, "volumes": {},
-    "has_address": True, "has_nft": True,
+    "has_address": True,
 }  # fmt: skip
 
 

@@ -114,7 +114,7 @@ def test_only_a_rotation_of_the_ca_needs_the_consoles() -> None:
 def test_results_of_earlier_plays_are_not_unknown_variables(folder: Path) -> None:
     facts = {
         "python": "3.11", "systemd": 252, "asked_at": 0, "volumes": {},
-        "has_address": True, "has_nft": True,
+        "has_address": True,
     }  # fmt: skip
     hosts = Rendered(folder, facts={"web": facts})
     hosts.variables.set_nonpersistent_facts("ns1", {"base_effect": {}})  # site.yml registers it

@@ -88,7 +88,7 @@ def test_a_host_that_cannot_be_read_is_one_mistake_among_the_others() -> None:
     assert one.startswith(
         "ns1: cannot gather facts: The module interpreter '/usr/bin/python3' was not f"
     )
-    assert one.endswith("python3 3.11 or newer")
+    assert one.endswith("a user that may become root, and python3")
     assert other.startswith("ns2: cannot gather facts: no answer")
 
 
@@ -99,7 +99,6 @@ FACTS = {
     "clock": 1004.0,
     "taken": {},
     "has_address": True,
-    "has_nft": True,
     "volumes": {"/var/lib/broker-trio/broker-a-1": {"is_root": False, "free": 50, "total": 100}},
 }
 SEEN_AT = 1008.0  # when the controller has the answer
@@ -111,7 +110,7 @@ MINE = {"ansible_host": "10.0.0.3", "broker_name": "broker-a", "broker_id": 0}
     [
         ({}, None),
         ({"python": "3.9"}, "python3 is 3.9, needs 3.11 or newer"),
-        ({"python": "3.12"}, "python3 is 3.12, the bundle is for 3.11"),
+        ({"python": "3.12"}, "has Python 3.12 on x86_64, the bundle is for 3.11 on x86_64"),
         ({"systemd": 241}, "systemd is 241, needs 247 or newer"),
         ({"clock": 910.0}, "the clock is -90.0 s off the controller's"),
         ({"clock": 999.0}, "the clock is -1.0 s off the controller's"),
@@ -120,14 +119,13 @@ MINE = {"ansible_host": "10.0.0.3", "broker_name": "broker-a", "broker_id": 0}
         ({"clock": 1008.4}, None),
         ({"taken": {"10911": "java.service"}}, "port 10911 is taken by java.service"),
         ({"has_address": False}, "10.0.0.3 is not an address of this host"),
-        ({"has_nft": False}, "nft is missing: install nftables, or set base_firewall: false"),
     ],
 )
 def test_host_problems_are_reported(changed: dict[str, Any], expected: str | None) -> None:
     """Each mistake is one line with the value, the limit and what to do."""
-    found = hosts.host_problems(
-        {**FACTS, **changed}, MINE, ["brokers"], {"python": "3.11"}, SEEN_AT
-    )
+    facts, bundle = {**FACTS, **changed}, {"pythons": ["3.11"], "cpus": ["x86_64"]}
+    variables = {**MINE, "host_now": {"facts": facts}}
+    found = hosts.host_problems(facts, variables, ["brokers"], bundle, SEEN_AT)
     assert len(found) == (expected is not None)
     assert expected is None or found[0].startswith(expected)
 

@@ -5,3 +5,4 @@ alertmanager_page: {}
 alertmanager_ticket: {}
 alertmanager_watchdog: {}
 alertmanager_arguments: []
+alertmanager_version: 0.28.1

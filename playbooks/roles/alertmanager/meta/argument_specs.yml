@@ -1,7 +1,7 @@
 ---
 argument_specs:
   main:
-    short_description: Alertmanager from Debian's package, routed by severity.
+    short_description: Alertmanager from a package or release archive, routed by severity.
     options:
       alertmanager_port:
         type: int
@@ -32,3 +32,7 @@ argument_specs:
         elements: str
         default: []
         description: Extra command-line arguments.
+      alertmanager_version:
+        type: str
+        default: 0.28.1
+        description: Version of the release archive, on hosts that install from archives.

@@ -7,10 +7,15 @@
     group: root
     mode: "0644"
     directory_mode: "0755"
-  when: alertmanager_debs | length > 0 and not ansible_check_mode
+  when: alertmanager_debs | length > 0 and my_system.monitoring == 'packages' and not ansible_check_mode
 
 - name: Install the package if it is missing
   rmq_debs:
     packages: [prometheus-alertmanager]
     folder: "{{ alertmanager_folder if alertmanager_debs | length > 0 else '' }}"
-  register: alertmanager_is
+  when: my_system.monitoring == 'packages'
+
+- name: Install from the release archive
+  ansible.builtin.include_tasks: {file: "{{ role_path }}/../../tasks/archive.yml", apply: {tags: [alertmanager_install]}}
+  vars: {archive: "{{ alertmanager_archive }}"}
+  when: my_system.monitoring == 'archives'

@@ -10,3 +10,11 @@ alertmanager_words: >-
   {{ ['--web.listen-address=' ~ my_address | bt_join_address(alertmanager_port),
       '--cluster.listen-address=' ~ (alertmanager_ip | bt_join_address(9094) if alertmanager_peers else '')]
      + alertmanager_peers + alertmanager_arguments | bt_read_option('alertmanager_arguments') }}
+alertmanager_archive:
+  name: alertmanager
+  version: "{{ alertmanager_version }}"
+  unit: prometheus-alertmanager
+  commands: {prometheus-alertmanager: alertmanager, amtool: amtool}
+  data: alertmanager
+  defaults: {--config.file: /etc/prometheus/alertmanager.yml, --storage.path: /var/lib/prometheus/alertmanager}
+  words: "{{ alertmanager_words }}"

@@ -32,3 +32,22 @@ argument_specs:
         description: >-
           Kernel settings. Long backlogs absorb reconnects after a failover; a broker that is swapped out may
           lose its lease.
+      base_allow_unsupported:
+        type: bool
+        default: false
+        description: Accept an operating system or CPU that is not supported.
+      base_monitoring_source:
+        type: str
+        default: ""
+        choices: ["", packages, archives]
+        description: >-
+          Where Prometheus, Alertmanager and the node exporter come from; empty means packages on Debian and Ubuntu,
+          and their makers' release archives elsewhere.
+      base_archives_url:
+        type: str
+        default: https://github.com/prometheus
+        description: Where the controller downloads the release archives; may be a mirror or a file:// URL.
+      base_archive_checksums:
+        type: dict
+        default: {}
+        description: SHA-256 by file name of an archive; for others, the sha256sums.txt beside the archive is used.

@@ -7,5 +7,11 @@ galaxy_info:
   min_ansible_version: "2.19"
   platforms:
     - name: Debian
-      versions: [bookworm]
+      versions: [bookworm, trixie]
+    - name: Ubuntu
+      versions: [jammy, noble]
+    - name: EL
+      versions: ["9", "10"]
+    - name: Amazon Linux
+      versions: ["2023"]
 dependencies: []

@@ -1,4 +1,8 @@
 ---
+- name: Install missing packages
+  ansible.builtin.include_tasks: {file: "{{ role_path }}/../../tasks/packages.yml", apply: {tags: [base_install]}}
+  when: base_packages | length > 0
+
 - name: Create the user and the directories
   rmq_files:
     user: {name: "{{ base_user }}", home: /var/lib/broker-trio}

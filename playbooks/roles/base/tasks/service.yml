@@ -4,6 +4,13 @@
     apply: "{{ base_sysctl_apply + (base_firewall_apply if base_firewall | bool else []) }}"
   register: base_effect
 
+- name: Open the cluster's ports in firewalld or ufw # our table, which is in place now, restricts their sources
+  ansible.builtin.include_tasks: {file: "{{ role_path }}/../../tasks/manager_ports.yml", apply: {tags: [base_service]}}
+  vars:
+    manager: "{{ host_now.facts.firewall | default({}) }}"
+    manager_changes: "{{ manager | bt_port_changes(base_manager_ports if base_firewall | bool else []) }}"
+  when: (manager_changes.open + manager_changes.close) | length > 0
+
 - name: Remove the firewall if it is disabled
   when: not base_firewall | bool
   block:

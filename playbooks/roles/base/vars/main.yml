@@ -11,6 +11,9 @@ base_operator_ports: >- # they show the names of topics and groups without an ac
 base_rules:
   - {ports: "{{ base_ports | difference(base_operator_ports) | sort }}", allowed: "{{ base_allowed }}"}
   - {ports: "{{ base_operator_ports }}", allowed: "{{ hostvars | bt_allowed(groups, inventory_hostname, 'operator') }}"}
+base_gossip: "{{ 'monitors' in group_names and groups['monitors'] | length > 1 }}" # between Alertmanagers
+base_manager_ports: "{{ base_ports | map('regex_replace', '$', '/tcp') | list + (['9094/tcp', '9094/udp'] if base_gossip else []) }}"
+base_packages: "{{ hostvars[inventory_hostname] | bt_missing_packages(groups) }}"
 base_sysctl_files:
   - path: /etc/sysctl.d/60-broker-trio.conf
     content: "{{ lookup('ansible.builtin.template', 'sysctl.conf.j2') }}"
@@ -29,7 +32,7 @@ base_firewall_files:
     validate: sh -n %s
   - path: /etc/systemd/system/broker-trio-firewall.service
     content: "{{ lookup('ansible.builtin.template', 'broker-trio-firewall.service.j2') }}"
-    validate: systemd-analyze verify --man=no --recursive-errors=no %s
+    validate: "{{ verify_unit }} %s"
 base_firewall_traces: # written while the firewall runs, besides its files
   - /etc/broker-trio/.applied/firewall
   - /var/lib/prometheus/node-exporter/broker-trio-firewall.prom

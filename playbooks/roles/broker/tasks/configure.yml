@@ -4,7 +4,7 @@
     files:
       - path: "/etc/systemd/system/broker-trio-address@{{ broker_floating }}.service"
         content: "{{ lookup('ansible.builtin.template', 'broker-trio-address@.service.j2') }}"
-        validate: systemd-analyze verify --man=no --recursive-errors=no %s
+        validate: "{{ verify_unit }} %s"
   loop: "{{ my_floating }}"
   loop_control: {loop_var: broker_floating}
 
@@ -21,7 +21,7 @@
         validate: "{{ runtime_root | default('/opt/broker-trio') }}/{{ wanted_release }}/bin/broker-trio broker --check --config %s"
       - path: "{{ broker_files[0] }}"
         content: "{{ broker_texts[0] }}"
-        validate: systemd-analyze verify --man=no --recursive-errors=no %s
+        validate: "{{ verify_unit }} %s"
       - path: "{{ broker_files[1] }}"
         content: "{{ broker_texts[1] }}"
         validate: "{{ broker_dropin_check }}"

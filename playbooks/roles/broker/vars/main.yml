@@ -5,7 +5,7 @@ broker_key_file: "{{ hostvars[inventory_hostname] | bt_key_file(broker_each.inst
 broker_dropin: "/etc/systemd/system/broker-trio-broker@{{ broker_each.instance }}.service.d/10-instance.conf"
 broker_dropin_check: >- # systemd-analyze judges a drop-in together with its unit, which is written before
   sh -c 'd=$(mktemp -d) && cat {{ broker_files[0] }} %s > $d/{{ broker_each.unit }}
-  && systemd-analyze verify --man=no --recursive-errors=no $d/{{ broker_each.unit }}; r=$?; rm -r $d; exit $r'
+  && {{ verify_unit }} $d/{{ broker_each.unit }}; r=$?; rm -r $d; exit $r'
 broker_files: >-
   {{ ['/etc/systemd/system/broker-trio-broker@.service', broker_dropin, '/etc/broker-trio/' ~ broker_each.instance ~ '.toml']
      + ([broker_key_file] if not cluster_is_secured and broker_is_pair else []) }}

@@ -6,4 +6,4 @@
     files:
       - path: "{{ nameserver_files[0] }}"
         content: "{{ nameserver_texts[0] }}"
-        validate: systemd-analyze verify --man=no --recursive-errors=no %s
+        validate: "{{ verify_unit }} %s"

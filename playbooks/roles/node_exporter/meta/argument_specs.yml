@@ -1,7 +1,7 @@
 ---
 argument_specs:
   main:
-    short_description: The node exporter from Debian's package.
+    short_description: The node exporter from a package or release archive.
     options:
       node_exporter_port:
         type: int
@@ -18,3 +18,7 @@ argument_specs:
         elements: str
         default: []
         description: Extra command-line arguments, such as --collector.systemd.
+      node_exporter_version:
+        type: str
+        default: 1.9.1
+        description: Version of the release archive, on hosts that install from archives.

@@ -2,10 +2,16 @@
 galaxy_info:
   role_name: node_exporter
   author: broker_trio
-  description: The node exporter of every host, from Debian's package.
+  description: The node exporter of every host, from a package or release archive.
   license: Apache-2.0
   min_ansible_version: "2.19"
   platforms:
     - name: Debian
-      versions: [bookworm]
+      versions: [bookworm, trixie]
+    - name: Ubuntu
+      versions: [jammy, noble]
+    - name: EL
+      versions: ["9", "10"]
+    - name: Amazon Linux
+      versions: ["2023"]
 dependencies: []

@@ -7,10 +7,15 @@
     group: root
     mode: "0644"
     directory_mode: "0755"
-  when: node_exporter_debs | length > 0 and not ansible_check_mode
+  when: node_exporter_debs | length > 0 and my_system.monitoring == 'packages' and not ansible_check_mode
 
 - name: Install the package if it is missing
   rmq_debs:
     packages: [prometheus-node-exporter]
     folder: "{{ node_exporter_folder if node_exporter_debs | length > 0 else '' }}"
-  register: node_exporter_is
+  when: my_system.monitoring == 'packages'
+
+- name: Install from the release archive
+  ansible.builtin.include_tasks: {file: "{{ role_path }}/../../tasks/archive.yml", apply: {tags: [node_exporter_install]}}
+  vars: {archive: "{{ node_exporter_archive }}"}
+  when: my_system.monitoring == 'archives'

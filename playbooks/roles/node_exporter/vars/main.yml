@@ -4,3 +4,11 @@ node_exporter_taken: "{{ host_now.facts.taken[node_exporter_port | string] | def
 node_exporter_words: >-
   {{ ['--web.listen-address=' ~ my_address | bt_join_address(node_exporter_port)]
      + node_exporter_arguments | bt_read_option('node_exporter_arguments') }}
+node_exporter_archive:
+  name: node_exporter
+  version: "{{ node_exporter_version }}"
+  unit: prometheus-node-exporter
+  commands: {prometheus-node-exporter: node_exporter}
+  data: node-exporter
+  defaults: {--collector.textfile.directory: /var/lib/prometheus/node-exporter}
+  words: "{{ node_exporter_words }}"

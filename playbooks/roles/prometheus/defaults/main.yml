@@ -7,3 +7,4 @@ prometheus_runbooks: https://runbooks.example/
 prometheus_compat_rocketmq_exporter: false
 prometheus_arguments: []
 prometheus_scrape_configs: []
+prometheus_version: 3.5.0

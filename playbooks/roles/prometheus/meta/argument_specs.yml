@@ -1,7 +1,7 @@
 ---
 argument_specs:
   main:
-    short_description: Prometheus from Debian's package, with rules and targets.
+    short_description: Prometheus from a package or release archive, with rules and targets.
     options:
       cluster_name:
         type: str
@@ -43,3 +43,7 @@ argument_specs:
         elements: dict
         default: []
         description: Additional Prometheus scrape_configs.
+      prometheus_version:
+        type: str
+        default: 3.5.0
+        description: Version of the release archive, on hosts that install from archives.

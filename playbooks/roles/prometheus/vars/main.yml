@@ -28,3 +28,11 @@ prometheus_files: >-
   {%- set _ = found.append({'path': prometheus_etc ~ '/targets/' ~ job ~ '.json', 'content': text, 'validate': 'python3 -m json.tool %s /dev/null'}) -%}
   {%- endfor -%}
   {{ found }}
+prometheus_archive:
+  name: prometheus
+  version: "{{ prometheus_version }}"
+  unit: prometheus
+  commands: {prometheus: prometheus, promtool: promtool}
+  data: metrics2
+  defaults: {--config.file: /etc/prometheus/prometheus.yml, --storage.tsdb.path: /var/lib/prometheus/metrics2}
+  words: "{{ prometheus_words }}"

@@ -2,3 +2,4 @@
 runtime_bundle: ""
 runtime_release: ""
 runtime_root: /opt/broker-trio
+runtime_python: ""

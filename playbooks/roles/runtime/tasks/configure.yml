@@ -1,11 +1,13 @@
 ---
 - name: Link broker-trio into the path
   ansible.builtin.file:
-    path: "{{ runtime_path }}"
+    path: "{{ command_folder }}/broker-trio"
     src: "{{ runtime_root }}/current/bin/broker-trio"
     state: link
     force: true
     follow: false
+  loop: "{{ my_system.commands }}"
+  loop_control: {loop_var: command_folder}
 
 - name: Secure the host
   ansible.builtin.import_tasks: ../../../tasks/secret_files.yml

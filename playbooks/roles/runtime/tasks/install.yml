@@ -35,3 +35,8 @@
         digest: "{{ bundle.digest if wanted_release == bundle.release else '' }}"
         bundle: "{{ runtime_tar }}"
         root: "{{ runtime_root }}"
+        python: "{{ my_system.python }}"
+
+- name: Label the release for SELinux
+  ansible.builtin.include_tasks: {file: "{{ role_path }}/../../tasks/selinux.yml", apply: {tags: [runtime_install]}}
+  when: host_now.facts.selinux | default('') | length > 0

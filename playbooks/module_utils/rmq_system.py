@@ -1,0 +1,93 @@
+"""Reads a host's operating system, Pythons, firewall manager and SELinux. Changes nothing."""
+
+import glob
+import json
+import platform
+import re
+
+from ansible.module_utils.rmq_links import VERSION
+
+OPENED = "/etc/broker-trio/opened-ports.json"
+TABLE = "/etc/broker-trio/firewall.nft"
+PROGRAMS = ("nft", "tar", "semanage")
+
+
+def text_in(path):
+    """A file's text; "" where there is none."""
+    try:
+        with open(path, errors="replace") as text:
+            return text.read()
+    except OSError:
+        return ""
+
+
+def output_of(module, program, *words):
+    """What a program prints; "" if it is missing or fails."""
+    path = module.get_bin_path(program)
+    code, out, _ = module.run_command([path, *words]) if path else (1, "", "")
+    return "" if code else out.strip()
+
+
+def os_of(text):
+    """The system that the text of os-release describes."""
+    values = dict(re.findall(r"""^(\w+)=["']?(.*?)["']?\s*$""", text, re.MULTILINE))
+    return {
+        "id": values.get("ID", ""),
+        "version": values.get("VERSION_ID", ""),
+        "like": values.get("ID_LIKE", "").split(),
+        "name": values.get("PRETTY_NAME", "an unknown system"),
+    }
+
+
+def pythons(module, named):
+    """By path, the versions of the system's Pythons, and of a named one if it runs."""
+    paths = glob.glob("/usr/bin/python3.[0-9][0-9]")
+    found = {path: path.rpartition("python")[2] for path in paths}
+    version = output_of(module, named, "-I", "-c", VERSION) if named else ""
+    return {**found, named: version} if version else found
+
+
+def zone_of(module, addresses):
+    """firewalld's zone for packets that arrive at these addresses."""
+    rows = [line.split() for line in output_of(module, "ip", "-o", "address").splitlines()]
+    links = [row[1] for row in rows if row[3].partition("/")[0] in addresses]
+    own = links and output_of(module, "firewall-cmd", "--get-zone-of-interface", links[0])
+    return own or output_of(module, "firewall-cmd", "--get-default-zone")
+
+
+def firewall(module, addresses):
+    """The active firewall manager and its `open` ports, each as ZONE:PORT/PROTOCOL.
+
+    `opened` are those that the playbooks opened; `admitted` the sources in our own table, if any.
+    """
+    manager, zone, ports = "", "", set()
+    if module.get_bin_path("firewall-cmd") and output_of(
+        module, "systemctl", "is-active", "firewalld"
+    ):
+        manager, zone = "firewalld", zone_of(module, addresses)
+        words = ("firewall-cmd", "--zone", zone, "--list-ports")
+        ports = set(output_of(module, *words).split())
+        ports &= set(output_of(module, *words, "--permanent").split())
+    elif re.search(r"^ENABLED=yes", text_in("/etc/ufw/ufw.conf"), re.MULTILINE):
+        added = output_of(module, "ufw", "show", "added")
+        manager = "ufw" if added else ""  # a removed package leaves its file
+        ports = set(re.findall(r"^ufw allow (\d+/\w+)(?: comment .*)?$", added, re.MULTILINE))
+    sources = re.findall(r"saddr \{ (.*?) \}", text_in(TABLE))
+    return {
+        "manager": manager,
+        "zone": zone,
+        "open": sorted("%s:%s" % (zone, port) for port in ports),
+        "opened": json.loads(text_in(OPENED) or "[]"),
+        "admitted": sorted({each for listed in sources for each in listed.split(", ")}),
+    }
+
+
+def system_facts(module, python, addresses):
+    return {
+        "os": os_of(text_in("/etc/os-release") or text_in("/usr/lib/os-release")),
+        "cpu": platform.machine(),
+        "pythons": pythons(module, python),
+        "lacks": [name for name in PROGRAMS if not module.get_bin_path(name)],
+        "firewall": firewall(module, addresses),
+        "selinux": output_of(module, "getenforce").lower().replace("disabled", ""),
+    }

@@ -1,0 +1,200 @@
+"""Describes a host's operating system by its facts and vars/systems.yml, and says what it lacks.
+
+runtime_python is set ──────────────▶ that interpreter runs the servers
+Ansible's Python is 3.11 or newer ──▶ that one
+else ───────────────────────────────▶ the distribution's package of a newer one
+"""
+
+import functools
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from rmq_inventory.instances import PROGRAMS, Facts, Groups, HostVars, facts_of, hosts_of
+from rmq_inventory.variables import Variables, option
+
+SYSTEMS_FILE = Path(__file__).resolve().parents[2] / "vars/systems.yml"
+WITH_RELEASE = (*PROGRAMS, "consoles")
+PYTHON_MIN = (3, 11)
+UNREAD: Facts = {
+    "os": {"id": "debian", "version": "12", "like": [], "name": "Debian 12"},
+    "cpu": "x86_64", "python": "3.11", "interpreter": "/usr/bin/python3", "pythons": {},
+    "lacks": [], "selinux": "", "firewall": {},
+}  # fmt: skip
+"""Stands in for the facts of a host that has not been read."""
+NO_FAMILY = {
+    "packages": "", "monitoring": "archives", "commands": ["/usr/local/bin"], "package_of": {},
+}  # fmt: skip
+
+
+@functools.cache
+def known() -> Mapping[str, Any]:
+    """The contents of vars/systems.yml."""
+    found: Mapping[str, Any] = yaml.safe_load(SYSTEMS_FILE.read_text())
+    return found
+
+
+def numbers_of(version: str) -> tuple[int, ...]:
+    return tuple(int(part) for part in version.split("."))
+
+
+def system_of(variables: Variables) -> dict[str, Any]:
+    """The data of a host's family, with its `name`, `cpu`, and the `python` for the servers."""
+    facts = {**UNREAD, **variables.get("host_now", {}).get("facts", {})}
+    os, families = facts["os"], known()["families"]
+    like = {os["id"], *os["like"]}
+    family = next((name for name in families if like & set(families[name]["like"])), "")
+    fitting = (
+        each
+        for each in known()["systems"]
+        if os["id"] in each["ids"] and f"{os['version']}.".startswith(f"{each['version']}.")
+    )
+    system: Mapping[str, str] = next(fitting, {})
+    python, version, package = facts["interpreter"], facts["python"], ""
+    if named := option(variables, "runtime_python"):
+        python, version = named, facts["pythons"].get(named, "")
+    elif numbers_of(version) < PYTHON_MIN and "python" in system:
+        python, version = f"/usr/bin/{system['python']}", system["python"].removeprefix("python")
+        package = "" if python in facts["pythons"] else system["python"]
+    data = families.get(family, NO_FAMILY)
+    return {
+        **data,
+        "name": system.get("name", os["name"]),
+        "is_supported": bool(system),
+        "family": family,
+        "monitoring": option(variables, "base_monitoring_source") or data["monitoring"],
+        "cpu": facts["cpu"],
+        "archive_cpu": known()["cpus"].get(facts["cpu"], facts["cpu"]),
+        "python": python,
+        "python_version": version,
+        "python_package": package,
+    }
+
+
+def needed_programs(variables: Variables, groups: Groups) -> list[str]:
+    """Programs that the roles need on a host, and that it lacks."""
+    facts = {**UNREAD, **variables.get("host_now", {}).get("facts", {})}
+    has_archives = system_of(variables)["monitoring"] == "archives"
+    is_needed = {
+        "nft": option(variables, "base_firewall"),
+        "tar": has_archives and bool(monitoring_of(variables, groups)),
+        "semanage": facts["selinux"] and not option(variables, "runtime_root").startswith("/opt/"),
+    }
+    return [name for name in facts["lacks"] if is_needed[name]]
+
+
+def missing_packages(variables: Variables, groups: Groups) -> list[str]:
+    """The packages that the role base installs on a host."""
+    system = system_of(variables)
+    names = [system["package_of"].get(name) for name in needed_programs(variables, groups)]
+    has_release = variables["inventory_hostname"] in hosts_of(groups, WITH_RELEASE)
+    return [name for name in (*names, has_release and system["python_package"]) if name]
+
+
+def monitoring_of(variables: Variables, groups: Groups) -> dict[str, int]:
+    """The ports of the monitoring programs on a host, by the name of their package and unit."""
+    host, found = variables.get("inventory_hostname"), {}
+    if groups.get("monitors") and host in hosts_of(groups, (*PROGRAMS, "monitors")):
+        found["prometheus-node-exporter"] = option(variables, "node_exporter_port")
+    if host in groups.get("monitors", []):
+        found["prometheus"] = option(variables, "prometheus_port")
+        found["prometheus-alertmanager"] = option(variables, "alertmanager_port")
+    return found
+
+
+def protected_files(variables: Variables, groups: Groups) -> dict[str, list[str]]:
+    """The files outside our directories that a run would replace on a host, by package."""
+    found = {name: [f"/etc/default/{name}"] for name in monitoring_of(variables, groups)}
+    for name in found.keys() - {"prometheus-node-exporter"}:
+        found[name].append(f"/etc/prometheus/{name.removeprefix('prometheus-')}.yml")
+    if variables["inventory_hostname"] in hosts_of(groups, WITH_RELEASE):
+        found[""] = ["/usr/local/bin/broker-trio"]
+    return found
+
+
+def python_problems(variables: Variables, serves: Facts, name: str) -> Iterator[str]:
+    """Why a host cannot run a bundle that `serves` some Pythons and CPUs; "" as `name`: the run's."""
+    system = system_of(variables)
+    python, version, cpu = system["python"], system["python_version"], system["cpu"]
+    if not version:
+        yield f"runtime_python: {python} does not run here; write the path of Python 3.11 or newer"
+    elif numbers_of(version) < PYTHON_MIN:
+        yield (
+            f"{Path(python).name} is {version}, needs 3.11 or newer: install one, and name it as "
+            "runtime_python"
+        )
+    elif serves.get("pythons") and not _is_served(system, serves):
+        pythons = sorted({version, *serves["pythons"]}, key=numbers_of)
+        words = " ".join(_options(pythons, sorted({cpu, *serves["cpus"]})))
+        then = ", then upgrade.yml on the other hosts" if name else ""
+        yield (
+            f"has Python {version} on {cpu}, {name or 'the bundle'} is for "
+            f"{', '.join(serves['pythons'])} on {', '.join(serves['cpus'])}: "
+            f"broker-trio bundle .bundles {words}{then}"
+        )
+
+
+def _is_served(system: Facts, serves: Facts) -> bool:
+    has_cpu = not serves["cpus"] or system["cpu"] in serves["cpus"]
+    return has_cpu and system["python_version"] in serves["pythons"]
+
+
+def bundle_options(hostvars: HostVars, groups: Groups) -> list[str]:
+    """The options of `broker-trio bundle` for all hosts that were read, and their next system."""
+    hosts = [host for host in hosts_of(groups, WITH_RELEASE) if facts_of(hostvars, host)]
+    systems = [system_of(hostvars[host]) for host in hosts]
+    versions = {each["python_version"] for each in systems} - {""}
+    pythons = [each for each in versions if numbers_of(each) >= PYTHON_MIN]
+    return _options(sorted(pythons, key=numbers_of), sorted({each["cpu"] for each in systems}))
+
+
+def _options(pythons: Sequence[str], cpus: Sequence[str]) -> list[str]:
+    words = [f"--python={each}" for each in pythons[:1]]
+    words += [f"--up-to={each}" for each in pythons[-1:] if numbers_of(each) > (3, 13)]
+    return words + [
+        f"--cpu={cpu}" if cpu in known()["cpus"] else f"--platform=manylinux_2_28_{cpu}"
+        for cpu in cpus
+    ]
+
+
+def unsupported(variables: Variables) -> Iterator[str]:
+    """A system or CPU that is not in vars/systems.yml."""
+    system, anyway = system_of(variables), "or set base_allow_unsupported: true"
+    if option(variables, "base_allow_unsupported"):
+        return
+    if not system["is_supported"]:
+        names = ", ".join(each["name"] for each in known()["systems"])
+        yield f"{system['name']} is not supported: use one of {names}, {anyway}"
+    if system["cpu"] not in known()["cpus"]:
+        names = " or ".join(known()["cpus"])
+        yield f"the CPU {system['cpu']} is not supported: use {names}, {anyway}"
+
+
+def package_problems(variables: Variables, groups: Groups) -> Iterator[str]:
+    """What a host lacks, and the playbooks cannot install."""
+    system = system_of(variables)
+    instead = {"nftables": ", or set base_firewall: false"}
+    instead[system["python_package"]] = ", or name a Python 3.11 or newer as runtime_python"
+    for each in variables.get("host_offers", {}).get("results", []):
+        if each.get("rc"):
+            name = each["package"]
+            yield (
+                f"{name} is missing, and {system['packages']} finds no such package: install it "
+                f"or add a package source{instead.get(name, '')}"
+            )
+    if not system["packages"]:
+        for name in needed_programs(variables, groups):
+            yield f"{name} is missing: install it"
+    if system["monitoring"] == "packages" and system["packages"] != "apt":
+        yield f"base_monitoring_source: {system['name']} has no such packages; write archives"
+
+
+def needed_modules(variables: Variables) -> dict[str, str]:
+    """Modules of other collections that a host needs, each with the reason."""
+    facts = {**UNREAD, **variables.get("host_now", {}).get("facts", {})}
+    manager = facts["firewall"].get("manager") if option(variables, "base_firewall") else ""
+    found = {"firewalld": "ansible.posix.firewalld", "ufw": "community.general.ufw"}
+    needed = {found[manager]: manager} if manager else {}
+    return needed | ({"community.general.sefcontext": "SELinux"} if facts["selinux"] else {})

@@ -1,0 +1,222 @@
+"""One cluster on hosts that differ, with the real dnf, firewalld and ufw of Debian's packages.
+
+    ns1         dressed as Rocky Linux 9: Python 3.9, dnf, firewalld, no Prometheus; the monitor
+    broker-a0   Debian 13 with ufw
+    broker-a1   Debian 12
+
+The tests follow each other: mistakes, the deployment, its removal.
+"""
+
+import json
+import platform
+import re
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import yaml
+
+from broker_trio.ops.lab.base_cache import cache_folder, ensure_base, locked
+from broker_trio.ops.lab.plan import HostCounts, Mount
+from tests.debian import downloaded
+from tests.fleet.plays import TOPIC, Play, booted
+from tests.fleet.watched import Watched
+from tests.interop.waiting import wait_for
+from tests.unit.ops.archives import publish, served
+from tests.unit.ops.playbooks import PLAYBOOKS, tree
+
+pytestmark = pytest.mark.fleet
+PROGRAMS = {
+    "prometheus": {"prometheus": "prometheus", "promtool": "promtool"},
+    "alertmanager": {"alertmanager": "prometheus-alertmanager", "amtool": "amtool"},
+    "node_exporter": {"node_exporter": "prometheus-node-exporter"},
+}
+"""By archive, its files and the programs of Debian that stand in for them."""
+INSTALL = "DEBIAN_FRONTEND=noninteractive apt-get -qy -o DPkg::Options::=--force-unsafe-io install"
+ROCKY = f"""
+dpkg --purge prometheus prometheus-alertmanager prometheus-node-exporter
+rm -rf /var/lib/prometheus /etc/prometheus /etc/os-release
+{INSTALL} /srv/debs/*.deb
+printf 'ID="rocky"\\nID_LIKE="rhel centos fedora"\\nVERSION_ID="9.3"\\n' > /etc/os-release
+mkdir -p /etc/dnf/vars /etc/yum.repos.d /srv/rpms
+echo 9 > /etc/dnf/vars/releasever
+cat > /srv/python.spec <<'END'
+Name: python3.12
+Version: 3.12
+Release: 1
+Summary: A link to the Python that the test mounts
+License: none
+AutoReqProv: no
+%description
+%install
+mkdir -p %buildroot/usr/bin
+ln -s /opt/python3.12/bin/python3.12 %buildroot/usr/bin/python3.12
+%files
+/usr/bin/python3.12
+END
+rpmbuild --quiet -bb --define '_rpmdir /srv/rpms' /srv/python.spec
+createrepo_c /srv/rpms
+systemctl start firewalld
+firewall-cmd --add-port=9100/tcp
+firewall-cmd --add-port=9100/tcp --permanent
+"""
+UFW = f"{INSTALL} /srv/ufw/*.deb; ufw allow 22/tcp; ufw --force enable"
+MISTAKES = {
+    "ns1": "mkdir /etc/prometheus; echo '# mine' > /etc/prometheus/prometheus.yml",
+    "broker-a0": "mkdir /var/lib/broker-trio/broker-a-1; touch /var/lib/broker-trio/broker-a-1/x",
+    "broker-a1": """
+        printf 'ID=debian\\nVERSION_ID=11\\nPRETTY_NAME="Debian 11"\\n' > /tmp/os-release
+        mount --bind /tmp/os-release /etc/os-release
+        echo mine > /usr/local/bin/broker-trio
+        systemd-run --unit=mine python3 -m http.server 9100
+        nft add table inet mine
+        nft add chain inet mine in '{ type filter hook input priority 0; }'
+        nft add rule inet mine in tcp dport 10912 reject with tcp reset
+        nft add rule inet mine in tcp dport 10913 drop
+    """,
+}
+REMEDIES = {
+    "ns1": """
+        rm -r /etc/prometheus
+        printf '[l]\\nname=l\\nbaseurl=file:///srv/rpms\\ngpgcheck=0\\n' > /etc/yum.repos.d/l.repo
+    """,
+    "broker-a0": "rm -r /var/lib/broker-trio/broker-a-1",
+    "broker-a1": """
+        umount /etc/os-release; rm /usr/local/bin/broker-trio
+        systemctl stop mine; nft delete table inet mine
+    """,
+}
+
+
+class Mixed(Watched):
+    """A fleet whose nameserver is also its monitor, with a cache of archives of its own."""
+
+    @property
+    def monitor(self) -> str:
+        return self.lab.plan.host("ns1").address
+
+    def inventory(self) -> Path:
+        place = super().inventory()
+        (place / "monitors.yml").write_text(yaml.safe_dump({"monitors": {"hosts": {"ns1": {}}}}))
+        return place
+
+    def command(self, book: str, *words: str, **extra: object) -> tuple[list[str], dict[str, str]]:
+        command, environment = super().command(book, *words, **extra)
+        return command, {**environment, "XDG_CACHE_HOME": str(self.folder / "cache")}
+
+    def shell(self, host: str, script: str) -> str:
+        return self.lab.execute(host, "sh", "-ec", script, timeout=900).stdout
+
+    def open_ports(self) -> dict[str, set[str]]:
+        """What firewalld, now and after a reboot, and ufw let in."""
+        ask = {
+            "now": ("ns1", "firewall-cmd --list-ports"),
+            "later": ("ns1", "firewall-cmd --list-ports --permanent"),
+            "ufw": ("broker-a0", "ufw status"),
+        }
+        return {key: set(re.findall(r"(\d+)/tcp", self.shell(*each))) for key, each in ask.items()}
+
+
+def python(version: str) -> Mount:
+    """A Python of conda-forge, as /opt/pythonVERSION in the hosts."""
+    prefix = cache_folder().with_name("pythons") / version
+    prefix.parent.mkdir(exist_ok=True)
+    with locked(prefix.parent / "lock"):
+        if not (prefix / "bin/python").exists():
+            words = ["micromamba", "create", "-qy", "-p", prefix, "-c", "conda-forge"]
+            subprocess.run([*words, f"python={version}"], check=True, timeout=900)
+    return Mount(str(prefix), f"/opt/python{version}")
+
+
+@pytest.fixture(scope="module")
+def mixed(
+    lab_can_run: None, bundle: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Mixed]:
+    old, new = (ensure_base("", print, system) for system in ("debian-12", "debian-13"))
+    debs = downloaded("bookworm", "install", "dnf", "rpm", "createrepo-c", "firewalld", root=old)
+    ufw = downloaded("trixie", "install", "ufw", root=new)
+    mounts = [Mount(str(debs), "/srv/debs"), Mount(str(ufw), "/srv/ufw")]
+    mounts += [python("3.9"), python("3.12")]
+    releases = tmp_path_factory.mktemp("releases")
+    cpu = tree(PLAYBOOKS / "vars/systems.yml")["cpus"][platform.machine()]
+    for name, files in PROGRAMS.items():
+        version = tree(PLAYBOOKS / f"roles/{name}/defaults/main.yml")[f"{name}_version"]
+        publish(releases, name, version, cpu, {k: old / "usr/bin" / v for k, v in files.items()})
+    counts = HostCounts(pairs=1, nameservers=1)
+    with booted("mixed", counts, mounts=mounts) as lab, served(releases) as url:
+        lab.reinstall("broker-a0", "debian-13")
+        fleet = Mixed(lab, bundle, tmp_path_factory.mktemp("mixed"))
+        fleet.variables["base_archives_url"] = url
+        fleet.host_variables["ns1"] = {"ansible_python_interpreter": "/opt/python3.9/bin/python3"}
+        fleet.shell("ns1", ROCKY)
+        fleet.shell("broker-a0", UFW)
+        for host, script in MISTAKES.items():
+            fleet.shell(host, script)
+        wait_for(lambda: ":9100" in fleet.shell("broker-a1", "ss -ltn"), "it to listen", 60)
+        yield fleet
+
+
+def test_preflight_names_what_new_hosts_lack_or_block(mixed: Mixed) -> None:
+    play = mixed.play("site", good=False)
+    for words in (
+        "ns1: python3.12 is missing, and dnf finds no such package",
+        "ns1: /etc/prometheus/prometheus.yml was not written by these playbooks",
+        "ns1: cannot connect to broker-a1 (10.86.0.13) on port 10913: timed out; allow that",
+        "broker-a0: cannot connect to broker-a1 (10.86.0.13) on port 10912: refused, although",
+        "broker-a0: /var/lib/broker-trio/broker-a-1 holds files of root and no store",
+        "broker-a1: Debian 11 is not supported",
+        "broker-a1: /usr/local/bin/broker-trio is not the playbooks' link",
+        "broker-a1: port 9100 is taken by mine.service",
+    ):
+        assert words in play.said, play.said
+    assert play.said.count("cannot connect") == 2
+    assert play.changed_tasks == set()
+    for host in MISTAKES:
+        assert "broker-trio" not in mixed.shell(host, "ss -ltnp; ls /etc /opt")
+
+
+@pytest.fixture(scope="module")
+def deployment(mixed: Mixed) -> Play:
+    for host, script in REMEDIES.items():
+        mixed.shell(host, script)
+    return mixed.play("site")
+
+
+@pytest.mark.usefixtures("deployment")
+def test_one_release_runs_on_three_pythons_with_the_native_module(mixed: Mixed) -> None:
+    ask = "import sys, broker_trio.native as n; print(sys.version_info[1], n.WHY_MISSING)"
+    run = f"/opt/broker-trio/current/bin/python -c '{ask}'"
+    found = {host: mixed.shell(host, run).strip() for host in MISTAKES}
+    assert found == {"ns1": "12", "broker-a0": "13", "broker-a1": "11"}
+    mixed.wait_until_whole()
+    mixed.program("produce", TOPIC, text="one\n")
+    assert mixed.program("consume", TOPIC, "--group=g", "--from-first", "--count=1") == "one\n"
+
+
+@pytest.mark.usefixtures("deployment")
+def test_prometheus_from_archives_scrapes_through_the_firewalls(mixed: Mixed) -> None:
+    wait_for(lambda: len(mixed.query('up{job=~"broker-trio|node"} == 1')) == 6, "scrapes", 120)
+    seen = "brokertrio_firewall_seen_timestamp_seconds"  # from the exporters' text files
+    wait_for(lambda: len(mixed.query(seen)) == 3, "the metric of each firewall", 120)
+    wait_for(lambda: "Watchdog" in mixed.told(), "an alert in Alertmanager", 180)
+    started = mixed.shell("ns1", "ps -o args= -u prometheus").splitlines()
+    assert [line.startswith("/opt/broker-trio-monitoring/") for line in started] == [True] * 3
+
+
+@pytest.mark.usefixtures("deployment")
+def test_second_run_changes_nothing_and_its_connections_raise_no_alert(mixed: Mixed) -> None:
+    assert mixed.play("site").changed_tasks == set()
+    assert mixed.query("brokertrio_replication_refused_total > 0") == []
+
+
+@pytest.mark.usefixtures("deployment")
+def test_destroy_closes_only_the_ports_that_the_playbooks_opened(mixed: Mixed) -> None:
+    ours = {"3000", "9090", "9093", "9100", "9876", "9878"}
+    ufw = {"22", "9100", "10909", "10911", "10912", "10913"}
+    assert mixed.open_ports() == {"now": ours, "later": ours, "ufw": ufw}
+    assert "public:9100/tcp" not in json.loads(
+        mixed.shell("ns1", "cat /etc/broker-trio/opened-ports.json")
+    )
+    mixed.play("destroy", cluster="lab")
+    assert mixed.open_ports() == {"now": {"9100"}, "later": {"9100"}, "ufw": {"22"}}
