@@ -44,12 +44,13 @@
 
     - name: Switch Prometheus to plain HTTP before the servers disable TLS
       ansible.builtin.replace:
-        path: /etc/prometheus/broker-trio/targets/broker-trio.json
+        path: "{{ scraper.folder }}/targets/broker-trio.json"
         regexp: '"__scheme__": "https"'
         replace: '"__scheme__": "http"'
-      delegate_to: "{{ each_monitor }}"
-      loop: "{{ groups['monitors'] | default([]) if 'tls disabled' in hostvars | bt_mode_steps(ansible_play_hosts_all) else [] }}"
-      loop_control: {loop_var: each_monitor}
+      become: "{{ scraper.become }}"
+      delegate_to: "{{ scraper.host }}"
+      loop: "{{ hostvars[inventory_hostname] | bt_scrapers(groups) if 'tls disabled' in hostvars | bt_mode_steps(ansible_play_hosts_all) else [] }}"
+      loop_control: {loop_var: scraper, label: "{{ scraper.host }}"}
       register: scheme_changed
       failed_when: scheme_changed is failed and scheme_changed.rc | default(0) != 257 # a new monitor has no such file
       run_once: true

@@ -1,5 +1,5 @@
 ---
-# Installs Prometheus, Alertmanager and Grafana's files on monitors, and a node exporter on every host if there are monitors.
+# Installs Prometheus, Alertmanager and Grafana on monitors and node exporters on all hosts, and serves existing monitoring.
 - name: Preflight
   ansible.builtin.import_playbook: preflight.yml
   when: preflight_passed is not defined
@@ -10,11 +10,7 @@
   any_errors_fatal: true
   become: true
   vars_files: [vars/cluster.yml]
-  vars: &monitoring
-    # Computed from the inventory; not for operators to set.
-    my_address: "{{ hostvars[inventory_hostname] | bt_address_of }}"
-    monitor_addresses: >-
-      {{ groups['monitors'] | map('extract', hostvars) | map('bt_address_of') | list }}
+  vars:
     my_monitoring_ports:
       - "{{ node_exporter_port | default(9100) }}"
       - "{{ prometheus_port | default(9090) }}"
@@ -35,12 +31,11 @@
         host_now: "{{ host_read }}"
 
 - name: Node exporters
-  hosts: "{{ 'nameservers:brokers:monitors' if groups['monitors'] | default([]) else 'monitors' }}"
+  hosts: "{{ hostvars | default({}) | bt_monitored_hosts(groups) }}" # --syntax-check has no hostvars
   gather_facts: false
   any_errors_fatal: true
   become: true
   vars_files: [vars/cluster.yml]
-  vars: *monitoring
   pre_tasks: # before the roles change anything
     - name: Protect an existing configuration of Prometheus
       rmq_foreign:
@@ -63,14 +58,17 @@
         package: prometheus-node-exporter
         paths: [/etc/default/prometheus-node-exporter]
         replace: "{{ monitoring_replace_files | default(false) | bool }}"
+      when: installs_node_exporter
       tags: [node_exporter_configure]
   roles:
     - role: base
     - role: node_exporter
+      when: installs_node_exporter
   post_tasks:
     - name: Make units wait for their address after a reboot
       ansible.builtin.include_tasks: {file: tasks/patient_units.yml, apply: {tags: [node_exporter_service]}}
       vars: {patient_units: [prometheus-node-exporter.service]}
+      when: installs_node_exporter
       tags: [node_exporter_service]
 
 - name: Monitors
@@ -79,7 +77,6 @@
   any_errors_fatal: true
   become: true
   vars_files: [vars/cluster.yml]
-  vars: *monitoring
   roles:
     - role: alertmanager
     - role: prometheus
@@ -89,3 +86,7 @@
       ansible.builtin.include_tasks: {file: tasks/patient_units.yml, apply: {tags: [alertmanager_service, prometheus_service]}}
       vars: {patient_units: [prometheus-alertmanager.service, prometheus.service]}
       tags: [alertmanager_service, prometheus_service]
+
+- name: Existing monitoring
+  ansible.builtin.import_playbook: monitoring_export.yml
+  vars: {export_optional: true}

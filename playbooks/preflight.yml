@@ -30,7 +30,8 @@
   vars_files: [vars/cluster.yml]
   vars:
     servers: "{{ groups['nameservers'] + groups['brokers'] }}"
-    host_ports: "{{ my_ports + (hostvars[inventory_hostname] | bt_monitoring_of(groups)).values() | list }}"
+    host_ports: >-
+      {{ my_ports + (hostvars[inventory_hostname] | bt_monitoring_of(groups)).values() | list + hostvars[inventory_hostname] | bt_grafana_ports(groups) }}
     host_address: "{{ hostvars[inventory_hostname] | bt_address_of }}"
     tries_connections: "{{ check_connections | default(true) | bool }}"
   tags: [always]

@@ -29,8 +29,8 @@ T = TypeVar("T")
 )
 @click.option("--monitors", metavar="HOST,…", help="For Prometheus, Grafana and the console.")
 @click.option("--ssh-user", help="The user on the hosts, with sudo. Default: your own name.")
-@click.option("--client-networks", metavar="CIDR,…", help="Who may reach brokers and console.")
-@click.option("--operator-networks", metavar="CIDR,…", help="Who may reach the monitoring.")
+@click.option("--client-networks", metavar="CIDR,…", help="Who may reach servers and Grafana.")
+@click.option("--operator-networks", metavar="CIDR,…", help="Who may reach Prometheus.")
 @json_option
 def init(
     directory: Path,

@@ -34,8 +34,9 @@
 
 - name: Copy the CAs to Prometheus
   rmq_files:
-    files: [{path: /etc/prometheus/broker-trio/ca.pem, content: "{{ cluster_trust }}"}]
-  delegate_to: "{{ rotate_monitor }}"
-  loop: "{{ groups['monitors'] | default([]) }}"
-  loop_control: {loop_var: rotate_monitor}
+    files: [{path: "{{ scraper.folder }}/ca.pem", content: "{{ cluster_trust }}", owner: "{{ scraper.owner }}", group: "{{ scraper.group }}"}]
+  become: "{{ scraper.become }}"
+  delegate_to: "{{ scraper.host }}"
+  loop: "{{ hostvars[inventory_hostname] | bt_scrapers(groups) }}"
+  loop_control: {loop_var: scraper, label: "{{ scraper.host }}"}
   run_once: true

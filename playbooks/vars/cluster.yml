@@ -1,6 +1,8 @@
 ---
 # Computed from the inventory, for every play; not for operators to set.
 nameserver_addresses: "{{ hostvars | bt_nameservers_of(groups['nameservers'] | default([])) }}"
+monitor_addresses: "{{ groups['monitors'] | default([]) | map('extract', hostvars) | map('bt_address_of') | list }}"
+my_address: "{{ hostvars[inventory_hostname] | bt_address_of }}"
 my_broker_instances: "{{ hostvars[inventory_hostname] | bt_instances_of if 'brokers' in group_names else [] }}"
 my_ports: "{{ hostvars[inventory_hostname] | bt_ports_of(group_names) }}"
 my_paths: "{{ hostvars[inventory_hostname] | bt_paths_of(group_names) }}"
@@ -14,6 +16,7 @@ bundle: >-
 takes_bundle: "{{ brings_release | default(false) or cluster_release | default('') | length == 0 }}" # in a new cluster, and in upgrade.yml
 wanted_release: >-
   {{ runtime_release | default('') or (bundle.release if takes_bundle else host_now | bt_kept_release or cluster_release) }}
+installs_node_exporter: "{{ hostvars[inventory_hostname] | bt_installs_node_exporter(groups) }}"
 broker_program: "{{ runtime_root | default('/opt/broker-trio') }}/current/bin/broker-trio"
 # Not the link `current`: a unit with this program changes with the release, so that an upgrade restarts it.
 wanted_program: "{{ runtime_root | default('/opt/broker-trio') }}/{{ wanted_release }}/bin/broker-trio"

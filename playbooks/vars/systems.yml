@@ -11,6 +11,7 @@ families:
       d=$(mktemp -d); o="-qq -o Dir::State::Lists=$d -o Dir::Cache=$d"; mkdir -p $d/partial $d/archives/partial;
       apt-get $o -o Acquire::Retries=0 update; apt-get $o --simulate install "$1"; r=$?; rm -r $d; exit $r
     package_of: {nft: nftables, tar: tar, semanage: policycoreutils-python-utils}
+    grafana: {package: grafana, extension: .deb, repository: "https://apt.grafana.com", sources: /etc/apt/sources.list.d}
   redhat:
     like: [rhel, centos, fedora]
     packages: dnf
@@ -18,6 +19,7 @@ families:
     commands: [/usr/local/bin, /usr/bin] # sudo's path lacks the first
     offers: dnf --quiet list "$1"
     package_of: {nft: nftables, tar: tar, semanage: policycoreutils-python-utils}
+    grafana: {package: grafana, extension: .rpm, repository: "https://rpm.grafana.com", sources: /etc/yum.repos.d}
 
 # `python` is installed, as the package of that name, where python3 is older than 3.11.
 systems:

@@ -140,6 +140,7 @@ def playbook_mistakes(words: list[str]) -> Iterator[str]:
     options = (re.sub(r"=.*|(?<=^-v)v+", "", word) for word in words if word.startswith("-"))
     yield from (f"no option {option}" for option in options if option not in playbook_options())
     extras = [word for before, word in pairwise(words) if before in ("-e", "--extra-vars")]
+    words = [re.sub(r"^broker_trio\.cluster\.(.*)", as_path, word) for word in words]
     named = [
         word
         for before, word in pairwise(["", *words])
@@ -155,6 +156,11 @@ def playbook_mistakes(words: list[str]) -> Iterator[str]:
         is_declared = name in inventory_module("variables").specs() or name.startswith("ansible_")
         if not (is_read or is_declared or PLACEHOLDER.search(name)):
             yield f"no variable {name}"
+
+
+def as_path(name: re.Match[str]) -> str:
+    """The file of a playbook of the collection."""
+    return name[1].replace(".", "/") + ".yml"
 
 
 def variables_in(extra: str) -> list[str]:
@@ -195,6 +201,7 @@ def test_documented_command_lines_parse() -> None:
         ("broker-trio topic list a b", "unexpected argument a"),
         ("broker-trio lab ssh ns1 broker-trio cluster lst", "no command lst"),
         ("ansible-playbook -i X playbooks/deploy.yml", "no playbook deploy.yml"),
+        ("ansible-playbook -i X broker_trio.cluster.deploy", "no playbook deploy.yml"),
         ("ansible-playbook -i X playbooks/site.yml --dry-run", "no option --dry-run"),
         ("ansible-playbook playbooks/failover.yml -e pairs_name=a", "no variable pairs_name"),
         ("""site.yml -e '{"backup_to": "/srv"}'""", "no variable backup_to"),

@@ -1,14 +1,12 @@
-"""A package that stands in for Grafana's: user, folders, unit, and a server that checks files.
+"""A package that stands in for Grafana's, and a signed apt repository with it.
 
-    DEB/control, postinst     package `grafana`, user `grafana`
-    server.py                 reads provisioning as Grafana's user, says what is wrong with it in
-                              /run/grafana-stub.json, and answers /api/health
-
-Grafana's own package cannot be had without its own repository; what it does with correct files is
-its own affair and was not tried.
+Grafana's own package cannot be had without its own repository. This one has its user, directories
+and unit, and grafana_server.py as its program.
 """
 
+import hashlib
 import subprocess
+import tempfile
 from pathlib import Path
 from typing import Final
 
@@ -36,68 +34,12 @@ Description=stand-in for Grafana
 User=grafana
 RuntimeDirectory=grafana
 ExecStartPre=+/usr/bin/install -o grafana -m 0644 /dev/null /run/grafana-stub.json
-ExecStart=/usr/bin/python3 /usr/share/grafana/server.py
+ExecStart=/usr/share/grafana/bin/grafana server
 
 [Install]
 WantedBy=multi-user.target
 """
-SERVER: Final = '''"""Read what Grafana would read, say what is wrong, answer the health page."""
-
-import glob
-import http.server
-import json
-import os
-import re
-
-ETC = "/etc/grafana/provisioning"
-
-
-def lines_of(text, key):
-    return [found.strip() for found in re.findall(r"^[ -]*%s: *(.*)$" % key, text, re.MULTILINE)]
-
-
-def read(path, problems):
-    try:
-        with open(path) as text:
-            return text.read()
-    except OSError as error:
-        problems.append("%s: %s" % (path, error.strerror))
-        return ""
-
-
-def look():
-    problems, found = [], {"dashboards": []}
-    sources = read(ETC + "/datasources/broker-trio.yaml", problems)
-    providers = read(ETC + "/dashboards/broker-trio.yaml", problems)
-    found["datasource"] = "".join(lines_of(sources, "url"))
-    found["folder"] = "".join(lines_of(providers, "folder"))
-    (folder,) = lines_of(providers, "path") or [""]
-    if lines_of(sources, "apiVersion") + lines_of(providers, "apiVersion") != ["1", "1"]:
-        problems.append("apiVersion is not 1 in both")
-    for path in sorted(glob.glob(folder + "/*.json")):
-        if os.access(path, os.W_OK):
-            problems.append(path + ": writable by Grafana")
-        try:
-            board = json.loads(read(path, problems))
-        except ValueError as error:
-            problems.append("%s: %s" % (path, error))
-            continue
-        if not board.get("panels") or not board.get("title"):
-            problems.append(path + ": no dashboard")
-        found["dashboards"].append(board.get("uid"))
-    return {**found, "problems": problems}
-
-
-class Health(http.server.BaseHTTPRequestHandler):
-    def do_GET(self):
-        self.send_response(200 if self.path == "/api/health" else 404)
-        self.end_headers()
-
-
-with open("/run/grafana-stub.json", "w") as out:
-    json.dump(look(), out)
-http.server.HTTPServer(("127.0.0.1", 3000), Health).serve_forever()
-'''
+SERVER: Final = Path(__file__).with_name("grafana_server.py")
 
 
 def build_stub(folder: Path) -> Path:
@@ -107,7 +49,7 @@ def build_stub(folder: Path) -> Path:
         "DEBIAN/control": CONTROL,
         "DEBIAN/postinst": POSTINST,
         "lib/systemd/system/grafana-server.service": UNIT,
-        "usr/share/grafana/server.py": SERVER,
+        "usr/share/grafana/bin/grafana": f"#!/usr/bin/python3\n{SERVER.read_text()}",
         "etc/grafana/grafana.ini": "[server]\n",
         "etc/grafana/provisioning/.keep": "",
     }
@@ -115,8 +57,40 @@ def build_stub(folder: Path) -> Path:
         path = tree / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
-    (tree / "DEBIAN/postinst").chmod(0o755)
+    for name in ("DEBIAN/postinst", "usr/share/grafana/bin/grafana"):
+        (tree / name).chmod(0o755)
     out.mkdir()
     command = ["dpkg-deb", "--build", "--root-owner-group", str(tree), str(out / "grafana.deb")]
     subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
     return out
+
+
+def build_repository(folder: Path) -> Path:
+    """A directory to serve over HTTP, laid out as Grafana's repository is."""
+    out = build_stub(folder)
+    package = (out / "grafana.deb").read_bytes()
+    index = f"{CONTROL}Filename: grafana.deb\nSize: {len(package)}\nSHA256: {sha256(package)}\n"
+    suite, listed = out / "dists/stable", "main/binary-all/Packages"
+    (suite / listed).parent.mkdir(parents=True)
+    (suite / listed).write_text(index)
+    (suite / "Release").write_text(
+        "Suite: stable\nComponents: main\nArchitectures: all amd64 arm64\n"
+        "Date: Wed, 01 Jan 2025 00:00:00 UTC\n"
+        f"SHA256:\n {sha256(index.encode())} {len(index)} {listed}\n"
+    )
+    with tempfile.TemporaryDirectory() as home:  # a short path, for the socket of gpg's agent
+        gpg = ["gpg", "--homedir", home, "--batch", "--quiet", "--passphrase="]
+        try:
+            for words in (
+                ["--quick-generate-key", "tests@localhost", "ed25519", "sign", "never"],
+                ["--output", out / "gpg.key", "--armor", "--export"],
+                ["--output", suite / "InRelease", "--clearsign", suite / "Release"],
+            ):
+                subprocess.run([*gpg, *words], check=True)
+        finally:
+            subprocess.run(["gpgconf", "--homedir", home, "--kill", "gpg-agent"], check=True)
+    return out
+
+
+def sha256(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()

@@ -1,7 +1,8 @@
-"""docs/operating/install.md, typed as it is written: from a fresh clone to a monitored cluster.
+"""docs/operating/install.md, typed as it is written: from nothing to a monitored cluster.
 
-Only addresses are filled in. The page's first block needs a package index, which a lab's network
-lacks, so the shell enters that network after it. UV_PYTHON chooses the controller's Python.
+Only the repository's URL and addresses are filled in. The deployment needs a package index, which a
+lab's network lacks, so the shell enters that network afterwards. UV_PYTHON chooses the controller's
+Python.
 """
 
 import json
@@ -9,19 +10,28 @@ import os
 import re
 import shlex
 import subprocess
+import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-import yaml
 
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import CONTROLLER, HostCounts
+from tests.fleet.grafana_stub import build_repository
 from tests.fleet.plays import PLAY_SECONDS, PROGRAM, ROOT, booted, figure
 
 pytestmark = pytest.mark.fleet
 
 EXAMPLE = HostCounts(pairs=2, nameservers=3, monitors=1)
+HOSTS = {
+    "10.20.0.11": "ns1", "10.20.0.12": "ns2", "10.20.0.13": "ns3", "10.20.0.31": "monitor1",
+    "10.20.0.21": "broker-a0", "10.20.0.22": "broker-a1",
+    "10.20.0.23": "broker-b0", "10.20.0.24": "broker-b1",
+}  # fmt: skip
+MIRROR_PORT = 8000
 OF_OUR_ENVIRONMENT = re.compile(
     r"VIRTUAL_ENV|UV_PROJECT_ENVIRONMENT|UV_NO_SYNC|PYTHONPATH|ANSIBLE_.*|BROKER_TRIO_.*"
 )
@@ -31,37 +41,24 @@ install -d -o operator -m 700 ~operator/.ssh
 install -o operator -m 600 /root/.ssh/authorized_keys ~operator/.ssh
 echo 'umask 027' > ~operator/.bashrc
 echo 'operator ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/operator
+rm -f /etc/apt/sources.list /etc/apt/sources.list.d/*  # which a lab cannot reach
 """
 
 
-def deploy_blocks(clone: Path) -> list[str]:
-    page = (clone / "docs/operating/install.md").read_text()
-    section = page.partition("\n## Deploy\n")[2].partition("\n## ")[0]
+def blocks(heading: str) -> list[str]:
+    page = (ROOT / "docs/operating/install.md").read_text()
+    section = page.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
     return re.findall(r"(?ms)^```sh\n(.*?)^```", section)
 
 
-def addresses(clone: Path, lab: Lab) -> dict[str, str]:
-    """The lab's address for each of the example's."""
-    groups = yaml.safe_load((clone / "inventory/example/hosts.yml").read_text())
-    return {
-        host["ansible_host"]: lab.plan.host(name).address
-        for group in groups.values()
-        for name, host in group["hosts"].items()
-        if host  # a host of several groups has its address once
-    }
-
-
-def write_editor(path: Path, replacements: dict[str, str]) -> None:
-    """An $EDITOR that fills in the hosts' addresses and the controller's network."""
-    edits = [rf"s#\b{old}\b#{new}#" for old, new in replacements.items()]
-    edits.append(rf"s#^(base_(client|operator)_networks:).*#\1 [{CONTROLLER}/32]#")
-    script = "\n".join(edits)
-    path.write_text(f'#!/bin/sh\nexec sed -i -E {shlex.quote(script)} "$@"\n')
-    path.chmod(0o755)
+def filled_in(commands: str, lab: Lab) -> str:
+    commands = commands.replace("git+URL", f"git+{ROOT.as_uri()}")
+    commands = re.sub(r"10\.[34]0\.0\.0/\d+", f"{CONTROLLER}/32", commands)
+    return re.sub(r"10\.20\.0\.\d+", lambda found: lab.plan.host(HOSTS[found[0]]).address, commands)
 
 
 def provision(lab: Lab) -> None:
-    """Give each host the example's `ansible_user`, with a strict umask."""
+    """Give each host the page's ssh user, with a strict umask."""
     for host in lab.plan.hosts:
         lab.execute(host.name, "bash", "-ec", PROVISION)
     *ssh, name = lab.ssh_command("ns1")
@@ -69,44 +66,63 @@ def provision(lab: Lab) -> None:
     assert umask == "0027\n"
 
 
-def type_page(clone: Path, lab: Lab, home: Path) -> str:
-    """Run the page's commands; returns their output.
+@contextmanager
+def grafana_mirror(lab: Lab, home: Path) -> Iterator[None]:
+    """A repository in the lab's network, and an $EDITOR that enters it into the inventory."""
+    line = f"grafana_repository: http://{CONTROLLER}:{MIRROR_PORT}"
+    (home / "editor").write_text(f'#!/bin/sh\necho "{line}" >> "$1"\n')
+    (home / "editor").chmod(0o755)
+    serve = [sys.executable, "-m", "http.server", str(MIRROR_PORT), "--bind", CONTROLLER]
+    serve += ["--directory", str(build_repository(home / "grafana"))]
+    with subprocess.Popen(lab.network_command(serve)) as server:
+        try:
+            yield
+        finally:
+            server.terminate()
 
-    Its `site.yml` is repeated before the last block, which gives Prometheus time for a scrape.
+
+def type_page(lab: Lab, home: Path) -> str:
+    """Run the page's commands in an empty directory; returns their output.
+
+    The check of the monitoring comes last, which gives Prometheus time for a scrape.
     """
-    replacements = addresses(clone, lab)
-    write_editor(home / "editor", replacements)
-    install, *deploy, targets = deploy_blocks(clone)
-    (site,) = re.findall(r".*/site\.yml\n", "".join(deploy))
-    commands = "".join([*deploy, site, targets])
-    commands = re.sub(r"10\.20\.0\.\d+", lambda found: replacements[found[0]], commands)
+    *first, monitoring, encrypt = blocks("Use the cluster")
+    later = filled_in("".join([*first, encrypt, monitoring]), lab)
     bash = ["bash", "-e", "-o", "pipefail", "-c"]
-    inside = lab.network_command(["env", f"HOME={home}", "no_proxy=*", *bash, commands])
+    inside = lab.network_command(["env", f"HOME={home}", "no_proxy=*", *bash, later])
+    commands = f"{filled_in(''.join(blocks('Deploy')), lab)}exec {shlex.join(inside)}"
     environment = {k: v for k, v in os.environ.items() if not OF_OUR_ENVIRONMENT.fullmatch(k)}
     environment |= {
         "EDITOR": str(home / "editor"),
         "LC_ALL": "C.UTF-8",
+        "PATH": f"{home / 'bin'}{os.pathsep}{os.environ['PATH']}",
+        "UV_TOOL_DIR": str(home / "tools"),
+        "UV_TOOL_BIN_DIR": str(home / "bin"),
+        "UV_CACHE_DIR": subprocess.check_output(["uv", "cache", "dir"], text=True).strip(),
+        "XDG_CACHE_HOME": str(home / "cache"),  # without a bundle of an earlier run
         # what an operator has in ~/.ssh, which ssh does not look for below $HOME
         "ANSIBLE_SSH_COMMON_ARGS": f"-F {lab.folder}/ssh_config",
         "ANSIBLE_SSH_CONTROL_PATH_DIR": str(lab.folder / "cp"),
     }
     log = home / "output.log"
+    (home / "work").mkdir()
     with log.open("wb") as out:
         done = subprocess.run(
-            [*bash, f"{install}exec {shlex.join(inside)}"], cwd=clone, env=environment,
-            stdin=subprocess.DEVNULL, stdout=out, stderr=out, timeout=PLAY_SECONDS, check=False,
+            [*bash, commands], cwd=home / "work", env=environment, stdin=subprocess.DEVNULL,
+            stdout=out, stderr=out, timeout=PLAY_SECONDS, check=False,
         )  # fmt: skip
     assert done.returncode == 0, log.read_text()[-6000:]
     return log.read_text()
 
 
-def send_by_grpc(clone: Path, lab: Lab, home: Path, topic: str) -> subprocess.CompletedProcess[str]:
-    """One message through each proxy, as the page's account `shop`."""
+def send_by_grpc(lab: Lab, home: Path, topic: str) -> subprocess.CompletedProcess[str]:
+    """One message through each proxy, as the page's account `operator`."""
+    mine = home / "work/inventory/mine"
     hosts = [host.address for host in lab.plan.hosts if host.group == "nameservers"]
     words = [*PROGRAM, "ledger", "write", topic, "--json", "-o", str(home / f"{topic}.cbor")]
     words += [f"--proxy={host}:8081" for host in hosts] + ["--count", str(len(hosts))]
-    words += ["--user", "shop", "--secret-file", f"{home}/.broker-trio/shop.secret"]
-    words += ["--ca-file", f"{clone}/inventory/mine/tls/ca.pem", "-n", hosts[0], "--timeout", "60"]
+    words += ["--user", "operator", "--secret-file", f"{mine}/.operator.secret"]
+    words += ["--ca-file", f"{mine}/.tls/ca.pem", "-n", hosts[0], "--timeout", "60"]
     return subprocess.run(
         lab.network_command(words), cwd=ROOT, capture_output=True, text=True, check=False
     )
@@ -114,31 +130,32 @@ def send_by_grpc(clone: Path, lab: Lab, home: Path, topic: str) -> subprocess.Co
 
 @pytest.mark.usefixtures("lab_can_run")
 def test_install_page_deploys_a_secured_monitored_cluster(tmp_path: Path) -> None:
-    """A message is sent and read with TLS, the proxies take signed gRPC calls over TLS, the
-    console shows the cluster after a sign-in, all targets are up, a second run changes nothing."""
-    began, clone = time.monotonic(), tmp_path / "clone"
-    subprocess.run(["git", "clone", "--quiet", ROOT, clone], check=True)
-    with booted("page", EXAMPLE) as lab:
+    """A message is sent and read with TLS, the proxies take signed gRPC calls over TLS, console
+    and Grafana take their sign-ins, all targets are up, and a second run changes nothing."""
+    assert len("".join(blocks("Deploy")).replace("\\\n", "").splitlines()) == 4
+    began = time.monotonic()
+    with booted("page", EXAMPLE) as lab, grafana_mirror(lab, tmp_path):
         provision(lab)
-        output = type_page(clone, lab, tmp_path)
-        signed, denied = (send_by_grpc(clone, lab, tmp_path, one) for one in ("orders", "payroll"))
+        output = type_page(lab, tmp_path)
+        signed, denied = (send_by_grpc(lab, tmp_path, one) for one in ("orders", "payroll"))
         hosts = lab.plan.hosts
         secrets = lab.execute("monitor1", "ls", "/etc/broker-trio/secrets").stdout
     figure("install page", seconds=round(time.monotonic() - began, 1))
 
+    assert f"{tmp_path}/tools/" in os.path.realpath(tmp_path / "bin/ansible-playbook")
+    assert "as an inventory source" not in output, "Ansible took a key for a list of hosts"
     assert "first order" in output.splitlines()
     assert signed.returncode == 0, signed.stderr
     assert json.loads(signed.stdout)["acknowledged"] == EXAMPLE.nameservers
     assert ":8081: shop may not Pub on Topic:payroll" in denied.stderr
     assert output.count(':8083/metrics"') == EXAMPLE.nameservers
     assert {"broker-a", "broker-b"} <= set(output.splitlines()), "the console's first page"
+    assert "Broker Trio / Overview" in output.splitlines(), "Grafana's home page"
     assert not secrets.strip(), "the console's host has the cluster secret"
-    targets = re.findall(r'"scrapeUrl": "(https?)://([\d.]+):.*\n *"health": "(\w+)"', output)
+    targets = re.findall(r'"scrapeUrl":"(https?)://([\d.]+):.*\n"health":"(\w+)"', output)
     assert {health for _, _, health in targets} == {"up"}, targets
     programs = {host.address for host in hosts if host.group != "monitors"}
     assert programs == {address for scheme, address, _ in targets if scheme == "https"}
     last_recap = output.rpartition("PLAY RECAP")[2]
     changed = dict(re.findall(r"(?m)^(\S+) +: ok=\d+ +changed=(\d+)", last_recap))
     assert {host.name: "0" for host in hosts} == changed
-    untracked = subprocess.check_output(["git", "status", "--short", "-uall"], cwd=clone, text=True)
-    assert not re.search(r"\.key|vault", untracked), "git would add the cluster's secrets"

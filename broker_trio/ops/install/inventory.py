@@ -36,7 +36,7 @@ ansible_pipelining: true
 
 # The hosts' firewall opens the cluster's ports to these networks and to the inventory's hosts only.
 base_client_networks: $clients
-# Networks that may reach Grafana, and Prometheus and Alertmanager, which have no login.
+# Networks that may reach Prometheus, Alertmanager and the node exporters, which have no login.
 base_operator_networks: $operators
 
 # Clients need an account and TLS. The secrets are in the vault files beside this one.
@@ -50,6 +50,10 @@ broker_pair_key: "{{ vault_broker_pair_key }}"
 broker_takeover: auto
 # Messages belong on a file system of their own, mounted at /var/lib/broker-trio or at broker_data.
 broker_on_root_disk: false
+
+# Monitors get Grafana from its makers' repository, or from a mirror in grafana_repository.
+grafana_install: true
+grafana_admin_password: "{{ vault_grafana_admin_password }}"
 
 # The playbook site creates these topics and consumer groups, and changes them if they differ.
 topics:
@@ -104,10 +108,11 @@ def refuse_used(folder: Path) -> None:
 def write_inventory(folder: Path, cluster: NewCluster) -> list[Path]:
     """Returns the new files. Raises `GuardRefused`."""
     refuse_used(folder)
-    operator = secrets.token_hex(SECRET_BYTES)
+    operator, grafana = secrets.token_hex(SECRET_BYTES), secrets.token_hex(SECRET_BYTES)
+    logins = f'vault_operator_secret: "{operator}"\nvault_grafana_admin_password: "{grafana}"\n'
     public = {"hosts.yml": _hosts_text(cluster), f"{VARIABLES}/main.yml": _main_text(cluster)}
     private = {
-        f"{VARIABLES}/{LOGINS}": f'---\nvault_operator_secret: "{operator}"\n',
+        f"{VARIABLES}/{LOGINS}": f"---\n{logins}",
         OPERATOR_SECRET: f"{operator}\n",
     }
     (folder / VARIABLES).mkdir(parents=True)

@@ -16,6 +16,7 @@ from rmq_inventory.instances import (
     nameservers_of,
 )
 from rmq_inventory.messages import per_mistake
+from rmq_inventory.monitoring import monitoring_problems
 from rmq_inventory.security.modes import mode_problems
 from rmq_inventory.stateless import stateless_problems
 from rmq_inventory.takeover import floating_problems
@@ -128,6 +129,7 @@ def cluster_problems(hostvars: HostVars, groups: Groups, known: Known) -> list[s
     problems += floating_problems(hostvars, groups)
     problems += mode_problems(hostvars, groups)
     problems += stateless_problems(hostvars, groups)
+    problems += monitoring_problems(hostvars, groups)
     problems += key_problems(hostvars, instances)
     return problems + per_mistake(mistakes(hostvars, groups, known), groups)
 

@@ -33,6 +33,7 @@ from rmq_inventory.instances import (
     proxy_ports,
 )
 from rmq_inventory.messages import Found, per_mistake
+from rmq_inventory.monitoring import grafana_ports
 from rmq_inventory.reach import blocked, is_new_host
 from rmq_inventory.releases import Answer, kept_release, knows_stateless
 from rmq_inventory.systems import (
@@ -193,6 +194,9 @@ def host_cautions(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) 
         yield from blocked(variables)
     for name, port in monitoring_of(variables, groups).items():
         if (who := facts["taken"].get(str(port))) not in (None, f"{name}.service"):
+            yield taken(port, who)
+    for port in grafana_ports(variables, groups):
+        if (who := facts["taken"].get(str(port))) not in (None, "grafana-server.service"):
             yield taken(port, who)
     replaces = read_boolean(variables.get("monitoring_replace_files", False))
     for path in facts["foreign"]:

@@ -13,6 +13,7 @@ from typing import Any
 import yaml
 
 from rmq_inventory.instances import PROGRAMS, Facts, Groups, HostVars, facts_of, hosts_of
+from rmq_inventory.monitoring import grafana_ports, installs_node_exporter
 from rmq_inventory.variables import Variables, option
 
 SYSTEMS_FILE = Path(__file__).resolve().parents[2] / "vars/systems.yml"
@@ -96,7 +97,8 @@ def missing_packages(variables: Variables, groups: Groups) -> list[str]:
 def monitoring_of(variables: Variables, groups: Groups) -> dict[str, int]:
     """The ports of the monitoring programs on a host, by the name of their package and unit."""
     host, found = variables.get("inventory_hostname"), {}
-    if groups.get("monitors") and host in hosts_of(groups, (*PROGRAMS, "monitors")):
+    is_monitored = host in hosts_of(groups, (*PROGRAMS, "monitors"))
+    if is_monitored and installs_node_exporter(variables, groups):
         found["prometheus-node-exporter"] = option(variables, "node_exporter_port")
     if host in groups.get("monitors", []):
         found["prometheus"] = option(variables, "prometheus_port")
@@ -187,6 +189,8 @@ def package_problems(variables: Variables, groups: Groups) -> Iterator[str]:
     if not system["packages"]:
         for name in needed_programs(variables, groups):
             yield f"{name} is missing: install it"
+        if grafana_ports(variables, groups):
+            yield f"grafana_install: {system['name']} has neither apt nor dnf; write false"
     if system["monitoring"] == "packages" and system["packages"] != "apt":
         yield f"base_monitoring_source: {system['name']} has no such packages; write archives"
 
@@ -197,4 +201,6 @@ def needed_modules(variables: Variables) -> dict[str, str]:
     manager = facts["firewall"].get("manager") if option(variables, "base_firewall") else ""
     found = {"firewalld": "ansible.posix.firewalld", "ufw": "community.general.ufw"}
     needed = {found[manager]: manager} if manager else {}
+    if variables.get("grafana_url"):
+        needed["community.grafana.grafana_dashboard"] = "grafana_url"
     return needed | ({"community.general.sefcontext": "SELinux"} if facts["selinux"] else {})

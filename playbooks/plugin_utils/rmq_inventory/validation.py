@@ -38,6 +38,11 @@ RUNS_ON = {
     "prometheus": "monitors", "alertmanager": "monitors", "grafana": "monitors",
 }  # fmt: skip
 """The group of each role; other roles run on all hosts."""
+OF_EXPORTS = (
+    "prometheus_export_dir", "prometheus_export_hosts", "prometheus_export_group",
+    "prometheus_export_seen_as", "grafana_url", "grafana_token", "grafana_prometheus_url",
+)  # fmt: skip
+"""Variables of monitoring roles that are read without monitors too."""
 OF_PLAYS = {"broker_trio_cluster", "broker_trio_lock"}
 
 
@@ -50,6 +55,7 @@ def unreadable(hostvars: HostVars, groups: Groups) -> list[Unread]:
     for host in hosts_of(groups):
         names = {
             *OF_NO_ROLE,
+            *(OF_EXPORTS if host in hosts_of(groups, PROGRAMS) else ()),
             *(name for role in roles_of(host, groups) for name in role_specs()[role]),
         }
         variables = hostvars[host]
@@ -67,7 +73,7 @@ def roles_of(host: str, groups: Groups) -> list[str]:
     """The roles that run on a host."""
     on = {role for role, group in RUNS_ON.items() if host in groups.get(group, [])}
     on |= {"grpc_proxy"} if host in proxy_hosts(groups) else set()
-    on |= {"base", "runtime"} | ({"node_exporter"} if groups.get("monitors") else set())
+    on |= {"base", "runtime", "node_exporter"}
     return [role for role in role_specs() if role in on]
 
 

@@ -50,7 +50,7 @@ EXAMPLES = {"cluster_name": "orders"}
 """Example values of options without a default."""
 SECRETS = (
     "broker_pair_key", "alertmanager_page", "alertmanager_ticket", "alertmanager_watchdog",
-    "accounts", "tls_key", *VAULTED,
+    "accounts", "tls_key", "grafana_admin_password", "grafana_token", *VAULTED,
 )  # fmt: skip
 """Options whose values no message repeats."""
 

@@ -45,10 +45,8 @@ class Rendered:
     @functools.cache  # noqa: B019 - a test's inventory ends with it
     def role(self, name: str) -> tuple[Play, Any]:
         """A play with this role alone, and its first task."""
-        monitoring = str(PLAYBOOKS / "monitoring.yml")
-        plays = self.loader.load_from_file(monitoring, trusted_as_template=True)
         data = {
-            "hosts": "all", "gather_facts": False, "vars": plays[-1]["vars"],
+            "hosts": "all", "gather_facts": False,
             "vars_files": [str(PLAYBOOKS / "vars/cluster.yml")],
         }  # fmt: skip
         roles = [str(PLAYBOOKS / "roles" / name)]
@@ -59,7 +57,7 @@ class Rendered:
         """What an expression is worth in a role on a host, with all that a play's files add."""
         play, task = self.role(role)
         found = self.variables.get_vars(play=play, host=self.inventory.get_host(host), task=task)
-        more = {"playbook_dir": str(PLAYBOOKS), "ansible_check_mode": False, **more}
+        more = {"ansible_check_mode": False, **more}
         templar = Templar(loader=self.loader, variables={**found, **more})
         return templar.template(trust_as_template("{{ " + expression + " }}"))
 

@@ -82,6 +82,8 @@ def ours() -> list[Path]:
 UNJUDGED = {
     "prometheus_login": "a secret and the CA, which preflight has checked",
     "{{ broker_key_file }}": "a secret, whose length preflight looks at",
+    "{{ grafana_password_file }}": "a secret, whose length preflight looks at",
+    "{{ grafana_drop_in }}": "written before the unit that it extends is installed",
     "kind ~ '.yaml.j2'": "YAML, for which hosts have no program; the verify stage asks Grafana",
 }
 
@@ -113,12 +115,14 @@ def test_secrets_are_hidden() -> None:
         for task in tasks_of(path):
             files = task.get("rmq_files", {}).get("files", [])
             content = str(task.get("ansible.builtin.copy", {}).get("content", "")) + str(files)
-            carries = re.search("pair_key|bt_secret_files|prometheus_login", content)
+            carries = re.search(
+                "pair_key|bt_secret_files|prometheus_login|export_secret|admin_password", content
+            )
             if carries or task.keys() & {"rmq_accounts", "rmq_rotate"}:
                 seen += 1
                 hidden = "no_log" in task and task.get("diff") is False
                 shown += [] if hidden else [task["name"]]
-    assert seen == 5
+    assert seen == 7
     assert shown == []
 
 

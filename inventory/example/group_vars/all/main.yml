@@ -3,8 +3,7 @@ cluster_name: orders-prod
 ansible_user: operator
 
 # Clients need an account and TLS. `broker-trio secure inventory/mine` makes the CA and the cluster's own secrets.
-# Give each application an account, and keep its secret in a vault. Set `accounts` in one file only: if you
-# followed docs/operating/install.md, add them with `ansible-vault edit` to vault_accounts.yml.
+# Give each application an account, and keep its secret in a vault. Set `accounts` in one file only.
 # accounts:
 #   - {name: shop, secret: "{{ vault_shop_secret }}", allow: [{topic: orders, actions: [Pub]}]}
 #   - {name: billing, secret: "{{ vault_billing_secret }}", allow: [{topic: orders, actions: [Sub]}, {group: billing, actions: [Sub]}]}
@@ -19,6 +18,10 @@ broker_pair_key: "{{ vault_broker_pair_key }}"
 
 # Automatic failover: a pair replaces a lost master, or runs degraded without its slave. With manual, run failover.yml.
 broker_takeover: auto
+
+# Grafana on the monitors, from its makers' repository.
+# grafana_install: true
+# grafana_admin_password: "{{ vault_grafana_admin_password }}"
 
 # Data directory of a broker: a dedicated volume, mounted before the first deployment.
 # broker_data: /srv/broker-trio

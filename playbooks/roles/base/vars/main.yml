@@ -1,7 +1,7 @@
 ---
 base_allowed: "{{ hostvars | bt_allowed(groups, inventory_hostname) }}"
 base_monitoring_ports: >-
-  {{ ([node_exporter_port | default(9100)] if groups['monitors'] | default([]) else [])
+  {{ ([node_exporter_port | default(9100)] if installs_node_exporter else [])
      + ([prometheus_port | default(9090), alertmanager_port | default(9093), grafana_port | default(3000)]
         if 'monitors' in group_names else []) }}
 base_foreign_ports: "{{ host_now.facts.taken | map('int') | list }}" # another program may keep a proxy's port until the upgrade

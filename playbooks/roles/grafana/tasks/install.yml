@@ -1,22 +1,30 @@
 ---
-- name: Copy the packages
-  ansible.builtin.copy:
-    src: "{{ grafana_package }}/"
-    dest: "{{ grafana_folder }}/"
-    owner: root
-    group: root
-    mode: "0644"
-    directory_mode: "0755"
-  when: grafana_package | length > 0 and not ansible_check_mode
+- name: Look for Grafana
+  ansible.builtin.command:
+    argv: [systemctl, cat, grafana-server.service]
+  register: grafana_unit
+  changed_when: false
+  check_mode: false
+  failed_when: false # it is missing on a new host
 
-- name: Install Grafana if it is missing and a package is given
-  rmq_debs:
-    packages: [grafana]
-    folder: "{{ grafana_folder if grafana_package | length > 0 else '' }}"
-    install: "{{ grafana_package | length > 0 }}"
-  register: grafana_is
+# Before the package, so that the next run still knows that an interrupted installation was ours.
+- name: Set the port, the home page and the first password
+  rmq_files:
+    folders: [{path: "{{ grafana_drop_in | dirname }}"}]
+    files:
+      - path: "{{ grafana_drop_in }}"
+        content: "{{ lookup('ansible.builtin.template', 'drop-in.conf.j2') }}"
+  when: grafana_is_ours
 
-- name: Report that dashboards are skipped
+- name: Install the package
+  ansible.builtin.include_tasks:
+    file: "../../../tasks/grafana_{{ my_system.packages }}.yml"
+    apply: {tags: [grafana_install, grafana_configure, grafana_service, grafana_verify]}
+  when: grafana_package | length > 0 or grafana_from_repository
+
+- name: Report what is left to the operator
   ansible.builtin.debug:
-    msg: "{{ inventory_hostname }} has no Grafana and grafana_package is not set: its dashboards are skipped"
-  when: grafana_is.versions | length == 0 and not grafana_is is changed
+    msg: >-
+      {{ 'this Grafana was installed by somebody else, so it keeps its password and home page; -e monitoring_replace_files=true sets ours'
+         if grafana_is_there else 'no Grafana here, so its dashboards are skipped: set grafana_install, or grafana_url' }}
+  when: not grafana_is_ours and (grafana_install | bool or not (grafana_is_there or grafana_url))

@@ -3,9 +3,10 @@
   rmq_files:
     apply:
       - name: grafana # Grafana notices changed dashboards by itself
-        files: ["{{ grafana_files[0].path }}", "{{ grafana_files[1].path }}"]
+        files: "{{ grafana_files[:2] | map(attribute='path') + ([grafana_drop_in] if grafana_is_ours else []) }}"
         run:
+          - systemctl daemon-reload
           - systemctl enable --quiet grafana-server.service
           - systemctl restart grafana-server.service
         holds: systemctl is-active --quiet grafana-server.service
-  when: grafana_is.versions | length > 0
+  when: grafana_is_there

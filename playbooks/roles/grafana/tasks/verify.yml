@@ -6,4 +6,17 @@
   until: grafana_answer.status == 200
   retries: 120
   delay: 1
-  when: grafana_is.versions | length > 0 and not ansible_check_mode
+  when: grafana_is_there and not ansible_check_mode
+
+# Grafana reads its setting only when it creates the account. This needs its database, so a first start.
+- name: Apply a changed admin password
+  rmq_files:
+    apply:
+      - name: grafana-password
+        files: ["{{ grafana_password_file }}"]
+        run:
+          - >-
+            runuser -u grafana -- sh -c '/usr/share/grafana/bin/grafana cli --homepath=/usr/share/grafana --config=/etc/grafana/grafana.ini
+            --configOverrides="cfg:default.paths.data=/var/lib/grafana cfg:default.paths.logs=/var/log/grafana"
+            admin reset-admin-password --password-from-stdin < {{ grafana_password_file }}'
+  when: grafana_is_ours

@@ -8,3 +8,7 @@ prometheus_compat_rocketmq_exporter: false
 prometheus_arguments: []
 prometheus_scrape_configs: []
 prometheus_version: 3.5.0
+prometheus_export_dir: ""
+prometheus_export_hosts: []
+prometheus_export_group: ""
+prometheus_export_seen_as: ""

@@ -47,3 +47,20 @@ argument_specs:
         type: str
         default: 3.5.0
         description: Version of the release archive, on hosts that install from archives.
+      prometheus_export_dir:
+        type: str
+        default: ""
+        description: Directory for the files that an existing Prometheus needs; empty writes none.
+      prometheus_export_hosts:
+        type: list
+        elements: str
+        default: []
+        description: Hosts on which that directory is; empty means the controller.
+      prometheus_export_group:
+        type: str
+        default: ""
+        description: Group that may read the exported secret; empty means prometheus, and your own on the controller.
+      prometheus_export_seen_as:
+        type: str
+        default: ""
+        description: Path of that directory for Prometheus, if it is copied or mounted elsewhere.

@@ -1,0 +1,27 @@
+---
+# Gives an existing Prometheus its files (prometheus_export_dir), and an existing Grafana its dashboards (grafana_url).
+- name: Preflight
+  ansible.builtin.import_playbook: preflight.yml
+  when: preflight_passed is not defined
+
+- name: Existing monitoring
+  hosts: nameservers:brokers
+  gather_facts: false
+  any_errors_fatal: true
+  vars_files: [vars/cluster.yml]
+  vars:
+    export_wanted: >-
+      {{ ['prometheus'] * (prometheus_export_dir | default('', true) | length > 0) + ['grafana'] * (grafana_url | default('', true) | length > 0) }}
+  tags: [monitoring_export]
+  tasks:
+    - name: Fail if there is nothing to export
+      ansible.builtin.fail:
+        msg: set prometheus_export_dir for an existing Prometheus, or grafana_url for an existing Grafana
+      when: export_wanted | length == 0 and not export_optional | default(false)
+      run_once: true
+
+    - name: Export
+      ansible.builtin.include_tasks: {file: "tasks/export_{{ export_kind }}.yml", apply: {tags: [monitoring_export]}}
+      loop: "{{ export_wanted }}"
+      loop_control: {loop_var: export_kind}
+      when: inventory_hostname == ansible_play_hosts[0]

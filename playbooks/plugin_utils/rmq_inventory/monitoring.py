@@ -1,0 +1,225 @@
+"""Decides who monitors a cluster, and computes the files for a Prometheus that is not ours.
+
+That Prometheus has other targets, alerts and maybe clusters. So our jobs carry the cluster's name,
+and our rules, route and inhibitions match only series with the cluster's label.
+"""
+
+import grp
+import json
+import os
+import pwd
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from rmq_inventory.controller import PLAYBOOKS, local, shipped
+from rmq_inventory.instances import PROGRAMS, Groups, HostVars, hosts_of
+from rmq_inventory.security.modes import accounts_of, checked_names, mode
+from rmq_inventory.variables import Variables, option
+
+OUR_FOLDER = "/etc/prometheus/broker-trio"
+CONTROLLER = "localhost"
+PASSWORD_CHARS_MIN = 8
+HEADER = "# Written by broker-trio's playbooks, which replace it.\n"
+ROUTES = PLAYBOOKS / "roles/alertmanager/templates/alertmanager.yml.j2"
+OF_PROMETHEUS_ITSELF = re.compile(r"\bprometheus_|^vector\(1\)$")
+SELECTOR = re.compile(
+    r"""
+      "[^"]*" | \b(?:by|on|without|ignoring|group_left|group_right)\s*\([^)]*\)  # not metrics
+    | \b(?P<metric>up|\w+[_:][\w:]+)\b (?![\w:]|\s*\(|\s+(?:by|without)\b) (?:\{(?P<labels>[^}]*)\})?
+    """,
+    re.VERBOSE,
+)
+
+
+def installs_node_exporter(variables: Variables, groups: Groups) -> bool:
+    """Whether the playbooks install a host's node exporter."""
+    wanted = variables.get("node_exporter_mode", "auto")
+    return bool(wanted == "install" or (wanted == "auto" and groups.get("monitors")))
+
+
+def has_node_exporter(variables: Variables, groups: Groups) -> bool:
+    """Whether a host has a node exporter to scrape, ours or the operator's."""
+    is_theirs = variables.get("node_exporter_mode") == "existing"
+    return is_theirs or installs_node_exporter(variables, groups)
+
+
+def grafana_ports(variables: Variables, groups: Groups) -> list[int]:
+    """The port of the Grafana that the playbooks install on a host, if they do."""
+    is_monitor = variables.get("inventory_hostname") in groups.get("monitors", [])
+    installs = is_monitor and option(variables, "grafana_install")
+    return [option(variables, "grafana_port")] if installs else []
+
+
+def monitored_hosts(hostvars: HostVars, groups: Groups) -> str:
+    """The pattern of a play for the monitors and the hosts that get a node exporter."""
+    servers = [hostvars[host] for host in hosts_of(groups, PROGRAMS) if host in hostvars]
+    wanted = PROGRAMS if any(installs_node_exporter(each, groups) for each in servers) else ()
+    return ":".join(name for name in (*wanted, "monitors") if groups.get(name)) or "!all"
+
+
+def monitoring_problems(hostvars: HostVars, groups: Groups) -> list[str]:
+    """Variables of Grafana and of the export that do not go together."""
+    problems = [
+        f"{host}: grafana_install needs a grafana_admin_password of at least {PASSWORD_CHARS_MIN} "
+        "characters (keep it in the vault)"
+        for host in groups.get("monitors", [])
+        if option(hostvars[host], "grafana_install")
+        and len(option(hostvars[host], "grafana_admin_password")) < PASSWORD_CHARS_MIN
+    ]
+    for variables in [hostvars[host] for host in hosts_of(groups, PROGRAMS)[:1]]:
+        problems += _export_problems(variables, groups)
+    return problems
+
+
+def _export_problems(variables: Variables, groups: Groups) -> Iterator[str]:
+    folder = option(variables, "prometheus_export_dir")
+    if option(variables, "prometheus_export_hosts") and not folder.startswith("/"):
+        yield "prometheus_export_hosts needs an absolute prometheus_export_dir, such as /etc/prometheus"
+    if url := option(variables, "grafana_url"):
+        if not re.match(r"https?://", url):
+            yield f"grafana_url: {url!r} is not a URL; write one like https://grafana.example"
+        if not option(variables, "grafana_token"):
+            yield "grafana_url needs grafana_token, of a service account with the role Admin"
+        if not (groups.get("monitors") or option(variables, "grafana_prometheus_url")):
+            yield "grafana_url needs grafana_prometheus_url in an inventory without monitors"
+
+
+def exports(variables: Variables) -> list[dict[str, Any]]:
+    """Where the files for an existing Prometheus go, and who owns them there."""
+    parent = option(variables, "prometheus_export_dir")
+    if not parent:
+        return []
+    folder, group = f"{parent}/{_name(variables)}", option(variables, "prometheus_export_group")
+    if hosts := option(variables, "prometheus_export_hosts"):
+        places = [{"host": host, "folder": folder, "become": True} for host in hosts]
+        return [place | {"owner": "root", "group": group or "prometheus"} for place in places]
+    user, own_group = pwd.getpwuid(os.getuid()).pw_name, grp.getgrgid(os.getgid()).gr_name
+    place = {"host": CONTROLLER, "folder": local(os.path.expanduser(folder)), "become": False}
+    return [place | {"owner": user, "group": group or own_group}]
+
+
+def scrapers(variables: Variables, groups: Groups) -> list[dict[str, Any]]:
+    """Every place that has our targets and CA: the monitors, and the exports."""
+    ours = {"folder": OUR_FOLDER, "become": True, "owner": "root", "group": "root"}
+    return [{"host": host, **ours} for host in groups.get("monitors", [])] + exports(variables)
+
+
+def export_files(
+    hostvars: HostVars, groups: Groups, place: Mapping[str, Any], texts: Mapping[str, str]
+) -> list[dict[str, Any]]:
+    """`files` for rmq_files. `texts` are the CA and the targets by their names, written last."""
+    variables = hostvars[groups["nameservers"][0]]
+    seen_as = option(variables, "prometheus_export_seen_as")
+    folder = f"{seen_as}/{_name(variables)}" if seen_as else place["folder"]
+    trees = {
+        "scrape_configs.yml": {"scrape_configs": list(_jobs(hostvars, groups, folder))},
+        "rules.yml": {"groups": list(_rule_groups(variables))},
+        "alertmanager.yml": _routing(variables),
+    }
+    plain = json.loads(json.dumps(trees))  # YAML refuses Ansible's own types
+    files = {
+        name: HEADER + yaml.safe_dump(tree, sort_keys=False, width=1000)
+        for name, tree in plain.items()
+    }
+    files |= {name: text for name, text in texts.items() if text}
+    return [_file(place, name, text, "0644") for name, text in files.items()]
+
+
+def export_secret(variables: Variables, place: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """The file with the secret of the account `prometheus`, in a cluster with accounts."""
+    if mode(variables, "auth") == "disabled":
+        return []
+    account = next(each for each in accounts_of(variables) if each["name"] == "prometheus")
+    return [_file(place, "secret", account["secret"], "0640")]
+
+
+def scoped(expression: str, cluster: str) -> str:
+    """A query whose selectors match only this cluster's series."""
+
+    def narrowed(found: re.Match[str]) -> str:
+        labels = ",".join(filter(None, [_matcher(cluster), found["labels"]]))
+        return f"{found['metric']}{{{labels}}}" if found["metric"] else found[0]
+
+    return SELECTOR.sub(narrowed, expression)
+
+
+def _file(place: Mapping[str, Any], name: str, content: str, access: str) -> dict[str, Any]:
+    owners = {"owner": place["owner"], "group": place["group"]}
+    return {"path": f"{place['folder']}/{name}", "content": content, "mode": access, **owners}
+
+
+def _name(variables: Variables) -> str:
+    return "broker-trio-" + re.sub(r"[^\w.-]", "_", option(variables, "cluster_name"))
+
+
+def _matcher(cluster: str) -> str:
+    return f"cluster={json.dumps(cluster, ensure_ascii=False)}"
+
+
+def _jobs(hostvars: HostVars, groups: Groups, folder: str) -> Iterator[dict[str, Any]]:
+    variables = hostvars[groups["nameservers"][0]]
+    interval = option(variables, "prometheus_scrape_interval")
+
+    def job(kind: str, suffix: str, *relabelled: dict[str, Any]) -> dict[str, Any]:
+        return {
+            "job_name": f"{_name(variables)} {suffix}".strip(),
+            "scrape_interval": interval,
+            "scrape_timeout": interval,
+            "honor_labels": True,
+            "file_sd_configs": [{"files": [f"{folder}/targets/{kind}.json"]}],
+            "relabel_configs": [*relabelled, {"target_label": "job", "replacement": kind}],
+        }
+
+    login = {}
+    if mode(variables, "auth") != "disabled":
+        login["basic_auth"] = {"username": "prometheus", "password_file": f"{folder}/secret"}
+    if mode(variables, "tls") == "disabled":
+        yield job("broker-trio", "") | login
+    else:  # A job checks one name, so each tls_certificate_name has a job.
+        for name in sorted({"", *checked_names(hostvars, groups).values()}):
+            keep = {"action": "keep", "source_labels": ["__tls_name"], "regex": re.escape(name)}
+            tls = {"ca_file": f"{folder}/ca.pem", "server_name": name}
+            yield job("broker-trio", name, keep) | login | {"tls_config": tls}
+    yield job("node", "hosts")
+
+
+def _rule_groups(variables: Variables) -> Iterator[dict[str, Any]]:
+    """Without the alerts about Prometheus itself: its owner has their own."""
+    cluster, runbooks = option(variables, "cluster_name"), option(variables, "prometheus_runbooks")
+    with_compat = option(variables, "prometheus_compat_rocketmq_exporter")
+    for path in sorted(Path(shipped("grafana/rules")).glob("*.yml")):
+        if path.name.startswith("compat_") and not with_compat:
+            continue
+        text = path.read_text().replace("https://runbooks.example/", runbooks)
+        for group in yaml.safe_load(text)["groups"]:
+            kept = [
+                each for each in group["rules"] if not OF_PROMETHEUS_ITSELF.search(each["expr"])
+            ]
+            yield group | {
+                "rules": [each | {"expr": scoped(each["expr"], cluster)} for each in kept]
+            }
+
+
+def _routing(variables: Variables) -> dict[str, Any]:
+    """A whole configuration, so that amtool can check it; its receivers notify nobody."""
+    ours = yaml.safe_load(ROUTES.read_text().partition("\nreceivers:")[0])
+    matcher = _matcher(option(variables, "cluster_name"))
+    routes = [
+        each | {"receiver": f"broker-trio-{each['receiver']}"}
+        for each in ours["route"]["routes"]
+        if each["receiver"] != "watchdog"
+    ]
+    nobody = {"receiver": "broker-trio-nobody"}
+    route = {"matchers": [matcher]} | ours["route"] | nobody | {"routes": routes}
+    return {
+        "route": nobody | {"routes": [route]},
+        "inhibit_rules": [
+            each | {"source_matchers": [matcher, *each["source_matchers"]]}
+            for each in ours["inhibit_rules"]
+        ],
+        "receivers": [{"name": name} for name in sorted({e["receiver"] for e in [route, *routes]})],
+    }

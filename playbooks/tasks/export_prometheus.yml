@@ -1,0 +1,37 @@
+---
+# Writes the files for an existing Prometheus, on its hosts or on the controller.
+- name: Export to Prometheus
+  delegate_to: "{{ scraper.host }}"
+  become: "{{ scraper.become }}"
+  vars:
+    export_access: {owner: "{{ scraper.owner }}", group: "{{ scraper.group }}"}
+  block:
+    - name: Write the secret for scrapes
+      rmq_files:
+        folders:
+          - "{{ {'path': scraper.folder} | combine(export_access) }}"
+          - "{{ {'path': scraper.folder ~ '/targets'} | combine(export_access) }}"
+        files: "{{ hostvars[groups['nameservers'][0]] | bt_export_secret(scraper) }}"
+      loop: "{{ hostvars[inventory_hostname] | bt_exports }}"
+      loop_control: {loop_var: scraper}
+      no_log: "{{ ops_hide_secrets | default(true) }}"
+      diff: false
+
+    - name: Write jobs, rules, route and targets
+      rmq_files:
+        files: "{{ hostvars | bt_export_files(groups, scraper, export_texts) }}"
+      vars:
+        export_texts:
+          ca.pem: "{{ cluster_trust if cluster_tls != 'disabled' else '' }}"
+          targets/broker-trio.json: "{{ lookup('ansible.builtin.template', '../roles/prometheus/templates/broker-trio.json.j2') }}"
+          targets/node.json: "{{ lookup('ansible.builtin.template', '../roles/prometheus/templates/node.json.j2') }}"
+      loop: "{{ hostvars[inventory_hostname] | bt_exports }}"
+      loop_control: {loop_var: scraper, label: "{{ scraper.folder }}"}
+      register: export_written
+
+- name: List the files that Prometheus and Alertmanager do not reload by themselves
+  ansible.builtin.debug:
+    msg: "{{ ['these files changed; include them in your configuration, and reload it:'] + export_changed }}"
+  vars:
+    export_changed: "{{ export_written.results | map(attribute='paths') | flatten | select('search', '[.]yml$') | unique }}"
+  when: export_changed | length > 0

@@ -1,0 +1,34 @@
+---
+# Installs Grafana with apt, for the role grafana.
+- name: Copy the packages
+  ansible.builtin.copy:
+    src: "{{ grafana_package }}/"
+    dest: "{{ grafana_folder }}/"
+    owner: root
+    group: root
+    mode: "0644"
+    directory_mode: "0755"
+  when: not grafana_from_repository and not ansible_check_mode
+
+# Before the source: one that cannot be verified would break every apt-get update on this host.
+- name: Fetch the key of Grafana's repository
+  ansible.builtin.get_url:
+    url: "{{ grafana_key_url }}"
+    dest: /usr/share/keyrings/broker-trio-grafana.asc
+    mode: "0644"
+    force: true
+  when: grafana_from_repository and not ansible_check_mode
+
+- name: Add Grafana's repository
+  rmq_files:
+    files:
+      - path: "{{ my_system.grafana.sources }}/broker-trio-grafana.list"
+        content: |
+          # Written by broker-trio's playbooks.
+          deb [signed-by=/usr/share/keyrings/broker-trio-grafana.asc] {{ grafana_repository_url }} stable main
+  when: grafana_from_repository
+
+- name: Install Grafana
+  rmq_debs:
+    packages: ["{{ my_system.grafana.package }}"]
+    folder: "{{ '' if grafana_from_repository else grafana_folder }}"
