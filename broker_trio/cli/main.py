@@ -31,6 +31,7 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
     "proxy": ("broker_trio.cli.programs.proxy:proxy", "Run the gRPC proxy in the foreground."),
     "console": ("broker_trio.cli.programs.console:console", "Serve the web console."),
     "address": ("broker_trio.cli.programs.address:address", "Hold a pair's floating address."),
+    "hook": ("broker_trio.cli.programs.hook:hook", "Run a command after a change of master."),
     "doctor": ("broker_trio.cli.doctor.command:doctor", "Diagnose problems and suggest fixes."),
     "produce": ("broker_trio.cli.produce.command:produce", "Send each line of stdin as a message."),
     "consume": ("broker_trio.cli.consume:consume", "Print the messages of a topic."),

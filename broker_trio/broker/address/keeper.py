@@ -7,27 +7,19 @@ host whose broker hangs would go on answering for the address.
 from collections.abc import Awaitable, Callable
 from typing import Final, Protocol, final
 
-import msgspec
 import structlog
 import trio
 
-from broker_trio.access.secret_file import inner_identity
 from broker_trio.broker.address.holding import ASK_EVERY_S, GRANT_S, AddressGrant
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.takeover import survey
-from broker_trio.model.addresses import host_of
-from broker_trio.model.codes import RequestCode
+from broker_trio.broker.takeover.local import local_status
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.pair import MemberStatus
-from broker_trio.remoting.bridge import through
-from broker_trio.remoting.client import RemotingClient, Unreachable
-from broker_trio.remoting.tls.connect import name_to_check
-from broker_trio.remoting.tls.network import TlsNetwork
+from broker_trio.remoting.client import Unreachable
 from broker_trio.runtime import host
 from broker_trio.runtime.seams import Clock, Network, ReadFile
 from broker_trio.runtime.tls import openssl
 from broker_trio.runtime.tls.seam import Tls
-from broker_trio.wire.bodies.pair import Naming
 
 RENEW_EVERY_S: Final = 0.5
 RETRY_S: Final = 1.0  # after the address was refused
@@ -147,19 +139,5 @@ async def keep_address(
 ) -> None:
     """Run a keeper for the broker with these settings."""
     grant = AddressGrant(config.replication.takeover_after_ms / 1_000)
-    naming = Naming(broker_name=config.broker_name)
-    # The broker may listen on 0.0.0.0, while its certificate has the address that it registers.
-    name = name_to_check(config.address or config.listen, config.tls.names)
-    settings = msgspec.structs.replace(config.tls, names={host_of(config.listen): name})
-    secured = TlsNetwork(network, settings, read_file, tls)
-    inner = inner_identity(config.auth, read_file)
-    client = RemotingClient(through(secured), sign=inner.sign)
-    async with client, trio.open_nursery() as nursery:
-        nursery.start_soon(inner.watch)
-        nursery.start_soon(secured.watch, clock)
-
-        async def ask() -> MemberStatus:
-            return await survey.ask(client, config.listen, RequestCode.PAIR_STATUS, naming)
-
+    async with local_status(config, clock, network, read_file, tls) as ask:
         await AddressKeeper(ask, address, grant, clock).run(stopping, task_status=task_status)
-        nursery.cancel_scope.cancel()
