@@ -9,11 +9,14 @@
   vars:
     # Options, to be set with -e:
     backup_to: "{{ lookup('ansible.builtin.env', 'HOME') }}/broker-trio-backups" # on the controller
-    backup_folder: /var/backups/broker-trio # on the hosts; takes as much room as the store
+    backup_folder: /var/backups/broker-trio # on the hosts; needs room for what is copied
     backup_fetch: true # false leaves the backup on the host, in backup_folder, which should then be a volume of another machine
     backup_from: "" # NAME/ID of a replica, copied instead of the slave, even if the pair is not whole
+    backup_full: false # true shares no file with the previous backup
     backup_piece_bytes: 33554432
     backup_here: "{{ hostvars | bt_all_instances(ansible_play_hosts_all) }}"
+    backup_mine: "{{ my_broker_instances | selectattr('replica', 'in', backup_sources.values() | map(attribute='replica')) }}"
+    backup_bases: "{{ (backup_fetched.results + backup_left.results) | map(attribute='base') }}" # in the order of backup_mine
     backup_all: "{{ backup_here | map(attribute='name') | unique | list }}"
     backup_names: "{{ backup_all | select('equalto', pair) | list if pair is defined else backup_all }}"
   tags: [backup]
@@ -66,6 +69,26 @@
         msg: "plan: copy {{ backup_sources.values() | map(attribute='replica') | join(', ') }} to {{ backup_to if backup_fetch | bool else backup_folder }}"
       run_once: true
 
+    - name: Find the previous backup on the controller
+      rmq_backup: &latest
+        state: latest
+        folder: "{{ backup_to if backup_fetch | bool else backup_folder }}"
+        cluster: "{{ cluster_name }}"
+        broker_name: "{{ broker_each.name }}"
+      loop: "{{ backup_mine if backup_fetch | bool and not backup_full | bool else [] }}"
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
+      register: backup_fetched
+      delegate_to: localhost
+      become: false
+      vars:
+        ansible_python_interpreter: "{{ ansible_playbook_python }}"
+
+    - name: Find the previous backup on the host
+      rmq_backup: *latest
+      loop: "{{ backup_mine if not backup_fetch | bool and not backup_full | bool else [] }}"
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
+      register: backup_left
+
     - name: Copy the store up to the confirmed offset
       rmq_backup:
         nameservers: "{{ nameserver_addresses }}"
@@ -79,8 +102,10 @@
         cluster: "{{ cluster_name }}"
         folder: "{{ backup_folder }}/{{ broker_each.name }}-{{ backup_stamped }}"
         piece_bytes: "{{ backup_piece_bytes }}"
-      loop: "{{ my_broker_instances | selectattr('replica', 'in', backup_sources.values() | map(attribute='replica')) }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
+        base: "{{ backup_bases[backup_number] | default({}) }}"
+        base_is_here: "{{ not backup_fetch | bool }}"
+      loop: "{{ backup_mine }}"
+      loop_control: {loop_var: broker_each, index_var: backup_number, label: "{{ broker_each.replica }}"}
       register: backup_taken
 
     - name: Fetch and verify the backup, delete it on the host
@@ -94,7 +119,8 @@
         msg: >-
           {{ 'would be covered, ' if ansible_check_mode else '' }}{{ each_manifest.broker }}: log {{ each_manifest.begin }} to
           {{ each_manifest.end }} of {{ each_manifest.replica }},
-          epoch {{ each_manifest.epoch | first | default('none') }}{{ '' if ansible_check_mode else ', ' ~ each_manifest.files | length ~ ' files' }};
+          epoch {{ each_manifest.epoch | first | default('none') }}{{ '' if ansible_check_mode else ', ' ~ each_manifest.files | length ~ ' files' }},
+          {{ backup_taken.results[backup_number].copied_bytes }} new bytes of the log;
           {{ backup_to if backup_fetch | bool else backup_folder }}/{{ each_manifest.broker }}-{{ backup_stamped }}
       loop: "{{ backup_taken.results | map(attribute='manifest') }}"
-      loop_control: {loop_var: each_manifest, label: "{{ each_manifest.replica }}"}
+      loop_control: {loop_var: each_manifest, index_var: backup_number, label: "{{ each_manifest.replica }}"}

@@ -1,5 +1,6 @@
 ---
-# Restores a backup onto hosts without a store: -e pair=broker-a -e from=DIRECTORY, on the controller.
+# Restores a backup onto hosts without a store: -e pair=broker-a -e from=DIRECTORY, on the controller or,
+# with -e from_host=true, on the first member's host.
 # The first member gets the store, with a new identity, and the second member copies it from there.
 - name: Preflight
   ansible.builtin.import_playbook: preflight.yml
@@ -15,6 +16,8 @@
   vars: &restore
     restore_timeout: 600 # seconds for the second member to copy everything; an option, to be set with -e
     restore_staging: "/var/backups/broker-trio/restore-{{ pair | default('') }}"
+    restore_is_on_host: "{{ from_host | default(false) | bool }}"
+    restore_checked: "{{ restore_there if restore_is_on_host else restore_here }}"
     restore_first: "{{ pair_members | selectattr('id', 'eq', 0) | first }}"
     restore_reason: "restored from {{ from | default('') | basename }}, which ends at {{ restore_checked.manifest.end | default(0) }}"
     restore_is_done: "{{ hostvars[restore_first.host].restore_allowed.already | default(false) }}" # by an earlier run
@@ -40,15 +43,23 @@
       run_once: true
 
     - name: Verify the backup
-      rmq_backup:
+      rmq_backup: &verify
         folder: "{{ from }}"
         state: verified
       delegate_to: localhost
       become: false
       run_once: true
-      register: restore_checked
+      register: restore_here
       vars:
         ansible_python_interpreter: "{{ ansible_playbook_python }}"
+      when: not restore_is_on_host
+
+    - name: Verify the backup on the host
+      rmq_backup: *verify
+      delegate_to: "{{ restore_first.host }}"
+      run_once: true
+      register: restore_there
+      when: restore_is_on_host
 
     - name: Fail if the backup is of another broker
       ansible.builtin.assert:
@@ -125,11 +136,11 @@
         mode: "0600"
         directory_mode: "0700"
       changed_when: false # it is deleted again
-      when: inventory_hostname == restore_first.host and not (ansible_check_mode or restore_is_done)
+      when: inventory_hostname == restore_first.host and not (ansible_check_mode or restore_is_done or restore_is_on_host)
 
     - name: Create the store from the backup
       rmq_restore:
-        folder: "{{ '' if ansible_check_mode else restore_staging }}"
+        folder: "{{ '' if ansible_check_mode else from if restore_is_on_host else restore_staging }}"
         digest: "{{ restore_checked.digest }}"
         data: "{{ restore_first.data }}"
         owner: "{{ base_user | default('broker-trio') }}"

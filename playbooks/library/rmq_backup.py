@@ -9,6 +9,7 @@ description:
     and groups. So no offset points beyond the copy, and no delayed message is wrongly taken for delivered.
   - Consume queues and the key index are left out, since they are derived from the commit log. So is the store id.
   - I(state=verified) compares a directory with its manifest and changes nothing.
+  - I(state=latest) finds the broker's newest backup below I(folder), and I(state=linked) creates I(folder) with pieces of it.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Reports how many bytes would be copied.}
@@ -25,7 +26,10 @@ options:
   folder: {description: Where the backup is., type: path, required: true}
   cluster: {description: The cluster's name., type: str, default: ''}
   piece_bytes: {description: Size of each file of the copied log., type: int, default: 33554432}
-  state: {description: The desired state., type: str, choices: [taken, verified], default: taken}
+  base: {description: "The previous backup, as I(state=latest) returns it; empty copies everything.", type: dict, default: {}}
+  base_is_here: {description: "False leaves out the pieces of I(base), for I(state=linked) to add.", type: bool, default: true}
+  pieces: {description: The pieces to link., type: list, elements: str, default: []}
+  state: {description: The desired state., type: str, choices: [taken, verified, latest, linked], default: taken}
 """
 
 EXAMPLES = r"""
@@ -43,193 +47,74 @@ EXAMPLES = r"""
 RETURN = r"""
 manifest:
   description: Broker, epoch, begin and end of the log, files with sizes and hashes.
-  returned: always
+  returned: of a backup that is taken or verified
   type: dict
 digest:
-  description: Of a verified backup, the sha256 of its manifest.
-  returned: always
+  description: The sha256 of the manifest.
+  returned: of a verified backup
   type: str
+base:
+  description: Directory, epoch and intact pieces of the newest backup; empty if there is none.
+  returned: with I(state=latest)
+  type: dict
+reused:
+  description: The pieces that I(base) already has.
+  returned: of a backup that is taken
+  type: list
+copied_bytes:
+  description: The size of all other pieces.
+  returned: of a backup that is taken
+  type: int
 seconds:
   description: Duration in seconds.
   returned: always
   type: float
 """
 
-import contextlib
-import glob
-import hashlib
-import json
 import os
-import shutil
 import time
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.rmq_cli import Cli
-from ansible.module_utils.rmq_pairs import named, owner_of
-from ansible.module_utils.rmq_saved import BLOCK, FORMAT, MANIFEST, problems_of, read_manifest, sync
-
-# These are copied after the commit log, because a message of an unknown topic cannot be read.
-LATE = ("topics.json", "subscriptionGroup.json")
-# The commit log does not say which topics were deleted, or how long each delay level is.
-NOT_DERIVED = ("broker_trio/deletions.cbor", "broker_trio/delay_levels.cbor")
-SPARE = 64 << 20
+from ansible.module_utils.rmq_copy import PIECE_BYTES, Backup
+from ansible.module_utils.rmq_saved import base_of, link, problems_of, read_manifest
 
 
-class ConfirmedLog:
-    """Asks up to which offset the replica's commit log is confirmed and on disk, and in which epoch."""
-
-    def __init__(self, cli, params):
-        self.status = {}
-        if not params["pair"]:
-            info = cli.must("cluster", "info", params["address"])
-            self.end, self.store_id, self.epoch = int(info["commitLogMaxOffset"]), "", ""
-            return
-        self.status = cli.must("pair", "status", params["broker_name"])
-        replicas = named(self.status, params["broker_name"])
-        mine = [each for each in replicas.values() if each["address"] == params["address"]]
-        if not mine:
-            text = "%s does not answer: %s" % (params["replica"], self.status["silent"])
-            cli.module.fail_json(msg=text)
-        owner = replicas.get(owner_of(self.status, params["broker_name"]))
-        ends = [mine[0]["durable_end"], *([owner["confirm_offset"]] if owner else [])]
-        kept = mine[0]["kept"]
-        self.end = min(ends)
-        self.store_id, self.epoch = kept["store_id"], kept["settled"]["epoch"]
+def verified(module):
+    try:
+        manifest, digest = read_manifest(module.params["folder"])
+    except ValueError as error:
+        module.fail_json(msg=str(error))
+    problems = problems_of(module.params["folder"], manifest)
+    if problems:
+        module.fail_json(msg="%s: %s" % (module.params["folder"], "; ".join(problems)))
+    return {"manifest": manifest, "digest": digest}
 
 
-class Backup:
-    """Writes, hashes and lists the files of a backup, in the order that makes it consistent."""
+def latest(module):
+    params = module.params
+    base = base_of(params["folder"], params["cluster"], params["broker_name"])
+    if base.get("damaged"):
+        words = (base["folder"], ", ".join(base["damaged"]))
+        module.warn("%s cannot be restored, these files are damaged: %s" % words)
+    return {"base": base}
 
-    def __init__(self, module, cli):
-        self.module, self.cli, self.params = module, cli, module.params
-        self.folder, self.files = module.params["folder"], []
 
-    def configs(self, late):
-        """Names of the small files that come before, or after, the log."""
-        found = sorted(glob.glob(os.path.join(self.params["data"], "config", "*.json")))
-        return [path for path in found if (os.path.basename(path) in LATE) == late]
+def linked(module):
+    params = module.params
+    if not module.check_mode:
+        os.makedirs(params["folder"], mode=0o700, exist_ok=True)
+        for piece in params["pieces"]:
+            link(params["base"]["folder"], params["folder"], piece)
+    return {}
 
-    def note(self, path, size, digest):
-        self.files.append({"path": path, "size": size, "sha256": digest})
 
-    def write(self, path, data):
-        target = os.path.join(self.folder, path)
-        os.makedirs(os.path.dirname(target), mode=0o700, exist_ok=True)
-        with open(target, "wb") as out:
-            out.write(data)
-            out.flush()
-            os.fsync(out.fileno())
-        self.note(path, len(data), hashlib.sha256(data).hexdigest())
+def taken(module):
+    backup = Backup(module, Cli(module), module.params["base"], module.params["base_is_here"])
+    return {"manifest": backup.run(), "reused": backup.reused, "copied_bytes": backup.copied_bytes}
 
-    def copy_configs(self, late):
-        for path in self.configs(late):
-            with open(path, "rb") as content:
-                self.write("config/" + os.path.basename(path), content.read())
 
-    def segments(self):
-        """(base, open file) of each segment. An open file stays readable if retention deletes it."""
-        found = []
-        for path in sorted(glob.glob(os.path.join(self.params["data"], "commitlog", "[0-9]" * 20))):
-            try:
-                found.append((int(os.path.basename(path)), open(path, "rb")))
-            except FileNotFoundError:  # retention took it and everything before it
-                for _, content in found:
-                    content.close()
-                found = []
-        return found
-
-    def copy_log(self, segments, end):
-        for base, content in segments:
-            last = min(base + os.fstat(content.fileno()).st_size, end)
-            at = base
-            while at < last:
-                at += self.piece(content, at - base, at, min(self.params["piece_bytes"], last - at))
-
-    def piece(self, content, position, at, size):
-        path, digest, left = "log/%020d" % at, hashlib.sha256(), size
-        target = os.path.join(self.folder, path)
-        os.makedirs(os.path.dirname(target), mode=0o700, exist_ok=True)
-        with open(target, "wb") as out:
-            while left:
-                block = os.pread(content.fileno(), min(BLOCK, left), position + size - left)
-                if not block:
-                    text = "the log of %s ends at %d, earlier than expected"
-                    self.module.fail_json(msg=text % (self.params["data"], at + size - left))
-                digest.update(block)
-                out.write(block)
-                left -= len(block)
-            out.flush()
-            os.fsync(out.fileno())
-        self.note(path, size, digest.hexdigest())
-        return size
-
-    def run(self):
-        """Take the backup and return its manifest."""
-        params = self.params
-        if os.path.lexists(self.folder) and not self.module.check_mode:
-            shutil.rmtree(self.folder)  # of a run that was interrupted
-        if not self.module.check_mode:
-            os.makedirs(self.folder, mode=0o700)
-            self.copy_configs(late=False)
-        before = ConfirmedLog(self.cli, params)
-        with contextlib.ExitStack() as files:
-            return self.copy(before, [(at, files.enter_context(f)) for at, f in self.segments()])
-
-    def copy(self, before, segments):
-        """Copy the commit log, then topics and groups, and write the manifest."""
-        params = self.params
-        begin = segments[0][0] if segments else before.end
-        size = segments and os.fstat(segments[0][1].fileno()).st_size
-        manifest = {
-            "format": FORMAT, "cluster": params["cluster"], "broker": params["broker_name"],
-            "replica": params["replica"], "store_id": before.store_id, "epoch": before.epoch,
-            "begin": begin, "end": max(begin, before.end), "segment_bytes": size or 0,
-            "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()), "files": self.files,
-        }  # fmt: skip
-        self.room(manifest)
-        if self.module.check_mode:
-            return manifest
-        self.copy_log(segments, manifest["end"])
-        self.copy_configs(late=True)
-        for path in NOT_DERIVED:
-            if os.path.exists(os.path.join(params["data"], path)):
-                with open(os.path.join(params["data"], path), "rb") as content:
-                    self.write(path, content.read())
-        after = ConfirmedLog(self.cli, params)
-        if (after.store_id, after.epoch) != (before.store_id, before.epoch):
-            text = (
-                "%s changed from epoch %s to %s during the copy, its log may have been truncated: "
-                "run it again"
-            )
-            words = (params["broker_name"], before.epoch, after.epoch)
-            self.module.fail_json(msg=text % words)
-        self.write("about/pair.json", json.dumps(before.status, indent=1).encode())
-        if params["settings"] and os.path.exists(params["settings"]):
-            with open(params["settings"], "rb") as content:
-                self.write("about/" + os.path.basename(params["settings"]), content.read())
-        self.files.sort(key=lambda each: each["path"])
-        self.finish(manifest)
-        return manifest
-
-    def room(self, manifest):
-        there = self.folder
-        while not os.path.isdir(there):  # check mode has made none
-            there = os.path.dirname(there)
-        free = shutil.disk_usage(there).free
-        need = manifest["end"] - manifest["begin"] + SPARE
-        if free < need:
-            text = "%s has %d MiB free, the copy needs %d MiB: set backup_folder to a larger volume"
-            self.module.fail_json(msg=text % (self.folder, free >> 20, need >> 20))
-
-    def finish(self, manifest):
-        """Write the manifest. It comes last, because a folder without one is no backup."""
-        path = os.path.join(self.folder, MANIFEST)
-        with open(path, "w") as out:
-            json.dump(manifest, out, indent=1)
-            out.write("\n")
-            out.flush()
-            os.fsync(out.fileno())
-        sync(self.folder)
+STATES = {"taken": taken, "verified": verified, "latest": latest, "linked": linked}
 
 
 def main():
@@ -247,25 +132,18 @@ def main():
             "settings": {"type": "path", "default": ""},
             "folder": {"type": "path", "required": True},
             "cluster": text,
-            "piece_bytes": {"type": "int", "default": 32 << 20},
-            "state": {"type": "str", "choices": ["taken", "verified"], "default": "taken"},
+            "piece_bytes": {"type": "int", "default": PIECE_BYTES},
+            "base": {"type": "dict", "default": {}},
+            "base_is_here": {"type": "bool", "default": True},
+            "pieces": {"type": "list", "elements": "str", "default": []},
+            "state": {"type": "str", "choices": list(STATES), "default": "taken"},
         },
         supports_check_mode=True,
     )
-    began, digest = time.monotonic(), ""
-    if module.params["state"] == "verified":
-        try:
-            manifest, digest = read_manifest(module.params["folder"])
-        except ValueError as error:
-            module.fail_json(msg=str(error))
-        problems = problems_of(module.params["folder"], manifest)
-        if problems:
-            module.fail_json(msg="%s: %s" % (module.params["folder"], "; ".join(problems)))
-    else:
-        manifest = Backup(module, Cli(module)).run()
+    began, state = time.monotonic(), module.params["state"]
+    result = STATES[state](module)
     seconds = round(time.monotonic() - began, 2)
-    changed = module.params["state"] == "taken"
-    module.exit_json(changed=changed, manifest=manifest, digest=digest, seconds=seconds)
+    module.exit_json(changed=state == "taken", seconds=seconds, **result)
 
 
 if __name__ == "__main__":

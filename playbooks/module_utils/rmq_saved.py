@@ -1,4 +1,4 @@
-"""Reads and verifies the folder of a backup.
+"""Finds, reads and verifies the folders of backups.
 
     manifest.json            sizes and hashes of all other files; written last
     log/<20 digits>          pieces of the commit log, named by the offset of their first byte
@@ -12,11 +12,15 @@ log and not saved, nor is the store's identity: a restored store is a new one.
 import hashlib
 import json
 import os
+import random
+import re
+import shutil
 
 FORMAT = 1
 MANIFEST = "manifest.json"
 BLOCK = 1 << 20
 MARKER = "restored.json"
+PIECE = re.compile(r"log/\d{20}")
 
 
 def digest_of(path):
@@ -63,6 +67,57 @@ def problems_of(folder, manifest):
     if at != manifest["end"]:
         problems.append("the log ends at %d, the manifest says %d" % (at, manifest["end"]))
     return problems
+
+
+def backups_of(parent, cluster, broker):
+    """(folder, manifest) of a broker's finished backups below a folder, oldest first."""
+    found = []
+    for name in sorted(os.listdir(parent)) if os.path.isdir(parent) else []:
+        if re.fullmatch(re.escape(broker) + r"-\d{8}T\d{6}Z", name):
+            try:
+                manifest, _ = read_manifest(os.path.join(parent, name))
+            except ValueError:  # unfinished, or of a later version
+                continue
+            if manifest["cluster"] == cluster:
+                found.append((os.path.join(parent, name), manifest))
+    return found
+
+
+def base_of(parent, cluster, broker, checked=None):
+    """The newest backup with the pieces that the next one may share; {} where there is none.
+
+    Sharing a damaged piece would damage the next backup too, so all are read, or `checked` random ones.
+    """
+    found = backups_of(parent, cluster, broker)
+    if not found:
+        return {}
+    folder, manifest = found[-1]
+    pieces = {each["path"]: each for each in manifest["files"] if PIECE.fullmatch(each["path"])}
+    read = set(random.sample(sorted(pieces), min(checked or len(pieces), len(pieces))))
+
+    def is_intact(name):
+        path, each = os.path.join(folder, name), pieces[name]
+        if not os.path.isfile(path) or os.path.getsize(path) != each["size"]:
+            return False
+        return name not in read or digest_of(path) == each["sha256"]
+
+    damaged = [name for name in pieces if not is_intact(name)]
+    return {
+        "folder": folder, "store_id": manifest["store_id"], "epoch": manifest["epoch"],
+        "pieces": {name: each for name, each in pieces.items() if name not in damaged},
+        "damaged": damaged,
+    }  # fmt: skip
+
+
+def link(base, folder, piece):
+    """Give a backup a piece of another one: a hard link, or a copy if the file system has none."""
+    source, target = os.path.join(base, piece), os.path.join(folder, piece)
+    os.makedirs(os.path.dirname(target), mode=0o700, exist_ok=True)
+    try:
+        os.link(source, target)
+    except OSError:
+        shutil.copyfile(source, target)
+        sync(target)
 
 
 def sync(path):

@@ -1,11 +1,11 @@
 ---
 # Fetches a backup from its host. None of this counts as a change: the task that made the backup has counted one.
-- name: Create the backup's directory on the controller
-  ansible.builtin.file:
-    path: "{{ backup_target }}"
-    state: directory
-    mode: "0700"
-  changed_when: false
+- name: Create the backup's directory on the controller, with the pieces of the previous one
+  rmq_backup:
+    folder: "{{ backup_target }}"
+    base: "{{ backup_bases[backup_each.backup_number] | default({}) }}"
+    pieces: "{{ backup_each.reused }}"
+    state: linked
   delegate_to: localhost
   become: false
   vars: &here
@@ -18,7 +18,7 @@
     dest: "{{ backup_to }}/{{ backup_each.manifest.broker }}-{{ backup_stamped }}/{{ piece }}"
     flat: true
   changed_when: false
-  loop: "{{ backup_each.manifest.files | map(attribute='path') | list + ['manifest.json'] }}"
+  loop: "{{ backup_each.manifest.files | map(attribute='path') | difference(backup_each.reused) + ['manifest.json'] }}"
   loop_control: {loop_var: piece}
 
 - name: Verify the fetched backup

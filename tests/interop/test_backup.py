@@ -20,7 +20,7 @@ from tests.unit.ops.playbooks import filters, plugin
 SENT = [f"message {number}" for number in range(300)]
 SAVED = {
     "program": sys.executable, "broker_name": NAME, "replica": f"{NAME}/2", "pair": True,
-    "settings": "", "cluster": "c", "piece_bytes": 16 << 10, "state": "taken",
+    "settings": "", "cluster": "c", "piece_bytes": 16 << 10, "state": "taken", "base_is_here": True,
 }  # fmt: skip
 
 
@@ -51,9 +51,6 @@ class Module:
 
 def play(name: str, monkeypatch: pytest.MonkeyPatch, **params: Any) -> dict[str, Any]:
     """One module's main, as Ansible runs it on a host."""
-    for shared in ("rmq_cli", "rmq_pairs", "rmq_saved"):
-        module = plugin(f"module_utils/{shared}.py")
-        monkeypatch.setitem(sys.modules, f"ansible.module_utils.{shared}", module)
     library, played = plugin(f"library/{name}.py"), Module(**params)
     monkeypatch.setattr(library, "AnsibleModule", lambda **_: played)
     with pytest.raises(Ended):
@@ -82,13 +79,19 @@ def test_a_lost_pair_comes_back_as_it_was_saved(
 ) -> None:
     """All that was confirmed then, nothing of later; groups read on; both stores are new ones."""
     ran(pair, "topic", "create", "orders", "--queues", "4")
-    ran(pair, "produce", "orders", "--quiet", text="".join(f"{each}\n" for each in SENT))
+    a, b = (program.folder / "store" for program in (pair.a, pair.b))
+    where = {"nameservers": [pair.nameserver.address], "address": pair.b.address, **SAVED}
+    first = tmp_path / f"{NAME}-20260101T000000Z"
+    ran(pair, "produce", "orders", "--quiet", text="".join(f"{each}\n" for each in SENT[:200]))
+    play("rmq_backup", monkeypatch, data=str(b), folder=str(first), base={}, **where)
+    ran(pair, "produce", "orders", "--quiet", text="".join(f"{each}\n" for each in SENT[200:]))
     ran(pair, "consume", "orders", "--group", "billing", "--from-first", "--count", "100")
     before, folder = store_ids(pair), tmp_path / "backup"
     wait_for(lambda: places(pair).count("billing") > 0, "the slave to have the group's place")
-    a, b = (program.folder / "store" for program in (pair.a, pair.b))
-    where = {"nameservers": [pair.nameserver.address], "address": pair.b.address}
-    taken = play("rmq_backup", monkeypatch, data=str(b), folder=str(folder), **where, **SAVED)
+    found = play("rmq_backup", monkeypatch, folder=str(tmp_path), **where | {"state": "latest"})
+    taken = play("rmq_backup", monkeypatch, data=str(b), folder=str(folder), **found, **where)
+    assert taken["reused"]
+    shutil.rmtree(first)
     ran(pair, "produce", "orders", "--quiet", text="too late\n")
     for program, data in ((pair.a, a), (pair.b, b)):
         program.stop(kill=True)

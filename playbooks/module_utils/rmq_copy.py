@@ -1,0 +1,230 @@
+"""Copies the store of a running broker into a backup, for backup.yml and for scheduled backups.
+
+A backup is incremental and still complete: a piece of the log that the previous backup (the base) has
+is not copied again, but becomes a hard link to that file.
+"""
+
+import contextlib
+import glob
+import hashlib
+import json
+import os
+import shutil
+import time
+from typing import BinaryIO, NamedTuple
+
+# Relative, because scheduled backups run these files without Ansible.
+from .rmq_pairs import named, owner_of
+from .rmq_saved import BLOCK, FORMAT, MANIFEST, link, sync
+
+PIECE_BYTES = 32 << 20
+# These are copied after the commit log, because a message of an unknown topic cannot be read.
+LATE = ("topics.json", "subscriptionGroup.json")
+# The commit log does not say which topics were deleted, or how long each delay level is.
+NOT_DERIVED = ("broker_trio/deletions.cbor", "broker_trio/delay_levels.cbor")
+SPARE = 64 << 20
+SHARED_SPARE = (
+    0.2  # of a disk that the broker or the system needs: brokers refuse sends on a full one
+)
+
+
+class Piece(NamedTuple):
+    """A file of the backup, and where its bytes are in an open segment of the log."""
+
+    path: str
+    content: BinaryIO
+    position: int
+    size: int
+
+
+class ConfirmedLog:
+    """Asks up to which offset the replica's commit log is confirmed and on disk, and in which epoch."""
+
+    def __init__(self, cli, params):
+        self.status = {}
+        if not params["pair"]:
+            info = cli.must("cluster", "info", params["address"])
+            self.end, self.store_id, self.epoch = int(info["commitLogMaxOffset"]), "", ""
+            return
+        self.status = cli.must("pair", "status", params["broker_name"])
+        replicas = named(self.status, params["broker_name"])
+        mine = [each for each in replicas.values() if each["address"] == params["address"]]
+        if not mine:
+            text = "%s does not answer: %s" % (params["replica"], self.status["silent"])
+            cli.module.fail_json(msg=text)
+        owner = replicas.get(owner_of(self.status, params["broker_name"]))
+        ends = [mine[0]["durable_end"], *([owner["confirm_offset"]] if owner else [])]
+        kept = mine[0]["kept"]
+        self.end = min(ends)
+        self.store_id, self.epoch = kept["store_id"], kept["settled"]["epoch"]
+
+
+class Backup:
+    """Writes, hashes and lists the files of a backup, in the order that makes it consistent.
+
+    `base` is a result of `base_of`. Without `links` it is on another machine, where the caller links the
+    pieces in `reused`.
+    """
+
+    def __init__(self, module, cli, base, links, scheduled=False):
+        self.module, self.cli, self.params = module, cli, module.params
+        self.base, self.links, self.scheduled = base, links, scheduled
+        self.folder, self.files = module.params["folder"], []
+        self.reused, self.copied_bytes = [], 0
+
+    def configs(self, late):
+        """Names of the small files that come before, or after, the log."""
+        found = sorted(glob.glob(os.path.join(self.params["data"], "config", "*.json")))
+        return [path for path in found if (os.path.basename(path) in LATE) == late]
+
+    def note(self, path, size, digest):
+        self.files.append({"path": path, "size": size, "sha256": digest})
+
+    def write(self, path, blocks):
+        target, digest, size = os.path.join(self.folder, path), hashlib.sha256(), 0
+        os.makedirs(os.path.dirname(target), mode=0o700, exist_ok=True)
+        with open(target, "wb") as out:
+            for block in blocks:
+                digest.update(block)
+                size += out.write(block)
+            out.flush()
+            os.fsync(out.fileno())
+        self.note(path, size, digest.hexdigest())
+
+    def copy_configs(self, late):
+        for path in self.configs(late):
+            with open(path, "rb") as content:
+                self.write("config/" + os.path.basename(path), [content.read()])
+
+    def segments(self):
+        """(base, open file) of each segment. An open file stays readable if retention deletes it."""
+        found = []
+        for path in sorted(glob.glob(os.path.join(self.params["data"], "commitlog", "[0-9]" * 20))):
+            try:
+                found.append((int(os.path.basename(path)), open(path, "rb")))
+            except FileNotFoundError:  # retention took it and everything before it
+                for _, content in found:
+                    content.close()
+                found = []
+        return found
+
+    def pieces(self, segments, end):
+        """The log up to `end`. Pieces begin at fixed offsets, so a full one is the same in each backup."""
+        step = self.params["piece_bytes"]
+        for base, content in segments:
+            last = min(base + os.fstat(content.fileno()).st_size, end)
+            for at in range(base, last, step):
+                yield Piece("log/%020d" % at, content, at - base, min(step, last - at))
+
+    def blocks(self, piece):
+        position, end = piece.position, piece.position + piece.size
+        while position < end:
+            block = os.pread(piece.content.fileno(), min(BLOCK, end - position), position)
+            if not block:
+                text = "%s ends at %d, earlier than expected"
+                self.module.fail_json(msg=text % (piece.content.name, position))
+            position += len(block)
+            yield block
+
+    def is_in_base(self, piece, log):
+        """Within an epoch, a store's confirmed log only grows. In all other cases the bytes decide."""
+        known = self.base.get("pieces", {}).get(piece.path)
+        if not known or known["size"] != piece.size:
+            return False
+        if log.store_id and (log.store_id, log.epoch) == (
+            self.base["store_id"],
+            self.base["epoch"],
+        ):
+            return True
+        digest = hashlib.sha256()
+        for block in self.blocks(piece):
+            digest.update(block)
+        return digest.hexdigest() == known["sha256"]
+
+    def reuse(self, piece):
+        if self.links:
+            link(self.base["folder"], self.folder, piece.path)
+        self.note(piece.path, piece.size, self.base["pieces"][piece.path]["sha256"])
+
+    def run(self):
+        """Take the backup and return its manifest."""
+        params = self.params
+        if os.path.lexists(self.folder) and not self.module.check_mode:
+            shutil.rmtree(self.folder)  # of a run that was interrupted
+        if not self.module.check_mode:
+            os.makedirs(self.folder, mode=0o700)
+            self.copy_configs(late=False)
+        before = ConfirmedLog(self.cli, params)
+        with contextlib.ExitStack() as files:
+            return self.copy(before, [(at, files.enter_context(f)) for at, f in self.segments()])
+
+    def copy(self, before, segments):
+        """Copy the commit log, then topics and groups, and write the manifest."""
+        params = self.params
+        begin = segments[0][0] if segments else before.end
+        size = segments and os.fstat(segments[0][1].fileno()).st_size
+        manifest = {
+            "format": FORMAT, "cluster": params["cluster"], "broker": params["broker_name"],
+            "replica": params["replica"], "store_id": before.store_id, "epoch": before.epoch,
+            "begin": begin, "end": max(begin, before.end), "segment_bytes": size or 0,
+            "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()), "files": self.files,
+            "scheduled": self.scheduled,
+        }  # fmt: skip
+        old, new = [], []
+        for piece in self.pieces(segments, manifest["end"]):
+            (old if self.is_in_base(piece, before) else new).append(piece)
+        self.reused = [piece.path for piece in old]
+        self.copied_bytes = sum(piece.size for piece in new)
+        self.room()
+        if self.module.check_mode:
+            return manifest
+        for piece in old:
+            self.reuse(piece)
+        for piece in new:
+            self.write(piece.path, self.blocks(piece))
+        self.copy_configs(late=True)
+        for path in NOT_DERIVED:
+            if os.path.exists(os.path.join(params["data"], path)):
+                with open(os.path.join(params["data"], path), "rb") as content:
+                    self.write(path, [content.read()])
+        after = ConfirmedLog(self.cli, params)
+        if (after.store_id, after.epoch) != (before.store_id, before.epoch):
+            text = (
+                "%s changed from epoch %s to %s during the copy, its log may have been truncated: "
+                "run it again"
+            )
+            words = (params["broker_name"], before.epoch, after.epoch)
+            self.module.fail_json(msg=text % words)
+        self.write("about/pair.json", [json.dumps(before.status, indent=1).encode()])
+        if params["settings"] and os.path.exists(params["settings"]):
+            with open(params["settings"], "rb") as content:
+                self.write("about/" + os.path.basename(params["settings"]), [content.read()])
+        self.files.sort(key=lambda each: each["path"])
+        self.finish(manifest)
+        return manifest
+
+    def room(self):
+        there = self.folder
+        while not os.path.isdir(there):  # check mode has made none
+            there = os.path.dirname(there)
+        usage, need = shutil.disk_usage(there), self.copied_bytes + SPARE
+        shared = {os.stat(path).st_dev for path in ("/", self.params["data"])}
+        if self.scheduled and os.stat(there).st_dev in shared:
+            need += int(usage.total * SHARED_SPARE)
+        if usage.free < need:
+            text = "%s has %d MiB free, the copy needs %d MiB: set %s to a larger volume"
+            variable = "broker_backup_dir" if self.scheduled else "backup_folder"
+            self.module.fail_json(msg=text % (self.folder, usage.free >> 20, need >> 20, variable))
+
+    def finish(self, manifest):
+        """Write the manifest. It comes last, because a folder without one is no backup."""
+        for part in {os.path.dirname(each["path"]) for each in self.files}:
+            if os.path.isdir(os.path.join(self.folder, part)):
+                sync(os.path.join(self.folder, part))
+        path = os.path.join(self.folder, MANIFEST)
+        with open(path, "w") as out:
+            json.dump(manifest, out, indent=1)
+            out.write("\n")
+            out.flush()
+            os.fsync(out.fileno())
+        sync(self.folder)
