@@ -31,6 +31,7 @@ WAITING = {
     "rmq_restore",
     "rmq_service",
     "rmq_state",
+    "rmq_updates",
     "rmq_write_perm",
 }
 

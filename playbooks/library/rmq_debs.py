@@ -35,28 +35,11 @@ versions:
 
 import glob
 import os
-import time
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.rmq_packages import KEEP, QUIET, run
 
-QUIET = {"DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C"}
-KEEP = ["-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold"]
 NO_SOURCES = ["-o", "Dir::Etc::SourceList=/dev/null", "-o", "Dir::Etc::SourceParts=/dev/null"]
-LOCKED = "Could not get lock"  # of package lists, archives and dpkg alike
-PAUSE_S = 5
-
-
-def run(module, *command):
-    """The output of a command. One that found apt locked is tried again."""
-    until = time.monotonic() + module.params["lock_timeout"]
-    code, out, err = module.run_command(list(command), environ_update=QUIET)
-    while code and LOCKED in err and time.monotonic() < until:
-        time.sleep(PAUSE_S)
-        code, out, err = module.run_command(list(command), environ_update=QUIET)
-    if code:
-        text = "%s: exit code %d: %s" % (" ".join(command), code, (err or out).strip()[-800:])
-        module.fail_json(msg=text, rc=code)
-    return out
 
 
 def installed(module, names):

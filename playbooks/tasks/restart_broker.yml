@@ -1,43 +1,35 @@
 ---
 # Restarts a broker with the wanted release, if its pair is whole. A master hands over to its slave before.
-- name: Check that this broker can be stopped safely
-  rmq_state:
-    nameservers: "{{ nameserver_addresses }}"
-    address: "{{ broker_each.address }}"
-    broker_name: "{{ broker_each.name }}"
-    pair: "{{ restart_peer | length > 0 }}"
-    program: "{{ broker_program }}"
-    expect: removable
-    timeout: 60
-  register: restart_before
-  vars: &peer
-    restart_peer: "{{ hostvars | bt_peer_of(groups['brokers'], broker_each.name, broker_each.id) }}"
+- name: Make this broker a slave that can be stopped safely
+  ansible.builtin.import_tasks: spare_broker.yml
 
-- name: Switch the pair over if this is its master
-  rmq_pair:
-    nameservers: "{{ nameserver_addresses }}"
-    program: "{{ broker_program }}"
-    verb: switchover
-    replicas: ["{{ broker_each.replica }}", "{{ restart_peer.replica | default('') }}"]
-  when: restart_peer | length > 0 and restart_before.role == 'master'
-  vars: *peer
+- name: Restart the server while its alerts are silenced
+  block:
+    - name: Silence the alerts about this host
+      ansible.builtin.import_tasks: silence.yml
+      vars: {silence_seconds: 900}
 
-- name: Activate the release and restart the server
-  rmq_service:
-    unit: "{{ broker_each.unit }}"
-    stamp: "/run/broker-trio/{{ broker_each.instance }}/started"
-    release: "{{ wanted_release }}"
-    root: "{{ runtime_root | default('/opt/broker-trio') }}"
-    state: restarted
+    - name: Activate the release and restart the server
+      rmq_service:
+        unit: "{{ broker_each.unit }}"
+        stamp: "/run/broker-trio/{{ broker_each.instance }}/started"
+        release: "{{ wanted_release }}"
+        root: "{{ runtime_root | default('/opt/broker-trio') }}"
+        state: restarted
 
-- name: Wait until the server is ready again
-  rmq_state:
-    nameservers: "{{ nameserver_addresses }}"
-    address: "{{ broker_each.address }}"
-    http: "{{ broker_each.http }}"
-    broker_name: "{{ broker_each.name }}"
-    pair: "{{ restart_peer | length > 0 }}"
-    program: "{{ broker_program }}"
-    timeout: 120
-  when: not ansible_check_mode
-  vars: *peer
+    - name: Wait until the server is ready again
+      rmq_state:
+        nameservers: "{{ nameserver_addresses }}"
+        address: "{{ broker_each.address }}"
+        http: "{{ broker_each.http }}"
+        broker_name: "{{ broker_each.name }}"
+        pair: "{{ restart_peer | length > 0 }}"
+        program: "{{ broker_program }}"
+        timeout: 120
+      when: not ansible_check_mode
+      vars:
+        restart_peer: "{{ hostvars | bt_peer_of(groups['brokers'], broker_each.name, broker_each.id) }}"
+  always:
+    - name: Remove the silences
+      ansible.builtin.import_tasks: silence.yml
+      vars: {silence_seconds: 0}

@@ -9,19 +9,29 @@
     expect: removable
     timeout: 30
 
-- name: Activate the release and restart the server
-  rmq_service:
-    unit: broker-trio-nameserver.service
-    stamp: /run/broker-trio/nameserver/started
-    release: "{{ wanted_release }}"
-    root: "{{ runtime_root | default('/opt/broker-trio') }}"
-    state: restarted
+- name: Restart the server while its alerts are silenced
+  block:
+    - name: Silence the alerts about this host
+      ansible.builtin.import_tasks: silence.yml
+      vars: {silence_seconds: 900}
 
-- name: Wait until the server is ready again
-  rmq_state:
-    kind: nameserver
-    nameservers: "{{ nameserver_addresses }}"
-    address: "{{ my_nameserver.address }}"
-    http: "{{ my_nameserver.http }}"
-    program: "{{ broker_program }}"
-  when: not ansible_check_mode
+    - name: Activate the release and restart the server
+      rmq_service:
+        unit: broker-trio-nameserver.service
+        stamp: /run/broker-trio/nameserver/started
+        release: "{{ wanted_release }}"
+        root: "{{ runtime_root | default('/opt/broker-trio') }}"
+        state: restarted
+
+    - name: Wait until the server is ready again
+      rmq_state:
+        kind: nameserver
+        nameservers: "{{ nameserver_addresses }}"
+        address: "{{ my_nameserver.address }}"
+        http: "{{ my_nameserver.http }}"
+        program: "{{ broker_program }}"
+      when: not ansible_check_mode
+  always:
+    - name: Remove the silences
+      ansible.builtin.import_tasks: silence.yml
+      vars: {silence_seconds: 0}

@@ -27,7 +27,7 @@ ANSWERS = {
     "How do I send messages in order?": "client/consuming",
     "Where do messages go after too many retries?": "client/consuming",
     "How do I upgrade without downtime?": "operating/upgrade",
-    "How do I reboot a host for OS patches?": "operating/upgrade",
+    "How do I reboot a host for OS patches?": "operating/patching",
     "The master is down, how do I fail over?": "operating/failover",
     "How many messages per second can one broker handle?": "operating/capacity",
     "How do I send alerts to Slack or PagerDuty?": "operating/monitoring",

@@ -1,5 +1,6 @@
 """Packages from a folder or from the host's sources, with programs that answer from a table."""
 
+import importlib
 import types
 from pathlib import Path
 from typing import Any
@@ -97,18 +98,21 @@ def test_a_folder_without_the_package_is_refused(folder: str) -> None:
     assert "has no package grafana" in told["msg"]
 
 
-def test_apts_lock_is_waited_for() -> None:
+def test_apts_lock_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
     """unattended-upgrades has it for minutes; who never gives it back is named in the end."""
     clock = [0.0]
     library = types.SimpleNamespace(
         monotonic=lambda: clock[0], sleep=lambda s: clock.append(clock.pop() + s)
     )
+    monkeypatch.setattr(
+        importlib.import_module("ansible.module_utils.rmq_packages"), "time", library
+    )
     host = Host({})
     host.locked = 3
-    assert run("rmq_debs", host, time=library)["changed"] is True
+    assert run("rmq_debs", host)["changed"] is True
     assert (clock, host.have) == ([15.0], {"prometheus": "2"})
     host = Host({})
     host.locked = 1000
-    told = run("rmq_debs", host, time=library)
+    told = run("rmq_debs", host)
     assert (told["failed"], clock) == (True, [75.0])
     assert "It is held by" in told["msg"]

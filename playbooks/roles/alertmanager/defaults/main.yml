@@ -6,3 +6,4 @@ alertmanager_ticket: {}
 alertmanager_watchdog: {}
 alertmanager_arguments: []
 alertmanager_version: 0.28.1
+alertmanager_url: ""

@@ -36,3 +36,7 @@ argument_specs:
         type: str
         default: 0.28.1
         description: Version of the release archive, on hosts that install from archives.
+      alertmanager_url:
+        type: str
+        default: ""
+        description: URL of an Alertmanager of your own, as the controller reaches it, in which planned work sets silences.

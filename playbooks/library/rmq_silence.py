@@ -1,0 +1,149 @@
+#!/usr/bin/python
+"""Sets or removes the silences of planned work in an Alertmanager."""
+
+DOCUMENTATION = r"""
+module: rmq_silence
+short_description: Set or remove the silences of planned work
+description:
+  - Touches only silences that it has created with the same comment, also in an earlier run.
+  - A silence ends by itself, so it is not reported as a change.
+  - A failure is a warning, because broken monitoring must not block work on the cluster.
+author: [broker_trio]
+attributes:
+  check_mode: {support: full, description: Does nothing.}
+  diff_mode: {support: none, description: Changes no file.}
+options:
+  url: {description: "The Alertmanager's URL, which may include a user and a password.", type: str, required: true}
+  name: {description: What warnings call this Alertmanager., type: str, required: true}
+  use_proxy: {description: Whether the proxy variables of the environment apply., type: bool, default: false}
+  comment: {description: Names the work., type: str, required: true}
+  silences: {description: "For each silence, its labels with lists of their values.", type: list, elements: dict, default: []}
+  seconds: {description: Length of the silences; 0 removes them., type: int, required: true}
+  wait: {description: Seconds to wait before a removal until the silenced alerts have resolved., type: int, default: 90}
+"""
+
+EXAMPLES = r"""
+- name: Silence a host for its reboot
+  rmq_silence:
+    url: http://10.0.0.9:9093
+    name: monitor1
+    comment: Planned work on ns1 in prod
+    silences: [{cluster: [prod], host: [ns1], alertname: [HostDown, NameserverDown]}]
+    seconds: 900
+"""
+
+RETURN = r"""
+ids:
+  description: Ids of the new silences.
+  returned: always
+  type: list
+"""
+
+import http.client
+import json
+import re
+import time
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.urls import open_url
+
+AUTHOR = "broker_trio.cluster"
+POLL_S = 1
+TIMEOUT_S = 10
+
+
+class Alertmanager:
+    """The silences with one comment, through version 2 of the API."""
+
+    def __init__(self, params):
+        self.params = params
+
+    def call(self, method, path, body=None):
+        with open_url(
+            "%s/api/v2/%s" % (self.params["url"].rstrip("/"), path),
+            method=method,
+            data=body and json.dumps(body),
+            headers={"Content-Type": "application/json"},
+            use_proxy=self.params["use_proxy"],
+            force_basic_auth=True,
+            timeout=TIMEOUT_S,
+        ) as answer:
+            return json.loads(answer.read() or "null")
+
+    def ours(self):
+        return {
+            each["id"]
+            for each in self.call("GET", "silences")
+            if (each["createdBy"], each["comment"]) == (AUTHOR, self.params["comment"])
+            and each["status"]["state"] != "expired"
+        }
+
+    def create(self, labels):
+        now = time.time()
+        silence = {
+            "matchers": [
+                {"name": name, "value": "|".join(map(re.escape, values)), "isRegex": True}
+                for name, values in sorted(labels.items())
+            ],
+            "startsAt": stamp(
+                now - 3600
+            ),  # Alertmanager makes it its own "now", whatever our clock
+            "endsAt": stamp(now + self.params["seconds"]),
+            "createdBy": AUTHOR,
+            "comment": self.params["comment"],
+        }
+        return self.call("POST", "silences", silence)["silenceID"]
+
+    def wait_until_resolved(self, ids):
+        """Prometheus notices a recovery one scrape later. Until then a removal would notify."""
+        until = time.monotonic() + self.params["wait"]
+        while ids and time.monotonic() < until:
+            alerts = self.call("GET", "alerts?active=false")
+            if not any(ids & set(each["status"]["silencedBy"]) for each in alerts):
+                return
+            time.sleep(POLL_S)
+
+    def replace(self):
+        """Create the new silences before the old ones end, and return their ids."""
+        old, new = self.ours(), []
+        if self.params["seconds"]:
+            new = [self.create(labels) for labels in self.params["silences"]]
+        else:
+            self.wait_until_resolved(old)
+        for each in old:
+            self.call("DELETE", "silence/" + each)
+        return new
+
+
+def stamp(seconds):
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
+
+
+def main():
+    module = AnsibleModule(
+        argument_spec={
+            "url": {"type": "str", "required": True, "no_log": True},
+            "name": {"type": "str", "required": True},
+            "use_proxy": {"type": "bool", "default": False},
+            "comment": {"type": "str", "required": True},
+            "silences": {"type": "list", "elements": "dict", "default": []},
+            "seconds": {"type": "int", "required": True},
+            "wait": {"type": "int", "default": 90},
+        },
+        supports_check_mode=True,
+    )
+    params, ids = module.params, []
+    try:
+        ids = [] if module.check_mode else Alertmanager(params).replace()
+    except (OSError, ValueError, http.client.HTTPException) as error:
+        effect = (
+            "alerts are not silenced"
+            if params["seconds"]
+            else "its silences stay until they expire"
+        )
+        module.warn("Alertmanager %s: %s; %s" % (params["name"], error, effect))
+    module.exit_json(changed=False, ids=ids)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,21 @@
+"""Runs a host's package manager without questions, and waits while another process has its lock."""
+
+import time
+
+QUIET = {"DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C"}
+KEEP = ["-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold"]
+LOCKED = "Could not get lock"  # of package lists, archives and dpkg alike; dnf waits by itself
+PAUSE_S = 5
+
+
+def run(module, *command, codes=(0,)):
+    """The output of a command that ends with one of `codes`. One that found apt locked is tried again."""
+    until = time.monotonic() + module.params["lock_timeout"]
+    code, out, err = module.run_command(list(command), environ_update=QUIET)
+    while code and LOCKED in err and time.monotonic() < until:
+        time.sleep(PAUSE_S)
+        code, out, err = module.run_command(list(command), environ_update=QUIET)
+    if code not in codes:
+        text = "%s: exit code %d: %s" % (" ".join(command), code, (err or out).strip()[-800:])
+        module.fail_json(msg=text, rc=code)
+    return out

@@ -1,0 +1,88 @@
+---
+# Installs the updates of the operating system and reboots, one host at a time, with the checks of an upgrade.
+- name: Preflight
+  ansible.builtin.import_playbook: preflight.yml
+
+- name: Check that the cluster is healthy before any change
+  ansible.builtin.import_playbook: health.yml
+
+- name: Find the hosts to patch
+  hosts: "{{ ['nameservers', 'brokers', 'consoles', 'monitors'] | select('in', groups) | list }}"
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  vars_files: [vars/cluster.yml]
+  vars: &patch
+    # Options, to be set with -e or in the inventory:
+    #   patch_update    upgrade, dist-upgrade, or none
+    #   patch_reboot    auto, or always: also hosts without updates
+    #   patch_tasks     a file of tasks for each host, run while its servers are stopped
+    #   patch_timeout   seconds for a reboot, and again until the host's replicas are in sync
+    #   patch_downtime  true accepts that a broker takes no sends during a reboot
+    # Computed:
+    patch_how: "{{ patch_update | default('upgrade') }}"
+    patch_seconds: "{{ patch_timeout | default(600) | int }}"
+    patch_every_host: "{{ patch_reboot | default('auto') == 'always' or patch_tasks is defined }}"
+    patch_hosts: "{{ hostvars | bt_patch_order(groups, ansible_play_hosts_all, patch_every_host) }}"
+  tasks:
+    - name: Fail if an option is wrong
+      ansible.builtin.assert:
+        that:
+          - patch_how in ['upgrade', 'dist-upgrade', 'none']
+          - patch_reboot | default('auto') in ['auto', 'always']
+          - patch_seconds | int > 0
+          - patch_tasks is not defined or (patch_tasks is abs and patch_tasks is file)
+        fail_msg: >-
+          patch_update ({{ patch_how }}) must be upgrade, dist-upgrade or none; patch_reboot ({{ patch_reboot | default('auto') }}) auto or always;
+          patch_timeout ({{ patch_timeout | default(600) }}) a number of seconds; patch_tasks ({{ patch_tasks | default('not set') }}) a file's absolute path
+        quiet: true
+
+    - name: Download the updates
+      rmq_updates:
+        state: downloaded
+        how: "{{ patch_how }}"
+      register: patch_found
+      when: patch_how != 'none'
+
+    - name: Sort the brokers
+      ansible.builtin.import_tasks: tasks/sort_brokers.yml
+      vars: {restart_all: "{{ 'brokers' in group_names }}"}
+
+    - name: Show the plan
+      ansible.builtin.debug:
+        msg: "{{ hostvars | bt_patch_plan(groups, patch_hosts) }}"
+      run_once: true
+
+    - name: Fail if a reboot would stop sends
+      ansible.builtin.assert:
+        that: patch_downtimes | length == 0 or patch_downtime | default(false) | bool
+        fail_msg: "{{ patch_downtimes + ['next: accept that with -e patch_downtime=true, or leave those hosts out with --limit'] }}"
+        quiet: true
+      run_once: true
+      vars:
+        patch_downtimes: "{{ hostvars | bt_downtimes(groups, patch_hosts) }}"
+
+    - name: Put the hosts in order
+      ansible.builtin.add_host:
+        name: "{{ patch_host }}"
+        groups: patch_order
+      loop: "{{ patch_hosts }}"
+      loop_control: {loop_var: patch_host}
+      changed_when: false
+
+- name: Patch one host at a time
+  hosts: "{{ 'patch_order' if 'patch_order' in groups else '!all' }}" # a missing group would cause a warning
+  order: inventory
+  gather_facts: false
+  serial: 1
+  any_errors_fatal: true
+  max_fail_percentage: 0
+  become: true
+  vars_files: [vars/cluster.yml]
+  vars: *patch
+  tasks:
+    - name: Patch this host
+      ansible.builtin.import_tasks: tasks/patch_host.yml
+
+- name: Show the master of each pair
+  ansible.builtin.import_playbook: owners.yml

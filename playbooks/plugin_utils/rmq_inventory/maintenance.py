@@ -1,0 +1,94 @@
+"""Plans patch.yml, and lists the alerts that planned work silences."""
+
+from collections.abc import Sequence
+
+from rmq_inventory.instances import Groups, HostVars, Instance, instances_of, nameserver_of
+from rmq_inventory.takeover import pairs_of
+from rmq_inventory.variables import option
+
+Silence = dict[str, list[str]]
+
+# Tickets only: a page means that clients are affected, which planned work must not hide.
+OF_HOST = ["HostDown", "TargetMissing", "NameserverDown", "BrokerNotReady"]
+OF_PAIR = ["BrokerSlaveDown", "PairDegraded", "ReplicationLag", "ReplicationStalled"]
+OF_NAMESERVER = ["BrokerUnregistered"]
+
+
+def host_silences(hostvars: HostVars, groups: Groups, host: str) -> list[Silence]:
+    """The alerts that follow from stopping a host or its servers."""
+    variables = hostvars[host]
+    found = [{"alertname": OF_HOST, "host": [host]}]
+    if host in groups["brokers"]:
+        names = [each["name"] for each in instances_of(variables)]
+        found.append({"alertname": OF_PAIR, "node_id": names})
+    if host in groups["nameservers"]:
+        address = nameserver_of(variables)["address"]
+        found.append({"alertname": OF_NAMESERVER, "nameserver": [address]})
+    return [{"cluster": [option(variables, "cluster_name")], **each} for each in found]
+
+
+def to_degrade(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
+    """The peers of a host's replicas that would refuse sends until somebody degrades them."""
+    return [
+        peer["replica"]
+        for both in pairs_of(hostvars, groups).values()
+        for mine, peer in (both, both[::-1])
+        if mine["host"] == host != peer["host"]
+        and peer["settings"]["mode"] == "sync"
+        and not (mine["is_auto"] and peer["is_auto"])
+        and not _needs_two_copies(hostvars, peer)
+    ]
+
+
+def _needs_two_copies(hostvars: HostVars, replica: Instance) -> bool:
+    """The file of a manual pair lacks broker_alone, but patch.yml heeds it too."""
+    alone = replica["settings"].get("alone", option(hostvars[replica["host"]], "broker_alone"))
+    return bool(replica["settings"]["mode"] == "sync" and alone == "refuse")
+
+
+def downtimes(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> list[str]:
+    """The brokers that accept no sends while one of these hosts is down, each with the reason."""
+    pairs, found = pairs_of(hostvars, groups), []
+    for host in (each for each in hosts if each in groups["brokers"]):
+        for name in dict.fromkeys(each["name"] for each in instances_of(hostvars[host])):
+            peers = [each for each in pairs.get(name, []) if each["host"] != host]
+            if not peers:
+                why = "it has no replica on another host"
+            elif host in groups["nameservers"] and len(groups["nameservers"]) < 3:
+                why = "its other replica needs a majority of the nameservers"
+            elif _needs_two_copies(hostvars, peers[0]):
+                why = "broker_alone is refuse"
+            else:
+                continue
+            found.append(f"{name} accepts no sends while {host} is down: {why}")
+    return found
+
+
+def patch_order(hostvars: HostVars, groups: Groups, hosts: Sequence[str], every: bool) -> list[str]:
+    """The hosts to patch, each once: nameservers, slaves, masters, and then all others."""
+
+    def rank(host: str) -> int:
+        if host in groups["brokers"]:
+            return 2 if host in groups.get("brokers_restart_master", []) else 1
+        return 0 if host in groups["nameservers"] else 3
+
+    def has_work(host: str) -> bool:
+        found = hostvars[host]["patch_found"]
+        return bool(every or found.get("packages") or found.get("needs_reboot"))
+
+    return sorted(filter(has_work, hosts), key=rank)
+
+
+def patch_plan(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> list[str]:
+    """The plan of patch.yml for these hosts, in their order."""
+    if not hosts:
+        return ["plan: nothing to do, no host has updates or needs a reboot"]
+    lines = [f"plan: update and reboot {', '.join(hosts)}, one at a time"]
+    for host in hosts:
+        packages = hostvars[host]["patch_found"].get("packages", [])
+        lines.append(f"{host}: {', '.join(packages) or 'no updates'}")
+    if set(hosts) & set(groups["brokers"]):
+        lines.append("a master switches over first, and its pair runs degraded during the reboot")
+    if len(groups["nameservers"]) == 1 and groups["nameservers"][0] in hosts:
+        lines.append("while the only nameserver is down, new clients find no broker")
+    return lines + downtimes(hostvars, groups, hosts)

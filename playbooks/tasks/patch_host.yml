@@ -1,0 +1,108 @@
+---
+# Stops a host's servers if the cluster can spare them, updates and reboots it, and waits until they serve again.
+- name: Check that this nameserver can be stopped safely
+  rmq_state:
+    kind: nameserver
+    nameservers: "{{ nameserver_addresses }}"
+    address: "{{ my_nameserver.address }}"
+    program: "{{ broker_program }}"
+    expect: removable
+    timeout: 30
+  when: "'nameservers' in group_names"
+
+- name: Make each broker a slave that can be stopped safely
+  ansible.builtin.include_tasks: spare_broker.yml
+  loop: "{{ my_broker_instances }}"
+  loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+
+- name: Update and reboot
+  vars:
+    patch_brokers: "{{ my_broker_instances | map(attribute='unit') | list }}"
+    patch_nameservers: "{{ ['broker-trio-nameserver.service'] if 'nameservers' in group_names else [] }}"
+  block:
+    - name: Silence the alerts about this host
+      ansible.builtin.import_tasks: silence.yml
+      vars: {silence_seconds: "{{ 1800 + 2 * patch_seconds | int }}"}
+
+    - name: Degrade manual pairs, so that they accept sends without this host
+      rmq_pair: &degrade
+        nameservers: "{{ nameserver_addresses }}"
+        program: "{{ broker_program }}"
+        verb: degrade
+        replicas: ["{{ patch_peer }}"]
+      loop: "{{ hostvars | bt_to_degrade(groups, inventory_hostname) }}"
+      loop_control: {loop_var: patch_peer}
+
+    - name: Stop the brokers
+      ansible.builtin.systemd_service:
+        name: "{{ patch_unit }}"
+        state: stopped
+      loop: "{{ patch_brokers }}"
+      loop_control: {loop_var: patch_unit}
+
+    - name: Degrade pairs again that restored their slave before it stopped
+      rmq_pair: *degrade
+      loop: "{{ [] if ansible_check_mode else hostvars | bt_to_degrade(groups, inventory_hostname) }}"
+      loop_control: {loop_var: patch_peer}
+
+    - name: Stop the nameserver
+      ansible.builtin.systemd_service:
+        name: broker-trio-nameserver.service
+        state: stopped
+      when: patch_nameservers | length > 0
+
+    - name: Install the updates
+      rmq_updates:
+        state: installed
+        how: "{{ patch_how }}"
+      when: patch_how != 'none'
+
+    - name: Run your own tasks
+      ansible.builtin.include_tasks: "{{ patch_tasks }}"
+      when: patch_tasks is defined
+
+    - name: Reboot
+      ansible.builtin.reboot:
+        msg: Reboot by patch.yml of broker-trio
+        reboot_timeout: "{{ patch_seconds }}"
+
+    - name: Wait until the servers are ready and in sync
+      rmq_state:
+        nameservers: "{{ nameserver_addresses }}"
+        program: "{{ broker_program }}"
+        members: "{{ hostvars | bt_members_of(groups, [inventory_hostname], patch_group) }}"
+        timeout: "{{ patch_seconds }}"
+      loop: "{{ [] if ansible_check_mode else ['nameservers', 'brokers'] | select('in', group_names) }}"
+      loop_control: {loop_var: patch_group}
+
+    - name: Wait until the console and the monitoring services listen
+      ansible.builtin.wait_for:
+        host: "{{ hostvars[inventory_hostname] | bt_address_of }}"
+        port: "{{ patch_port }}"
+        timeout: "{{ patch_seconds }}"
+      loop: >-
+        {{ ([console_port | default(9880)] if 'consoles' in group_names and wanted_release | bt_knows_console else [])
+           + ([prometheus_port | default(9090), alertmanager_port | default(9093)] if 'monitors' in group_names else []) }}
+      loop_control: {loop_var: patch_port}
+      when: not ansible_check_mode
+  rescue:
+    - name: Keep the error
+      ansible.builtin.set_fact:
+        patch_error: "{{ ansible_failed_task.name }}: {{ ansible_failed_result.msg | default('failed') }}"
+
+    - name: Start the servers again
+      ansible.builtin.systemd_service:
+        name: "{{ patch_unit }}"
+        state: started
+        no_block: true
+      loop: "{{ patch_nameservers + patch_brokers }}"
+      loop_control: {loop_var: patch_unit}
+      ignore_unreachable: true
+
+    - name: Stop at this host
+      ansible.builtin.fail:
+        msg: "{{ patch_error }}; later hosts are unchanged; repair {{ inventory_hostname }} and run patch.yml again"
+  always:
+    - name: Remove the silences
+      ansible.builtin.import_tasks: silence.yml
+      vars: {silence_seconds: 0}

@@ -1,0 +1,36 @@
+---
+# Silences the alerts that work on this host causes, for silence_seconds; 0 removes the silences.
+# Other work sets silence_subject and silence_labels.
+- name: Set or remove the silences of planned work
+  # Once, also for a host that has failed and left the batch. With run_once, an unreachable monitor would end the play.
+  when: inventory_hostname not in ansible_play_batch[1:]
+  become: false
+  vars:
+    silence_comment: "Planned work on {{ silence_subject | default(inventory_hostname) }} in {{ cluster_name }}"
+    silence_all: "{{ silence_labels if silence_labels is defined else hostvars | bt_host_silences(groups, inventory_hostname) }}"
+  block:
+    - name: Set or remove the silences on each monitor
+      rmq_silence:
+        url: "http://{{ hostvars[silence_monitor] | bt_address_of | bt_join_address(hostvars[silence_monitor].alertmanager_port | default(9093)) }}"
+        name: "{{ silence_monitor }}"
+        comment: "{{ silence_comment }}"
+        silences: "{{ silence_all }}"
+        seconds: "{{ silence_seconds }}"
+      delegate_to: "{{ silence_monitor }}"
+      loop: "{{ [] if ansible_check_mode else groups['monitors'] | default([]) }}"
+      loop_control: {loop_var: silence_monitor}
+      ignore_unreachable: true
+      any_errors_fatal: false
+
+    - name: Set or remove the silences in your own Alertmanager
+      rmq_silence:
+        url: "{{ alertmanager_url }}"
+        name: at alertmanager_url
+        use_proxy: true
+        comment: "{{ silence_comment }}"
+        silences: "{{ silence_all }}"
+        seconds: "{{ silence_seconds }}"
+      delegate_to: localhost
+      vars:
+        ansible_python_interpreter: "{{ ansible_playbook_python }}"
+      when: alertmanager_url | default('', true) | length > 0

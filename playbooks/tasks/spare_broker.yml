@@ -1,0 +1,23 @@
+---
+# Waits until the pair of broker_each is in sync, and switches it over if this is its master.
+- name: Check that this broker can be stopped safely
+  rmq_state:
+    nameservers: "{{ nameserver_addresses }}"
+    address: "{{ broker_each.address }}"
+    broker_name: "{{ broker_each.name }}"
+    pair: "{{ restart_peer | length > 0 }}"
+    program: "{{ broker_program }}"
+    expect: removable
+    timeout: 60
+  register: restart_before
+  vars: &peer
+    restart_peer: "{{ hostvars | bt_peer_of(groups['brokers'], broker_each.name, broker_each.id) }}"
+
+- name: Switch the pair over if this is its master
+  rmq_pair:
+    nameservers: "{{ nameserver_addresses }}"
+    program: "{{ broker_program }}"
+    verb: switchover
+    replicas: ["{{ broker_each.replica }}", "{{ restart_peer.replica | default('') }}"]
+  when: restart_peer | length > 0 and restart_before.role == 'master'
+  vars: *peer
