@@ -17,6 +17,8 @@
     decommission_abandon: [] # topics whose messages may be lost, as -e '{"decommission_abandon": ["audit"]}'
     decommission_give_back: false # true ends a drain instead: producers may write to the pair again
     # Computed:
+    silence_subject: "pair {{ pair }}"
+    silence_labels: [{alertname: [BrokerLeftDrained], cluster: ["{{ cluster_name | string }}"], broker_name: ["{{ pair | string }}"]}]
     decommission_emptied: "{{ hostvars | bt_emptied(pair_members) and not decommission_give_back | bool }}" # by an earlier run
     decommission_now_s: "{{ now().timestamp() | int }}"
     decommission_drained: "{{ hostvars | bt_draining(pair_members, decommission_before.holdings | default({})) | int }}" # seconds since 1970, or 0
@@ -76,6 +78,11 @@
       run_once: true
       when: not decommission_emptied
 
+    - name: Silence the alert about the drained pair
+      ansible.builtin.import_tasks: tasks/silence.yml
+      vars:
+        silence_seconds: "{{ 0 if decommission_give_back | bool else 2 * decommission_timeout | int + 600 }}"
+
     - name: Compute the number of polls until the timeout
       ansible.builtin.set_fact:
         drain_looks_left: "{{ [1, (decommission_rest | int / decommission_look_s | int) | round(0, 'ceil') | int] | max }}"
@@ -100,6 +107,11 @@
         paths: "{{ my_pair_instances | map(attribute='instance') | map('regex_replace', '^(.*)$', '/etc/broker-trio/\\1.draining') | list }}"
       changed_when: false
       when: not ansible_check_mode
+
+    - name: Remove the silence of a pair that stays drained
+      ansible.builtin.import_tasks: tasks/silence.yml
+      vars: {silence_seconds: 0}
+      when: drain_now.reasons | default([]) | length > 0
 
     - name: Fail if the pair still holds messages
       ansible.builtin.assert:
@@ -186,6 +198,12 @@
         floating_gone: "{{ my_pair_instances | map(attribute='instance') | intersect(host_now.facts.floating) }}"
       when: not decommission_give_back | bool
 
+    - name: Remove the replicas' hooks and backup schedules
+      ansible.builtin.import_tasks: tasks/remove_jobs.yml
+      vars:
+        jobs_gone: "{{ ['backup', 'hook'] | product(my_pair_instances | map(attribute='instance')) | map('join', '@') | intersect(host_now.facts.jobs) }}"
+      when: not decommission_give_back | bool
+
     - name: Delete the replicas' configuration so that they cannot start
       rmq_gone:
         paths:
@@ -197,6 +215,10 @@
       loop: "{{ my_pair_instances }}"
       loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
       when: not decommission_give_back | bool
+
+    - name: Remove the silence
+      ansible.builtin.import_tasks: tasks/silence.yml
+      vars: {silence_seconds: 0}
 
     - name: Show the next steps
       ansible.builtin.debug:

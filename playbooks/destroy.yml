@@ -13,7 +13,7 @@
     destroy_paths: >-
       {{ [runtime_root | default('/opt/broker-trio'), '/etc/broker-trio', '/etc/sysctl.d/60-broker-trio.conf',
           '/etc/systemd/system/broker-trio-firewall.service', '/etc/systemd/system/broker-trio-nameserver.service',
-          '/etc/systemd/system/broker-trio-broker@.service', '/usr/local/bin/broker-trio', '/usr/bin/broker-trio']
+          '/etc/systemd/system/broker-trio-broker@.service', '/etc/systemd/system/broker_trio.slice', '/usr/local/bin/broker-trio', '/usr/bin/broker-trio']
          + (my_broker_instances | map(attribute='unit') | map('regex_replace', '^(.*)$', '/etc/systemd/system/\1.d') | list) }}
   tags: [always]
   tasks:
@@ -144,6 +144,11 @@
     - name: Pause automatic failover while both replicas stop
       ansible.builtin.import_tasks: tasks/pause_pairs.yml
       vars: {pause_seconds: 120}
+
+    - name: Remove hooks and backup schedules
+      ansible.builtin.import_tasks: tasks/remove_jobs.yml
+      vars:
+        jobs_gone: "{{ host_read.facts.jobs | default([]) }}"
 
     - name: Stop brokers and nameservers
       ansible.builtin.systemd_service:

@@ -64,6 +64,11 @@ DRILL_FAMILIES: Final = table(
 HOST_FAMILIES: Final = table(
     gauge("brokertrio_firewall_seen_timestamp_seconds",
         "When the firewall's nftables table was last seen in the kernel."),
+    gauge("brokertrio_backup_timestamp_seconds",
+        "When the newest scheduled backup on this host began; 0 if there is none.",
+        "broker_name replica"),
+    gauge("brokertrio_backup_max_age_seconds",
+        "The age of a backup at which BackupTooOld fires.", "broker_name replica"),
     roles=HOST, identity=(),
 )
 # fmt: on

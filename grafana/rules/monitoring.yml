@@ -80,6 +80,16 @@ groups:
           playbook: "ansible-playbook -i inventory/mine playbooks/hosts.yml"
           dashboard: bt-hosts
           runbook_url: https://runbooks.example/FirewallGone
+      - alert: BackupTooOld
+        expr: "time() - max by (cluster, broker_name) (brokertrio_backup_timestamp_seconds) > min by (cluster, broker_name) (brokertrio_backup_max_age_seconds)"
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "Broker {{ $labels.broker_name }} in {{ $labels.cluster }} has no recent backup"
+          description: "Its newest scheduled backup is older than broker_backup_max_age_hours, or there is none."
+          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          dashboard: bt-hosts
+          runbook_url: https://runbooks.example/BackupTooOld
       - alert: ClockSkew
         expr: "node_timex_maxerror_seconds > 2 or abs(node_time_seconds - timestamp(node_time_seconds)) > 0.5"
         for: 5m

@@ -174,6 +174,12 @@ def floating(pattern="/etc/systemd/system/broker-trio-address@*.service"):
     return sorted(path.partition("@")[2][: -len(".service")] for path in glob.glob(pattern))
 
 
+def jobs(prefix="/etc/systemd/system/broker-trio-"):
+    """The hooks and scheduled backups, each as KIND@INSTANCE."""
+    paths = glob.glob(prefix + "backup@?*.service") + glob.glob(prefix + "hook@?*.service")
+    return sorted(path[len(prefix) : -len(".service")] for path in paths)
+
+
 def notes(ending, folder="/etc/broker-trio"):
     """The notes that decommission left for the next run, by instance."""
     found = {}
@@ -316,6 +322,7 @@ def main():
             "stateless": [
                 STATELESS[u] for u in STATELESS if os.path.exists("/etc/systemd/system/" + u)
             ],
+            "jobs": jobs(),
             "security": security_facts(),
             "told": files,
             "late": late(files),

@@ -237,6 +237,7 @@ CASES: Final = {
     "ClockSkew": Case(slave_of, wrong_clock, ("System clock synchronized",)),
 }
 IN_THEIR_OWN_TESTS: Final = {
+    "BackupTooOld",  # test_planned_work.py
     "BrokerFlapping",  # test_monitoring.py
     "FloatingAddressMissing",  # test_secured.py, whose pair has a floating address
 }

@@ -166,11 +166,16 @@ def prepare(fleet: Watched) -> None:
         "alertmanager_page": hook,
         "grafana_package": str(build_stub(fleet.folder / "grafana")),
     }
+    serve_planted(fleet)
+    play = fleet.play("site")
+    figure("site with a monitor", seconds=round(play.seconds, 1))
+
+
+def serve_planted(fleet: Watched) -> None:
+    """Until the monitor reboots."""
     fleet.plant("")
     serve = f"cd /run/planted && exec python3 -m http.server 9999 --bind {fleet.monitor}"
     fleet.lab.execute("monitor1", "systemd-run", "--quiet", "--unit=planted", "sh", "-c", serve)
-    play = fleet.play("site")
-    figure("site with a monitor", seconds=round(play.seconds, 1))
 
 
 def start_all(fleet: Watched, faults: Faults) -> None:

@@ -140,6 +140,7 @@ ERRORS: Final[dict[str, tuple[ErrorPanel, ...]]] = {
     "alertmanager_stopped": (alert("AlertmanagerUnreachable"),),
     "clock_off": (ErrorPanel("bt-hosts", "Largest clock error", above(2)),),
     "firewall_flushed": (alert("FirewallGone"),),
+    "backup_old": (alert("BackupTooOld"),),
     "memory_used": (ErrorPanel("bt-hosts", "Memory used", above(0.8)),),
 }
 

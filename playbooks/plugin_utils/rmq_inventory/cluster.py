@@ -15,6 +15,7 @@ from rmq_inventory.instances import (
     all_instances,
     nameservers_of,
 )
+from rmq_inventory.jobs import job_mistakes
 from rmq_inventory.messages import per_mistake
 from rmq_inventory.monitoring import monitoring_problems
 from rmq_inventory.security.modes import mode_problems
@@ -131,6 +132,7 @@ def cluster_problems(hostvars: HostVars, groups: Groups, known: Known) -> list[s
     problems += stateless_problems(hostvars, groups)
     problems += monitoring_problems(hostvars, groups)
     problems += key_problems(hostvars, instances)
+    problems += per_mistake(job_mistakes(hostvars, groups), groups)
     return problems + per_mistake(mistakes(hostvars, groups, known), groups)
 
 

@@ -25,6 +25,7 @@ Answer = Mapping[str, Any]
 SETTINGS_FILE = Path(__file__).resolve().parents[2] / "vars/settings.yml"
 MANY_CONNECTIONS_SINCE = "0.7"
 STATELESS_SINCE = "0.8"
+HOOK_SINCE = "0.8"
 
 
 @functools.cache
@@ -56,6 +57,11 @@ def knows_accounts(release: str) -> bool:
 def knows_stateless(release: str) -> bool:
     """Whether a release has the web console and the gRPC proxy."""
     return _is_at_least(release, STATELESS_SINCE)
+
+
+def knows_hook(release: str) -> bool:
+    """Whether a release has the command `hook`."""
+    return _is_at_least(release, HOOK_SINCE)
 
 
 def connection_limits(release: str) -> dict[str, Any]:

@@ -12,6 +12,10 @@ DAYS: Final = 91
 HOST: Final = 'cluster="planted",host="p",instance="p1",job="node"'
 CLOCK: Final = f"node_timex_maxerror_seconds{{{HOST}}} 16\n"
 FIREWALL: Final = f"brokertrio_firewall_seen_timestamp_seconds{{{HOST}}} 1e9\n"
+BACKUP: Final = (
+    f'brokertrio_backup_timestamp_seconds{{{HOST},broker_name="p",replica="2"}} 1e9\n'
+    f'brokertrio_backup_max_age_seconds{{{HOST},broker_name="p",replica="2"}} 93600\n'
+)
 MEMORY: Final = (
     f"node_memory_MemAvailable_bytes{{{HOST}}} 1e9\nnode_memory_MemTotal_bytes{{{HOST}}} 1e10\n"
 )
@@ -99,6 +103,13 @@ MONITORING: Final = {
         "*planted figures*, because this machine has no firewall of ours",
         raises={"FirewallGone"},
         do=plant(FIREWALL),
+        undo=plant(""),
+        cluster="planted",
+    ),
+    "backup_old": AlertFault(
+        "*planted figures*, because nobody waits a day",
+        raises={"BackupTooOld"},
+        do=plant(BACKUP),
         undo=plant(""),
         cluster="planted",
     ),

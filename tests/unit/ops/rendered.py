@@ -16,7 +16,7 @@ from ansible.vars.manager import VariableManager
 
 from tests.unit.ops.playbooks import PLAYBOOKS
 
-BARE = {"taken": {}, "units": {}, "stores": [], "witness": False, "peers": {}}
+BARE = {"taken": {}, "units": {}, "stores": [], "witness": False, "peers": {}, "jobs": []}
 """Of a host on which nothing of ours is; preflight would have read it."""
 
 

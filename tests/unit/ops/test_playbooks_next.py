@@ -23,6 +23,10 @@ TRIED = {  # what is printed: the test that does it, and the words in which it d
         "fleet/test_secured.py", "test_the_ca_is_rotated_once_clients_have_it",
         'loud.play("rotate", what="ca", clients="done")',
     ),
+    "next: accept that with -e patch_downtime=true": (
+        "fleet/test_planned_work.py", "test_patch_needs_consent_for_downtime",
+        "patch_downtime=True",
+    ),
     "; next: ": (  # the command of `pair status`
         "interop/test_drill.py", "test_up_does_not_play_for_the_person",
         'told["instruction"]["command"]',

@@ -1,6 +1,11 @@
 """A store saved and restored, byte by byte: consistent, verified, never over another one."""
 
+import importlib
+import itertools
 import json
+import shutil
+import time
+from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -12,6 +17,7 @@ from broker_trio.store.queues.delay_levels import DELAY_LEVELS_PATH
 from broker_trio.store.queues.deletions import DELETIONS_PATH
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH
 from tests.unit.ops.modules import Played, run
+from tests.unit.ops.playbooks import filters
 
 SEGMENT = 1 << 12
 END = 2 * SEGMENT + 1_000
@@ -51,7 +57,7 @@ def backup(data: Path, folder: Path, **more: Any) -> Played:
     params = {
         "broker_name": "broker-a", "replica": "broker-a/2", "address": "h:2", "pair": True,
         "data": str(data), "settings": "", "folder": str(folder), "cluster": "c",
-        "piece_bytes": 1_500, "state": "taken", **more,
+        "piece_bytes": 1_500, "state": "taken", "base": {}, "base_is_here": True, **more,
     }  # fmt: skip
     played = Played({"pair status broker-a": (0, status(), "")}, **params)
     run("rmq_backup", played)
@@ -211,3 +217,159 @@ def test_a_backup_without_a_manifest_is_none(tmp_path: Path) -> None:
     """The manifest is written last."""
     result = restore(tmp_path, tmp_path / "fresh")
     assert "contains no complete backup" in result["msg"]
+
+
+# -- incremental backups ---------------------------------------------------------------------------
+
+FIRST, SECOND = "broker-a-20260101T000000Z", "broker-a-20260102T000000Z"
+LAST_PIECE = f"log/{2 * SEGMENT:020d}"
+
+
+def latest(parent: Path, cluster: str = "c") -> Played:
+    played = Played({}, state="latest", folder=str(parent), cluster=cluster, broker_name="broker-a")
+    run("rmq_backup", played)
+    return played
+
+
+def answer(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
+    monkeypatch.setattr(Played, "run_command", lambda *_: (0, text, ""))
+
+
+def assert_restores(folder: Path, data: Path) -> None:
+    fresh = data.with_name("fresh")
+    fresh.mkdir()
+    assert restore(folder, fresh)["end"] == END
+    logs = [b"".join(p.read_bytes() for p in sorted(d.glob("commitlog/*"))) for d in (data, fresh)]
+    assert logs[0][:END] == logs[1][:END]
+
+
+@pytest.mark.parametrize("is_here", [True, False], ids=["on the host", "on the controller"])
+def test_second_backup_copies_only_the_growth_and_survives_the_first(
+    is_here: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    data = store(tmp_path / "data")
+    answer(monkeypatch, status(durable_end=END - 500))
+    assert backup(data, tmp_path / FIRST).result["copied_bytes"] == END - 500
+    answer(monkeypatch, status())
+    base = latest(tmp_path).result["base"]
+    taken = backup(data, tmp_path / SECOND, base=base, base_is_here=is_here).result
+    assert (taken["copied_bytes"], len(taken["reused"])) == (1_000, 6)
+    if not is_here:
+        assert [p.name for p in (tmp_path / SECOND / "log").iterdir()] == [LAST_PIECE[4:]]
+        wanted = {"folder": str(tmp_path / SECOND), "base": base, "pieces": taken["reused"]}
+        run("rmq_backup", Played({}, state="linked", **wanted))
+    for piece in taken["reused"]:
+        assert (tmp_path / SECOND / piece).samefile(tmp_path / FIRST / piece)
+    shutil.rmtree(tmp_path / FIRST)
+    assert_restores(tmp_path / SECOND, data)
+
+
+def test_log_that_a_failover_rewrote_is_copied_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    data = store(tmp_path / "data")
+    backup(data, tmp_path / FIRST)
+    (data / f"commitlog/{2 * SEGMENT:020d}").write_bytes(b"x" * SEGMENT)
+    answer(monkeypatch, status(kept={"store_id": "e" * 32, "settled": {"epoch": [4, "a"]}}))
+    taken = backup(data, tmp_path / SECOND, base=latest(tmp_path).result["base"]).result
+    assert taken["copied_bytes"] == 1_000
+    assert_restores(tmp_path / SECOND, data)
+
+
+@pytest.mark.parametrize("what", DAMAGE)
+def test_damaged_piece_is_reported_and_not_shared(what: str, tmp_path: Path) -> None:
+    data = store(tmp_path / "data")
+    backup(data, tmp_path / FIRST)
+    DAMAGE[what][0](tmp_path / FIRST / "log" / f"{1_500:020d}")
+    found = latest(tmp_path)
+    assert f"damaged: log/{1_500:020d}" in found.warned[0]
+    assert (
+        backup(data, tmp_path / SECOND, base=found.result["base"]).result["copied_bytes"] == 1_500
+    )
+    assert_restores(tmp_path / SECOND, data)
+
+
+def test_base_is_never_of_another_broker_or_cluster(tmp_path: Path) -> None:
+    data = store(tmp_path / "data")
+    backup(data, tmp_path / FIRST)
+    backup(data, tmp_path / "broker-a-2-20260103T000000Z", broker_name="broker-a")
+    (tmp_path / SECOND).mkdir()  # unfinished
+    assert latest(tmp_path).result["base"]["folder"] == str(tmp_path / FIRST)
+    assert latest(tmp_path, "other").result["base"] == {}
+
+
+# -- scheduled backups -----------------------------------------------------------------------------
+
+Scheduled = Callable[..., tuple[list[str], int]]
+
+
+@pytest.fixture
+def scheduled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Scheduled:
+    """Runs the installed program, each time a day later. Returns the backups and the last day."""
+    package = f"backup_{abs(hash(tmp_path))}"
+    (tmp_path / package).mkdir()
+    for each in filters().backup_program(str(tmp_path / package)):
+        Path(each["path"]).write_text(each["content"])
+    monkeypatch.syspath_prepend(tmp_path)
+    program, data = importlib.import_module(f"{package}.__main__"), store(tmp_path / "data")
+    monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=1 << 30, total=1 << 31))
+    days, gmtime = itertools.count(1), time.gmtime
+
+    def once(
+        replica: int = 2, verb: str = "ok", owner: str = "broker-a/1"
+    ) -> tuple[list[str], int]:
+        now, told = gmtime(next(days) * 86_400), json.loads(status())
+        told["replicas"]["h:1"]["kept"] = {"store_id": "f" * 32, "settled": {"epoch": EPOCH}}
+        told |= {"owner": owner, "instruction": {"verb": verb, "text": "why"}}
+        monkeypatch.setattr(time, "gmtime", lambda *_: now)
+        monkeypatch.setattr(program.Job, "run_command", lambda *_: (0, json.dumps(told), ""))
+        params = {
+            "nameservers": ["n:1"], "program": "", "cluster": "c", "broker_name": "broker-a",
+            "replica": f"broker-a/{replica}", "address": f"h:{replica}", "pair": True,
+            "data": str(data), "settings": "", "directory": str(tmp_path / "saved"), "keep": 2,
+            "max_age_s": 60, "metrics": str(tmp_path / "metrics/b.prom"),
+        }  # fmt: skip
+        program.Job(params).run()
+        return sorted(p.name for p in tmp_path.glob("saved/*")), newest_s(tmp_path) // 86_400
+
+    return once
+
+
+def newest_s(folder: Path) -> int:
+    lines = (folder / "metrics/b.prom").read_text().splitlines()
+    assert lines[5].endswith("} 60")
+    assert lines[2].startswith(
+        'brokertrio_backup_timestamp_seconds{broker_name="broker-a",replica="'
+    )
+    return int(lines[2].split()[1])
+
+
+def test_schedule_keeps_the_newest_backups_and_all_manual_ones(
+    scheduled: Scheduled, tmp_path: Path
+) -> None:
+    manual = "broker-a-19700101T000000Z"
+    backup(store(tmp_path / "other"), tmp_path / "saved" / manual)
+    for _ in range(3):
+        names, day = scheduled()
+    assert (names, day) == ([manual, "broker-a-19700103T000000Z", "broker-a-19700104T000000Z"], 3)
+    assert (tmp_path / "saved" / names[2] / LAST_PIECE).stat().st_nlink > 1
+    assert_restores(tmp_path / "saved" / names[2], tmp_path / "data")
+
+
+def test_master_takes_the_scheduled_backup_only_without_a_slave(scheduled: Scheduled) -> None:
+    assert scheduled(replica=1) == ([], 0)
+    assert scheduled(replica=1, verb="restore") == (["broker-a-19700103T000000Z"], 2)
+    with pytest.raises(SystemExit, match="broker-a/2 is not in sync: why"):
+        scheduled(replica=2, verb="wait")
+
+
+def test_scheduled_backup_never_fills_the_stores_disk(
+    scheduled: Scheduled, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It leaves no files, and the metric goes on ageing."""
+    names, _ = scheduled()
+    monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=1 << 30, total=1 << 33))
+    with pytest.raises(SystemExit, match="set broker_backup_dir to a larger volume"):
+        scheduled()
+    assert [p.name for p in (tmp_path / "saved").iterdir()] == names
+    assert newest_s(tmp_path) == 86_400

@@ -13,3 +13,9 @@ broker_address: ""
 broker_flush: ""
 broker_pair_key: ""
 broker_settings: {}
+broker_cpu_weight: 1000
+broker_hook: ""
+broker_backup_schedule: ""
+broker_backup_dir: /var/backups/broker-trio
+broker_backup_keep: 7
+broker_backup_max_age_hours: 26

@@ -71,3 +71,27 @@ argument_specs:
         type: dict
         default: {}
         description: Broker settings by section; they override other variables.
+      broker_cpu_weight:
+        type: int
+        default: 1000
+        description: CPU weight of a host's brokers together, 1 to 10000. All other services together have 100, and so have all logins.
+      broker_hook:
+        type: str
+        default: ""
+        description: Shell script that runs on a replica's host each time it becomes the master; empty means none.
+      broker_backup_schedule:
+        type: str
+        default: ""
+        description: When to back up, as a systemd calendar event such as daily or hourly; empty means never.
+      broker_backup_dir:
+        type: path
+        default: /var/backups/broker-trio
+        description: Directory of scheduled backups on the broker's host. Mount remote storage there.
+      broker_backup_keep:
+        type: int
+        default: 7
+        description: Number of scheduled backups to keep for each broker name.
+      broker_backup_max_age_hours:
+        type: int
+        default: 26
+        description: Age of the newest scheduled backup at which BackupTooOld fires.

@@ -19,11 +19,16 @@
         group: "{{ broker_user }}"
         mode: "0640"
         validate: "{{ runtime_root | default('/opt/broker-trio') }}/{{ wanted_release }}/bin/broker-trio broker --check --config %s"
+      - path: "{{ broker_slice }}"
+        content: "{{ broker_slice_text }}"
+        validate: "{{ verify_unit }} %s"
       - path: "{{ broker_files[0] }}"
         content: "{{ broker_texts[0] }}"
         validate: "{{ verify_unit }} %s"
       - path: "{{ broker_files[1] }}"
         content: "{{ broker_texts[1] }}"
         validate: "{{ broker_dropin_check }}"
+    apply:
+      - {name: slice, files: ["{{ broker_slice }}"], run: [systemctl daemon-reload]} # a new weight needs no restart
   loop: "{{ my_broker_instances }}"
   loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}

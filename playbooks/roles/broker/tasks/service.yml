@@ -21,3 +21,7 @@
     state: started
   loop: "{{ my_floating | intersect(host_now.facts.floating) | difference(broker_stale) }}"
   loop_control: {loop_var: broker_floating}
+
+- name: Install or remove the hook and the scheduled backups
+  ansible.builtin.include_tasks: {file: ../../../tasks/broker_jobs.yml, apply: {tags: [broker_service]}}
+  when: broker_jobs | length > 0 or host_now.facts.jobs | length > 0

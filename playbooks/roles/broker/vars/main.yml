@@ -15,3 +15,9 @@ broker_texts:
   - "{{ lookup('ansible.builtin.template', 'instance.conf.j2') }}"
   - "{{ lookup('ansible.builtin.template', 'broker.toml.j2') }}"
 broker_hashes: "{{ dict(broker_files[:3] | zip(broker_texts | map('hash', 'sha256'))) }}"
+broker_slice: /etc/systemd/system/broker_trio.slice
+broker_slice_text: "{{ lookup('ansible.builtin.template', 'broker_trio.slice.j2') }}"
+broker_jobs: "{{ hostvars | bt_jobs_of(groups, inventory_hostname, wanted_release) }}"
+broker_job_file: "/etc/broker-trio/jobs/{{ broker_job }}"
+broker_job_unit: "/etc/systemd/system/broker-trio-{{ broker_job }}"
+broker_backup_program: "{{ '/etc/broker-trio/backup' | bt_backup_program }}"

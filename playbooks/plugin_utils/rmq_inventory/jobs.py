@@ -1,0 +1,67 @@
+"""Lists and checks the jobs that run beside a broker: its hook and its scheduled backup.
+
+A job is called KIND@INSTANCE, and its unit broker-trio-KIND@INSTANCE.service.
+"""
+
+import re
+from pathlib import Path
+
+from rmq_inventory.instances import Groups, HostVars, instances_of, peer_of
+from rmq_inventory.messages import Found
+from rmq_inventory.releases import knows_hook
+from rmq_inventory.variables import option
+
+PLAYBOOKS = Path(__file__).resolve().parents[2]
+BACKUP_PROGRAM = {
+    "__main__.py": "roles/broker/files/scheduled_backup.py",
+    **{
+        f"rmq_{name}.py": f"module_utils/rmq_{name}.py"
+        for name in ("cli", "copy", "pairs", "saved")
+    },
+}
+RANGES = {
+    "broker_cpu_weight": range(1, 10_001),
+    "broker_backup_keep": range(1, 10_001),
+    "broker_backup_max_age_hours": range(1, 10_001),
+}
+# These two are written into units, where a line break or a % would mean something.
+FORMS = {
+    "broker_backup_dir": (
+        r"(/[\w.+@:-]+)+/?",
+        "an absolute path without spaces, such as /mnt/backups",
+    ),
+    "broker_backup_schedule": (r"[\w *:,./~+-]*", "a calendar event of systemd, such as daily"),
+}
+
+
+def jobs_of(hostvars: HostVars, groups: Groups, host: str, release: str) -> list[str]:
+    """The jobs that a host of the group brokers should have."""
+    variables, found = hostvars[host], []
+    for each in instances_of(variables):
+        if option(variables, "broker_backup_schedule"):
+            found.append(f"backup@{each['instance']}")
+        has_hook = option(variables, "broker_hook") and knows_hook(release)
+        if has_hook and peer_of(hostvars, groups["brokers"], each["name"], each["id"]):
+            found.append(f"hook@{each['instance']}")
+    return found
+
+
+def backup_program(folder: str) -> list[dict[str, str]]:
+    """The files of the program that takes scheduled backups, for `rmq_files`."""
+    return [
+        {"path": f"{folder}/{name}", "content": (PLAYBOOKS / source).read_text()}
+        for name, source in BACKUP_PROGRAM.items()
+    ]
+
+
+def job_mistakes(hostvars: HostVars, groups: Groups) -> list[Found]:
+    """Values that the units of brokers and their jobs cannot take."""
+    found = []
+    for host in groups.get("brokers", []):
+        for name, allowed in RANGES.items():
+            if (value := option(hostvars[host], name)) not in allowed:
+                found.append((host, f"{name}: {value} is not between 1 and {allowed[-1]}"))
+        for name, (form, example) in FORMS.items():
+            if not re.fullmatch(form, value := option(hostvars[host], name)):
+                found.append((host, f"{name}: {value!r} is not {example}"))
+    return found

@@ -1,0 +1,72 @@
+---
+# Installs the jobs in broker_jobs beside this host's brokers, and removes all others. Part of the role broker.
+- name: Install the program of scheduled backups
+  rmq_files:
+    folders: [{path: /etc/broker-trio/backup}]
+    files: "{{ broker_backup_program }}"
+  when: broker_jobs | select('match', 'backup@') | list | length > 0
+
+- name: Schedule the backups
+  rmq_files:
+    folders: [{path: /etc/broker-trio/jobs}]
+    files:
+      - path: "{{ broker_job_file }}"
+        content: "{{ lookup('ansible.builtin.template', 'backup.json.j2') }}"
+      - path: "{{ broker_job_unit }}.service"
+        content: "{{ lookup('ansible.builtin.template', 'broker-trio-backup@.service.j2') }}"
+        validate: "{{ verify_unit }} %s"
+      - path: "{{ broker_job_unit }}.timer"
+        content: "{{ lookup('ansible.builtin.template', 'broker-trio-backup@.timer.j2') }}"
+        validate: systemd-analyze calendar {{ broker_backup_schedule | quote }}
+    apply:
+      - name: "{{ broker_job }}"
+        files: ["{{ broker_job_file }}", "{{ broker_job_unit }}.service", "{{ broker_job_unit }}.timer"]
+        run:
+          - systemctl daemon-reload
+          - systemctl enable --quiet broker-trio-{{ broker_job }}.timer
+          - systemctl restart broker-trio-{{ broker_job }}.timer
+          - systemctl restart --no-block broker-trio-{{ broker_job }}.service # the first backup, and the metrics of the alert
+        holds: systemctl is-active --quiet broker-trio-{{ broker_job }}.timer
+  loop: "{{ my_broker_instances }}"
+  loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+  vars: {broker_job: "backup@{{ broker_each.instance }}"}
+  when: broker_job in broker_jobs
+
+- name: Write the hook's script
+  rmq_files:
+    folders: [{path: /etc/broker-trio/jobs}]
+    files:
+      - path: "{{ broker_job_file }}"
+        content: "{{ broker_hook }}\n"
+        group: "{{ broker_user }}"
+        mode: "0640"
+        validate: sh -n %s
+  loop: "{{ broker_jobs | select('match', 'hook@') }}"
+  loop_control: {loop_var: broker_job}
+  no_log: "{{ ops_hide_secrets | default(true) }}" # it may hold a token
+  diff: false
+
+- name: Start the hook's service
+  rmq_files:
+    files:
+      - path: "{{ broker_job_unit }}.service"
+        content: "{{ lookup('ansible.builtin.template', 'broker-trio-hook@.service.j2') }}"
+        validate: "{{ verify_unit }} %s"
+    apply:
+      - name: "{{ broker_job }}"
+        files: ["{{ broker_job_unit }}.service", "{{ broker_files[2] }}"]
+        hashes: "{{ broker_hashes if ansible_check_mode else {} }}"
+        run:
+          - systemctl daemon-reload
+          - systemctl enable --quiet broker-trio-{{ broker_job }}.service
+          - systemctl restart broker-trio-{{ broker_job }}.service
+        holds: systemctl is-active --quiet broker-trio-{{ broker_job }}.service
+  loop: "{{ my_broker_instances }}"
+  loop_control: {loop_var: broker_each, label: "{{ broker_each.instance }}"}
+  vars: {broker_job: "hook@{{ broker_each.instance }}"}
+  when: broker_job in broker_jobs
+
+- name: Remove the other jobs
+  ansible.builtin.import_tasks: remove_jobs.yml
+  vars:
+    jobs_gone: "{{ host_now.facts.jobs | difference(broker_jobs) }}"

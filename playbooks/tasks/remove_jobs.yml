@@ -1,0 +1,24 @@
+---
+# Removes the hooks and backup schedules in jobs_gone, each as KIND@INSTANCE. Backups stay.
+- name: Stop the jobs
+  ansible.builtin.systemd_service:
+    name: "broker-trio-{{ job_unit }}"
+    state: stopped
+    enabled: false
+  loop: "{{ jobs_gone | select('match', 'backup@') | product(['.timer']) | map('join') + jobs_gone | product(['.service']) | map('join') }}"
+  loop_control: {loop_var: job_unit}
+  register: jobs_stopped
+  changed_when: false # the next task reports the removal
+  # A schedule that systemd refused has left a service without its timer.
+  failed_when: jobs_stopped is failed and 'Could not find the requested service' not in jobs_stopped.msg
+
+- name: Remove the jobs' files
+  rmq_gone:
+    paths:
+      - /etc/broker-trio/jobs/{{ job_each }}
+      - /etc/broker-trio/.applied/{{ job_each }}
+      - /etc/systemd/system/broker-trio-{{ job_each }}.service
+      - /etc/systemd/system/broker-trio-{{ job_each }}.timer
+      - /var/lib/prometheus/node-exporter/broker-trio-{{ job_each }}.prom
+  loop: "{{ jobs_gone }}"
+  loop_control: {loop_var: job_each}
