@@ -51,7 +51,7 @@ def write_collection(checkout: Path, target: Path, version: str, *, editable: bo
     shutil.copy(source / "vars/cluster.yml", target / "roles/variables/vars/main.yml")
     # Ansible looks for this one before it has read any playbook.
     (target / "plugins/callback").mkdir(parents=True)
-    shutil.copy(source / "callback_plugins/progress.py", target / "plugins/callback")
+    shutil.copy(source / "callback_plugins" / "progress.py", target / "plugins/callback")
 
 
 def copy_matches(source: Path, patterns: Iterable[str], target: Path) -> None:

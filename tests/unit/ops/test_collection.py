@@ -84,6 +84,11 @@ def test_installed_package_has_the_same_sources_as_the_checkout(
     assert files(ROOT, "checkout") == files(site_packages, "installed")
 
 
+def test_failed_build_is_reported_with_its_cause() -> None:
+    problem = filters().bundle_facts("", "no such index")["problem"]
+    assert problem.startswith("the bundle could not be built: no such index; ")
+
+
 def test_other_options_get_another_bundle() -> None:
     cache = filters().bundle_cache
     assert cache(["--python=3.12"]) == cache(["--python=3.12"]) != cache([])

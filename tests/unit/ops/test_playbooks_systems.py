@@ -67,6 +67,18 @@ def test_supported_system_gets_its_python_and_packages(system, python3, name, py
     assert f.host_findings(hostvars, groups, {}) == {"problems": [], "warnings": []}
 
 
+def test_taken_port_is_refused_unless_the_program_is_left_to_the_operator() -> None:
+    hostvars, groups = read(ns1=facts(taken={"3000": "gitea.service", "9100": "theirs.service"}))
+    groups["monitors"] = ["ns1"]
+    hostvars["ns1"]["grafana_install"] = True
+    problems = f.host_findings(hostvars, groups, {})["problems"]
+    assert [each.partition(": stop")[0] for each in problems] == [
+        "ns1: port 9100 is taken by theirs.service", "ns1: port 3000 is taken by gitea.service",
+    ]  # fmt: skip
+    hostvars["ns1"] |= {"grafana_install": False, "node_exporter_mode": "existing"}
+    assert f.host_findings(hostvars, groups, {})["problems"] == []
+
+
 def test_runtime_python_replaces_the_distributions() -> None:
     hostvars, groups = read(a0=facts("rhel", "9.6", python="3.9", pythons={"/opt/py": "3.14"}))
     hostvars["a0"]["runtime_python"] = "/opt/py"
