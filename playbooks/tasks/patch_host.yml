@@ -17,6 +17,7 @@
 
 - name: Update and reboot
   vars:
+    patch_release: "{{ hostvars[groups['nameservers'][0]].cluster_release | default('') }}"
     patch_brokers: "{{ my_broker_instances | map(attribute='unit') | list }}"
     patch_nameservers: "{{ ['broker-trio-nameserver.service'] if 'nameservers' in group_names else [] }}"
   block:
@@ -81,7 +82,7 @@
         port: "{{ patch_port }}"
         timeout: "{{ patch_seconds }}"
       loop: >-
-        {{ ([console_port | default(9880)] if 'consoles' in group_names and wanted_release | bt_knows_console else [])
+        {{ ([console_port | default(9880)] if 'consoles' in group_names and patch_release | bt_knows_console else [])
            + ([prometheus_port | default(9090), alertmanager_port | default(9093)] if 'monitors' in group_names else []) }}
       loop_control: {loop_var: patch_port}
       when: not ansible_check_mode
