@@ -3,7 +3,6 @@
   ansible.builtin.import_playbook: hosts.yml
   vars:
     prepared: brokers
-  when: hosts_prepared is not defined
 
 - name: Configure and start brokers
   hosts: brokers

@@ -4,7 +4,7 @@
   ansible.builtin.import_playbook: preflight.yml
   vars:
     preflight_needs_bundle: "{{ takes_bundle and (runtime_release | default('')) | length == 0 }}"
-  when: preflight_passed is not defined
+    preflight_once: true
 
 - name: Prepare hosts
   hosts: "{{ prepared | default('nameservers:brokers') }}"
@@ -13,6 +13,11 @@
   become: true
   vars_files: [vars/cluster.yml]
   pre_tasks:
+    - name: Skip hosts that this run has prepared
+      ansible.builtin.meta: end_host
+      when: prepared is defined and hosts_prepared is defined
+      tags: [always]
+
     - name: Choose the release of each host
       ansible.builtin.set_fact:
         release_wanted: "{{ wanted_release }}"

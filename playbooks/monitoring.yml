@@ -2,7 +2,7 @@
 # Installs Prometheus, Alertmanager and Grafana on monitors and node exporters on all hosts, and serves existing monitoring.
 - name: Preflight
   ansible.builtin.import_playbook: preflight.yml
-  when: preflight_passed is not defined
+  vars: {preflight_once: true}
 
 - name: Gather facts of monitors
   hosts: monitors
@@ -62,6 +62,7 @@
       tags: [node_exporter_configure]
   roles:
     - role: base
+      when: hosts_prepared is not defined
     - role: node_exporter
       when: installs_node_exporter
   post_tasks:

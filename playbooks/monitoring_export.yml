@@ -2,7 +2,7 @@
 # Gives an existing Prometheus its files (prometheus_export_dir), and an existing Grafana its dashboards (grafana_url).
 - name: Preflight
   ansible.builtin.import_playbook: preflight.yml
-  when: preflight_passed is not defined
+  vars: {preflight_once: true}
 
 - name: Existing monitoring
   hosts: nameservers:brokers

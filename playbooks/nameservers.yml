@@ -3,7 +3,6 @@
   ansible.builtin.import_playbook: hosts.yml
   vars:
     prepared: nameservers
-  when: hosts_prepared is not defined
 
 - name: Configure and start nameservers
   hosts: nameservers

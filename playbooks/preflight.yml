@@ -7,6 +7,12 @@
   vars_files: [vars/settings.yml]
   tags: [always]
   tasks:
+    # With a `when` on the import instead, Ansible would fork a worker to skip each task on each host.
+    - &once
+      name: Skip hosts that this run has checked
+      ansible.builtin.meta: end_host
+      when: preflight_once is defined and preflight_passed is defined
+
     - name: Check the Ansible version # for runs without our ansible.cfg
       ansible.builtin.assert:
         that: ansible_version.full is version('2.19', '>=')
@@ -36,6 +42,8 @@
     tries_connections: "{{ check_connections | default(true) | bool }}"
   tags: [always]
   tasks:
+    - *once
+
     - name: Gather facts of every host
       rmq_host:
         root: "{{ runtime_root | default('/opt/broker-trio') }}"
@@ -112,6 +120,8 @@
     host_findings: "{{ hostvars | bt_host_findings(groups, bundle if takes_bundle else {}) }}"
   tags: [always]
   tasks:
+    - *once
+
     - name: Find the release that the cluster runs
       ansible.builtin.import_tasks: tasks/cluster_release.yml
 

@@ -306,6 +306,21 @@ def test_a_search_among_hosts_goes_on_without_a_lost_one(
 
 
 @pytest.mark.slow
+def test_repeated_import_costs_no_task(tmp_path: Path) -> None:
+    """site.yml imports preflight.yml six times, and each skipped task would cost a process."""
+    (hosts := tmp_path / "hosts.yml").write_text("nameservers: {hosts: {ns1: {ansible_connection: local}}}")
+    done_before = {"set_fact": {"preflight_passed": True, "hosts_prepared": True}}
+    plays = [
+        {"hosts": "all", "tasks": [done_before]},
+        {"import_playbook": str(PLAYBOOKS / "hosts.yml"), "vars": {"prepared": "nameservers"}},
+        {"hosts": "all", "tasks": [{"debug": {}}]},
+    ]
+    (book := tmp_path / "book.yml").write_text(yaml.safe_dump(plays))
+    done = ansible("ansible-playbook", "-i", str(hosts), str(book))
+    assert re.search(r"ok=2 .* failed=0 +skipped=0 ", done.stdout), done.stdout + done.stderr
+
+
+@pytest.mark.slow
 def test_a_host_that_is_written_twice_is_refused(tmp_path: Path) -> None:
     """YAML would keep the last one silently."""
     twice = tmp_path / "hosts.yml"
