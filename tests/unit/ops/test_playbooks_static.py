@@ -308,7 +308,9 @@ def test_a_search_among_hosts_goes_on_without_a_lost_one(
 @pytest.mark.slow
 def test_repeated_import_costs_no_task(tmp_path: Path) -> None:
     """site.yml imports preflight.yml six times, and each skipped task would cost a process."""
-    (hosts := tmp_path / "hosts.yml").write_text("nameservers: {hosts: {ns1: {ansible_connection: local}}}")
+    (hosts := tmp_path / "hosts.yml").write_text(
+        "nameservers: {hosts: {ns1: {ansible_connection: local}}}"
+    )
     done_before = {"set_fact": {"preflight_passed": True, "hosts_prepared": True}}
     plays = [
         {"hosts": "all", "tasks": [done_before]},
