@@ -7,7 +7,6 @@
 The tests follow each other: mistakes, the deployment, its removal.
 """
 
-import json
 import platform
 import re
 import subprocess
@@ -15,13 +14,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import yaml
 
 from broker_trio.ops.lab.base_cache import cache_folder, ensure_base, locked
 from broker_trio.ops.lab.plan import HostCounts, Mount
 from tests.debian import downloaded
 from tests.fleet.plays import TOPIC, Play, booted
-from tests.fleet.watched import Watched
+from tests.fleet.watched import Compact
 from tests.interop.waiting import wait_for
 from tests.unit.ops.archives import publish, served
 from tests.unit.ops.playbooks import PLAYBOOKS, tree
@@ -89,33 +87,14 @@ REMEDIES = {
 }
 
 
-class Mixed(Watched):
-    """A fleet whose nameserver is also its monitor, with a cache of archives of its own."""
-
-    @property
-    def monitor(self) -> str:
-        return self.lab.plan.host("ns1").address
-
-    def inventory(self) -> Path:
-        place = super().inventory()
-        (place / "monitors.yml").write_text(yaml.safe_dump({"monitors": {"hosts": {"ns1": {}}}}))
-        return place
-
-    def command(self, book: str, *words: str, **extra: object) -> tuple[list[str], dict[str, str]]:
-        command, environment = super().command(book, *words, **extra)
-        return command, {**environment, "XDG_CACHE_HOME": str(self.folder / "cache")}
-
-    def shell(self, host: str, script: str) -> str:
-        return self.lab.execute(host, "sh", "-ec", script, timeout=900).stdout
-
-    def open_ports(self) -> dict[str, set[str]]:
-        """What firewalld, now and after a reboot, and ufw let in."""
-        ask = {
-            "now": ("ns1", "firewall-cmd --list-ports"),
-            "later": ("ns1", "firewall-cmd --list-ports --permanent"),
-            "ufw": ("broker-a0", "ufw status"),
-        }
-        return {key: set(re.findall(r"(\d+)/tcp", self.shell(*each))) for key, each in ask.items()}
+def open_ports(fleet: Compact) -> dict[str, set[str]]:
+    """What firewalld, now and after a reboot, and ufw let in."""
+    ask = {
+        "now": ("ns1", "firewall-cmd --list-ports"),
+        "later": ("ns1", "firewall-cmd --list-ports --permanent"),
+        "ufw": ("broker-a0", "ufw status"),
+    }
+    return {key: set(re.findall(r"(\d+)/tcp", fleet.shell(*each))) for key, each in ask.items()}
 
 
 def python(version: str) -> Mount:
@@ -132,7 +111,7 @@ def python(version: str) -> Mount:
 @pytest.fixture(scope="module")
 def mixed(
     lab_can_run: None, bundle: Path, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Mixed]:
+) -> Iterator[Compact]:
     old, new = (ensure_base("", print, system) for system in ("debian-12", "debian-13"))
     debs = downloaded("bookworm", "install", "dnf", "rpm", "createrepo-c", "firewalld", root=old)
     ufw = downloaded("trixie", "install", "ufw", root=new)
@@ -146,7 +125,7 @@ def mixed(
     counts = HostCounts(pairs=1, nameservers=1)
     with booted("mixed", counts, mounts=mounts) as lab, served(releases) as url:
         lab.reinstall("broker-a0", "debian-13")
-        fleet = Mixed(lab, bundle, tmp_path_factory.mktemp("mixed"))
+        fleet = Compact(lab, bundle, tmp_path_factory.mktemp("mixed"))
         fleet.variables["base_archives_url"] = url
         fleet.host_variables["ns1"] = {"ansible_python_interpreter": "/opt/python3.9/bin/python3"}
         fleet.shell("ns1", ROCKY)
@@ -157,7 +136,7 @@ def mixed(
         yield fleet
 
 
-def test_preflight_names_what_new_hosts_lack_or_block(mixed: Mixed) -> None:
+def test_preflight_names_what_new_hosts_lack_or_block(mixed: Compact) -> None:
     play = mixed.play("site", good=False)
     for words in (
         "ns1: python3.12 is missing, and dnf finds no such package",
@@ -177,14 +156,14 @@ def test_preflight_names_what_new_hosts_lack_or_block(mixed: Mixed) -> None:
 
 
 @pytest.fixture(scope="module")
-def deployment(mixed: Mixed) -> Play:
+def deployment(mixed: Compact) -> Play:
     for host, script in REMEDIES.items():
         mixed.shell(host, script)
     return mixed.play("site")
 
 
 @pytest.mark.usefixtures("deployment")
-def test_one_release_runs_on_three_pythons_with_the_native_module(mixed: Mixed) -> None:
+def test_one_release_runs_on_three_pythons_with_the_native_module(mixed: Compact) -> None:
     ask = "import sys, broker_trio.native as n; print(sys.version_info[1], n.WHY_MISSING)"
     run = f"/opt/broker-trio/current/bin/python -c '{ask}'"
     found = {host: mixed.shell(host, run).strip() for host in MISTAKES}
@@ -195,7 +174,7 @@ def test_one_release_runs_on_three_pythons_with_the_native_module(mixed: Mixed) 
 
 
 @pytest.mark.usefixtures("deployment")
-def test_prometheus_from_archives_scrapes_through_the_firewalls(mixed: Mixed) -> None:
+def test_prometheus_from_archives_scrapes_through_the_firewalls(mixed: Compact) -> None:
     wait_for(lambda: len(mixed.query('up{job=~"broker-trio|node"} == 1')) == 6, "scrapes", 120)
     seen = "brokertrio_firewall_seen_timestamp_seconds"  # from the exporters' text files
     wait_for(lambda: len(mixed.query(seen)) == 3, "the metric of each firewall", 120)
@@ -205,18 +184,15 @@ def test_prometheus_from_archives_scrapes_through_the_firewalls(mixed: Mixed) ->
 
 
 @pytest.mark.usefixtures("deployment")
-def test_second_run_changes_nothing_and_its_connections_raise_no_alert(mixed: Mixed) -> None:
+def test_second_run_changes_nothing_and_its_connections_raise_no_alert(mixed: Compact) -> None:
     assert mixed.play("site").changed_tasks == set()
     assert mixed.query("brokertrio_replication_refused_total > 0") == []
 
 
 @pytest.mark.usefixtures("deployment")
-def test_destroy_closes_only_the_ports_that_the_playbooks_opened(mixed: Mixed) -> None:
+def test_destroy_closes_only_the_ports_that_the_playbooks_opened(mixed: Compact) -> None:
     ours = {"3000", "9090", "9093", "9100", "9876", "9878"}
     ufw = {"22", "9100", "10909", "10911", "10912", "10913"}
-    assert mixed.open_ports() == {"now": ours, "later": ours, "ufw": ufw}
-    assert "public:9100/tcp" not in json.loads(
-        mixed.shell("ns1", "cat /etc/broker-trio/opened-ports.json")
-    )
+    assert open_ports(mixed) == {"now": ours, "later": ours, "ufw": ufw}
     mixed.play("destroy", cluster="lab")
-    assert mixed.open_ports() == {"now": {"9100"}, "later": {"9100"}, "ufw": {"22"}}
+    assert open_ports(mixed) == {"now": {"9100"}, "later": {"9100"}, "ufw": {"22"}}

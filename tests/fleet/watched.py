@@ -18,9 +18,10 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
+import yaml
 
 from broker_trio.ops.lab.faults import Faults
-from broker_trio.ops.lab.plan import HostCounts
+from broker_trio.ops.lab.plan import Host, HostCounts
 from tests.fleet.grafana_stub import build_stub
 from tests.fleet.plays import Fleet, booted, figure
 from tests.interop.waiting import wait_for
@@ -131,6 +132,30 @@ class Watched(Fleet):
         text = text.replace("ID", PLANT_ID).replace("NOW", f"{time.time():.0f}")
         script = f"mkdir -p /run/planted && printf %s {shlex.quote(text)} > {PLANTED}"
         self.lab.execute("monitor1", "sh", "-c", script)
+
+
+class Compact(Watched):
+    """A fleet whose last nameserver is also its monitor, with a cache of archives of its own."""
+
+    @property
+    def monitor_host(self) -> Host:
+        return [host for host in self.lab.plan.hosts if host.group == "nameservers"][-1]
+
+    @property
+    def monitor(self) -> str:
+        return self.monitor_host.address
+
+    def inventory(self) -> Path:
+        place, monitors = super().inventory(), {"hosts": {self.monitor_host.name: {}}}
+        (place / "monitors.yml").write_text(yaml.safe_dump({"monitors": monitors}))
+        return place
+
+    def command(self, book: str, *words: str, **extra: object) -> tuple[list[str], dict[str, str]]:
+        command, environment = super().command(book, *words, **extra)
+        return command, {**environment, "XDG_CACHE_HOME": str(self.folder / "cache")}
+
+    def shell(self, host: str, script: str) -> str:
+        return self.lab.execute(host, "sh", "-ec", script, timeout=900).stdout
 
 
 @pytest.fixture(scope="session")

@@ -44,7 +44,7 @@ def installed(folder: Path, *what: str, interpreter: str = sys.executable) -> Pa
 
 
 def bundled(python: str | Path, source: Path, *options: str) -> list[Path]:
-    """The wheels of a bundle that `python` builds from `source`, unpacked beside it."""
+    """All wheels of a bundle that `python` builds from `source`, unpacked beside it."""
     out = source.with_name("bundle")
     run(python, "-m", "broker_trio", "bundle", out, "--project", source, *options, cwd=out.parent)
     (file,) = out.iterdir()

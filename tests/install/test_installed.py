@@ -6,13 +6,16 @@ Each test makes an empty environment, installs into it, and runs a cluster, a se
 import json
 import platform
 import re
+import shutil
 import sys
 import tomllib
 from pathlib import Path
 
 import pytest
 
+from tests.debian import downloaded
 from tests.install.environments import ROOT, bundled, installed, run, sends_and_reads
+from tests.native.test_processes import WRITTEN
 
 pytestmark = pytest.mark.slow
 
@@ -66,8 +69,27 @@ def test_native_module_is_compiled_for_the_baseline_cpu(source: Path, tmp_path: 
 
 
 @pytest.mark.parametrize("glibc", [17, 36])
-def test_bundle_builds_for_aarch64(source: Path, tmp_path: Path, glibc: int):
+def test_bundle_builds_for_aarch64(source: Path, tmp_path: Path, glibc: int, monkeypatch):
     """Each dependency has wheels for other versions of glibc. Debian 12 has 2.36."""
-    wheels = bundled(sys.executable, source, "--platform", f"manylinux_2_{glibc}_aarch64")
+    monkeypatch.setenv("BROKER_TRIO_NATIVE", "0")
+    tag = f"manylinux_2_{glibc}_aarch64"
+    wheels = bundled(sys.executable, source, "--platform", tag, "--up-to", "3.11")
     assert any(re.fullmatch(r"cbor2-.*aarch64\.whl", wheel.name) for wheel in wheels)
     assert not [wheel for wheel in wheels if "x86_64" in wheel.name]
+
+
+@pytest.mark.skipif(not shutil.which("qemu-aarch64"), reason="needs Debian's package qemu-user")
+def test_emulated_arm64_writes_and_sends_the_same_bytes(source: Path, tmp_path: Path):
+    """A simulated pair on Debian 13's Python for arm64, with the module that Zig compiled."""
+    root, packages = tmp_path / "arm64", tmp_path / "packages"
+    for deb in downloaded("trixie", "install", "python3", cpu="arm64").glob("*.deb"):
+        run("dpkg-deb", "--extract", deb, root, cwd=tmp_path)
+    (root / "lib").symlink_to("usr/lib")
+    oldest = f"3.{min(13, sys.version_info.minor)}"  # a later Python needs uv to find this one
+    for wheel in bundled(sys.executable, source, "--cpu", "aarch64", "--python", oldest):
+        shutil.unpack_archive(wheel, packages, "zip")
+    emulated = ["env", f"PYTHONPATH={packages}", f"PYTHONHOME={root}/usr", "BROKER_TRIO_NATIVE=1"]
+    emulated += ["qemu-aarch64", "-L", root, root / "usr/bin/python3.13"]
+    there = run(*emulated, "-c", WRITTEN, "pair_kill", cwd=tmp_path).split()
+    here = run(sys.executable, "-c", WRITTEN, "pair_kill", cwd=tmp_path).split()
+    assert there == ["True", *here[1:]]

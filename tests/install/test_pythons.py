@@ -52,6 +52,7 @@ def test_bundle_of_the_newest_python_works_on_the_oldest(source: Path, tmp_path:
         patch.setenv("PATH", str(Path(oldest).parent), prepend=os.pathsep)
         patch.setenv("UV_PYTHON", newest)  # for pip, too
         patch.delenv("BROKER_TRIO_NATIVE", raising=False)
-        wheels = bundled(python, source, "--python", f"3.{minor_of(oldest)}")
+        version = f"3.{minor_of(oldest)}"
+        wheels = bundled(python, source, "--python", version, "--up-to", version)
         command = installed(host, "--no-index", *map(str, wheels), interpreter=oldest)
         assert run(command.with_name("python"), "-c", WHY_NOT_NATIVE, cwd=host) == "\n"
