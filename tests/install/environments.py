@@ -44,13 +44,13 @@ def installed(folder: Path, *what: str, interpreter: str = sys.executable) -> Pa
 
 
 def bundled(python: str | Path, source: Path, *options: str) -> list[Path]:
-    """All wheels of a bundle that `python` builds from `source`, unpacked beside it."""
+    """The wheels of a bundle that `python` builds from `source`, with its bytecode beside."""
     out = source.with_name("bundle")
     run(python, "-m", "broker_trio", "bundle", out, "--project", source, *options, cwd=out.parent)
     (file,) = out.iterdir()
     with tarfile.open(file) as tar:
         for name in tar.getnames():
-            if name.endswith(".whl"):
+            if name.endswith((".whl", ".zip")):
                 (out / Path(name).name).write_bytes(tar.extractfile(name).read())
     return sorted(out.glob("*.whl"))
 

@@ -80,16 +80,15 @@ def test_bundle_builds_for_aarch64(source: Path, tmp_path: Path, glibc: int, mon
 
 @pytest.mark.skipif(not shutil.which("qemu-aarch64"), reason="needs Debian's package qemu-user")
 def test_emulated_arm64_writes_and_sends_the_same_bytes(source: Path, tmp_path: Path):
-    """A simulated pair on Debian 13's Python for arm64, with the module that Zig compiled."""
+    """A simulated pair on Debian's Python for arm64, with the module that Zig compiled."""
     root, packages = tmp_path / "arm64", tmp_path / "packages"
-    for deb in downloaded("trixie", "install", "python3", cpu="arm64").glob("*.deb"):
+    for deb in downloaded("bookworm", "install", "python3.11", cpu="arm64").glob("*.deb"):
         run("dpkg-deb", "--extract", deb, root, cwd=tmp_path)
-    (root / "lib").symlink_to("usr/lib")
-    oldest = f"3.{min(13, sys.version_info.minor)}"  # a later Python needs uv to find this one
-    for wheel in bundled(sys.executable, source, "--cpu", "aarch64", "--python", oldest):
-        shutil.unpack_archive(wheel, packages, "zip")
+    wheels = bundled(sys.executable, source, "--cpu", "aarch64", "--up-to", "3.11")
+    for file in (*wheels, *wheels[0].parent.glob("compiled.zip")):  # QEMU would compile for minutes
+        shutil.unpack_archive(file, packages, "zip")
     emulated = ["env", f"PYTHONPATH={packages}", f"PYTHONHOME={root}/usr", "BROKER_TRIO_NATIVE=1"]
-    emulated += ["qemu-aarch64", "-L", root, root / "usr/bin/python3.13"]
+    emulated += ["qemu-aarch64", "-L", root, root / "usr/bin/python3.11"]
     there = run(*emulated, "-c", WRITTEN, "pair_kill", cwd=tmp_path).split()
     here = run(sys.executable, "-c", WRITTEN, "pair_kill", cwd=tmp_path).split()
     assert there == ["True", *here[1:]]
