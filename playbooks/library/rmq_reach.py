@@ -45,6 +45,7 @@ listening:
 import contextlib
 import os
 import select
+import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
@@ -98,6 +99,7 @@ def start_listener(address, ports, seconds):
     sockets.append(socket.socket(socket.AF_UNIX))
     sockets[-1].bind(CONTROL + address)
     sockets[-1].listen()
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # ssh may hang up before the child has left
     if os.fork() == 0:
         try:
             os.setsid()

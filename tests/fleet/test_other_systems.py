@@ -113,8 +113,10 @@ def mixed(
     lab_can_run: None, bundle: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Compact]:
     old, new = (ensure_base("", print, system) for system in ("debian-12", "debian-13"))
-    debs = downloaded("bookworm", "install", "dnf", "rpm", "createrepo-c", "firewalld", root=old)
-    ufw = downloaded("trixie", "install", "ufw", root=new)
+    debs = downloaded(
+        "bookworm", "install", "dnf", "rpm", "createrepo-c", "firewalld", "netbase", root=old
+    )
+    ufw = downloaded("trixie", "install", "ufw", "netbase", root=new)
     mounts = [Mount(str(debs), "/srv/debs"), Mount(str(ufw), "/srv/ufw")]
     mounts += [python("3.9"), python("3.12")]
     releases = tmp_path_factory.mktemp("releases")

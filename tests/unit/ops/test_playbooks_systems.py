@@ -237,3 +237,27 @@ def test_archive_with_a_wrong_checksum_is_refused(
     assert done.returncode == 2
     assert "did not match" in done.stdout, done.stdout
     assert "Unpack the archive" not in done.stdout
+
+
+@pytest.mark.slow
+def test_lost_monitor_does_not_fail_preflight_and_a_new_one_is_judged(tmp_path: Path) -> None:
+    ssh = tmp_path / "ssh"
+    ssh.write_text("#!/bin/sh\nexit 255\n")
+    ssh.chmod(0o755)
+    here = {"ansible_host": "127.0.0.1", "ansible_connection": "local", "ansible_become": False}
+    monitors = {
+        "lost": {"ansible_host": "127.0.0.2", "ansible_ssh_executable": str(ssh)},
+        "new": {**here, "prometheus_port": 0},
+    }
+    common = {"cluster_name": "c", "allow_insecure_listen": True, "broker_name": "b"}
+    common |= {"base_firewall": False, "check_connections": False}
+    inventory = {group: {"hosts": {"one": here}} for group in ("nameservers", "brokers")}
+    inventory |= {"monitors": {"hosts": monitors}, "all": {"vars": common}}
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = monitors["new"]["prometheus_port"] = other.getsockname()[1]
+        (tmp_path / "hosts.yml").write_text(yaml.safe_dump(inventory))
+        words = ("ansible-playbook", "-i", str(tmp_path / "hosts.yml"), "playbooks/preflight.yml")
+        lost, new = (ansible(*words, "--limit", host) for host in monitors)
+    assert (lost.returncode, "UNREACHABLE" in lost.stdout) == (0, True), lost.stdout
+    assert new.returncode == 2
+    assert f"new: port {port} is taken by " in new.stdout
