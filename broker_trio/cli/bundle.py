@@ -169,7 +169,8 @@ def our_wheel(uv: str, source: Path, house: Path, python: str, cpu: str, tags: l
     is_like_hosts = (sys.platform, this_cpu()) == ("linux", cpu) and has_glibc == (
         platform.libc_ver()[0] == "glibc"
     )
-    ways = [{}] * is_like_hosts + [{CROSS: cpu}] * (has_glibc and cpu in CPUS)
+    ways: list[dict[str, str]] = [{}] if is_like_hosts else []
+    ways += [{CROSS: cpu}] if has_glibc and cpu in CPUS else []
     interpreter = builder(uv, python)
     for variables in ways if interpreter else ():
         try:

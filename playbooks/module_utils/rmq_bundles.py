@@ -3,29 +3,30 @@
 import json
 import re
 import tarfile
+from typing import IO, Any, cast
 
 CPU = re.compile(r"linux.*?_(x86_64|[a-z][a-z0-9]*)\.whl$")
 
 
-def manifest_in(path):
+def manifest_in(path: str) -> Any:
     """The manifest of a bundle. Raises OSError, KeyError, ValueError or TarError."""
     with tarfile.open(path) as tar:
-        return json.load(tar.extractfile("manifest.json"))
+        return json.load(cast(IO[bytes], tar.extractfile("manifest.json")))
 
 
-def cpu_of(file):
+def cpu_of(file: str) -> str:
     """The CPU that a wheel is for; "" for any."""
     found = CPU.search(file)
     return found.group(1) if found else ""
 
 
-def served(manifest):
+def served(manifest: dict[str, Any]) -> dict[str, list[str]]:
     """The `pythons` and `cpus` that a bundle has wheels for. Up to 0.7 it had one Python."""
     cpus = {cpu_of(wheel["file"]) for wheel in manifest["wheels"]} - {""}
     return {"pythons": manifest.get("pythons") or [manifest["python"]], "cpus": sorted(cpus)}
 
 
-def wheels_for(manifest, cpu):
+def wheels_for(manifest: dict[str, Any], cpu: str) -> list[str]:
     """The files that a host unpacks, those of all Pythons: their compiled modules differ in name."""
     files = [wheel["file"] for wheel in manifest["wheels"] if wheel["file"] != manifest["pip"]]
     return [file for file in files if cpu_of(file) in ("", cpu)]

@@ -102,7 +102,7 @@ def host_problems(
     facts: Facts, variables: Variables, groups: Sequence[str], bundle: Facts, seen_at: float
 ) -> list[str]:
     """What is wrong with a host by itself; `seen_at` is the controller's time now."""
-    problems = []
+    problems: list[str] = []
     if set(groups) & set(WITH_RELEASE):
         problems += python_problems(variables, bundle, "")
     if facts["systemd"] < SYSTEMD_MIN:
