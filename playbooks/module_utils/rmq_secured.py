@@ -26,6 +26,7 @@ PAIR_KEY = ".pair-key"
 NEXT = ".next"
 INNER = "broker-trio"
 NO_CHECK_TIME = 0x200000  # OpenSSL's flag: an expired certificate must not block its own renewal
+PARTIAL_CHAIN = 0x80000  # another, which the programs set too; ssl has no name for it before 3.10
 PAGE_BYTES_MAX = 64 << 20
 COMMAND = "/usr/local/bin/broker-trio"
 TOML_TO_JSON = "import json, sys, tomllib; json.dump(tomllib.load(sys.stdin.buffer), sys.stdout)"
@@ -136,7 +137,7 @@ def _get(
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.load_verify_locations(tls["ca_file"])
             context.load_cert_chain(tls["certificate_file"])
-            context.verify_flags |= NO_CHECK_TIME | ssl.VERIFY_X509_PARTIAL_CHAIN  # as programs
+            context.verify_flags |= NO_CHECK_TIME | PARTIAL_CHAIN
             name = tls.get("names", {}).get(link.host, link.host)
             link.sock = context.wrap_socket(link.sock, server_hostname=name)
         headers = {}

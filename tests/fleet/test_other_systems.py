@@ -48,9 +48,11 @@ License: none
 AutoReqProv: no
 %description
 %install
-mkdir -p %buildroot/usr/bin
+mkdir -p %buildroot/usr/bin %buildroot/usr/lib
+ln -s /opt/python3.12/lib/python3.12 %buildroot/usr/lib/python3.12
 ln -s /opt/python3.12/bin/python3.12 %buildroot/usr/bin/python3.12
 %files
+/usr/lib/python3.12
 /usr/bin/python3.12
 END
 rpmbuild --quiet -bb --define '_rpmdir /srv/rpms' /srv/python.spec
