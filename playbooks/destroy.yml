@@ -13,7 +13,8 @@
     destroy_paths: >-
       {{ [runtime_root | default('/opt/broker-trio'), '/etc/broker-trio', '/etc/sysctl.d/60-broker-trio.conf',
           '/etc/systemd/system/broker-trio-firewall.service', '/etc/systemd/system/broker-trio-nameserver.service',
-          '/etc/systemd/system/broker-trio-broker@.service', '/etc/systemd/system/broker_trio.slice', '/usr/local/bin/broker-trio', '/usr/bin/broker-trio']
+          '/etc/systemd/system/broker-trio-broker@.service', '/etc/systemd/system/broker_trio.slice',
+          '/usr/local/bin/broker-trio', '/usr/bin/broker-trio', '/var/lib/prometheus/node-exporter/broker-trio-firewall.prom']
          + (my_broker_instances | map(attribute='unit') | map('regex_replace', '^(.*)$', '/etc/systemd/system/\1.d') | list) }}
   tags: [always]
   tasks:
@@ -66,20 +67,25 @@
         fail_msg: "this removes the consoles and proxies of {{ cluster_name }}: -e cluster={{ cluster_name }} confirms that"
         quiet: true
 
-    - name: Check for the firewall unit
-      ansible.builtin.stat:
-        path: /etc/systemd/system/broker-trio-firewall.service
-      register: destroy_firewall
+    - name: Gather host facts
+      rmq_host:
+        root: "{{ runtime_root | default('/opt/broker-trio') }}"
+      register: host_read
       ignore_unreachable: true
 
     - name: Leave an unreachable host to a second run
       ansible.builtin.meta: end_host
-      when: destroy_firewall.stat is not defined
+      when: host_read.facts is not defined
 
     - name: Stop monitoring their proxies
       ansible.builtin.import_tasks: tasks/remove_targets.yml
       vars:
         target_labels: {node_type: [proxy], host: "{{ ansible_play_hosts_all }}"}
+
+    - name: Stop monitoring the hosts that have nothing else
+      ansible.builtin.import_tasks: tasks/remove_targets.yml
+      vars:
+        target_labels: {host: "{{ ansible_play_hosts_all | difference(groups['nameservers'] + groups['brokers'] + groups['monitors'] | default([])) }}"}
 
     - name: Remove the console and the proxy
       ansible.builtin.include_tasks: {file: tasks/stateless/remove.yml, apply: {tags: [destroy]}}
@@ -99,12 +105,8 @@
     - name: Clear a host that has nothing else
       when: group_names | intersect(['nameservers', 'brokers', 'monitors']) | length == 0
       block:
-        - name: Stop the firewall unit
-          ansible.builtin.systemd_service:
-            name: broker-trio-firewall.service
-            state: stopped
-            enabled: false
-          when: destroy_firewall.stat.exists
+        - name: Remove the firewall
+          ansible.builtin.import_tasks: tasks/remove_firewall.yml
 
         - name: Remove releases, units and the certificate
           rmq_gone:
@@ -163,47 +165,12 @@
       vars:
         floating_gone: "{{ host_read.facts.floating | default([]) }}"
 
-    # They have no authentication, and the firewall is about to go.
-    - name: Find the monitoring services that the playbooks configured
-      ansible.builtin.find:
-        paths: /etc/default
-        patterns: [prometheus, prometheus-alertmanager, prometheus-node-exporter]
-        contains: "# Written by broker-trio's playbooks"
-      register: destroy_monitoring
-
-    - name: Stop the monitoring services
-      ansible.builtin.systemd_service:
-        name: "{{ each_unit }}.service"
-        state: stopped
-        enabled: false
-      loop: "{{ destroy_monitoring.files | map(attribute='path') | map('basename') | sort }}"
-      loop_control: {loop_var: each_unit}
-      register: destroy_stopped
-      # A removed package leaves its file in /etc/default.
-      failed_when: destroy_stopped is failed and 'Could not find the requested service' not in destroy_stopped.msg
-
-    - name: Close the ports that the playbooks opened in firewalld or ufw
-      ansible.builtin.include_tasks: {file: tasks/manager_ports.yml, apply: {tags: [destroy]}}
-      vars:
-        manager: "{{ host_read.facts.firewall | default({}) }}"
-        manager_changes: "{{ manager | bt_port_changes([]) }}"
-      when: manager_changes.close | length > 0
-
-    - name: Check for the firewall unit
-      ansible.builtin.stat:
-        path: /etc/systemd/system/broker-trio-firewall.service
-      register: destroy_firewall
-
-    - name: Stop the firewall unit
-      ansible.builtin.systemd_service:
-        name: broker-trio-firewall.service
-        state: stopped
-        enabled: false
-      when: destroy_firewall.stat.exists
+    - name: Remove the firewall
+      ansible.builtin.import_tasks: tasks/remove_firewall.yml
 
     - name: Remove releases, units, settings and secrets
       rmq_gone:
-        paths: "{{ destroy_paths + ['/var/lib/prometheus/node-exporter/broker-trio-firewall.prom'] }}"
+        paths: "{{ destroy_paths }}"
       notify: Reload systemd
 
     - name: Remove stores and epoch records

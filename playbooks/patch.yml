@@ -7,7 +7,7 @@
   ansible.builtin.import_playbook: health.yml
 
 - name: Find the hosts to patch
-  hosts: "{{ ['nameservers', 'brokers', 'consoles', 'monitors'] | select('in', groups) | list }}"
+  hosts: "{{ groups | bt_all_groups }}"
   gather_facts: false
   any_errors_fatal: true
   become: true
@@ -56,7 +56,7 @@
     - name: Fail if a reboot would stop sends
       ansible.builtin.assert:
         that: patch_downtimes | length == 0 or patch_downtime | default(false) | bool
-        fail_msg: "{{ patch_downtimes + ['next: accept that with -e patch_downtime=true, or leave those hosts out with --limit'] }}"
+        fail_msg: "{{ patch_downtimes | list + ['next: accept that with -e patch_downtime=true, or leave those hosts out with --limit'] }}"
         quiet: true
       run_once: true
       vars:

@@ -28,7 +28,7 @@
       run_once: true
 
 - name: Read the hosts
-  hosts: "nameservers:brokers{{ ':monitors' if groups['monitors'] | default([]) else '' }}{{ ':consoles' if groups['consoles'] | default([]) else '' }}"
+  hosts: "{{ groups | bt_all_groups }}"
   gather_facts: false
   any_errors_fatal: false # a host that cannot be read is reported with all other mistakes; a lost monitor is none
   ignore_unreachable: true
@@ -96,7 +96,7 @@
         address: "{{ host_address }}"
       when: host_listens.listening is defined
 
-    - name: Judge a run that has only monitors or consoles # the next play has no host then
+    - name: Judge a run without nameservers and brokers # the next play has no host then
       ansible.builtin.assert:
         that: (hostvars | bt_host_findings(groups, {})).problems | length == 0
         fail_msg: "{{ (hostvars | bt_host_findings(groups, {})).problems }}"
@@ -105,7 +105,7 @@
       run_once: true
       when: ansible_play_hosts_all | intersect(servers) | length == 0
 
-    - name: Mark monitors and consoles as read
+    - name: Mark monitors, consoles and proxies as read
       ansible.builtin.set_fact:
         preflight_passed: true
       when: inventory_hostname not in servers

@@ -27,6 +27,7 @@ T = TypeVar("T")
     multiple=True,
     help="The hosts of a pair, or of a single broker. Repeat it for each.",
 )
+@click.option("--proxies", metavar="HOST,…", help="For gRPC clients. Default: the nameservers.")
 @click.option("--monitors", metavar="HOST,…", help="For Prometheus, Grafana and the console.")
 @click.option("--ssh-user", help="The user on the hosts, with sudo. Default: your own name.")
 @click.option("--client-networks", metavar="CIDR,…", help="Who may reach servers and Grafana.")
@@ -38,6 +39,7 @@ def init(
     name: str | None,
     nameservers: str | None,
     brokers: tuple[str, ...],
+    proxies: str | None,
     monitors: str | None,
     ssh_user: str | None,
     client_networks: str | None,
@@ -69,6 +71,9 @@ def init(
             " ".join(brokers) or None,
             "Brokers (MASTER,SLAVE MASTER,SLAVE …)",
             some_brokers,
+        ),
+        proxies=value(
+            "--proxies", proxies, "gRPC proxies (HOST,… or empty: the nameservers)", new.read_hosts
         ),
         monitors=value("--monitors", monitors, "Monitors (HOST,… or empty)", new.read_hosts),
         ssh_user=value("--ssh-user", ssh_user, "User for ssh", new.read_name, user),

@@ -85,9 +85,8 @@ class Alertmanager:
                 {"name": name, "value": "|".join(map(re.escape, values)), "isRegex": True}
                 for name, values in sorted(labels.items())
             ],
-            "startsAt": stamp(
-                now - 3600
-            ),  # Alertmanager makes it its own "now", whatever our clock
+            # Alertmanager makes a past start its own "now", whatever our clock says.
+            "startsAt": stamp(now - 3600),
             "endsAt": stamp(now + self.params["seconds"]),
             "createdBy": AUTHOR,
             "comment": self.params["comment"],

@@ -56,9 +56,8 @@ class Apt:
         self.module = module
         how = module.params["how"]
         # A new kernel is a new package, which a plain `upgrade` would hold back.
-        self.upgrade = ["apt-get", how, "-y", "-q", *KEEP] + ["--with-new-pkgs"] * (
-            how == "upgrade"
-        )
+        more = ["--with-new-pkgs"] if how == "upgrade" else []
+        self.upgrade = ["apt-get", how, "-y", "-q", *KEEP, *more]
 
     def pending(self, refresh):
         if refresh:  # without --error-on an unreachable source would mean "no updates"

@@ -23,9 +23,8 @@ LATE = ("topics.json", "subscriptionGroup.json")
 # The commit log does not say which topics were deleted, or how long each delay level is.
 NOT_DERIVED = ("broker_trio/deletions.cbor", "broker_trio/delay_levels.cbor")
 SPARE = 64 << 20
-SHARED_SPARE = (
-    0.2  # of a disk that the broker or the system needs: brokers refuse sends on a full one
-)
+# Of a disk that the broker or the system needs: brokers refuse sends on a full one.
+SHARED_SPARE = 0.2
 
 
 class Piece(NamedTuple):
@@ -131,10 +130,8 @@ class Backup:
         known = self.base.get("pieces", {}).get(piece.path)
         if not known or known["size"] != piece.size:
             return False
-        if log.store_id and (log.store_id, log.epoch) == (
-            self.base["store_id"],
-            self.base["epoch"],
-        ):
+        then = (self.base["store_id"], self.base["epoch"])
+        if log.store_id and (log.store_id, log.epoch) == then:
             return True
         digest = hashlib.sha256()
         for block in self.blocks(piece):

@@ -1,6 +1,7 @@
 """Reads a host's operating system, Pythons, firewall manager and SELinux. Changes nothing."""
 
 import glob
+import hashlib
 import json
 import platform
 import re
@@ -9,6 +10,7 @@ from ansible.module_utils.rmq_links import VERSION
 
 OPENED = "/etc/broker-trio/opened-ports.json"
 TABLE = "/etc/broker-trio/firewall.nft"
+APPLIED = "/etc/broker-trio/.applied/firewall"
 PROGRAMS = ("nft", "tar", "semanage")
 
 
@@ -55,10 +57,22 @@ def zone_of(module, addresses):
     return own or output_of(module, "firewall-cmd", "--get-default-zone")
 
 
+def admitted(table, applied):
+    """By port that our table filters, the sources that it is known to accept.
+
+    After an interrupted run the kernel may still have an earlier table than the file.
+    """
+    is_applied, found = hashlib.sha256(table.encode()).hexdigest() in applied, {}
+    for ports, sources in re.findall(r"tcp dport \{ (.*?) \}(?: ip6? saddr \{ (.*?) \})?", table):
+        for port in ports.split(", "):
+            found.setdefault(port, []).extend(sources.split(", ") if sources and is_applied else [])
+    return found
+
+
 def firewall(module, addresses):
     """The active firewall manager and its `open` ports, each as ZONE:PORT/PROTOCOL.
 
-    `opened` are those that the playbooks opened; `admitted` the sources in our own table, if any.
+    `opened` are those that the playbooks opened.
     """
     manager, zone, ports = "", "", set()
     if module.get_bin_path("firewall-cmd") and output_of(
@@ -72,13 +86,12 @@ def firewall(module, addresses):
         added = output_of(module, "ufw", "show", "added")
         manager = "ufw" if added else ""  # a removed package leaves its file
         ports = set(re.findall(r"^ufw allow (\d+/\w+)(?: comment .*)?$", added, re.MULTILINE))
-    sources = re.findall(r"saddr \{ (.*?) \}", text_in(TABLE))
     return {
         "manager": manager,
         "zone": zone,
         "open": sorted("%s:%s" % (zone, port) for port in ports),
         "opened": json.loads(text_in(OPENED) or "[]"),
-        "admitted": sorted({each for listed in sources for each in listed.split(", ")}),
+        "admitted": admitted(text_in(TABLE), text_in(APPLIED)),
     }
 
 

@@ -17,9 +17,9 @@
 
 - name: Update and reboot
   vars:
-    patch_release: "{{ hostvars[groups['nameservers'][0]].cluster_release | default('') }}"
     patch_brokers: "{{ my_broker_instances | map(attribute='unit') | list }}"
     patch_nameservers: "{{ ['broker-trio-nameserver.service'] if 'nameservers' in group_names else [] }}"
+    patch_proxies: "{{ ['broker-trio-proxy.service'] if 'proxy' in host_now.facts.stateless else [] }}"
   block:
     - name: Silence the alerts about this host
       ansible.builtin.import_tasks: silence.yml
@@ -46,11 +46,12 @@
       loop: "{{ [] if ansible_check_mode else hostvars | bt_to_degrade(groups, inventory_hostname) }}"
       loop_control: {loop_var: patch_peer}
 
-    - name: Stop the nameserver
+    - name: Stop the proxy and the nameserver
       ansible.builtin.systemd_service:
-        name: broker-trio-nameserver.service
+        name: "{{ patch_unit }}"
         state: stopped
-      when: patch_nameservers | length > 0
+      loop: "{{ patch_proxies + patch_nameservers }}"
+      loop_control: {loop_var: patch_unit}
 
     - name: Install the updates
       rmq_updates:
@@ -76,14 +77,18 @@
       loop: "{{ [] if ansible_check_mode else ['nameservers', 'brokers'] | select('in', group_names) }}"
       loop_control: {loop_var: patch_group}
 
-    - name: Wait until the console and the monitoring services listen
+    - name: Wait until the proxy and the console are ready
+      ansible.builtin.include_tasks: stateless/verify.yml
+      vars: {server: "{{ hostvars[inventory_hostname] | bt_stateless_of(server_kind) }}"}
+      loop: "{{ host_now.facts.stateless }}"
+      loop_control: {loop_var: server_kind}
+
+    - name: Wait until the monitoring services listen
       ansible.builtin.wait_for:
-        host: "{{ hostvars[inventory_hostname] | bt_address_of }}"
+        host: "{{ my_address }}"
         port: "{{ patch_port }}"
         timeout: "{{ patch_seconds }}"
-      loop: >-
-        {{ ([console_port | default(9880)] if 'consoles' in group_names and patch_release | bt_knows_console else [])
-           + ([prometheus_port | default(9090), alertmanager_port | default(9093)] if 'monitors' in group_names else []) }}
+      loop: "{{ [prometheus_port | default(9090), alertmanager_port | default(9093)] if 'monitors' in group_names else [] }}"
       loop_control: {loop_var: patch_port}
       when: not ansible_check_mode
   rescue:
@@ -96,7 +101,7 @@
         name: "{{ patch_unit }}"
         state: started
         no_block: true
-      loop: "{{ patch_nameservers + patch_brokers }}"
+      loop: "{{ patch_nameservers + patch_brokers + patch_proxies }}"
       loop_control: {loop_var: patch_unit}
       ignore_unreachable: true
 

@@ -32,6 +32,12 @@ HOSTS = {
     "10.20.0.23": "broker-b0", "10.20.0.24": "broker-b1",
 }  # fmt: skip
 MIRROR_PORT = 8000
+SHOP_SECRET = "the-secret-of-the-shop"
+EDITOR = f"""#!/bin/sh -e
+sed -i 's/# - {{name: shop/- {{name: shop/' "$1"
+echo 'vault_shop_secret: {SHOP_SECRET}' >> "$1"
+echo 'grafana_repository: http://{CONTROLLER}:{MIRROR_PORT}' >> "$1"
+"""
 OF_OUR_ENVIRONMENT = re.compile(
     r"VIRTUAL_ENV|UV_PROJECT_ENVIRONMENT|UV_NO_SYNC|PYTHONPATH|ANSIBLE_.*|BROKER_TRIO_.*"
 )
@@ -69,8 +75,7 @@ def provision(lab: Lab) -> None:
 @contextmanager
 def grafana_mirror(lab: Lab, home: Path) -> Iterator[None]:
     """A repository in the lab's network, and an $EDITOR that enters it into the inventory."""
-    line = f"grafana_repository: http://{CONTROLLER}:{MIRROR_PORT}"
-    (home / "editor").write_text(f'#!/bin/sh\necho "{line}" >> "$1"\n')
+    (home / "editor").write_text(EDITOR)
     (home / "editor").chmod(0o755)
     serve = [sys.executable, "-m", "http.server", str(MIRROR_PORT), "--bind", CONTROLLER]
     serve += ["--directory", str(build_repository(home / "grafana"))]
@@ -116,13 +121,15 @@ def type_page(lab: Lab, home: Path) -> str:
 
 
 def send_by_grpc(lab: Lab, home: Path, topic: str) -> subprocess.CompletedProcess[str]:
-    """One message through each proxy, as the page's account `operator`."""
-    mine = home / "work/inventory/mine"
+    """One message through each proxy, as the account `shop` of the inventory's comment."""
+    secret = home / "shop.secret"
+    secret.touch(0o600)
+    secret.write_text(SHOP_SECRET)
     hosts = [host.address for host in lab.plan.hosts if host.group == "nameservers"]
     words = [*PROGRAM, "ledger", "write", topic, "--json", "-o", str(home / f"{topic}.cbor")]
     words += [f"--proxy={host}:8081" for host in hosts] + ["--count", str(len(hosts))]
-    words += ["--user", "operator", "--secret-file", f"{mine}/.operator.secret"]
-    words += ["--ca-file", f"{mine}/.tls/ca.pem", "-n", hosts[0], "--timeout", "60"]
+    words += ["--user", "shop", "--secret-file", str(secret), "-n", hosts[0]]
+    words += ["--ca-file", str(home / "work" / "inventory/mine/.tls/ca.pem"), "--timeout", "60"]
     return subprocess.run(
         lab.network_command(words), cwd=ROOT, capture_output=True, text=True, check=False
     )

@@ -74,6 +74,7 @@ class NewCluster:
     monitors: tuple[str, ...]
     client_networks: tuple[str, ...]
     operator_networks: tuple[str, ...]
+    proxies: tuple[str, ...] = ()  # without any, the nameservers' hosts get them
 
 
 def read_name(text: str) -> str:
@@ -148,6 +149,8 @@ def _hosts_text(cluster: NewCluster) -> str:
         "monitors": {each: f"monitor{n}" for n, each in enumerate(cluster.monitors, 1)},
         "consoles": dict.fromkeys(cluster.monitors[:1], ""),
     }
+    if cluster.proxies:  # an empty group would mean no proxy
+        groups["proxies"] = {each: f"proxy{n}" for n, each in enumerate(cluster.proxies, 1)}
     lines = ["---", "# A host's groups say what runs on it. broker_id 0 is a pair's first master."]
     names: dict[str, str] = {}
     for group, hosts in groups.items():

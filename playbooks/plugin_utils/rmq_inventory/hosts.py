@@ -176,7 +176,8 @@ def release_problems(
     reads = [*(hostvars[host].get("host_now", {}) for host in hosts), *asked]
     serves = {k: v for read in reads for k, v in read.get("facts", {}).get("serves", {}).items()}
     found: list[Found] = []
-    for host in hosts:
+    new = [host for host in hosts_of(groups, WITH_RELEASE) if is_new_host(hostvars, host)]
+    for host in dict.fromkeys([*hosts, *new]):
         variables, facts = hostvars[host], facts_of(hostvars, host)
         wanted = option(variables, "runtime_release") or kept_release({"facts": facts}) or release
         is_sound = facts and not list(python_problems(variables, {}, ""))
@@ -186,7 +187,7 @@ def release_problems(
 
 
 def host_cautions(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) -> Iterator[str]:
-    """An unsupported system, what belongs to others, and all problems of a monitor or console."""
+    """An unsupported system, what belongs to others, and all problems of a host without data."""
     variables, facts = hostvars[host], facts_of(hostvars, host)
     yield from unsupported(variables)
     if host not in hosts_of(groups, PROGRAMS):

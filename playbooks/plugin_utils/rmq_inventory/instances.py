@@ -29,6 +29,11 @@ def hosts_of(groups: Groups, names: Sequence[str] = OURS) -> list[str]:
     return list(dict.fromkeys(host for name in names for host in groups.get(name, [])))
 
 
+def all_groups(groups: Groups) -> list[str]:
+    """The pattern of a play for all hosts of the cluster. A missing group would cause a warning."""
+    return [name for name in OURS if name in PROGRAMS or groups.get(name)]
+
+
 def proxy_hosts(groups: Groups) -> list[str]:
     """The hosts of the group `proxies`, which may be empty; without that group, the nameservers'."""
     return list(groups.get("proxies", groups.get("nameservers", [])))

@@ -2,14 +2,21 @@
 
 from collections.abc import Sequence
 
-from rmq_inventory.instances import Groups, HostVars, Instance, instances_of, nameserver_of
+from rmq_inventory.instances import (
+    Groups,
+    HostVars,
+    Instance,
+    instances_of,
+    nameserver_of,
+    proxy_hosts,
+)
 from rmq_inventory.takeover import pairs_of
 from rmq_inventory.variables import option
 
 Silence = dict[str, list[str]]
 
 # Tickets only: a page means that clients are affected, which planned work must not hide.
-OF_HOST = ["HostDown", "TargetMissing", "NameserverDown", "BrokerNotReady"]
+OF_HOST = ["HostDown", "TargetMissing", "NameserverDown", "ProxyDown", "BrokerNotReady"]
 OF_PAIR = ["BrokerSlaveDown", "PairDegraded", "ReplicationLag", "ReplicationStalled"]
 OF_NAMESERVER = ["BrokerUnregistered"]
 
@@ -91,4 +98,6 @@ def patch_plan(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> list
         lines.append("a master switches over first, and its pair runs degraded during the reboot")
     if len(groups["nameservers"]) == 1 and groups["nameservers"][0] in hosts:
         lines.append("while the only nameserver is down, new clients find no broker")
+    if len(proxies := proxy_hosts(groups)) == 1 and proxies[0] in hosts:
+        lines.append("while the only proxy is down, gRPC clients can neither send nor receive")
     return lines + downtimes(hostvars, groups, hosts)

@@ -15,11 +15,15 @@ from typing import Any
 
 import yaml
 
+from broker_trio.model.parse.addresses import join_address
 from rmq_inventory.controller import PLAYBOOKS, local, shipped
-from rmq_inventory.instances import PROGRAMS, Groups, HostVars, hosts_of
+from rmq_inventory.instances import PROGRAMS, Groups, HostVars, address_of, hosts_of
 from rmq_inventory.security.modes import accounts_of, checked_names, mode
+from rmq_inventory.stateless import proxy_targets
 from rmq_inventory.variables import Variables, option
 
+MONITORED = (*PROGRAMS, "proxies", "monitors")
+"""The groups whose hosts may get a node exporter."""
 OUR_FOLDER = "/etc/prometheus/broker-trio"
 CONTROLLER = "localhost"
 PASSWORD_CHARS_MIN = 8
@@ -56,9 +60,27 @@ def grafana_ports(variables: Variables, groups: Groups) -> list[int]:
 
 def monitored_hosts(hostvars: HostVars, groups: Groups) -> str:
     """The pattern of a play for the monitors and the hosts that get a node exporter."""
-    servers = [hostvars[host] for host in hosts_of(groups, PROGRAMS) if host in hostvars]
-    wanted = PROGRAMS if any(installs_node_exporter(each, groups) for each in servers) else ()
-    return ":".join(name for name in (*wanted, "monitors") if groups.get(name)) or "!all"
+    known = [hostvars[host] for host in hosts_of(groups, MONITORED) if host in hostvars]
+    installs = any(installs_node_exporter(each, groups) for each in known)
+    wanted = MONITORED if installs else ("monitors",)
+    return ":".join(name for name in wanted if groups.get(name)) or "!all"
+
+
+def node_targets(hostvars: HostVars, groups: Groups) -> list[dict[str, Any]]:
+    """Prometheus' targets for the node exporters."""
+    found = []
+    for host in hosts_of(groups, MONITORED):
+        if has_node_exporter(variables := hostvars[host], groups):
+            address = join_address(address_of(variables), option(variables, "node_exporter_port"))
+            labels = {"cluster": option(variables, "cluster_name"), "host": host}
+            found.append({"targets": [address], "labels": labels})
+    return found
+
+
+def scraped_names(hostvars: HostVars, groups: Groups) -> list[str]:
+    """Each `tls_certificate_name` that a scrape must check, and so needs a job for."""
+    of_proxies = {each["labels"].get("__tls_name") for each in proxy_targets(hostvars, groups)}
+    return sorted(filter(None, {*checked_names(hostvars, groups).values(), *of_proxies}))
 
 
 def monitoring_problems(hostvars: HostVars, groups: Groups) -> list[str]:
@@ -180,7 +202,7 @@ def _jobs(hostvars: HostVars, groups: Groups, folder: str) -> Iterator[dict[str,
     if mode(variables, "tls") == "disabled":
         yield job("broker-trio", "") | login
     else:  # A job checks one name, so each tls_certificate_name has a job.
-        for name in sorted({"", *checked_names(hostvars, groups).values()}):
+        for name in ["", *scraped_names(hostvars, groups)]:
             keep = {"action": "keep", "source_labels": ["__tls_name"], "regex": re.escape(name)}
             tls = {"ca_file": f"{folder}/ca.pem", "server_name": name}
             yield job("broker-trio", name, keep) | login | {"tls_config": tls}

@@ -10,7 +10,6 @@ from typing import Any
 
 from rmq_inventory.firewall import peers_of
 from rmq_inventory.instances import (
-    PROGRAMS,
     Facts,
     Groups,
     HostVars,
@@ -19,8 +18,9 @@ from rmq_inventory.instances import (
     facts_of,
     hosts_of,
     nameserver_of,
+    proxy_hosts,
 )
-from rmq_inventory.systems import monitoring_of
+from rmq_inventory.systems import WITH_RELEASE, monitoring_of
 from rmq_inventory.variables import Variables, option
 
 HTTP, REPLICATION = 2, 1  # distances from a server's port
@@ -36,11 +36,12 @@ def needed_ports(hostvars: HostVars, groups: Groups, host: str) -> set[tuple[str
     brokers = all_instances(hostvars, groups["brokers"])
     servers = [(each["host"], each["port"]) for each in brokers]
     servers += [(each, nameserver_of(hostvars[each])["port"]) for each in groups["nameservers"]]
-    found = set(servers if host in hosts_of(groups, (*PROGRAMS, "consoles")) else ())
+    found = set(servers if host in hosts_of(groups, WITH_RELEASE) else ())
     pairs = {each["name"] for each in brokers if each["host"] == host}
     found |= {(e["host"], e["port"] + REPLICATION) for e in brokers if e["name"] in pairs}
     if host in groups.get("monitors", []):
-        found |= {(other, port + HTTP) for other, port in servers}
+        proxies = [(e, option(hostvars[e], "grpc_proxy_port")) for e in proxy_hosts(groups)]
+        found |= {(other, port + HTTP) for other, port in servers + proxies}
         for other in hosts_of(groups):
             found |= {(other, port) for port in monitoring_of(hostvars[other], groups).values()}
     return {(other, port) for other, port in found if other != host}
@@ -98,9 +99,10 @@ def _probed(variables: Variables) -> list[int]:
 def _will_open(variables: Variables, facts: Facts, port: int, sources: Sequence[str]) -> bool:
     """Whether a host's firewall drops a connection now, and the role base is going to change that."""
     firewall = facts["firewall"]
-    networks = [ip_network(each, strict=False) for each in firewall["admitted"]]
-    if networks and not any(ip_address(each) in net for each in sources for net in networks):
-        return True
+    if (admitted := firewall["admitted"].get(str(port))) is not None:
+        networks = [ip_network(each, strict=False) for each in admitted]
+        if not any(ip_address(each) in net for each in sources for net in networks):
+            return True
     is_closed = firewall["manager"] and f"{firewall['zone']}:{port}/tcp" not in firewall["open"]
     return bool(is_closed and option(variables, "base_firewall"))
 

@@ -149,7 +149,8 @@ def plan_line(hostvars: HostVars, hosts: Sequence[str], newest: str = "", bundle
         parts.append(f"{newest}, the bundle's release, is installed by upgrade.yml")
     elif newest and bundle and lacks_native(bundle):
         parts.append(
-            f"{newest} lacks the native module for some CPU, so its brokers are slower there: install gcc and build the bundle again"
+            f"{newest} lacks the native module for some CPU, so its brokers are slower there: "
+            "broker-trio bundle .bundles says why"
         )
     return "plan: " + "; ".join(parts)
 

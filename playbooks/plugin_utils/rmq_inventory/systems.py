@@ -13,11 +13,11 @@ from typing import Any
 import yaml
 
 from rmq_inventory.instances import PROGRAMS, Facts, Groups, HostVars, facts_of, hosts_of
-from rmq_inventory.monitoring import grafana_ports, installs_node_exporter
+from rmq_inventory.monitoring import MONITORED, grafana_ports, installs_node_exporter
 from rmq_inventory.variables import Variables, option
 
 SYSTEMS_FILE = Path(__file__).resolve().parents[2] / "vars/systems.yml"
-WITH_RELEASE = (*PROGRAMS, "consoles")
+WITH_RELEASE = (*PROGRAMS, "consoles", "proxies")
 PYTHON_MIN = (3, 11)
 UNREAD: Facts = {
     "os": {"id": "debian", "version": "12", "like": [], "name": "Debian 12"},
@@ -97,7 +97,7 @@ def missing_packages(variables: Variables, groups: Groups) -> list[str]:
 def monitoring_of(variables: Variables, groups: Groups) -> dict[str, int]:
     """The ports of the monitoring programs on a host, by the name of their package and unit."""
     host, found = variables.get("inventory_hostname"), {}
-    is_monitored = host in hosts_of(groups, (*PROGRAMS, "monitors"))
+    is_monitored = host in hosts_of(groups, MONITORED)
     if is_monitored and installs_node_exporter(variables, groups):
         found["prometheus-node-exporter"] = option(variables, "node_exporter_port")
     if host in groups.get("monitors", []):
@@ -112,7 +112,7 @@ def protected_files(variables: Variables, groups: Groups) -> dict[str, list[str]
     for name in found.keys() - {"prometheus-node-exporter"}:
         found[name].append(f"/etc/prometheus/{name.removeprefix('prometheus-')}.yml")
     if variables["inventory_hostname"] in hosts_of(groups, WITH_RELEASE):
-        found[""] = ["/usr/local/bin/broker-trio"]
+        found[""] = ["/usr/local/bin/broker-trio", "/usr/bin/broker-trio"]
     return found
 
 

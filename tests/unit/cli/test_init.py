@@ -47,9 +47,21 @@ def test_options_give_a_secured_inventory_without_problems(tmp_path: Path) -> No
     assert hosts.say("ns1", "base", "accounts[0].secret") == secret
 
 
+@pytest.mark.parametrize(
+    ("words", "expected"), [((), ["ns1"]), (("--proxies=10.0.0.7,10.0.0.1",), ["proxy1", "ns1"])]
+)
+def test_proxies_run_on_the_nameservers_unless_hosts_are_named(
+    words: tuple[str, ...], expected: list[str], tmp_path: Path
+) -> None:
+    init(tmp_path, *SMALL, "--name=shop", *words)
+    hosts = Rendered(tmp_path)
+    assert hosts.say("ns1", "base", "groups | bt_proxy_hosts") == expected
+    assert hosts.say("ns1", "base", "hostvars | bt_cluster_problems(groups, s)", s=SETTINGS) == []
+
+
 def test_answers_give_the_same_inventory_as_options(tmp_path: Path) -> None:
     """A wrong answer is asked for again."""
-    answers = ["shop", "", "10.0.0.1", "a,b,c", "a, b c", "", "deploy", "10.1.0.0/16", ""]
+    answers = ["shop", "", "10.0.0.1", "a,b,c", "a, b c", "", "", "deploy", "10.1.0.0/16", ""]
     asked = init(tmp_path / "asked", answers="\n".join(answers) + "\n")
     assert asked.exit_code == 0, asked.output
     assert "name at least one host" in asked.output

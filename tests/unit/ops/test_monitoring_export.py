@@ -15,7 +15,7 @@ from broker_trio.ops.install.inventory import NewCluster, write_inventory
 from tests.fleet.grafana_server import Grafana
 from tests.interop.cache import require
 from tests.unit.ops.inventories import SETTINGS, Found, pair_of
-from tests.unit.ops.playbooks import ROOT, filters
+from tests.unit.ops.playbooks import ROOT, filters, inventory_module
 from tests.unit.ops.rendered import Rendered
 from tests.unit.ops.test_playbooks_static import ansible
 
@@ -91,7 +91,8 @@ def test_preflight_names_wrong_variables(variables: dict[str, Any], problem: str
 )  # fmt: skip
 def test_node_exporter_mode(mode: str, monitors: list[str], installed: bool, scraped: bool) -> None:
     asked = {"node_exporter_mode": mode}, {"monitors": monitors}
-    assert (f.installs_node_exporter(*asked), f.has_node_exporter(*asked)) == (installed, scraped)
+    assert f.installs_node_exporter(*asked) == installed
+    assert inventory_module("monitoring").has_node_exporter(*asked) == scraped
 
 
 @pytest.mark.parametrize(

@@ -70,6 +70,13 @@ def test_reboot_that_stops_sends_is_named() -> None:
     assert f.downtimes(hostvars, groups | {"nameservers": ["ns1", "ns2", "a0"]}, ["a0"]) == []
 
 
+def test_plan_names_the_reboot_of_the_only_proxy() -> None:
+    hostvars, groups = pair()
+    hostvars["ns1"]["patch_found"] = {}
+    assert "proxy" not in str(f.patch_plan(hostvars, groups, ["ns1"]))
+    assert "the only proxy" in f.patch_plan(hostvars, groups | {"proxies": ["ns1"]}, ["ns1"])[-1]
+
+
 # -- updates ---------------------------------------------------------------------------------------
 
 LISTS = {

@@ -62,13 +62,22 @@ def test_own_host_gets_settings_secret_certificate_and_access(folder: Path, tmp_
     assert inventory_module("security.files").names_of(variables) == ["a", "mq"]
 
 
+def test_own_host_is_monitored_also_by_an_existing_prometheus(folder: Path, tmp_path: Path) -> None:
+    hosts = with_lines(folder, tmp_path, f"{OWN_HOST}[proxies:vars]\ntls_certificate_name=mq\n")
+    assert "proxies" in hosts.say("ns1", "base", "hostvars | bt_monitored_hosts(groups)")
+    assert "10.20.0.41:9100" in str(hosts.say("ns1", "base", "hostvars | bt_node_targets(groups)"))
+    place = {"folder": "", "owner": "", "group": ""}
+    jobs = hosts.say("ns1", "base", "hostvars | bt_export_files(groups, place, {})", place=place)
+    assert "server_name: mq\n" in jobs[0]["content"]
+
+
 def test_older_release_has_no_target_and_leaves_a_taken_port_alone(folder: Path) -> None:
     facts = {"release": OLD, "units": {"a": "active"}, "taken": {"8081": "nexus.service"}}
     hosts = Rendered(folder, facts={"ns1": facts})
     assert scraped(hosts) == []
     assert 8081 not in hosts.say("ns1", "base", "base_ports")
-    problems = inventory_module("stateless").port_problems
-    assert problems(facts, {}, ["nameservers"], OLD) == []
+    problems = inventory_module("hosts").port_problems
+    assert list(problems(facts, {}, ["nameservers"], OLD)) == []
     (problem,) = problems(facts, {}, ["nameservers"], RELEASE)
     assert "port 8081, which the gRPC proxy needs, is taken by nexus.service" in problem
 

@@ -1,6 +1,7 @@
 """Systems that cannot be booted here, by their facts: what they get, and what preflight says."""
 
 import ast
+import hashlib
 import os
 import socket
 import sys
@@ -21,7 +22,7 @@ from tests.unit.ops.test_playbooks_static import ansible
 
 f, systems = filters(), inventory_module("systems")
 os_of = plugin("module_utils/rmq_system.py").os_of
-NO_MANAGER = {"manager": "", "zone": "", "open": [], "opened": [], "admitted": []}
+NO_MANAGER = {"manager": "", "zone": "", "open": [], "opened": [], "admitted": {}}
 
 
 def facts(name: str = "debian", version: str = "12", like: str = "", **more: Any) -> dict[str, Any]:
@@ -167,11 +168,42 @@ def targets(found: Found, *, is_later: bool = False) -> list[tuple[str, int]]:
 
 def test_ports_that_the_run_will_open_are_tried_afterwards() -> None:
     ufw = facts(firewall={**NO_MANAGER, "manager": "ufw", "open": [":10911/tcp"]})
-    found = read(a1=ufw, ns2=facts(firewall={**NO_MANAGER, "admitted": ["10.0.0.4/31"]}))
+    table = {"9876": ["10.0.0.4/31"], "9878": ["10.0.0.0/8"]}
+    found = read(a1=ufw, ns2=facts(firewall={**NO_MANAGER, "admitted": table}))
     assert targets(found) == [("a1", 10911), ("ns1", 9876)]
     assert targets(found, is_later=True) == [("a1", 10912), ("ns2", 9876)]
     found[0]["a1"]["base_firewall"] = False
     assert ("a1", 10912) in targets(found)
+
+
+def test_table_admits_by_port_and_only_once_it_is_applied() -> None:
+    """A new monitor in a network of clients is not yet admitted to the node exporters."""
+    admitted = plugin("module_utils/rmq_system.py").admitted
+    networks = {"base_client_networks": ["10.0.0.0/8", "fd00::/8"], "base_operator_networks": []}
+    hostvars = "dict(hostvars, ns1=dict(hostvars.ns1, **networks))"
+    hosts = Rendered(ROOT / "inventory/example")
+    allowed = hosts.say("ns1", "base", f"{hostvars} | bt_allowed(groups, 'ns1')", networks=networks)
+    template = PLAYBOOKS / "roles/base/templates/firewall.nft.j2"
+    table = hosts.say("ns1", "base", f"lookup('template', '{template}')", base_allowed=allowed)
+    found = admitted(table, hashlib.sha256(table.encode()).hexdigest())
+    assert {"10.0.0.0/8", "fd00::/8"} <= set(found["9876"]) - set(found["9100"])
+    assert "10.20.0.31" in found["9100"]
+    assert admitted(table, "") == {port: [] for port in found}
+
+
+def test_host_with_only_a_proxy_is_checked_like_a_server() -> None:
+    old = facts(releases=["0.8.0-ab"], serves={"0.8.0-ab": {"pythons": ["3.11"], "cpus": []}})
+    hostvars, groups = read(ns1=old)
+    rocky = {"facts": facts("rocky", "9.6", "rhel", python="3.9")}
+    hostvars["p"] = {"inventory_hostname": "p", "ansible_host": "10.0.0.5", "host_now": rocky}
+    groups |= {"proxies": ["p"], "monitors": ["ns1"]}
+    assert f.all_groups(groups) == ["nameservers", "brokers", "monitors", "proxies"]
+    assert f.missing_packages(hostvars["p"], groups) == ["python3.12"]
+    (problem,) = f.release_problems(hostvars, groups, ["ns1"], "0.8.0-ab", [])
+    assert problem.startswith("p: has Python 3.12 on x86_64, 0.8.0-ab is for 3.11")
+    needed = inventory_module("reach").needed_ports
+    assert {("ns1", 9876), ("a1", 10911)} <= needed(hostvars, groups, "p")
+    assert {("p", 8083), ("p", 9100)} <= needed(hostvars, groups, "ns1")
 
 
 def test_another_programs_port_and_a_wrong_address_are_not_tried() -> None:

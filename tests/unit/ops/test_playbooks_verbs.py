@@ -447,7 +447,8 @@ def test_secrets_are_replaced_by_name_and_by_value(text: str, expected: str) -> 
 
 
 def test_redaction_keeps_non_secret_settings() -> None:
-    texts = [path.read_text() for path in (PLAYBOOKS / "roles").glob("*/templates/*")]
+    templates = (PLAYBOOKS / "roles").glob("*/templates/*")
+    texts = [path.read_text() for path in templates if "grafana" not in path.parts]  # not collected
     assert any("PrivateTmp=yes" in text for text in texts)
     assert any("LoadCredential=pair-key:" in text for text in texts)
     assert [support.redacted(text, []) for text in texts] == texts
@@ -613,7 +614,8 @@ PARTS = {"nameservers", "brokers", "hosts", "owners"}  # of other playbooks
 
 @pytest.mark.parametrize("verb", sorted({path.stem for path in PLAYBOOKS.glob("*.yml")} - PARTS))
 def test_table_of_playbooks_links_to_a_page_with_the_command(verb: str) -> None:
-    assert f"playbooks/{verb}.yml" in page_of(f"{verb}.yml")
+    page = page_of(f"{verb}.yml")
+    assert f"playbooks/{verb}.yml" in page or f"broker_trio.cluster.{verb}" in page
 
 
 def options_of(verb: str) -> set[str]:

@@ -20,9 +20,8 @@ from .rmq_pairs import SLAVE, is_ok, owner_of, with_state
 from .rmq_saved import backups_of, base_of, sync
 
 COMMAND_S = 120
-CHECKED_PIECES = (
-    32  # of the previous backup in each run: reading all of it would take as long as a copy
-)
+# Of the previous backup, in each run: reading all of it would take as long as a copy.
+CHECKED_PIECES = 32
 METRICS = """\
 # HELP brokertrio_backup_timestamp_seconds When the newest scheduled backup on this host began; 0 if there is none.
 # TYPE brokertrio_backup_timestamp_seconds gauge

@@ -12,9 +12,7 @@ prometheus_rules: >-
      else prometheus_all_rules | reject('search', '/compat_') | list }}
 prometheus_rule_files: "{{ prometheus_rules | map('basename') | map('regex_replace', '^', prometheus_etc ~ '/rules/') | list }}"
 prometheus_jobs: [broker-trio, node, monitors]
-prometheus_names: >-
-  {{ (hostvars | bt_checked_names(groups)).values() | union(hostvars | bt_proxy_targets(groups) | map(attribute='labels.__tls_name') | select) | sort
-     if cluster_tls != 'disabled' else [] }}
+prometheus_names: "{{ hostvars | bt_scraped_names(groups) if cluster_tls != 'disabled' else [] }}"
 prometheus_late: "{{ [prometheus_etc ~ '/targets/broker-trio.json'] if cluster_tls != 'disabled' else [] }}"
 prometheus_jobs_added: "{{ prometheus_scrape_configs | bt_read_option('prometheus_scrape_configs') }}"
 prometheus_files: >-

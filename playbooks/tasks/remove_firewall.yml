@@ -1,0 +1,40 @@
+---
+# For destroy.yml: stops a host's firewall, and the monitoring services that it protects.
+
+# They have no authentication, and the firewall is about to go.
+- name: Find the monitoring services that the playbooks configured
+  ansible.builtin.find:
+    paths: /etc/default
+    patterns: [prometheus, prometheus-alertmanager, prometheus-node-exporter]
+    contains: "# Written by broker-trio's playbooks"
+  register: destroy_monitoring
+
+- name: Stop the monitoring services
+  ansible.builtin.systemd_service:
+    name: "{{ each_unit }}.service"
+    state: stopped
+    enabled: false
+  loop: "{{ destroy_monitoring.files | map(attribute='path') | map('basename') | sort }}"
+  loop_control: {loop_var: each_unit}
+  register: destroy_stopped
+  # A removed package leaves its file in /etc/default.
+  failed_when: destroy_stopped is failed and 'Could not find the requested service' not in destroy_stopped.msg
+
+- name: Close the ports that the playbooks opened in firewalld or ufw
+  ansible.builtin.include_tasks: {file: manager_ports.yml, apply: {tags: [destroy]}}
+  vars:
+    manager: "{{ host_read.facts.firewall | default({}) }}"
+    manager_changes: "{{ manager | bt_port_changes([]) }}"
+  when: manager_changes.close | length > 0
+
+- name: Check for the firewall unit
+  ansible.builtin.stat:
+    path: /etc/systemd/system/broker-trio-firewall.service
+  register: destroy_firewall
+
+- name: Stop the firewall unit
+  ansible.builtin.systemd_service:
+    name: broker-trio-firewall.service
+    state: stopped
+    enabled: false
+  when: destroy_firewall.stat.exists
