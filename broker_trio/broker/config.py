@@ -9,7 +9,12 @@ from typing import Final, Literal
 import msgspec
 
 from broker_trio.model.access.config import AuthSection, auth_problems
-from broker_trio.model.addresses import BROKER_PORT, door_problems, floating_problem, listen_problem
+from broker_trio.model.addresses import (
+    BROKER_PORT,
+    floating_problem,
+    listen_problem,
+    listener_problems,
+)
 from broker_trio.model.message import DELAY_LEVEL_S_MAX, DELAY_LEVELS_MAX
 from broker_trio.model.parse.addresses import PORT_MAX, read_host, split_address
 from broker_trio.model.route import Perm
@@ -191,11 +196,6 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     auth: Since07[AuthSection] = AuthSection()
 
     @property
-    def may_be_reached(self) -> bool:
-        """Whether it may listen on addresses that other machines can reach."""
-        return self.allow_insecure_listen or self.auth.mode == self.tls.mode == "enforcing"
-
-    @property
     def connect_via(self) -> dict[str, str]:
         """The advertised host and the one that stands in for it, if `hairpin_host` is set."""
         if not self.hairpin_host:
@@ -226,9 +226,7 @@ class Settings(msgspec.Struct, kw_only=True, rename="camel"):
 
 def check(config: BrokerConfig) -> list[str]:
     """The violations of rules that span several fields; empty if the configuration is usable."""
-    problems = door_problems(
-        config.listen, config.http.address, may_be_reached=config.may_be_reached
-    )
+    problems = listener_problems(config, config.listen, config.http.address)
     problems += [
         f"{name} is empty"
         for name in ("broker_name", "cluster_name", "data")
@@ -328,9 +326,7 @@ def _pair_problems(config: BrokerConfig) -> list[str]:
             "replication.key_file is missing: 32 random bytes, the same file at both replicas "
             "(head -c 32 /dev/urandom > FILE; chmod 600 FILE)"
         )
-    problem = pair.listen and listen_problem(
-        "replication.listen", pair.listen, may_be_reached=config.may_be_reached
-    )
+    problem = pair.listen and listen_problem(config, "replication.listen", pair.listen)
     if problem:
         problems.append(problem)
     if not config.nameservers:
@@ -348,7 +344,7 @@ def _floating_problems(config: BrokerConfig) -> list[str]:
     ):
         return [f"{name}: {problem}"]
     door = f"{wanted}:{config.listen.rpartition(':')[2]}"
-    exposed = listen_problem(name, door, may_be_reached=config.may_be_reached)
+    exposed = listen_problem(config, name, door)
     return [exposed] if exposed else []
 
 

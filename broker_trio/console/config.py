@@ -44,9 +44,8 @@ class ConsoleConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 def check(config: ConsoleConfig) -> list[str]:
     """Problems of the settings beyond those of a single field; empty if there are none."""
-    is_safe = config.allow_insecure_listen or config.auth.mode == config.tls.mode == "enforcing"
     problems = config.tls.problems()
-    if problem := listen_problem("listen", config.listen, may_be_reached=is_safe):
+    if problem := listen_problem(config, "listen", config.listen):
         problems.append(problem)
     if not config.nameservers:
         problems.append('nameservers is empty: write ["HOST:9876"]')

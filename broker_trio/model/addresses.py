@@ -2,7 +2,7 @@
 
 from functools import lru_cache
 from ipaddress import IPv4Address, ip_address
-from typing import Final
+from typing import Final, Protocol
 
 from broker_trio.model.parse.addresses import split_address
 
@@ -40,26 +40,36 @@ def is_loopback(address: str) -> bool:
         return False
 
 
-def door_problems(listen: str, http_address: str, *, may_be_reached: bool) -> list[str]:
-    """Problems of a program's two listening addresses; an empty `http_address` means no HTTP."""
-    doors = [("listen", listen)] + ([("http.address", http_address)] if http_address else [])
-    found = [
-        listen_problem(name, address, may_be_reached=may_be_reached) for name, address in doors
-    ]
-    return [problem for problem in found if problem is not None]
+class HasMode(Protocol):
+    @property
+    def mode(self) -> str: ...
 
 
-def listen_problem(name: str, address: str, *, may_be_reached: bool) -> str | None:
-    """Why a program must not listen on this address, in one sentence; None if it may.
+class ServerConfig(Protocol):
+    """The settings that decide whether other machines may reach a server."""
 
-    `name` is the setting's. `may_be_reached`: accounts and TLS are both enforced, or
-    `allow_insecure_listen` is set.
-    """
+    @property
+    def allow_insecure_listen(self) -> bool: ...
+    @property
+    def auth(self) -> HasMode: ...
+    @property
+    def tls(self) -> HasMode: ...
+
+
+def listener_problems(config: ServerConfig, listen: str, http_address: str) -> list[str]:
+    """Problems of a server's two listening addresses; an empty `http_address` means no HTTP."""
+    listeners = [("listen", listen)] + ([("http.address", http_address)] if http_address else [])
+    return [problem for each in listeners if (problem := listen_problem(config, *each))]
+
+
+def listen_problem(config: ServerConfig, name: str, address: str) -> str | None:
+    """Why a server must not listen on the address in the setting `name`; None if it may."""
     try:
         split_address(address)
     except ValueError as error:
         return f"{name}: {error}"
-    if is_loopback(address) or may_be_reached:
+    is_secured = config.auth.mode == config.tls.mode == "enforcing"
+    if is_loopback(address) or is_secured or config.allow_insecure_listen:
         return None
     return (
         f"{name} = {address!r} can be reached from other machines: set auth.mode and tls.mode to "

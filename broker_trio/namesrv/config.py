@@ -14,7 +14,7 @@ the operator's file.
 import msgspec
 
 from broker_trio.model.access.config import AuthSection, auth_problems
-from broker_trio.model.addresses import NAMESERVER_PORT, door_problems
+from broker_trio.model.addresses import NAMESERVER_PORT, listener_problems
 from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
 from broker_trio.model.settings.since import Since07
 from broker_trio.model.tls.settings import TlsSection
@@ -86,17 +86,10 @@ class NameserverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     witness: WitnessSection = WitnessSection()
     auth: Since07[AuthSection] = AuthSection()
 
-    @property
-    def may_be_reached(self) -> bool:
-        """Whether it may listen on addresses that other machines can reach."""
-        return self.allow_insecure_listen or self.auth.mode == self.tls.mode == "enforcing"
-
 
 def check(config: NameserverConfig) -> list[str]:
     """Problems of the settings beyond those of a single field; empty if there are none."""
-    problems = door_problems(
-        config.listen, config.http.address, may_be_reached=config.may_be_reached
-    )
+    problems = listener_problems(config, config.listen, config.http.address)
     problems += auth_problems(config.auth)
     problems += config.tls.problems()
     routes = config.routes

@@ -5,7 +5,7 @@ from typing import Final, Self
 import msgspec
 
 from broker_trio.model.access.config import AuthSection, auth_problems
-from broker_trio.model.addresses import NAMESERVER_PORT, PROXY_PORT, door_problems
+from broker_trio.model.addresses import NAMESERVER_PORT, PROXY_PORT, listener_problems
 from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
 from broker_trio.model.tls.settings import TlsSection
 
@@ -64,17 +64,10 @@ class ProxyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     tls: TlsSection = TlsSection()
     auth: AuthSection = AuthSection()
 
-    @property
-    def may_be_reached(self) -> bool:
-        """Whether it may listen on addresses that other machines can reach."""
-        return self.allow_insecure_listen or self.auth.mode == self.tls.mode == "enforcing"
-
 
 def check(config: ProxyConfig) -> list[str]:
     """Problems of the settings beyond those of a single field; empty if there are none."""
-    problems = door_problems(
-        config.listen, config.http.address, may_be_reached=config.may_be_reached
-    )
+    problems = listener_problems(config, config.listen, config.http.address)
     problems += auth_problems(config.auth)
     problems += config.tls.problems()
     if not config.nameservers:
