@@ -132,8 +132,10 @@ def collect(
         for cpu in tags
         for python in pythons
     )
-    names = sorted({name for python in pythons for name in required(uv, source, python)})
-    call([*fetch, *first, f"--platform={tag_of(ours[0])}", f"{ours[0]}[proxy]", "pip", *names], {})
+    extras = server_extras(source)
+    names = sorted({name for python in pythons for name in required(uv, source, python, extras)})
+    wanted = f"{ours[0]}[{','.join(extras)}]" if extras else str(ours[0])
+    call([*fetch, *first, f"--platform={tag_of(ours[0])}", wanted, "pip", *names], {})
     # All hosts get the same versions, so only the wheels with compiled code differ.
     compiled = [path for path in house.glob("*.whl") if path not in ours and tag_of(path) != "any"]
     pins = ["==".join(path.name.split("-")[:2]) for path in compiled]
@@ -199,7 +201,13 @@ def builder(uv: str, python: str) -> str:
         return ""
 
 
-def required(uv: str, source: Path, python: str) -> list[str]:
+def server_extras(source: Path) -> list[str]:
+    """The extras that hosts need. Releases before 0.8 have no proxy."""
+    project = tomllib.loads((source / "pyproject.toml").read_text("utf-8"))["project"]
+    return ["proxy"] if "proxy" in project.get("optional-dependencies", {}) else []
+
+
+def required(uv: str, source: Path, python: str, extras: Sequence[str]) -> list[str]:
     """The names of all packages that we need on the hosts' Python.
 
     pip judges a marker such as `python_version < "3.13"` by the Python that runs it, whatever
@@ -207,11 +215,8 @@ def required(uv: str, source: Path, python: str) -> list[str]:
     """
     resolve = [uv, "pip", "compile", "--quiet", "--no-header", "--no-annotate"]
     resolve += ["--python", sys.executable, "--python-version", f"3.{minor_of(python)}"]
-    project = source / "pyproject.toml"
-    extras = tomllib.loads(project.read_text("utf-8"))["project"].get("optional-dependencies", {})
-    if "proxy" in extras:  # releases before 0.8 lack it, and uv refuses an unknown extra
-        resolve += ["--extra", "proxy"]
-    pins = call([*resolve, "--python-platform", "linux", str(project)], {})
+    resolve += [f"--extra={name}" for name in extras]
+    pins = call([*resolve, "--python-platform", "linux", str(source / "pyproject.toml")], {})
     return re.findall(r"^([\w.-]+)==", pins, re.MULTILINE)
 
 
