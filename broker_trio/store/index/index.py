@@ -250,7 +250,7 @@ class Index:
         assert not self._files, "loaded twice"
         self._start.load()
 
-    def recover(self, durable: int, *, clean: bool = False, marks_hold: bool = True) -> int:
+    async def recover(self, durable: int, *, clean: bool = False, marks_hold: bool = True) -> int:
         """Restore a consistent state; returns the physical offset to dispatch the log from.
 
         `durable` is the offset in the watermarks, for the log line; the result may be less or more.
@@ -260,10 +260,11 @@ class Index:
         begin, self._journal = self._start.recover(clean=clean, marks_hold=marks_hold)
         self.durable_offset = self._accepted_offset = begin
         log.info("index.recovered", begin=begin, durable=durable, files=len(self._files))
+        await self._drop_void_journal()
         return begin
 
-    async def drop_void_journal(self) -> None:
-        """After `recover`: delete a journal that does not fit the files. Raises `OSError`.
+    async def _drop_void_journal(self) -> None:
+        """Delete a journal that does not fit the files.
 
         Only it tells that files are missing, so none of them may come back after a power loss.
         """

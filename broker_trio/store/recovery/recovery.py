@@ -245,8 +245,7 @@ class Recovery:
             cut_at=-1 if facts.marks is None else facts.marks.truncated_at,
             is_foreign=facts.is_foreign,
         )
-        index_from = self._index.recover(begin.index_from, clean=facts.clean, marks_hold=ours)
-        await self._index.drop_void_journal()
+        index_from = await self._index.recover(begin.index_from, clean=facts.clean, marks_hold=ours)
         self._was_marked_cut = facts.marks is not None and facts.marks.truncated_at >= 0
         if self._was_marked_cut and index_from > begin.index_from:
             self._index.truncate(begin.index_from)  # it may have keys of records that were cut

@@ -61,7 +61,7 @@ async def restarted(disk: SimDisk, entries: list[Entry], *, clean: bool = False)
     """A start as recovery does it."""
     index = Index(disk, TINY)
     index.load()
-    begin = index.recover(0, clean=clean)
+    begin = await index.recover(0, clean=clean)
     index.put_all([one for one in entries if one.physical_offset >= begin])
     index.truncate(SIZE * len(entries))
     await index.flush(settle=True)
@@ -274,7 +274,7 @@ async def test_crash_loses_only_unflushed_index_entries(index: Index, disk: SimD
     reboot(disk, power=True)
     again = Index(disk, TINY)
     again.load()
-    assert again.recover(0) == index.durable_offset == 50 * SIZE
+    assert await again.recover(0) == index.durable_offset == 50 * SIZE
 
 
 async def test_cancelled_flush_is_made_up_for(index: Index, disk: SimDisk) -> None:
@@ -314,7 +314,7 @@ async def test_records_come_while_a_cut_is_not_durable(index: Index, disk: SimDi
     await index.flush(settle=True)
     again = Index(disk, TINY)
     again.load()
-    assert again.recover(0) == 20 * SIZE
+    assert await again.recover(0) == 20 * SIZE
     assert await again.query("T", "U1", 8, 0, FOREVER) == [SIZE]
     assert await again.query("T", "U21", 8, 0, FOREVER) == []
 
@@ -329,7 +329,7 @@ async def test_foreign_files(index: Index, disk: SimDisk, clean: bool) -> None:
     again = Index(disk, TINY)
     again.load()
     newest = again._files[-1].header
-    begin = again.recover(0, clean=clean)
+    begin = await again.recover(0, clean=clean)
     assert begin == newest.end_physical + 1 if clean else 0 < begin <= newest.begin_physical
     again.put_all([one for one in entries if one.physical_offset >= begin])
     await again.flush(settle=True)
@@ -347,7 +347,7 @@ async def test_foreign_write_voids_the_journal(index: Index, disk: SimDisk) -> N
     disk.open(f"index/{name}").write_at(0, HEADER.pack(*ahead))
     again = Index(disk, TINY)
     again.load()
-    assert again.recover(0) == 0
+    assert await again.recover(0) == 0
     assert again.file_count == 0
 
 
@@ -384,7 +384,7 @@ async def test_retention(index: Index, disk: SimDisk) -> None:
     assert await index.delete_expired(1 << 40) == count - 1
     again = Index(disk, TINY)
     again.load()
-    assert again.recover(0) == 60 * SIZE
+    assert await again.recover(0) == 60 * SIZE
     assert again.file_count == 1
 
 
