@@ -253,12 +253,17 @@ class Breakable(Pair):
 
     def fill(self, program: Program, leave: float) -> None:
         """Fills a replica's disk, but for this share, with a file that is not the broker's."""
+        assert self.refill(program, leave) > 0, "the disk was fuller than that already"
+
+    def refill(self, program: Program, leave: float) -> int:
+        """As `fill`, on a disk that may be full enough. Returns the bytes that were lacking."""
         file = self.filler(program)
         told = os.statvfs(file.parent)
         size = told.f_bavail * told.f_frsize - int(leave * told.f_blocks * told.f_frsize)
         if size > 0:
             with file.open("ab") as out:
                 os.posix_fallocate(out.fileno(), out.tell(), size)
+        return size
 
 
 @dataclass

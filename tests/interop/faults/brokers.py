@@ -38,7 +38,7 @@ def fill_disk(site: Site) -> None:
 def fill_most(site: Site) -> None:
     """Keep filling: above 85 % the broker deletes the segments that earlier faults left."""
     master = site.pair.master
-    site.held.enter_context(repeating(lambda: site.pair.fill(master, leave=0.13), REFILL_S))
+    site.held.enter_context(repeating(lambda: site.pair.refill(master, leave=0.13), REFILL_S))
 
 
 def start_on_hanging_disk(site: Site) -> None:
