@@ -33,7 +33,9 @@ PROGRAMS = {
 """By archive, its files and the programs of Debian that stand in for them."""
 INSTALL = "DEBIAN_FRONTEND=noninteractive apt-get -qy -o DPkg::Options::=--force-unsafe-io install"
 ROCKY = f"""
+cp -a /usr/share/prometheus /srv/assets  # which only the makers' builds have compiled in
 dpkg --purge prometheus prometheus-alertmanager prometheus-node-exporter
+cp -aT /srv/assets /usr/share/prometheus
 rm -rf /var/lib/prometheus /etc/prometheus /etc/os-release
 {INSTALL} /srv/debs/*.deb
 printf 'ID="rocky"\\nID_LIKE="rhel centos fedora"\\nVERSION_ID="9.3"\\n' > /etc/os-release
