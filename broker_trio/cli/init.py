@@ -14,12 +14,22 @@ from broker_trio.ops.errors import Failure
 from broker_trio.ops.install.collection import NAME
 
 T = TypeVar("T")
+Command = Callable[..., None]
+
+
+def list_option(name: str, metavar: str, text: str) -> Callable[[Command], Command]:
+    """An option with commas between its values. If it is repeated, all values count."""
+
+    def joined(_context: click.Context, _option: click.Parameter, given: list[str]) -> str | None:
+        return ",".join(given) if given else None
+
+    return click.option(name, metavar=metavar, help=text, multiple=True, callback=joined)
 
 
 @click.command()
 @click.argument("directory", type=click.Path(file_okay=False, path_type=Path))
 @click.option("--name", help="The cluster's name. Default: that of DIRECTORY.")
-@click.option("--nameservers", metavar="HOST,…", help="Three are recommended.")
+@list_option("--nameservers", "HOST,…", "Three are recommended.")
 @click.option(
     "--broker",
     "brokers",
@@ -27,11 +37,11 @@ T = TypeVar("T")
     multiple=True,
     help="The hosts of a pair, or of a single broker. Repeat it for each.",
 )
-@click.option("--proxies", metavar="HOST,…", help="For gRPC clients. Default: the nameservers.")
-@click.option("--monitors", metavar="HOST,…", help="For Prometheus, Grafana and the console.")
+@list_option("--proxies", "HOST,…", "For gRPC clients. Default: the nameservers.")
+@list_option("--monitors", "HOST,…", "For Prometheus, Grafana and the console.")
 @click.option("--ssh-user", help="The user on the hosts, with sudo. Default: your own name.")
-@click.option("--client-networks", metavar="CIDR,…", help="Who may reach servers and Grafana.")
-@click.option("--operator-networks", metavar="CIDR,…", help="Who may reach Prometheus.")
+@list_option("--client-networks", "CIDR,…", "Who may reach servers and Grafana.")
+@list_option("--operator-networks", "CIDR,…", "Who may reach Prometheus.")
 @json_option
 def init(
     directory: Path,
@@ -88,12 +98,13 @@ def init(
         ),
     )
     made = new.write_inventory(directory, cluster)
-    private, advice = encryption_advice(directory)
+    private, _ = encryption_advice(directory)
     deploy = f"ansible-playbook -i {shlex.quote(str(directory))} {NAME}.site"
     answer(
         {"made": list(map(str, made)), "encrypt": private, "deploy": deploy},
         *(f"made {path}" for path in made),
-        *advice,
+        *new.summary(cluster),
+        f"before you commit the inventory: ansible-vault encrypt {shlex.join(private)}",
         "review group_vars/all/main.yml, and deploy",
         f" next: {deploy}",
         as_json=as_json,
@@ -134,5 +145,7 @@ class Questions:
             )
         except click.Abort as error:
             advice = "broker-trio init DIRECTORY --nameservers HOST,… --broker MASTER,SLAVE"
-            raise Failure(f"no answer for {option}, so nothing was written", advice) from error
+            raise Failure(
+                f"the input ended at the question for {option}; nothing was written", advice
+            ) from error
         return answered

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from broker_trio.model.parse.addresses import read_host
+from broker_trio.model.parse.addresses import is_ip, read_host
 from broker_trio.model.parse.words import read_list
 from broker_trio.ops.errors import GuardRefused
 from broker_trio.ops.security.inventory import (
@@ -26,6 +26,7 @@ from broker_trio.ops.security.inventory import (
 )
 
 OPERATOR_SECRET: Final = ".operator.secret"  # noqa: S105 - the name of a file
+NAMESERVERS_ADVISED: Final = 3
 MAIN: Final = string.Template("""\
 ---
 cluster_name: $name
@@ -85,7 +86,18 @@ def read_name(text: str) -> str:
 
 
 def read_hosts(text: str) -> tuple[str, ...]:
-    return tuple(map(read_host, read_list(text)))
+    """Hosts with commas or spaces between them, each once."""
+    return tuple(dict.fromkeys(map(_read_host, read_list(text.replace(" ", ",")))))
+
+
+def _read_host(text: str) -> str:
+    if re.fullmatch(r"[^:]+:\d+|\[.*]:\d+", text):
+        advice = "set nameserver_port, broker_port or ansible_port in the inventory afterwards"
+        raise ValueError(f"{text!r} has a port; leave it out, and {advice}")
+    host = read_host(text).lower()
+    if re.fullmatch(r"[\d.]+", host) and not is_ip(host):
+        raise ValueError(f"{text!r} is not an IP address, such as 10.0.0.7")
+    return host
 
 
 def read_broker(text: str) -> tuple[str, ...]:
@@ -98,6 +110,19 @@ def read_broker(text: str) -> tuple[str, ...]:
 
 def read_networks(text: str) -> tuple[str, ...]:
     return tuple(str(ipaddress.ip_network(each, strict=False)) for each in read_list(text))
+
+
+def summary(cluster: NewCluster) -> list[str]:
+    """The layout in words, with what it does not survive or allow."""
+    lines = [f"nameservers: {', '.join(cluster.nameservers)}"]
+    if len(cluster.nameservers) < NAMESERVERS_ADVISED:
+        lines[0] += f"; automatic failover needs {NAMESERVERS_ADVISED} to survive the loss of one"
+    for number, (master, *slaves) in enumerate(cluster.brokers):
+        copy = f"slave {slaves[0]}" if slaves else "NO SLAVE: one copy, and no failover"
+        lines.append(f"broker-{_letters(number)}: master {master}, {copy}")
+    if not cluster.client_networks:
+        lines.append("no client networks: only the cluster's own hosts can connect")
+    return lines
 
 
 def refuse_used(folder: Path) -> None:

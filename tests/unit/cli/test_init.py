@@ -73,6 +73,18 @@ def test_answers_give_the_same_inventory_as_options(tmp_path: Path) -> None:
         assert (tmp_path / "asked" / name).read_text() == (tmp_path / "given" / name).read_text()
 
 
+def test_repeated_list_options_add_up(tmp_path: Path) -> None:
+    init(tmp_path, *SMALL, "--name=shop", "--nameservers=NS.example 10.0.0.3, ns.example")
+    found = Rendered(tmp_path).say("ns1", "base", "nameserver_addresses")
+    assert found == ["10.0.0.1:9876", "ns.example:9876", "10.0.0.3:9876"]
+
+
+def test_summary_warns_of_a_broker_without_a_slave(tmp_path: Path) -> None:
+    lines = init(tmp_path, *SMALL, "--name=shop", "--broker=a,b").stdout.splitlines()
+    assert "broker-a: master 10.0.0.1, NO SLAVE: one copy, and no failover" in lines
+    assert "broker-b: master a, slave b" in lines
+
+
 def test_secrets_are_private_and_ignored_by_git(tmp_path: Path) -> None:
     subprocess.run(["git", "init", "--quiet", tmp_path], check=True)
     made = json.loads(init(tmp_path, *SMALL, "--json").stdout)
@@ -95,7 +107,8 @@ def test_secure_finds_the_hidden_ca(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "option",
     [
-        "--name={{ x }}", "--monitors=a b", "--broker=a,a", "--broker=a,", "--ssh-user=-x",
+        "--name={{ x }}", "--monitors=a/b", "--monitors=10.0.0.256", "--proxies=a:8081",
+        "--nameservers=10.0.0", "--broker=A,a", "--broker=a,a", "--broker=a,", "--ssh-user=-x",
         "--client-networks=10.0.0.0/33", "--operator-networks=all",
     ],
 )  # fmt: skip
