@@ -118,6 +118,11 @@
   vars_files: [vars/cluster.yml, vars/settings.yml]
   vars:
     host_findings: "{{ hostvars | bt_host_findings(groups, bundle if takes_bundle else {}) }}"
+    # A host that cannot be read ends the run anyway, and a build takes a minute.
+    wants_bundle: >-
+      {{ preflight_needs_bundle | default(false)
+         and (bundle.path | length > 0
+              or ansible_play_hosts_all | map('extract', hostvars, 'host_now') | rejectattr('facts', 'defined') | length == 0) }}
   tags: [always]
   tasks:
     - *once
@@ -158,7 +163,7 @@
           {{ (hostvars | bt_cluster_problems(groups, known_settings))
              + (hostvars | bt_first_day_problems(groups))
              + ('grafana/rules' | bt_shipped | bt_missing_parts(groups))
-             + (preflight_needs_bundle | default(false) | ternary([bundle.problem] | select | list, []))
+             + ([bundle.problem] | select | list if wants_bundle else [])
              + (hostvars | bt_floating_obstacles(ansible_play_hosts_all))
              + (hostvars | bt_change_problems(groups, ansible_play_hosts_all, wanted_release))
              + (lockouts_asked.results | default([]) | bt_lockouts(hostvars[inventory_hostname]))

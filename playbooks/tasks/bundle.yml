@@ -1,7 +1,7 @@
 ---
 # Builds a bundle on the controller if the run needs one and has none. It is kept for later runs.
 - name: Build the bundle
-  when: preflight_needs_bundle | default(false) and not bundle.path
+  when: wants_bundle and not bundle.path
   run_once: true
   delegate_to: localhost
   become: false

@@ -142,3 +142,12 @@ def test_misread_inventory_ends_the_run_before_any_task(
     done = play(site_packages, mine, "broker_trio.cluster.preflight", *NO_SSH)
     assert (done.returncode, "TASK" in done.stdout) == (2, False), done.stdout
     assert problem in " ".join(done.stdout.split())
+
+
+@pytest.mark.slow
+def test_no_bundle_is_built_for_hosts_that_cannot_be_read(site_packages: Path, mine: Path) -> None:
+    cache = mine.with_name("cache")
+    done = play(site_packages, mine, "broker_trio.cluster.site", *NO_SSH, XDG_CACHE_HOME=str(cache))
+    assert (done.returncode, "cannot gather facts" in done.stdout) == (2, True), done.stdout
+    assert "runtime_bundle" not in done.stdout
+    assert not cache.exists()
