@@ -19,5 +19,5 @@ def read_integer(value: object) -> int:
         return int(value)
     found = _INTEGER.match(value) if isinstance(value, str) else None
     if found is None:
-        raise ValueError(f"{value!r} is not an integer; write digits only, such as 9876")
+        raise ValueError(f"{value!r} is not an integer; write digits only, such as 100")
     return int(found[1])

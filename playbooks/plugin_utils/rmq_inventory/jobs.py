@@ -24,13 +24,17 @@ RANGES = {
     "broker_backup_keep": range(1, 10_001),
     "broker_backup_max_age_hours": range(1, 10_001),
 }
+WORDS = "minutely|hourly|daily|weekly|monthly|quarterly|semiannually|yearly|annually"
+WEEKDAY = "(mon|tue|wed|thu|fri|sat|sun)"
+# At most weekday, date, time and zone: cron's five fields are refused, and so is a misspelt word.
+CALENDAR = rf"(?i)(({WORDS}|({WEEKDAY}|[\d*])[\w*:,./~-]*)( +[\w*:,./~+-]+){{0,3}})?"
 # These two are written into units, where a line break or a % would mean something.
 FORMS = {
     "broker_backup_dir": (
         r"(/[\w.+@:-]+)+/?",
         "an absolute path without spaces, such as /mnt/backups",
     ),
-    "broker_backup_schedule": (r"[\w *:,./~+-]*", "a calendar event of systemd, such as daily"),
+    "broker_backup_schedule": (CALENDAR, "a calendar event of systemd, such as daily or '03:00'"),
 }
 
 

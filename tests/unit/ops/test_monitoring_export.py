@@ -66,7 +66,11 @@ def test_exported_rules_see_only_this_cluster() -> None:
 @pytest.mark.parametrize(
     ("variables", "problem"),
     [
-        ({"prometheus_export_hosts": ["p1"]}, "needs an absolute prometheus_export_dir"),
+        ({"prometheus_export_hosts": ["ns1"]}, "needs an absolute prometheus_export_dir"),
+        (
+            {"prometheus_export_hosts": ["p1"], "prometheus_export_dir": "/etc/prometheus"},
+            "p1 is not in the inventory",
+        ),
         ({"prometheus_export_hosts": {"p1": 1}}, "is not a list"),
         ({"grafana_url": "grafana.example"}, "'grafana.example' is not a URL"),
         ({"grafana_url": "https://grafana.example"}, "needs grafana_token"),

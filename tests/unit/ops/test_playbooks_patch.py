@@ -249,6 +249,8 @@ def test_hook_needs_a_pair_and_a_release_with_the_command() -> None:
         ("broker_backup_dir", "backups"),
         ("broker_backup_dir", "/mnt/100%"),
         ("broker_backup_schedule", "daily\nUnit=other.service"),
+        ("broker_backup_schedule", "0 3 * * *"),
+        ("broker_backup_schedule", "dayly"),
     ],
 )
 def test_preflight_refuses_what_a_unit_cannot_take(name: str, value: object) -> None:
