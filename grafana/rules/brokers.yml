@@ -11,7 +11,7 @@ groups:
           summary: "Broker {{ $labels.node_id }} in {{ $labels.cluster }} has no ready master"
           description: "Sends to its topics fail or go to other brokers."
           next: "broker-trio pair status {{ $labels.node_id }}"
-          playbook: "ansible-playbook -i inventory/mine playbooks/failover.yml -e pair={{ $labels.node_id }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.failover -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/BrokerMasterDown
       - alert: BrokerTwoMasters
@@ -166,7 +166,7 @@ groups:
           summary: "Cluster {{ $labels.cluster }} runs {{ $value }} different versions"
           description: "An upgrade has been incomplete for two hours."
           next: "broker-trio cluster list"
-          playbook: "ansible-playbook -i inventory/mine playbooks/upgrade.yml"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.upgrade"
           dashboard: bt-overview
           runbook_url: https://runbooks.example/VersionSkew
       - alert: InsecureListen

@@ -39,7 +39,7 @@ groups:
         annotations:
           summary: "Job {{ $labels.job }} scrapes {{ $labels.cluster }} less than once a minute"
           description: "With {{ $value }} scrapes in ten minutes, alerts on refused and failed sends cannot fire."
-          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-overview
           runbook_url: https://runbooks.example/ScrapeIntervalTooLong
       - alert: ConfigReloadFailed
@@ -77,7 +77,7 @@ groups:
           summary: "The firewall of host {{ $labels.host }} in {{ $labels.cluster }} is not active"
           description: "Its nftables table was last seen {{ $value | humanizeDuration }} ago."
           next: "broker-trio client list"
-          playbook: "ansible-playbook -i inventory/mine playbooks/hosts.yml"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.hosts"
           dashboard: bt-hosts
           runbook_url: https://runbooks.example/FirewallGone
       - alert: BackupTooOld
@@ -87,7 +87,7 @@ groups:
         annotations:
           summary: "Broker {{ $labels.broker_name }} in {{ $labels.cluster }} has no recent backup"
           description: "Its newest scheduled backup is older than broker_backup_max_age_hours, or there is none."
-          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-hosts
           runbook_url: https://runbooks.example/BackupTooOld
       - alert: ClockSkew

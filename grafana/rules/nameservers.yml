@@ -11,7 +11,7 @@ groups:
           summary: "Nameserver {{ $labels.instance }} is down"
           description: "Prometheus cannot scrape it, or it reports that it is not ready."
           next: "broker-trio cluster nameservers"
-          playbook: "ansible-playbook -i inventory/mine playbooks/nameservers.yml"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.nameservers"
           dashboard: bt-ns
           runbook_url: https://runbooks.example/NameserverDown
       - alert: NameserversAlmostGone
@@ -22,7 +22,7 @@ groups:
           summary: "The number of running nameservers in {{ $labels.cluster }} is down to {{ $value }}"
           description: "Automatic failover is not possible. With no nameserver, new clients cannot start."
           next: "broker-trio cluster nameservers"
-          playbook: "ansible-playbook -i inventory/mine playbooks/nameservers.yml"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.nameservers"
           dashboard: bt-ns
           runbook_url: https://runbooks.example/NameserversAlmostGone
       - alert: NameserversDisagree
@@ -93,6 +93,6 @@ groups:
           summary: "Drill {{ $labels.drill }} has not passed on {{ $labels.pair }} for {{ $value | humanizeDuration }}"
           description: "Its result may be out of date. An age of over 50 years means that it has never passed."
           next: "broker-trio drill list"
-          playbook: "ansible-playbook -i inventory/mine playbooks/drills/{{ $labels.drill }}.yml -e pair={{ $labels.pair }} -e confirm={{ $labels.cluster }} --check"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.drills.{{ $labels.drill }} -e pair={{ $labels.pair }} -e confirm={{ $labels.cluster }} --check"
           dashboard: bt-drills
           runbook_url: https://runbooks.example/DrillProofOld

@@ -11,7 +11,7 @@ groups:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} has no slave"
           description: "If the master fails too, the broker is unavailable and may lose messages."
           next: "broker-trio pair status {{ $labels.node_id }}"
-          playbook: "ansible-playbook -i inventory/mine playbooks/rejoin.yml -e pair={{ $labels.node_id }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/BrokerSlaveDown
       - alert: SendsRefusedNoSlave
@@ -22,7 +22,7 @@ groups:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} refuses sends because no slave is in sync"
           description: "It refuses {{ $value | humanize }} sends per second without storing them."
           next: "broker-trio pair status {{ $labels.node_id }}"
-          playbook: "ansible-playbook -i inventory/mine playbooks/rejoin.yml -e pair={{ $labels.node_id }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/SendsRefusedNoSlave
       - alert: SyncReplicationTimeouts
@@ -73,7 +73,7 @@ groups:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} is running degraded"
           description: "It has acknowledged sends with one copy for 30 minutes."
           next: "broker-trio pair status {{ $labels.node_id }}"
-          playbook: "ansible-playbook -i inventory/mine playbooks/rejoin.yml -e pair={{ $labels.node_id }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/PairDegraded
       - alert: DivergentTailCut
@@ -94,7 +94,7 @@ groups:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} failed over automatically ({{ $labels.cause }})"
           description: "{{ $labels.instance }} is now the master."
           next: "broker-trio pair status {{ $labels.node_id }}"
-          playbook: "ansible-playbook -i inventory/mine playbooks/rejoin.yml -e pair={{ $labels.node_id }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/PairTookOver
       - alert: PairWentOnAlone
@@ -105,7 +105,7 @@ groups:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} degraded to one copy automatically ({{ $labels.cause }})"
           description: "{{ $labels.instance }} acknowledges sends alone until its slave is in sync again."
           next: "broker-trio pair status {{ $labels.node_id }}"
-          playbook: "ansible-playbook -i inventory/mine playbooks/rejoin.yml -e pair={{ $labels.node_id }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
           dashboard: bt-ha
           runbook_url: https://runbooks.example/PairWentOnAlone
       - alert: FloatingAddressMissing

@@ -11,7 +11,7 @@ groups:
           summary: "Proxy {{ $labels.instance }} is down"
           description: "Prometheus cannot scrape it, or it reports that it is not ready."
           next: "broker-trio doctor"
-          playbook: "ansible-playbook -i inventory/mine playbooks/proxies.yml"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.proxies"
           dashboard: bt-proxies
           runbook_url: https://runbooks.example/ProxyDown
       - alert: AllProxiesDown
@@ -22,7 +22,7 @@ groups:
           summary: "No proxy in {{ $labels.cluster }} is ready"
           description: "gRPC clients can neither send nor receive."
           next: "broker-trio doctor"
-          playbook: "ansible-playbook -i inventory/mine playbooks/proxies.yml"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.proxies"
           dashboard: bt-proxies
           runbook_url: https://runbooks.example/AllProxiesDown
       - alert: ProxyCallsFailing
@@ -42,6 +42,6 @@ groups:
           summary: "Proxy {{ $labels.instance }} reaches no nameserver"
           description: "It serves from its last routes."
           next: "broker-trio cluster nameservers"
-          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-proxies
           runbook_url: https://runbooks.example/ProxyWithoutNameservers

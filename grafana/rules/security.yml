@@ -11,7 +11,7 @@ groups:
           summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Its {{ $labels.role }} certificate has less than 30 days left."
           next: "broker-trio client list --encrypted"
-          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-security
           runbook_url: https://runbooks.example/TlsCertificateExpiring
       - alert: TlsCertificateAlmostExpired
@@ -22,7 +22,7 @@ groups:
           summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Its {{ $labels.role }} certificate has less than 3 days left."
           next: "broker-trio client list --encrypted"
-          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-security
           runbook_url: https://runbooks.example/TlsCertificateAlmostExpired
       - alert: TlsReloadFailed
@@ -33,7 +33,7 @@ groups:
           summary: "{{ $labels.instance }} cannot load its TLS files"
           description: "It still serves the last valid certificate, but would not start with these files."
           next: "broker-trio doctor --host"
-          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-security
           runbook_url: https://runbooks.example/TlsReloadFailed
       - alert: AccountsDisagree
@@ -44,7 +44,7 @@ groups:
           summary: "Servers in {{ $labels.cluster }} have different accounts"
           description: "A change to the accounts has not reached every broker and nameserver."
           next: "broker-trio doctor"
-          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-security
           runbook_url: https://runbooks.example/AccountsDisagree
       - alert: AuthFailures
@@ -55,6 +55,6 @@ groups:
           summary: "Cluster {{ $labels.cluster }} denies {{ $value | humanize }} requests per second"
           description: "Clients have no account, a wrong secret, or no permission."
           next: "broker-trio account gaps"
-          playbook: "ansible-playbook -i inventory/mine playbooks/site.yml"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-security
           runbook_url: https://runbooks.example/AuthFailures

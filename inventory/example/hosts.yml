@@ -1,7 +1,7 @@
 ---
 # Two pairs, three nameservers, one monitor with the console. Copy this directory, change names and addresses, then
 #   broker-trio secure inventory/mine
-#   ansible-playbook -i inventory/mine playbooks/preflight.yml
+#   ansible-playbook -i inventory/mine broker_trio.cluster.preflight
 # A host's groups say what runs on it; a host may be in several. Host names have no meaning.
 nameservers:
   hosts:

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The inventory of the lab that is up: `ansible-playbook -i inventory/lab playbooks/site.yml`.
+"""The running lab's inventory: `ansible-playbook -i inventory/lab broker_trio.cluster.site`.
 
 BROKER_TRIO_LAB names another lab than `lab`. Without a lab all groups are empty. It asks the
 `broker-trio` of the path, or of the checkout's environment.

@@ -1,7 +1,7 @@
 ---
 # A nameserver and one broker on one host. There is one copy of each message.
 #   broker-trio secure inventory/single
-#   ansible-playbook -i inventory/single -e ansible_host=192.0.2.7 playbooks/site.yml
+#   ansible-playbook -i inventory/single -e ansible_host=192.0.2.7 broker_trio.cluster.site
 nameservers:
   hosts:
     one: {}

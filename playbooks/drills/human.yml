@@ -1,7 +1,7 @@
 ---
 # Trains an operator: picks a random fault that needs a promotion, and does not show which. The operator makes sends
 # succeed again with the help of the runbooks, and is timed. The operator may start this playbook.
-#   ansible-playbook -i inventory/mine playbooks/drills/human.yml -e pair=broker-a -e confirm=CLUSTER
+#   ansible-playbook -i inventory/mine broker_trio.cluster.drills.human -e pair=broker-a -e confirm=CLUSTER
 - name: Choose a random drill
   hosts: nameservers[0]
   gather_facts: false

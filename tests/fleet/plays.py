@@ -148,9 +148,10 @@ class Fleet:
         recap = self.folder / f"{self._number:02}-{book.replace('/', '-')}.json"
         variables = {"runtime_bundle": str(self.bundle), **extra}
         program = str(Path(sys.executable).with_name("ansible-playbook"))
-        command = [program, "-i", str(self.inventory()), f"playbooks/{book}.yml", *words]
-        for name, value in variables.items():
-            command += ["-e", assignment(name, value)]
+        name = f"broker_trio.cluster.{book.replace('/', '.')}"
+        command = [program, "-i", str(self.inventory()), name, *words]
+        for variable in variables.items():
+            command += ["-e", assignment(*variable)]
         environment = {
             **os.environ,
             "ANSIBLE_CONFIG": "playbooks/ansible.cfg",

@@ -68,7 +68,7 @@ def test_a_drill_without_the_clusters_name_touches_nothing(home: Path, tmp_path:
 def test_a_drill_that_takes_root_says_where_it_can_be_done(home: Path) -> None:
     """Exit code 3 and the playbook's name."""
     _, said = drill(home, "run", "disk-full", "--confirm", "DefaultCluster", code=3)
-    assert "playbooks/drills/disk_full.yml" in said
+    assert "broker_trio.cluster.drills.disk_full" in said
 
 
 def test_kill_master_passes_and_is_kept(home: Path, tmp_path: Path) -> None:

@@ -8,14 +8,14 @@ AlertRule ──▶ rules/<group>.yml        what Prometheus loads
 from dataclasses import dataclass, field
 from typing import Final
 
-PLAY: Final = "ansible-playbook -i inventory/mine playbooks/"
+PLAY: Final = "ansible-playbook -i inventory/mine broker_trio.cluster."
 """The start of a playbook's command in a runbook."""
 PAIR: Final = (
     "`broker-trio pair status broker-a` shows both replicas, their epochs and the next step."
 )
 """The first step of many runbooks."""
 
-FIRST_ERROR: Final = f"Leave the stores unchanged, and search the logs for the first error. `{PLAY}support_bundle.yml` collects the logs of all hosts in one file."
+FIRST_ERROR: Final = f"Leave the stores unchanged, and search the logs for the first error. `{PLAY}support_bundle` collects the logs of all hosts in one file."
 """The last resort of most runbooks."""
 
 BROKER: Final = 'cluster="c",node_type="broker",node_id="a",instance="a1"'

@@ -48,8 +48,8 @@ BROKERS = (
             "`broker-trio pair status broker-a` shows which replicas respond and which command to run. Outside the cluster, add `-n HOST:PORT` of a nameserver to each command.",
             "With automatic failover, the lines under `takeover: auto` name what prevents it. If the pair is paused, resume it as [TakeoverOff](TakeoverOff.md) describes. If no majority of nameservers responds, start them. The slave then promotes itself. If the master was running degraded, only it has the latest messages: bring it back.",
             "If the master's host is up, `broker-trio doctor --host` there shows whether the broker is starting. Waiting loses no messages: unless the slave is promoted, the master resumes its role.",
-            f"To fail over manually, run `broker-trio promote broker-a/2 --one-copy --dry-run` with the replica that `pair status` named. It shows what could be lost; run it again without `--dry-run`. `{PLAY}failover.yml -e pair=broker-a` does the same, and refuses if acknowledged messages may be missing.",
-            f"The pair now runs degraded, with one copy. Start the old master: it becomes the slave and is in sync about ten seconds after it has caught up. `{PLAY}rejoin.yml -e pair=broker-a` starts it and waits for that.",
+            f"To fail over manually, run `broker-trio promote broker-a/2 --one-copy --dry-run` with the replica that `pair status` named. It shows what could be lost; run it again without `--dry-run`. `{PLAY}failover -e pair=broker-a` does the same, and refuses if acknowledged messages may be missing.",
+            f"The pair now runs degraded, with one copy. Start the old master: it becomes the slave and is in sync about ten seconds after it has caught up. `{PLAY}rejoin -e pair=broker-a` starts it and waits for that.",
         ],
         if_that_fails=f"Do not start a second master. If the broker was removed on purpose, remove it from Prometheus' targets, as `decommission.yml` does. {FIRST_ERROR}",
         checked_at="2m",
@@ -347,8 +347,8 @@ BROKERS = (
         affected="Consumers cannot read those messages from this replica. The other replica has its own copy.",
         steps=[
             "`journalctl -u broker-trio-broker@INSTANCE -g corrupt` on its host shows the offset in the commit log.",
-            f"If this is the master, switch over: run `broker-trio switchover broker-a/1 broker-a/2 --dry-run`, and then again without `--dry-run`. `{PLAY}switchover.yml -e pair=broker-a` does the same.",
-            f"Replace the disk, and rebuild the replica from the master with `{PLAY}rejoin.yml -e pair=broker-a -e rebuild=broker-a/1`.",
+            f"If this is the master, switch over: run `broker-trio switchover broker-a/1 broker-a/2 --dry-run`, and then again without `--dry-run`. `{PLAY}switchover -e pair=broker-a` does the same.",
+            f"Replace the disk, and rebuild the replica from the master with `{PLAY}rejoin -e pair=broker-a -e rebuild=broker-a/1`.",
         ],
         if_that_fails="Copy the store to a safe place before you start the broker with `accept_damage`.",
         checked_at="30s",
@@ -443,7 +443,7 @@ BROKERS = (
         affected="None: consecutive releases work together.",
         steps=[
             "`broker-trio cluster list` shows the version of each broker.",
-            f"Run `{PLAY}upgrade.yml` again. It continues where it stopped.",
+            f"Run `{PLAY}upgrade` again. It continues where it stopped.",
         ],
         checked_at="2h5m",
         fires=[

@@ -93,7 +93,7 @@ MONITORING = (
         affected="Sends can fail without a page.",
         steps=[
             "`grep -n -e job_name -e scrape_interval /etc/prometheus/prometheus.yml` on the monitor shows the intervals. A job without its own uses the global one.",
-            f"Set it to `1m` or less and reload Prometheus. If the playbooks wrote the file, set `prometheus_scrape_interval` in the inventory and run `{PLAY}site.yml`.",
+            f"Set it to `1m` or less and reload Prometheus. If the playbooks wrote the file, set `prometheus_scrape_interval` in the inventory and run `{PLAY}site`.",
         ],
         checked_at="28m",
         fires=[{f'up{{{BROKER_2},job="broker-trio"}}': " ".join(["1 _x7"] * 16)}],
@@ -175,7 +175,7 @@ MONITORING = (
         meaning="Another ruleset flushed the table. The unit that restores it within seconds is not running, or the kernel refuses it.",
         affected="The cluster's ports are open. Without accounts and TLS, anyone who can reach the host can read, send and delete messages.",
         steps=[
-            f"`systemctl status broker-trio-firewall` on the host shows the cause. Restart that unit or run `{PLAY}hosts.yml`. Both load the table and change no other rule.",
+            f"`systemctl status broker-trio-firewall` on the host shows the cause. Restart that unit or run `{PLAY}hosts`. Both load the table and change no other rule.",
             "Check `broker-trio client list` for unknown clients.",
             "If this host needs no firewall, set `base_firewall: false` in the inventory and run `hosts.yml`.",
         ],
@@ -197,9 +197,9 @@ MONITORING = (
         steps=[
             "`journalctl -u broker-trio-backup@INSTANCE -n 20` on the host of each replica shows the error. The slave takes the backup, or the master while no slave is in sync.",
             "Fix the cause, usually a full or missing volume. A failed backup is retried every five minutes.",
-            f"If the journal has no recent run, `{PLAY}site.yml` starts the timer again.",
+            f"If the journal has no recent run, `{PLAY}site` starts the timer again.",
         ],
-        if_that_fails=f"Take a backup to the controller with `{PLAY}backup.yml`. That does not resolve the alert.",
+        if_that_fails=f"Take a backup to the controller with `{PLAY}backup`. That does not resolve the alert.",
         checked_at="70m",
         fires=[
             {

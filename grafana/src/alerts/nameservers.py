@@ -22,7 +22,7 @@ NAMESERVERS = (
         affected="None while a majority of the nameservers is up. Automatic failover needs that majority.",
         steps=[
             COMPARE,
-            f"Check `systemctl status broker-trio-nameserver` on its host, and start the unit or run `{PLAY}nameservers.yml`. Its route table is complete again within 30 seconds.",
+            f"Check `systemctl status broker-trio-nameserver` on its host, and start the unit or run `{PLAY}nameservers`. Its route table is complete again within 30 seconds.",
         ],
         checked_at="3m",
         fires=[
@@ -50,7 +50,7 @@ NAMESERVERS = (
         affected="A master without its slave loses its lease and refuses sends. With no nameserver left, running clients keep their last routes and new clients cannot start.",
         steps=[
             COMPARE,
-            f"Start a nameserver on any reachable host first. `{PLAY}nameservers.yml` starts all of them.",
+            f"Start a nameserver on any reachable host first. `{PLAY}nameservers` starts all of them.",
         ],
         checked_at="2m",
         fires=[{UP_N: "1x2 0x20", UP_N2: "1x2 0x20"}],
@@ -206,7 +206,7 @@ NAMESERVERS = (
         affected="None yet.",
         steps=[
             "`broker-trio drill list` shows which fault the drill injects, and for how long.",
-            f"At a quiet time, run `{PLAY}drills/DRILL.yml -e pair=broker-a -e confirm=CLUSTER --check`, and then again without `--check`. [Drills](../drills.md) explains the options.",
+            f"At a quiet time, run `{PLAY}drills.DRILL -e pair=broker-a -e confirm=CLUSTER --check`, and then again without `--check`. [Drills](../drills.md) explains the options.",
         ],
         checked_at="2h",
         fires=[

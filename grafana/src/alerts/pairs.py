@@ -47,7 +47,7 @@ PAIRS = (
         affected='With automatic failover, the master runs degraded by default: it accepts sends and keeps one copy. A synchronous pair that is manual, paused, or set to `alone = "refuse"` refuses sends until the slave is back or you degrade it.',
         steps=[
             f"{PAIR} With automatic failover, the lines under `takeover: auto` show whether the master runs degraded, or what prevents that.",
-            f"Start the slave with `systemctl start broker-trio-broker@INSTANCE` on its host, or with `{PLAY}rejoin.yml -e pair=broker-a`, which waits until it is in sync. The pair returns to two copies automatically.",
+            f"Start the slave with `systemctl start broker-trio-broker@INSTANCE` on its host, or with `{PLAY}rejoin -e pair=broker-a`, which waits until it is in sync. The pair returns to two copies automatically.",
             "If the pair refuses sends and the slave will be down for long, run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`. To return to two copies manually, start with `broker-trio restore broker-a/1 --dry-run`.",
         ],
         checked_at="4m",
@@ -68,7 +68,7 @@ PAIRS = (
         affected="Sends fail to topics that exist only on this broker.",
         steps=[
             PAIR,
-            f"If the slave is coming back, wait: the master accepts sends as soon as it is in sync. `{PLAY}rejoin.yml -e pair=broker-a` starts a stopped slave.",
+            f"If the slave is coming back, wait: the master accepts sends as soon as it is in sync. `{PLAY}rejoin -e pair=broker-a` starts a stopped slave.",
             "Otherwise `broker-trio degrade broker-a/1 --dry-run` explains the risk of running with one copy. Run it again without `--dry-run` to accept sends.",
         ],
         if_that_fails="Drain the broker with `broker-trio cluster drain broker-a`, so that producers use other brokers. Undo that later with `broker-trio cluster undrain broker-a`.",
@@ -180,7 +180,7 @@ PAIRS = (
         affected="None yet. If the master's host fails, acknowledged messages can be lost.",
         steps=[
             PAIR,
-            f"Start the slave with `{PLAY}rejoin.yml -e pair=broker-a`. The pair returns to two copies once the slave is in sync.",
+            f"Start the slave with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies once the slave is in sync.",
             "To do that manually, run `broker-trio restore broker-a/1 --dry-run`, and then again without `--dry-run`.",
         ],
         checked_at="40m",
@@ -228,7 +228,7 @@ PAIRS = (
         affected="Producers waited a few seconds, and a send that got no response may be stored twice. A synchronous pair lost no acknowledged message; an asynchronous one lost what its slave lacked. The pair runs degraded until the old master is back in sync, and does not survive another failure until then.",
         steps=[
             f"{PAIR} If it ends with ok, the pair is healthy, and the roles can stay as they are.",
-            f"If the old master is still down, repair its host and run `{PLAY}rejoin.yml -e pair=broker-a`.",
+            f"If the old master is still down, repair its host and run `{PLAY}rejoin -e pair=broker-a`.",
             "Find out why it failed with `broker-trio doctor --host` on its host.",
         ],
         **order_cases("takeover", "master_dead"),
@@ -245,7 +245,7 @@ PAIRS = (
         affected="Sends waited for up to two seconds. Until the slave is in sync again, new messages have one copy and automatic failover is not possible.",
         steps=[
             f"{PAIR} If it ends with ok, the pair is healthy again.",
-            f"If the slave is still down, start it with `{PLAY}rejoin.yml -e pair=broker-a`. The pair returns to two copies automatically.",
+            f"If the slave is still down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies automatically.",
             "For `slave_stalled`, check the slave's disk with `broker-trio doctor --host` on its host.",
         ],
         **order_cases("degrade", "slave_gone"),

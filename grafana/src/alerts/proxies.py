@@ -14,7 +14,7 @@ SENT, FAILED = (
     for code in (20000, 50400)
 )
 DOCTOR = "`broker-trio doctor` lists the proxies that the nameservers have heard from."
-START = f"Check `systemctl status broker-trio-proxy` on its host, and start the unit or run `{PLAY}proxies.yml`."
+START = f"Check `systemctl status broker-trio-proxy` on its host, and start the unit or run `{PLAY}proxies`."
 PROXIES = (
     AlertRule(
         name="ProxyDown",
@@ -46,7 +46,7 @@ PROXIES = (
         affected="All gRPC clients. Remoting clients do not use the proxies.",
         steps=[
             f"{DOCTOR} A proxy that has started is not ready until a nameserver responds.",
-            f"`{PLAY}proxies.yml` starts all of them, and stops at the first that does not become ready.",
+            f"`{PLAY}proxies` starts all of them, and stops at the first that does not become ready.",
         ],
         checked_at="4m",
         fires=[{UP: "1x6 0x20", UP_2: "1x6 0x20", MESSAGES: "0+5x6"}],
@@ -86,7 +86,7 @@ PROXIES = (
         affected="Its clients cannot use topics that are new to it, and it learns of no new broker or account.",
         steps=[
             "`broker-trio cluster nameservers` shows which nameservers respond.",
-            f"If they do, run `{PLAY}site.yml`: it gives the proxy the current addresses and secret, and opens the firewalls for its host.",
+            f"If they do, run `{PLAY}site`: it gives the proxy the current addresses and secret, and opens the firewalls for its host.",
         ],
         checked_at="4m",
         fires=[{f"brokertrio_proxy_nameservers_reachable{{{PROXY}}}": "1x2 0x20"}],

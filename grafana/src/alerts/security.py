@@ -10,8 +10,8 @@ SERVER = f'{EXPIRY}{{{BROKER},role="server"}}'
 CA = f'{EXPIRY}{{{BROKER},role="ca"}}'
 REFUSED = f'brokertrio_auth_requests_total{{{BROKER},result="refused"}}'
 RENEW = [
-    f'For `role="server"`: `{PLAY}site.yml` issues new certificates, which are served within 15 s and without a restart. If you use your own certificates, renew the files of `tls_certificate` and `tls_key` first.',
-    f'For `role="ca"`: `{PLAY}rotate.yml -e what=ca` adds a new CA, and pauses until your clients trust it too.',
+    f'For `role="server"`: `{PLAY}site` issues new certificates, which are served within 15 s and without a restart. If you use your own certificates, renew the files of `tls_certificate` and `tls_key` first.',
+    f'For `role="ca"`: `{PLAY}rotate -e what=ca` adds a new CA, and pauses until your clients trust it too.',
     "`broker-trio client list --encrypted` shows the clients that use TLS.",
 ]
 NOT_RENEWED = "If the expiry date does not change, the new file did not load: see [TlsReloadFailed](TlsReloadFailed.md)."
@@ -62,7 +62,7 @@ SECURITY = (
         affected="None until the process is restarted.",
         steps=[
             "Do not restart it. `broker-trio doctor --host` on its host names the file and the error, as does the event `tls.reload_failed` in its log.",
-            f"`{PLAY}site.yml` writes the files again. The process reads them within 10 s.",
+            f"`{PLAY}site` writes the files again. The process reads them within 10 s.",
         ],
         checked_at="4m",
         fires=[{f"brokertrio_tls_reload_success{{{BROKER}}}": "1x2 0x20"}],
@@ -81,7 +81,7 @@ SECURITY = (
         steps=[
             "The panel *Accounts by server* shows whose fingerprint differs. The event `accounts.exchange_failed` in that server's log gives the cause.",
             "`broker-trio doctor` shows which broker cannot reach which nameserver.",
-            f"If `broker-trio account gaps` lists the account `broker-trio`, the cluster secrets differ. `{PLAY}site.yml` makes them equal.",
+            f"If `broker-trio account gaps` lists the account `broker-trio`, the cluster secrets differ. `{PLAY}site` makes them equal.",
         ],
         checked_at="7m",
         fires=[
@@ -108,7 +108,7 @@ SECURITY = (
         affected="Only the denied clients are affected. Failures do not lock out an account or an address.",
         steps=[
             "`broker-trio account gaps` lists the account, address, resource and cause of each denial.",
-            f"For your own application, correct its secret, or add the permission to `accounts` in the inventory and run `{PLAY}site.yml`.",
+            f"For your own application, correct its secret, or add the permission to `accounts` in the inventory and run `{PLAY}site`.",
             "For an unknown client, block its address in the firewall. `broker-trio doctor` reports secrets that are short enough to guess.",
         ],
         checked_at="13m",

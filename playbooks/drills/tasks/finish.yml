@@ -11,7 +11,7 @@
     - name: Report that the cluster did not recover
       ansible.builtin.debug:
         msg: "{{ ansible_failed_task.name }}: {{ ansible_failed_result.stderr | default(ansible_failed_result.msg | default('failed'), true) }}; \
-          try playbooks/drills/heal.yml"
+          try broker_trio.cluster.drills.heal"
 
 - name: Wait up to 40 s for steady sends
   ansible.builtin.shell:

@@ -91,10 +91,10 @@ def test_firing_alerts_show_each_label_that_a_summary_names() -> None:
 def test_a_page_carries_its_first_commands() -> None:
     """The program's and the playbook's, with the names that the alert has; never an example's."""
     told = {alert.name: page_commands(alert) for alert in ALERTS}
-    play = "ansible-playbook -i inventory/mine playbooks/"
+    play = "ansible-playbook -i inventory/mine broker_trio.cluster."
     assert told["BrokerMasterDown"] == {
         "next": "broker-trio pair status {{ $labels.node_id }}",
-        "playbook": f"{play}failover.yml -e pair={{{{ $labels.node_id }}}}",
+        "playbook": f"{play}failover -e pair={{{{ $labels.node_id }}}}",
     }
     carried = " ".join(text for commands in told.values() for text in commands.values())
     assert not re.search(r"\b(broker-a|billing|orders|DRILL|CLUSTER)\b", carried)
@@ -103,10 +103,13 @@ def test_a_page_carries_its_first_commands() -> None:
 def test_playbooks_of_runbooks_are_there_and_take_their_options() -> None:
     """Each option stands in the playbook's page, or in that of drills."""
     texts = [path.read_text() for path in RUNBOOKS.glob("*.md")]
-    commands = re.findall(r"`ansible-playbook -i inventory/mine playbooks/([^`]+)`", "".join(texts))
+    commands = re.findall(
+        r"`ansible-playbook -i \S+ broker_trio\.cluster\.([^`]+)`", "".join(texts)
+    )
     assert len(commands) > 8
     for command in commands:
-        book, *options = command.replace("DRILL", "kill_master").split()
+        name, *options = command.replace("DRILL", "kill_master").split()
+        book = name.replace(".", "/") + ".yml"
         assert (ROOT / "playbooks" / book).is_file(), book
         page = DRILLS.read_text() if "/" in book else page_of(book)
         for option in re.findall(r"-e (\w+)=", " ".join(options)):

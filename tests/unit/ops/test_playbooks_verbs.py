@@ -615,7 +615,7 @@ PARTS = {"nameservers", "brokers", "hosts", "owners"}  # of other playbooks
 @pytest.mark.parametrize("verb", sorted({path.stem for path in PLAYBOOKS.glob("*.yml")} - PARTS))
 def test_table_of_playbooks_links_to_a_page_with_the_command(verb: str) -> None:
     page = page_of(f"{verb}.yml")
-    assert f"playbooks/{verb}.yml" in page or f"broker_trio.cluster.{verb}" in page
+    assert f"broker_trio.cluster.{verb}" in page
 
 
 def options_of(verb: str) -> set[str]:
