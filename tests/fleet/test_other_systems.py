@@ -191,8 +191,15 @@ def test_prometheus_from_archives_scrapes_through_the_firewalls(mixed: Compact) 
 
 @pytest.mark.usefixtures("deployment")
 def test_second_run_changes_nothing_and_its_connections_raise_no_alert(mixed: Compact) -> None:
+    """A new pair refuses a few connections of its own, so only the growth counts."""
+
+    def refused() -> str:
+        mixed.wait_for_scrapes("https")
+        return mixed.query("sum(brokertrio_replication_refused_total)")[0]["value"][1]
+
+    before = refused()
     assert mixed.play("site").changed_tasks == set()
-    assert mixed.query("brokertrio_replication_refused_total > 0") == []
+    assert refused() == before
 
 
 @pytest.mark.usefixtures("deployment")
