@@ -47,7 +47,8 @@ from broker_trio.wire.frames.serialize import encode_parts
 log = structlog.get_logger("remoting")
 REMARK_CHARS_MAX: Final = 1_024  # remarks may repeat text of the peer
 CHUNK_BYTES: Final = 1 << 20  # a peer must accept so many within `write_stall_s`
-SHARED_BYTES_MAX: Final = 16 << 10  # a longer read or outbox does not wait for other connections
+SHARED_READ_MAX: Final = 4 << 10  # a longer read, such as a batch, waits for no other connection
+SHARED_BYTES_MAX: Final = 16 << 10  # nor does a longer outbox
 REQUESTS_AT_ONCE: Final = 64  # or bursts, before other connections get their turn
 DELAYED_MAX: Final = 256  # refusals that are kept back; then no further request is read
 AT_ONCE: Final = range(REQUESTS_AT_ONCE)
@@ -134,10 +135,11 @@ class Connection:
                 self._stats.bytes_in += len(data)
                 self._frames.receive_data(data)
                 self._is_one_by_one = False
+                is_large = self.outgoing.is_flush_coming = len(data) > SHARED_READ_MAX
                 while self._feed():
                     await self._drain()
                     await trio.lowlevel.checkpoint()
-                is_large = max(len(data), self._outbox_bytes) > SHARED_BYTES_MAX
+                is_large = is_large or self._outbox_bytes > SHARED_BYTES_MAX
                 if is_large or (self._sending and self._outbox):
                     await self._drain()
                 data = await self._stream.receive_some(size)

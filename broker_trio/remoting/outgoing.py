@@ -30,15 +30,18 @@ class Outgoing:
         self._batch = batch
         self._senders: list[Callable[[], None]] = []
         self._wanted = trio.Event()
+        self.is_flush_coming = False
+        """Set by a caller that calls `flush` before it awaits; the task then sleeps on."""
 
     def add(self, send: Callable[[], None]) -> None:
         """Call `send` once, in the next loop iteration at the latest."""
         self._senders.append(send)
-        self._wanted.set()
+        if not self.is_flush_coming:
+            self._wanted.set()
 
     def handled(self) -> None:
         """Note that requests were handled, whether they have answers yet or not."""
-        if self._batch.is_due():
+        if not self.is_flush_coming and self._batch.is_due():
             self._wanted.set()
 
     def flush(self) -> None:
@@ -52,6 +55,7 @@ class Outgoing:
                 send()
             if is_due:
                 batch.sent()
+        self.is_flush_coming = False
 
     async def run(self) -> None:
         """Flush whenever there is work, until cancelled."""

@@ -8,6 +8,8 @@ each of its messages, and reading that twice, would take longer than all of this
 asks for entries only where a batch cannot be handled as a whole.
 """
 
+import sys
+from array import array
 from collections.abc import Sequence
 from itertools import count, repeat
 from typing import Final, NamedTuple
@@ -66,7 +68,10 @@ class PackedBatch(msgspec.Struct, gc=False):
         return _entries(self.head, self.units, self.properties)
 
     def sizes(self) -> list[int]:
-        return [size for _, size, _ in UNIT.iter_unpack(self.units)]
+        sizes = array("I", self.units)[2::5]  # of a unit's five words, the third
+        if sys.byteorder == "little":
+            sizes.byteswap()
+        return sizes.tolist()
 
 
 def _entries(head: BatchHead, units: bytes, properties: Sequence[bytes]) -> list[Entry]:

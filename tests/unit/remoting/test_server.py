@@ -155,6 +155,14 @@ async def test_frames_of_one_read_are_one_batch_in_order(peer, bench):
     ]  # fmt: skip
 
 
+async def test_small_request_after_a_large_read_is_answered(peer, bench):
+    """A large read sends its own responses, and the sending task must wake again afterwards."""
+    for n, size in enumerate((5_000, 0, 5_000, 0)):
+        await peer.send(ask(n, body=bytes(size)))
+        assert (await peer.next()).opaque == n
+    assert bench.program.log == [0, "batch", 1, "batch", 2, "batch", 3, "batch"]
+
+
 async def test_requests_of_several_connections_share_a_batch(bench):
     peers = [await bench.peer() for _ in range(8)]
     await trio.testing.wait_all_tasks_blocked()
