@@ -23,6 +23,7 @@
 - name: Install Grafana
   ansible.builtin.dnf:
     name: "{{ my_system.grafana.package if grafana_from_repository else copied }}"
+    use_backend: dnf4 # of all supported systems
     disablerepo: "{{ [] if grafana_from_repository else ['*'] }}"
     disable_gpg_check: "{{ not grafana_from_repository }}" # the operator chose these files, and no key comes with them
   vars:

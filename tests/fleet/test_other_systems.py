@@ -4,7 +4,7 @@
     broker-a0   Debian 13 with ufw
     broker-a1   Debian 12
 
-The tests follow each other: mistakes, the deployment, its removal.
+The tests follow each other: mistakes, the deployment, patching, removal.
 """
 
 import platform
@@ -17,7 +17,8 @@ import pytest
 
 from broker_trio.ops.lab.base_cache import cache_folder, ensure_base, locked
 from broker_trio.ops.lab.plan import HostCounts, Mount
-from tests.debian import downloaded
+from tests.debian import downloaded, output
+from tests.fleet.grafana_stub import build_stub
 from tests.fleet.plays import TOPIC, Play, booted
 from tests.fleet.watched import Compact
 from tests.interop.waiting import wait_for
@@ -31,6 +32,13 @@ PROGRAMS = {
     "node_exporter": {"node_exporter": "prometheus-node-exporter"},
 }
 """By archive, its files and the programs of Debian that stand in for them."""
+VARIABLES = {
+    "grafana_install": True,
+    "grafana_admin_password": "a-password-of-the-test",
+    "grafana_repository": "file:///srv/grafana",
+    "broker_hook": "true",
+    "broker_backup_schedule": "yearly",
+}
 INSTALL = "DEBIAN_FRONTEND=noninteractive apt-get -qy -o DPkg::Options::=--force-unsafe-io install"
 ROCKY = f"""
 cp -a /usr/share/prometheus /srv/assets  # which only the makers' builds have compiled in
@@ -38,6 +46,7 @@ dpkg --purge prometheus prometheus-alertmanager prometheus-node-exporter
 cp -aT /srv/assets /usr/share/prometheus
 rm -rf /var/lib/prometheus /etc/prometheus /etc/os-release
 {INSTALL} /srv/debs/*.deb
+rm /usr/bin/apt-get
 printf 'ID="rocky"\\nID_LIKE="rhel centos fedora"\\nVERSION_ID="9.3"\\n' > /etc/os-release
 mkdir -p /etc/dnf/vars /etc/yum.repos.d /srv/rpms
 echo 9 > /etc/dnf/vars/releasever
@@ -62,6 +71,44 @@ createrepo_c /srv/rpms
 systemctl start firewalld
 firewall-cmd --add-port=9100/tcp
 firewall-cmd --add-port=9100/tcp --permanent
+"""
+GRAFANA = """
+cat > /srv/grafana.spec <<END
+Name: grafana
+Version: 10.0.0
+Release: 1
+Summary: The stand-in for Grafana
+License: none
+AutoReqProv: no
+Provides: /bin/sh
+%description
+%install
+cp -a /srv/stub/etc /srv/stub/usr %buildroot
+cp -a /srv/stub/lib %buildroot/usr
+%post
+$(cat /srv/stub/DEBIAN/postinst)
+%files
+/etc/grafana
+/usr/share/grafana
+/usr/lib/systemd/system/grafana-server.service
+END
+gpg --batch --passphrase= --quick-generate-key tests@localhost rsa2048 sign never
+rpmbuild --quiet -bb --define '_rpmdir /srv/grafana' /srv/grafana.spec
+rpmsign --addsign --key-id=tests@localhost --define '__gpg /usr/bin/gpg' /srv/grafana/*/*.rpm
+gpg --armor --export > /srv/grafana/gpg.key
+createrepo_c /srv/grafana
+"""
+UPDATE = """
+sed -i 's/^Release: 1/Release: 2/' /srv/python.spec
+rpmbuild --quiet -bb --define '_rpmdir /srv/rpms' /srv/python.spec
+createrepo_c /srv/rpms
+"""
+VERIFY = """
+cd /srv/systemd
+export LD_LIBRARY_PATH=$(echo $PWD/lib/systemd $PWD/lib/*-gnu $PWD/usr/lib/*-gnu | tr ' ' :)
+usr/bin/systemd-analyze --version
+units=$(grep -ls "^# Written by broker" /etc/systemd/system/* /etc/systemd/system/*.wants/*@*) || :
+usr/bin/systemd-analyze verify --man=no $units 2>&1
 """
 UFW = f"{INSTALL} /srv/ufw/*.deb; ufw allow 22/tcp; ufw --force enable"
 MISTAKES = {
@@ -112,17 +159,26 @@ def python(version: str) -> Mount:
     return Mount(str(prefix), f"/opt/python{version}")
 
 
+def old_systemd(folder: Path) -> Mount:
+    """Debian 11's systemd 247 as /srv/systemd, on the hosts' own C library."""
+    for deb in downloaded("bullseye", "install", "systemd").glob("*.deb"):
+        if re.match(r"systemd_|lib(?!c6_)", deb.name):
+            output("dpkg-deb", "--extract", deb, folder)
+    return Mount(str(folder), "/srv/systemd")
+
+
 @pytest.fixture(scope="module")
 def mixed(
     lab_can_run: None, bundle: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Compact]:
     old, new = (ensure_base("", print, system) for system in ("debian-12", "debian-13"))
-    debs = downloaded(
-        "bookworm", "install", "dnf", "rpm", "createrepo-c", "firewalld", "netbase", root=old
-    )
+    tools = ("dnf", "rpm", "createrepo-c", "gpg", "gpg-agent", "firewalld", "netbase")
+    debs = downloaded("bookworm", "install", *tools, root=old)
     ufw = downloaded("trixie", "install", "ufw", "netbase", root=new)
     mounts = [Mount(str(debs), "/srv/debs"), Mount(str(ufw), "/srv/ufw")]
-    mounts += [python("3.9"), python("3.12")]
+    mounts += [python("3.9"), python("3.12"), old_systemd(tmp_path_factory.mktemp("systemd"))]
+    stub = build_stub(tmp_path_factory.mktemp("grafana")).with_name("tree")
+    mounts += [Mount(str(stub), "/srv/stub")]
     releases = tmp_path_factory.mktemp("releases")
     cpu = tree(PLAYBOOKS / "vars/systems.yml")["cpus"][platform.machine()]
     for name, files in PROGRAMS.items():
@@ -132,9 +188,9 @@ def mixed(
     with booted("mixed", counts, mounts=mounts) as lab, served(releases) as url:
         lab.reinstall("broker-a0", "debian-13")
         fleet = Compact(lab, bundle, tmp_path_factory.mktemp("mixed"))
-        fleet.variables["base_archives_url"] = url
+        fleet.variables |= VARIABLES | {"base_archives_url": url}
         fleet.host_variables["ns1"] = {"ansible_python_interpreter": "/opt/python3.9/bin/python3"}
-        fleet.shell("ns1", ROCKY)
+        fleet.shell("ns1", ROCKY + GRAFANA)
         fleet.shell("broker-a0", UFW)
         for host, script in MISTAKES.items():
             fleet.shell(host, script)
@@ -190,6 +246,21 @@ def test_prometheus_from_archives_scrapes_through_the_firewalls(mixed: Compact) 
 
 
 @pytest.mark.usefixtures("deployment")
+def test_dnf_installs_grafana_from_a_signed_repository(mixed: Compact) -> None:
+    assert mixed.shell("ns1", "rpm -q --qf %{VERSION} grafana") == "10.0.0"
+    assert mixed.shell("ns1", "systemctl is-active grafana-server") == "active\n"
+
+
+@pytest.mark.usefixtures("deployment")
+@pytest.mark.parametrize("host", ["ns1", "broker-a1"])
+def test_systemd_247_knows_every_line_of_our_units(mixed: Compact, host: str) -> None:
+    """It is older than Ubuntu 22.04's 249, and complains only of the host's own units."""
+    version, *complaints = mixed.shell(host, VERIFY).splitlines()
+    assert version.startswith("systemd 247 ")
+    assert [line for line in complaints if "/etc/systemd/" in line] == []
+
+
+@pytest.mark.usefixtures("deployment")
 def test_second_run_changes_nothing_and_its_connections_raise_no_alert(mixed: Compact) -> None:
     """A new pair refuses a few connections of its own, so only the growth counts."""
 
@@ -200,6 +271,13 @@ def test_second_run_changes_nothing_and_its_connections_raise_no_alert(mixed: Co
     before = refused()
     assert mixed.play("site").changed_tasks == set()
     assert refused() == before
+
+
+@pytest.mark.usefixtures("deployment")
+def test_patch_updates_with_dnf_and_reboots(mixed: Compact) -> None:
+    mixed.shell("ns1", UPDATE)
+    assert ("ns1", "Reboot") in mixed.play("patch", "--limit", "ns1").changed_tasks
+    assert mixed.shell("ns1", "rpm -q --qf %{RELEASE} python3.12") == "2"
 
 
 @pytest.mark.usefixtures("deployment")
