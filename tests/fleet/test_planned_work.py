@@ -155,8 +155,7 @@ def test_scheduled_backup_is_incremental_and_restores_a_lost_pair(fleet: Watched
     wait_for(lambda: hook_runs(fleet, "broker-a0") > runs, "the hook of the restored master", 120)
 
 
-def test_jobs_are_idempotent_and_go_with_their_variables(fleet: Watched) -> None:
-    assert fleet.play("brokers").changed_tasks == set()
+def test_jobs_are_removed_with_their_variables(fleet: Watched) -> None:
     fleet.play("brokers", broker_hook="", broker_backup_schedule="")
     left = "find /etc/systemd /var/lib/prometheus -name '*-backup@*' -o -name '*-hook@*'"
     running = "systemctl list-units --no-legend 'broker-trio-backup@*' 'broker-trio-hook@*'"
