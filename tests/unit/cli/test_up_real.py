@@ -33,6 +33,12 @@ class Up:
         found: dict[str, Any] = json.loads(text)
         return found
 
+    def process_event(self) -> dict[str, Any]:
+        """Skips the states of pairs: a replica may report its peer's death before `up` does."""
+        while (event := self.line())["event"] == "pair":
+            pass
+        return event
+
     def run(self, *words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             [*COMMAND, *words],
@@ -88,8 +94,8 @@ def test_messages_survive_a_restart_of_everything(tmp_path: Path) -> None:
         with urlopen(f"http://{ready['brokers'][0]['http']}/readyz", timeout=DEADLINE_S) as answer:
             assert json.load(answer)["ready"] is True
         up.process.send_signal(signal.SIGINT)
-        assert up.line() == {"event": "stopping", "why": "SIGINT"}
-        assert up.line() == {"event": "stopped", "exit_code": 0}
+        assert up.process_event() == {"event": "stopping", "why": "SIGINT"}
+        assert up.process_event() == {"event": "stopped", "exit_code": 0}
         assert up.process.wait(DEADLINE_S) == 0
     assert not any(alive(broker["pid"]) for broker in ready["brokers"])
     with running(tmp_path, "--pairs", "2", "--nameservers", "2") as up:
@@ -106,7 +112,7 @@ def test_a_slave_takes_over_and_the_old_master_returns(tmp_path: Path, takeover:
         master, slave = ready["brokers"]
         option = ("-n", ready["nameservers"][0])
         os.kill(master["pid"], signal.SIGKILL)
-        died = up.line()
+        died = up.process_event()
         assert (died["event"], died["exit_code"], died["restart_s"]) == ("died", -9, 3.0)
         promoted = up.run("promote", "broker-a/2", "--one-copy", "--yes", *option)
         assert promoted.returncode == 0, promoted.stderr
@@ -133,7 +139,7 @@ def test_ctrl_c_does_not_wait_for_a_dead_one_to_start_again(tmp_path: Path) -> N
     """A killed replica comes back after a day: nobody waits for it at the end."""
     with running(tmp_path, "--restart-after", "86400") as up:
         os.kill(up.line()["brokers"][1]["pid"], signal.SIGKILL)
-        assert up.line()["event"] == "died"
+        assert up.process_event()["event"] == "died"
         up.process.send_signal(signal.SIGINT)
         assert up.process.wait(DEADLINE_S) == 1, "one did not end by itself"
 
@@ -162,11 +168,11 @@ def test_a_dead_child_ends_everything_with_its_log(tmp_path: Path) -> None:
     with running(tmp_path, "--single") as up:
         (broker,) = up.line()["brokers"]
         os.kill(broker["pid"], signal.SIGKILL)
-        died = up.line()
+        died = up.process_event()
         assert (died["event"], died["name"], died["exit_code"]) == ("died", "broker-a-1", -9)
         assert any("broker.ready" in line for line in died["log"])
-        assert up.line()["event"] == "stopping"
-        assert up.line() == {"event": "stopped", "exit_code": 1}
+        assert up.process_event()["event"] == "stopping"
+        assert up.process_event() == {"event": "stopped", "exit_code": 1}
         assert up.process.wait(DEADLINE_S) == 1
 
 
@@ -231,7 +237,7 @@ def test_console_starts_at_a_visit_and_its_death_stops_nothing(tmp_path: Path) -
         url, servers = up.line()["console"], children()
         assert len(servers) == 2
         os.kill(visit(), signal.SIGKILL)
-        assert up.line()["event"] == "console_died"
+        assert up.process_event()["event"] == "console_died"
         again = visit()
         up.process.send_signal(signal.SIGINT)
         assert up.process.wait(DEADLINE_S) == 0
