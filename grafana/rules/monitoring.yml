@@ -87,6 +87,7 @@ groups:
         annotations:
           summary: "Broker {{ $labels.broker_name }} in {{ $labels.cluster }} has no recent backup"
           description: "Its newest scheduled backup is older than broker_backup_max_age_hours, or there is none."
+          next: "broker-trio pair status {{ $labels.broker_name }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-hosts
           runbook_url: https://runbooks.example/BackupTooOld

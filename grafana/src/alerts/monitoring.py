@@ -195,7 +195,8 @@ MONITORING = (
         meaning="Scheduled backups fail or do not start, or the host that has the newest one is down. The alert also fires if `broker_backup_schedule` is less frequent than `broker_backup_max_age_hours`.",
         affected="None yet. If both stores are lost, so is everything since the last backup.",
         steps=[
-            "`journalctl -u broker-trio-backup@INSTANCE -n 20` on the host of each replica shows the error. The slave takes the backup, or the master while no slave is in sync.",
+            "`journalctl -u broker-trio-backup@INSTANCE -n 20` on the host of each replica shows the error.",
+            "`broker-trio pair status broker-a` shows whose turn it is: the slave takes the backup, or the master while no slave is in sync.",
             "Fix the cause, usually a full or missing volume. A failed backup is retried every five minutes.",
             f"If the journal has no recent run, `{PLAY}site` starts the timer again.",
         ],
