@@ -9,7 +9,7 @@ from typing import NoReturn, TypeVar
 import click
 
 from broker_trio.cli.common.output import answer, json_option
-from broker_trio.cli.secure import encryption_advice, require_cryptography
+from broker_trio.cli.secure import require_cryptography
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.install.collection import NAME
 
@@ -62,6 +62,7 @@ def init(
     """
     require_cryptography()
     from broker_trio.ops.install import inventory as new  # noqa: PLC0415
+    from broker_trio.ops.security.inventory import unencrypted  # noqa: PLC0415
 
     new.refuse_used(directory)
     value = Questions(asking=not (nameservers and brokers)).value
@@ -98,7 +99,7 @@ def init(
         ),
     )
     made = new.write_inventory(directory, cluster)
-    private, _ = encryption_advice(directory)
+    private = [str(path) for path in unencrypted(directory)]
     deploy = f"ansible-playbook -i {shlex.quote(str(directory))} {NAME}.site"
     answer(
         {"made": list(map(str, made)), "encrypt": private, "deploy": deploy},

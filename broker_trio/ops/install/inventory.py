@@ -119,7 +119,7 @@ def summary(cluster: NewCluster) -> list[str]:
         lines[0] += f"; automatic failover needs {NAMESERVERS_ADVISED} to survive the loss of one"
     for number, (master, *slaves) in enumerate(cluster.brokers):
         copy = f"slave {slaves[0]}" if slaves else "NO SLAVE: one copy, and no failover"
-        lines.append(f"broker-{_letters(number)}: master {master}, {copy}")
+        lines.append(f"{_broker_name(number)}: master {master}, {copy}")
     if not cluster.client_networks:
         lines.append("no client networks: only the cluster's own hosts can connect")
     return lines
@@ -164,7 +164,7 @@ def _hosts_text(cluster: NewCluster) -> str:
     """A host with several jobs is named after the first."""
     replicas, broker_hosts = defaultdict[str, list[str]](list), dict[str, str]()
     for number, addresses in enumerate(cluster.brokers):
-        broker = f"broker-{_letters(number)}"
+        broker = _broker_name(number)
         for broker_id, address in enumerate(addresses):
             replicas[address].append(f"broker_name: {broker}, broker_id: {broker_id}")
             broker_hosts.setdefault(address, f"{broker}{broker_id}")
@@ -191,6 +191,10 @@ def _replicas_text(replicas: list[str]) -> str:
     if len(replicas) == 1:
         return replicas[0]
     return f"broker_instances: [{', '.join(f'{{{each}}}' for each in replicas)}]"
+
+
+def _broker_name(number: int) -> str:
+    return f"broker-{_letters(number)}"
 
 
 def _letters(number: int) -> str:

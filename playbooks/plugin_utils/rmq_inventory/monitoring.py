@@ -101,7 +101,7 @@ def _export_problems(variables: Variables, groups: Groups) -> Iterator[str]:
     folder = option(variables, "prometheus_export_dir")
     if option(variables, "prometheus_export_hosts") and not folder.startswith("/"):
         yield "prometheus_export_hosts needs an absolute prometheus_export_dir, such as /etc/prometheus"
-    known = {host for hosts in groups.values() for host in hosts}
+    known = set(hosts_of(groups, list(groups)))
     for host in sorted(set(option(variables, "prometheus_export_hosts")) - known):
         yield f"prometheus_export_hosts: {host} is not in the inventory; add it to a group of your own"
     if url := option(variables, "grafana_url"):
