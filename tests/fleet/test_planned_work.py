@@ -48,13 +48,9 @@ def fleet(watched: Watched) -> Iterator[Watched]:
         watched.variables.pop(name, None)
 
 
-def shell(fleet: Watched, host: str, script: str, *words: str) -> str:
-    return fleet.lab.execute(host, "sh", "-ec", script, "sh", *words, timeout=300).stdout
-
-
 def boots(fleet: Watched) -> dict[str, str]:
     boot_id = "cat /proc/sys/kernel/random/boot_id"
-    return {host.name: shell(fleet, host.name, boot_id) for host in fleet.lab.plan.hosts}
+    return {host.name: fleet.shell(host.name, boot_id) for host in fleet.lab.plan.hosts}
 
 
 def silences(fleet: Watched) -> set[tuple[str, str]]:
@@ -64,21 +60,21 @@ def silences(fleet: Watched) -> set[tuple[str, str]]:
 
 
 def hook_runs(fleet: Watched, host: str) -> int:
-    return len(shell(fleet, host, "cat /var/lib/broker-trio-hook/*/runs || true").split())
+    return len(fleet.shell(host, "cat /var/lib/broker-trio-hook/*/runs || true").split())
 
 
 def test_brokers_outweigh_services_and_logins(fleet: Watched) -> None:
     """The lab cannot measure shares, so this asks systemd."""
-    group = shell(fleet, "broker-a0", "systemctl show -P ControlGroup $1", UNITS["broker-a0"])
+    group = fleet.shell("broker-a0", "systemctl show -P ControlGroup $1", UNITS["broker-a0"])
     assert group.startswith("/broker_trio.slice/")
-    assert shell(fleet, "broker-a0", "systemctl show -P CPUWeight broker_trio.slice") == "1000\n"
+    assert fleet.shell("broker-a0", "systemctl show -P CPUWeight broker_trio.slice") == "1000\n"
 
 
 def test_patch_reboots_under_load_without_a_failed_send_or_a_page(fleet: Watched) -> None:
     """Hosts without updates are left alone."""
     before, order = boots(fleet), ["ns1", slave_of(fleet), fleet.master(), "monitor1"]
     for host in before:
-        shell(fleet, host, OFFER, "2" if host in order else "1")
+        fleet.shell(host, OFFER, "2" if host in order else "1")
     fleet.forget()
     runs = hook_runs(fleet, order[1])
     with fleet.load("patch", *AGAIN, rate=100) as ledger:
@@ -88,7 +84,7 @@ def test_patch_reboots_under_load_without_a_failed_send_or_a_page(fleet: Watched
     assert f"plan: update and reboot {', '.join(order)}, one at a time" in play.output
     assert [host for host, task in play.recap["changed"] if task == "Reboot"] == order
     assert {host for host, boot in boots(fleet).items() if boot != before[host]} == set(order)
-    assert {shell(fleet, host, "dpkg-query -W probe") for host in before} == {
+    assert {fleet.shell(host, "dpkg-query -W probe") for host in before} == {
         "probe\t1\n",
         "probe\t2\n",
     }
@@ -112,7 +108,7 @@ def test_failed_patch_restarts_the_server_and_spares_later_hosts(
     assert {host for host, _ in play.changed_tasks} == {"ns1"}
     assert {state for _, state in silences(fleet)} == {"expired"}
     state = f"systemctl is-active {NAMESERVER} || true"
-    wait_for(lambda: shell(fleet, "ns1", state) == "active\n", "the nameserver", 120)
+    wait_for(lambda: fleet.shell("ns1", state) == "active\n", "the nameserver", 120)
 
 
 def test_patch_needs_consent_for_downtime(fleet: Watched) -> None:
@@ -123,8 +119,8 @@ def test_patch_needs_consent_for_downtime(fleet: Watched) -> None:
 
 def take_backup(fleet: Watched, host: str) -> str:
     """Start the timer's service, and return the only backup that is kept."""
-    shell(fleet, host, "systemctl restart $1", UNITS[host].replace("-broker@", "-backup@"))
-    (name,) = shell(fleet, host, f"ls {BACKUPS}").split()
+    fleet.shell(host, "systemctl restart $1", UNITS[host].replace("-broker@", "-backup@"))
+    (name,) = fleet.shell(host, f"ls {BACKUPS}").split()
     return f"{BACKUPS}/{name}"
 
 
@@ -134,20 +130,20 @@ def test_scheduled_backup_is_incremental_and_restores_a_lost_pair(fleet: Watched
     fleet.program("topic", "create", "large", "--queues", "1")
     fleet.program("produce", "large", "--quiet", text=("x" * 1_000_000 + "\n") * 40)
     fleet.wait_until_whole()
-    assert ".timer" in shell(fleet, "broker-a0", "systemctl list-timers 'broker-trio-backup@*'")
+    assert ".timer" in fleet.shell("broker-a0", "systemctl list-timers 'broker-trio-backup@*'")
     first, inode = take_backup(fleet, "broker-a0"), f"stat -c %i $1/log/{0:020d}"
-    shared = shell(fleet, "broker-a0", inode, first)
+    shared = fleet.shell("broker-a0", inode, first)
     with fleet.load("kept", rate=100) as ledger:
         pass
     second = take_backup(fleet, "broker-a0")
-    assert (second != first, shell(fleet, "broker-a0", inode, second)) == (True, shared)
+    assert (second != first, fleet.shell("broker-a0", inode, second)) == (True, shared)
     assert f"{second}: log 0 to " in type_all(fleet, "BackupTooOld", "broker-a0")
     fresh = 'time() - brokertrio_backup_timestamp_seconds{cluster="lab",host="broker-a0"} < 3600'
     wait_for(lambda: fleet.query(fresh), "the backup's metric", 120)
 
     for host in UNITS:
-        shell(fleet, host, "systemctl kill -s KILL $1; systemctl stop $1", UNITS[host])
-        shell(fleet, host, "rm -r /var/lib/broker-trio/broker-a-*/*")
+        fleet.shell(host, "systemctl kill -s KILL $1; systemctl stop $1", UNITS[host])
+        fleet.shell(host, "rm -r /var/lib/broker-trio/broker-a-*/*")
     runs = hook_runs(fleet, "broker-a0")
     fleet.play("restore", pair="broker-a", from_host=True, **{"from": second})
     unharmed(ledger.judge("restored from a scheduled backup"))
@@ -159,5 +155,5 @@ def test_jobs_are_removed_with_their_variables(fleet: Watched) -> None:
     fleet.play("brokers", broker_hook="", broker_backup_schedule="")
     left = "find /etc/systemd /var/lib/prometheus -name '*-backup@*' -o -name '*-hook@*'"
     running = "systemctl list-units --no-legend 'broker-trio-backup@*' 'broker-trio-hook@*'"
-    assert shell(fleet, "broker-a0", f"{left}; {running}") == ""
-    assert shell(fleet, "broker-a0", f"ls {BACKUPS}") != ""
+    assert fleet.shell("broker-a0", f"{left}; {running}") == ""
+    assert fleet.shell("broker-a0", f"ls {BACKUPS}") != ""

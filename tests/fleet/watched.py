@@ -124,6 +124,9 @@ class Watched(Fleet):
 
         wait_for(has_scraped, "scrapes of all hosts", 120)
 
+    def shell(self, host: str, script: str, *words: str) -> str:
+        return self.lab.execute(host, "sh", "-ec", script, "sh", *words, timeout=900).stdout
+
     def unit(self, verb: str, host: str, name: str = "") -> None:
         self.lab.execute(host, "systemctl", *verb.split(), name or UNITS[host], timeout=400)
 
@@ -153,9 +156,6 @@ class Compact(Watched):
     def command(self, book: str, *words: str, **extra: object) -> tuple[list[str], dict[str, str]]:
         command, environment = super().command(book, *words, **extra)
         return command, {**environment, "XDG_CACHE_HOME": str(self.folder / "cache")}
-
-    def shell(self, host: str, script: str) -> str:
-        return self.lab.execute(host, "sh", "-ec", script, timeout=900).stdout
 
 
 @pytest.fixture(scope="session")
