@@ -3,8 +3,9 @@
     measure the machine ──▶ required steps ──▶ groups, as many as fit ──▶ .ci/passed.json
                             always, whole      rotation.py, schedule.py
 
-Machines differ by a factor of three. Times here and in tests/groups.py are those of a good one: two
-idle cores, on which ten million additions in Python take 0.8 s.
+Times here and in tests/groups.py are those of steps that share a good machine: two cores, on which
+ten million additions in Debian's Python take 0.8 s. The fastest take half of that, and the slowest
+three times as long as the fastest.
 """
 
 import argparse
@@ -31,8 +32,8 @@ ROOT: Final = Path(__file__).parents[1]
 ADDITIONS: Final = "x = 0\nfor _ in range(10_000_000): x += 1"
 GOOD_S: Final = 0.9
 """What two of these loops take side by side on a good machine, their start included."""
-LEAST_S, MOST_S, SLOWER_S = 35 * 60, 75 * 60, 20 * 60
-"""All of it on a good machine, on the slowest, and what a machine of half the speed gets on top."""
+LEAST_S, MOST_S = 35 * 60, 75 * 60
+"""All of it on a good machine, and at most. In between, the time grows with the slowness."""
 RESERVE: Final = 0.1
 """The part of that time that is not planned, for steps that take longer than expected."""
 STOP_S: Final = 85 * 60
@@ -247,7 +248,7 @@ def report(results: dict[str, str], record: Record, lacks: Sequence[str]) -> Non
 def main() -> int:
     """Exits with 1 if a step has failed."""
     asked, record, slower = arguments(), Record(ROOT / ".ci/passed.json"), slowness()
-    total_s = math.inf if asked.names else min(MOST_S, LEAST_S + SLOWER_S * (slower - 1))
+    total_s = math.inf if asked.names else min(MOST_S, LEAST_S * slower)
     print(f"this machine takes {slower:.1f} times as long as a good one")
     lacks = needs.missing_in_kernel(hosts=0)  # too few inotify instances are no excuse
     with tempfile.TemporaryDirectory(prefix="broker-trio-ci-") as name:
