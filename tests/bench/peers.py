@@ -74,10 +74,10 @@ def begin(command: Sequence[object], folder: Path, **options: object) -> subproc
         )
 
 
-def cpu_s(pid: int) -> float:
-    """Processor seconds of a process so far, user and system."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+def cpu_s(pid: int, *, kernel_only: bool = False) -> float:
+    """The CPU time of a process so far, in user space and in the kernel."""
+    user, kernel = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
+    return (int(kernel) + (0 if kernel_only else int(user))) / os.sysconf("SC_CLK_TCK")
 
 
 @dataclass

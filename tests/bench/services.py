@@ -46,11 +46,11 @@ STAGES = ("deployed", "pair", "single", "quota")
 
 
 class Effort(NamedTuple):
-    """Apache's brokers need `warm_s` of full load before their cost settles."""
+    """Apache's brokers need `warm_s` of full load before their cost settles; secured, twice."""
 
     rounds: int = 5
     seconds: int = 4
-    warm_s: int = 45
+    warm_s: int = 75
 
 
 TRIAL = Effort(1, 1, 1)
@@ -73,15 +73,21 @@ class Load:
 
     def run(self, broker: peers.Contender, rate: int, seconds: int, flood: int = 0) -> dict:
         """One round; rate 0 is as fast as possible. Raises `LoadError` for a failed send."""
-        pids = broker.broker_pid, *broker.slave_pids
-        before = list(map(peers.cpu_s, pids))
+        before = self._cpu_s(broker)
         answer = self._java.ask(f"{broker.nameserver} {rate} {seconds} {flood}")[-1]
-        used = [peers.cpu_s(pid) - began for pid, began in zip(pids, before, strict=True)]
         figures = peers.checked(json.loads(answer[1:]))
-        each_us = 1e6 / figures["messages"]
         return figures | {
-            "broker_us": round(sum(used) * each_us),
-            "master_us": round(used[0] * each_us),
+            f"{part}_us": round(1e6 * (used - before[part]) / figures["messages"])
+            for part, used in self._cpu_s(broker).items()
+        }
+
+    def _cpu_s(self, broker: peers.Contender) -> dict[str, float]:
+        pids = broker.broker_pid, *broker.slave_pids
+        return {
+            "broker": sum(map(peers.cpu_s, pids)),
+            "kernel": sum(peers.cpu_s(pid, kernel_only=True) for pid in pids),
+            "master": broker.cpu_s(),
+            "client": self._java.cpu_s(),
         }
 
 
@@ -119,6 +125,8 @@ def compare_in(mode: str, folder: Path, effort: Effort) -> Iterator[Point]:
     """The highest rate, and latencies at fixed rates. Other shapes are left to the open modes."""
     shapes = [USUAL] if mode == "deployed" else list(SHAPES)
     with started(mode, folder, {}) as brokers:
+        if mode == "deployed":
+            effort = effort._replace(warm_s=2 * effort.warm_s)
         for shape in shapes:
             with ExitStack() as stack:
                 load = Load(stack, folder, brokers[OURS], SHAPES[shape])
@@ -128,7 +136,7 @@ def compare_in(mode: str, folder: Path, effort: Effort) -> Iterator[Point]:
 def _points(
     load: Load, brokers: dict, shape: str, effort: Effort, *, has_curve: bool
 ) -> Iterator[Point]:
-    seconds = effort.seconds if shape == USUAL else max(1, effort.seconds // 2)
+    seconds = effort.seconds
 
     def point(rate: int, share: float = 0.0) -> Point:
         sides = {
@@ -139,8 +147,8 @@ def _points(
         memory = {side: round(broker.memory() / 1e6) for side, broker in brokers.items()}
         return Point(shape, rate, share, runs, memory)
 
-    load.run(brokers[OURS], 0, 2 * seconds)
-    load.run(brokers[APACHE], 0, effort.warm_s if shape == USUAL else 2 * seconds)
+    load.run(brokers[OURS], 0, 3 * seconds)
+    load.run(brokers[APACHE], 0, effort.warm_s if shape == USUAL else 3 * seconds)
     yield (highest := point(0))
     yield point(LOW_RATE)
     theirs = statistics.median(run["per_second"] for run in highest.runs[APACHE])

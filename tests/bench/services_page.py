@@ -62,6 +62,8 @@ def _column(stage: Stage, shape: str) -> dict[str, str]:
     cells = {
         "highest rate, messages/s": highest.both("per_second"),
         "CPU time of all brokers per message at that rate, µs": highest.both("broker_us"),
+        "… of that in the kernel, µs": highest.both("kernel_us"),
+        "CPU time of the clients per message, µs": highest.both("client_us"),
     }
     for where, point in ((f"{LOW_RATE}/s", low), ("half of Apache's highest rate", half)):
         cells |= {f"at {where}: {text}, ms": point.both(key, 1) for key, text in LATENCIES.items()}
