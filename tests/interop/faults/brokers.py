@@ -7,6 +7,7 @@ import time
 import urllib.request
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -31,14 +32,10 @@ FLAPS: Final = 5
 REFILL_S: Final = 0.2
 
 
-def fill_disk(site: Site) -> None:
-    site.pair.fill(site.pair.master, leave=0.05)
-
-
-def fill_most(site: Site) -> None:
-    """Keep filling: above 85 % the broker deletes the segments that earlier faults left."""
+def keep_filled(site: Site, leave: float) -> None:
+    """Once is not enough: above 85 % the broker deletes the segments that earlier faults left."""
     master = site.pair.master
-    site.held.enter_context(repeating(lambda: site.pair.refill(master, leave=0.13), REFILL_S))
+    site.held.enter_context(repeating(lambda: site.pair.refill(master, leave), REFILL_S))
 
 
 def start_on_hanging_disk(site: Site) -> None:
@@ -206,13 +203,14 @@ BROKERS: Final = {
     "disk_full": AlertFault(
         "the master's disk is filled under load",
         raises={"DiskRefusing", "PutsRefused"},
-        do=fill_disk,
+        do=partial(keep_filled, leave=0.05),
+        undo=let_go,
         load=SENDS,
     ),
     "disk_filling": AlertFault(
         "the master's disk is filled but for 13 %",
         raises={"DiskFullSoon"},
-        do=fill_most,
+        do=partial(keep_filled, leave=0.13),
         undo=let_go,
     ),
     "recovery_hangs": AlertFault(
