@@ -55,7 +55,7 @@
     - name: Fail if a broker cannot be copied
       ansible.builtin.assert:
         that: backup_problems | length == 0
-        fail_msg: "{{ backup_problems | join('; ') }}"
+        fail_msg: "{{ backup_problems | join('\n') }}"
         quiet: true
       run_once: true
       vars:

@@ -21,7 +21,7 @@
     - name: Fail unless the cluster name is confirmed
       ansible.builtin.assert:
         that: destroy_problems | length == 0
-        fail_msg: "{{ destroy_problems | join('; ') }}"
+        fail_msg: "{{ destroy_problems | join('\n') }}"
         quiet: true
       run_once: true
       vars:

@@ -43,7 +43,7 @@
       run_once: true
       ansible.builtin.assert:
         that: health_problems | length == 0
-        fail_msg: "{{ health_problems }}"
+        fail_msg: "{{ health_problems | join('\n') }}"
         success_msg: whole
       vars:
         health_problems: "{{ hostvars | bt_unwell(ansible_play_hosts_all) }}"

@@ -56,7 +56,7 @@
     - name: Fail if a reboot would stop sends
       ansible.builtin.assert:
         that: patch_downtimes | length == 0 or patch_downtime | default(false) | bool
-        fail_msg: "{{ patch_downtimes | list + ['next: accept that with -e patch_downtime=true, or leave those hosts out with --limit'] }}"
+        fail_msg: "{{ patch_downtimes | join('\n') }}\nnext: accept that with -e patch_downtime=true, or leave those hosts out with --limit"
         quiet: true
       run_once: true
       vars:

@@ -23,7 +23,7 @@
     - name: Fail if the inventory prevents connecting to the hosts
       ansible.builtin.assert:
         that: hostvars | bt_blocking_problems(groups) | length == 0
-        fail_msg: "{{ hostvars | bt_cluster_problems(groups, known_settings) }}"
+        fail_msg: "{{ hostvars | bt_cluster_problems(groups, known_settings) | join('\n') }}"
         quiet: true
       run_once: true
 
@@ -99,7 +99,7 @@
     - name: Judge a run without nameservers and brokers # the next play has no host then
       ansible.builtin.assert:
         that: (hostvars | bt_host_findings(groups, {})).problems | length == 0
-        fail_msg: "{{ (hostvars | bt_host_findings(groups, {})).problems }}"
+        fail_msg: "{{ (hostvars | bt_host_findings(groups, {})).problems | join('\n') }}"
         quiet: true
       any_errors_fatal: true
       run_once: true
@@ -176,7 +176,7 @@
     - name: Fail if there are problems
       ansible.builtin.assert:
         that: preflight_all | length == 0
-        fail_msg: "{{ preflight_all }}"
+        fail_msg: "{{ preflight_all | join('\n') }}"
         quiet: true
       run_once: true
 

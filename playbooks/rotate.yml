@@ -19,7 +19,7 @@
     - name: Fail if there are problems
       ansible.builtin.assert:
         that: rotate_problems | length == 0
-        fail_msg: "{{ rotate_problems }}"
+        fail_msg: "{{ rotate_problems | join('\n') }}"
         quiet: true
       run_once: true
       vars:

@@ -35,7 +35,7 @@
     - name: Fail if nothing can be added
       ansible.builtin.assert:
         that: scale_problems | length == 0
-        fail_msg: "{{ scale_problems | join('; ') }}"
+        fail_msg: "{{ scale_problems | join('\n') }}"
         quiet: true
       run_once: true
       vars:

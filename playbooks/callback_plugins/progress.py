@@ -5,8 +5,8 @@
     a task that may be skipped ────────────▶ named with the first result of any host
     a play ────────────────────────────────▶ named with its first task
 
-`-v` and ANSIBLE_DISPLAY_SKIPPED_HOSTS=1 show skipped tasks, -v with the reason. A list of texts, as the
-message of `debug` or of a failed `assert`, is printed as lines instead of JSON.
+`-v` and ANSIBLE_DISPLAY_SKIPPED_HOSTS=1 show skipped tasks, -v with the reason. A list of texts from
+`debug`, and the message of a failed `assert`, are printed as lines instead of JSON.
 """
 
 from ansible import constants
@@ -79,29 +79,27 @@ class CallbackModule(Default):
             self._print_task_banner(task)
 
     def v2_runner_on_ok(self, result):
-        if not self._show_lines(result, SAYING, "ok: [%s]", constants.COLOR_OK):
+        lines = result.result.get("msg") if result.task.action in SAYING else None
+        if isinstance(lines, list) and all(isinstance(each, str) for each in lines):
+            self._show_lines(result, lines, "ok: [%s]", constants.COLOR_OK)
+        else:
             super().v2_runner_on_ok(result)
 
     def v2_runner_on_failed(self, result, ignore_errors=False):
-        if not ignore_errors and self._display.verbosity == 0:
-            reason = result.result.pop("exception", None)  # repeats the message
-            if self._show_lines(result, REFUSING, "fatal: [%s]: FAILED!", constants.COLOR_ERROR):
-                return
-            if reason is not None:
-                result.result["exception"] = reason
-        super().v2_runner_on_failed(result, ignore_errors)
+        text = result.result.get("msg") if result.task.action in REFUSING else None
+        if isinstance(text, str) and not ignore_errors and self._display.verbosity == 0:
+            result.result.pop("exception", None)  # repeats the message
+            lines = text.splitlines()
+            self._show_lines(result, lines, "fatal: [%s]: FAILED!", constants.COLOR_ERROR)
+        else:
+            super().v2_runner_on_failed(result, ignore_errors)
 
-    def _show_lines(self, result, actions, head, color):
-        """Print a result whose message is a list of texts, as lines; whether it was one."""
-        lines = result.result.get("msg") if result.task.action in actions else None
-        if not isinstance(lines, list) or not all(isinstance(each, str) for each in lines):
-            return False
+    def _show_lines(self, result, lines, head, color):
         if self._last_task_banner != result.task._uuid:
             self._print_task_banner(result.task)
         self._handle_warnings_and_exception(result)
         text = "\n".join("    " + each if each else "" for each in lines)
         self._display.display("%s\n%s" % (head % self.host_label(result), text), color=color)
-        return True
 
     def _print_task_banner(self, task):
         self._name_play()

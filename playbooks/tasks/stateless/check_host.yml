@@ -27,7 +27,7 @@
 - name: Fail if there are problems
   ansible.builtin.assert:
     that: problems_here | length == 0
-    fail_msg: "{{ problems_here }}"
+    fail_msg: "{{ problems_here | join('\n') }}"
     quiet: true
   vars:
     # Not all checks of the inventory: they would take the results that earlier plays registered for unknown variables.

@@ -4,6 +4,7 @@ tests/fleet/test_install_page.py deploys with the one that pip has installed.
 """
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -151,3 +152,14 @@ def test_no_bundle_is_built_for_hosts_that_cannot_be_read(site_packages: Path, m
     assert (done.returncode, "cannot gather facts" in done.stdout) == (2, True), done.stdout
     assert "runtime_bundle" not in done.stdout
     assert not cache.exists()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("callback", ["default", "broker_trio.cluster.progress"])
+def test_each_problem_of_preflight_has_its_own_line(
+    site_packages: Path, mine: Path, callback: str
+) -> None:
+    words = ("broker_trio.cluster.preflight", "-e", "broker_mode=snyc broker_flsh=1", *NO_SSH)
+    done = play(site_packages, mine, *words, ANSIBLE_STDOUT_CALLBACK=callback)
+    assert done.returncode == 2, done.stdout
+    assert re.search(r"; write sync\n *group all: unknown variable broker_flsh", done.stdout)

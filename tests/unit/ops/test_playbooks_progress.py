@@ -112,7 +112,7 @@ def test_a_refusal_with_many_reasons_has_a_line_for_each(run: Run) -> None:
     """Preflight finds a dozen mistakes at once, and nobody reads them in one line of JSON."""
     run.play("Preflight")
     run.begins("Refuse with every reason", "ansible.builtin.assert")
-    refused = run.result(msg=["a0: no address", "a1: no address"], exception="both, in one line")
+    refused = run.result(msg="a0: no address\na1: no address", exception="both, in one line")
     run.callback.v2_runner_on_failed(refused)
     assert run.screen.lines[2:] == ["fatal: [a0]: FAILED!\n    a0: no address\n    a1: no address"]
     assert "exception" not in refused.result
