@@ -277,6 +277,9 @@ class PullRequests:
         elif code is None:
             first = header.queue_offset == 0
             code = ResponseCode.PULL_NOT_FOUND if first else ResponseCode.PULL_OFFSET_MOVED
+        elif status is GetStatus.NO_MATCHED_MESSAGE:
+            place = header.topic, header.queue_id, header.queue_offset
+            self._offsets.filtered_out(header.consumer_group, *place)
         elif status is GetStatus.OFFSET_TOO_SMALL:
             place = header.topic, header.queue_id, header.queue_offset
             self._offsets.skipped(header.consumer_group, *place, next_begin)

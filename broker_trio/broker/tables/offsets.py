@@ -246,6 +246,10 @@ class ConsumerOffsets:
             self.starts.pulled_first(key, queue_id, begin)
         queues[queue_id] = next_offset
 
+    def filtered_out(self, group: str, topic: str, queue_id: int, begin: int) -> None:
+        """Note a pull from `begin` on that matched nothing: the group may have started there."""
+        self.starts.pulled_first(f"{topic}@{group}", queue_id, begin)
+
     def query_pulled(self, group: str, topic: str, queue_id: int) -> int:
         """How far the group has popped, or has pulled since the process started; or -1."""
         if (popped := self.pop_progress(group, topic, queue_id)) is not None:

@@ -187,3 +187,16 @@ async def test_barred_group_gets_no_message_by_a_pull_with_its_own_subscription(
         broker.parts.groups.set_may_read("G", "T", False)
         answer = broker.ask(11, pull_fields())
         assert (answer.code, answer.ext) == (16, {"forbiddenType": "5"})
+
+
+async def test_messages_that_the_first_pull_filters_out_do_not_move_the_start(
+    autojump_clock, broker
+):
+    """Java's client commits only afterwards, and `group why` said that the group began late."""
+    broker.parts.topics.put_many([TopicConfig("T")])
+    broker.put(TAGS="new")
+    place = {"consumerGroup": "G", "topic": "T", "queueId": "0"}
+    assert broker.ask(14, place).ext["offset"] == "0"
+    assert broker.ask(11, pull_fields(subscription="paid")).ext["nextBeginOffset"] == "1"
+    assert broker.ask(15, {**place, "commitOffset": "1"}).code == 0
+    assert broker.parts.offsets.start("G", "T", 0) == 0
