@@ -155,6 +155,7 @@ public class Scenarios {
                 p = new DefaultMQProducer("interop_producer", Account.HOOK);
                 configure(p, opt);
                 p.setSendMsgTimeout(10000);
+                p.setMqClientApiTimeout(10000); // a new JVM on a busy machine spends most of the default 3 s on connecting
                 p.setMaxMessageSize(16 << 20);
                 p.start();
                 PRODUCERS.put(opt.get("namesrv"), p);
