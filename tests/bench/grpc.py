@@ -24,6 +24,7 @@ from broker_trio.client import blocking
 from tests.bench import compare, peers
 from tests.bench.turns import say
 from tests.docs.markdown import table
+from tests.interop import cache
 from tests.interop.driver import ClientError
 from tests.interop.grpc.clients import GrpcClient, no_dns, start_driver
 from tests.interop.grpc.site import GrpcSite
@@ -71,7 +72,7 @@ def is_ready(port: int) -> bool:
 
 
 def start_proxy(cluster: peers.Contender, folder: Path, workers: int) -> Proxied:
-    """Start it twice: the first start fetches jars or writes bytecode, the second is timed."""
+    """Start it twice: the first start fills caches, the second is timed."""
     port, log = take_port(), folder / "out.log"
     folder.mkdir()
     if cluster.name == "apache":
@@ -214,6 +215,8 @@ def main(arguments: list[str] | None = None) -> str:
     options = parser.parse_args(arguments)
     if reason := peers.missing():
         sys.exit(reason)
+    for command in ("proxy", "grpc-load"):
+        cache.fetch_for(command)
     scale, busy = options.scale, compare.busy_cores()
     with tempfile.TemporaryDirectory() as name, ExitStack() as stack:
         folder = Path(name)

@@ -53,6 +53,17 @@ def apache() -> Path:
     return script
 
 
+def fetch_for(command: str) -> None:
+    """Fetch the jars of `peers proxy` or `peers grpc-load` while Maven may still ask a DNS server.
+
+    Both commands do that at their first use, and then end because their arguments are missing.
+    """
+    done = subprocess.run(
+        [apache(), command], capture_output=True, text=True, timeout=BUILD_SECONDS, check=False
+    )
+    assert "ERROR" not in done.stderr, done.stderr
+
+
 def java_class_path() -> str:
     """Jars and compiled driver, as the argument of -cp."""
     require("java", "javac", "mvn")

@@ -25,6 +25,7 @@ def test_apaches_proxy_consumes_from_our_broker(ours, driver, topic, group, tmp_
             assert made.code == 0
     for kind in ("simple", "push", "fifo"):
         admin(driver, ours, f"updateSubGroup -g {group}-{kind} -r 1 -o {kind == 'fifo'}")
+    cache.fetch_for("proxy")
     command = [str(cache.apache()), "proxy", str(port), ours.nameserver, str(tmp_path)]
     options = f"-XX:TieredStopAtLevel=1 {no_dns(tmp_path)}"
     environment = {"HEAP": "384m", "JAVA_TOOL_OPTIONS": options}
