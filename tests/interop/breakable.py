@@ -26,7 +26,7 @@ from grafana.src import limits
 from grafana.src.scrapes import TWO_SCRAPES
 from tests.interop import monitored
 from tests.interop.cache import give_up
-from tests.interop.clusters import Program, ours
+from tests.interop.clusters import Program, is_routed, ours
 from tests.interop.metrics_page import MetricsPage
 from tests.interop.monitored import COMMAND, Monitored, Tested, child, target
 from tests.interop.pairs import NAME, Pair
@@ -224,7 +224,7 @@ class Breakable(Pair):
         wait_for(whole, "two copies", WHOLE_S)
 
     def mend(self) -> None:
-        """All that was broken works again; waits until the pair has two copies."""
+        """All that was broken works again; waits until the pair has two copies and its routes."""
         for relay in self.relays:
             relay.mend()
         for program in self.replicas:
@@ -238,6 +238,8 @@ class Breakable(Pair):
             if not program.running:
                 program.start()
         self.wait_whole()
+        routes = [(ns.address, one.address) for ns in self.nameservers for one in self.replicas]
+        wait_for(lambda: all(is_routed(*route) for route in routes), "all routes", WHOLE_S)
 
     def restart_with(self, program: Program, **environment: str) -> None:
         """Start it again with other settings, until `mend`."""
