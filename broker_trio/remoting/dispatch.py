@@ -45,7 +45,7 @@ class Response(msgspec.Struct, gc=False):
 class Session(Protocol):
     """A connection as handlers see it: its id and address, and requests to the peer."""
 
-    id: int
+    id: int  # higher for a connection that was accepted later
     peer_address: str
     is_tls: bool
     user: str  # the account of its last valid signature; empty for a stranger

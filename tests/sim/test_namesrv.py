@@ -124,6 +124,25 @@ async def test_restarted_broker_outlives_its_old_connection(world: World) -> Non
         assert fleet.agree_on("b0", "b1")
 
 
+@simulated(6)
+async def test_late_registration_on_an_abandoned_connection_drops_no_broker(world: World) -> None:
+    """After a stall, a nameserver may read an attempt that was given up after the newest one."""
+    fleet, ns1 = Fleet(world, brokers=0), "ns1:9876"
+    await trio.sleep(RETRY_S)
+
+    async def broker(node: Node) -> None:
+        async with RemotingClient(through(node.network)) as newer:
+            async with RemotingClient(through(node.network)) as abandoned:
+                for client in (abandoned, newer, abandoned):
+                    await client.call(ns1, registration(node.name))
+            await trio.sleep_forever()
+
+    world.node("b0", broker).start()
+    await trio.sleep(RETRY_S)
+    assert len(fleet.apps["ns1"].server.connections) == 1
+    assert fleet.shown("ns1") == ["b0"]
+
+
 @simulated(4)
 async def test_restarted_nameserver_has_all_routes_after_one_interval(world: World) -> None:
     """A nameserver starts with nothing but its key-value settings and learns the rest again."""

@@ -69,7 +69,8 @@ Result = Literal["new", "refresh", "unchanged", "rejected"]
 class Registered(msgspec.Struct, frozen=True):
     """The result of a registration; for a slave with its master's addresses.
 
-    `rejected`: it was ignored because another broker has its id and a higher state version.
+    `rejected`: it was ignored, because another broker has its id and a higher state version, or
+    because this broker has registered over a newer connection.
     """
 
     result: Result

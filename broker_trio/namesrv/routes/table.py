@@ -83,8 +83,15 @@ class RouteTable:
         5. Store the topics, if this broker's topics count.
         6. Store the broker as live.
         7. Answer a slave with its master's addresses.
+
+        Before these (not in RocketMQ), ignore it if the broker has since registered over a newer
+        connection. A nameserver that was stalled reads the attempts that a broker gave up in any
+        order, and the end of such a connection would drop the broker until it registers again.
         """
         new = prepared.new
+        before = self.live.get(new.cluster, new.broker_addr)
+        if before is not None and before.session_id > new.session_id:
+            return Registered("rejected")
         self._check_room_for_broker(new)
         self._check_room(*self.topics.missing(new.broker_name, prepared.news_to(self.topics)))
         known = self.brokers.get(new.broker_name)
