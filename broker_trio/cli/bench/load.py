@@ -148,6 +148,7 @@ class Consuming:
 
     async def wait(self, seconds: float | None) -> None:
         """Wait for the end, at most `seconds`; the measurement ends with the last arrival."""
+        self._last = trio.current_time()  # joining the group may have taken longer than `idle_s`
         with trio.move_on_after(seconds if seconds is not None else FOREVER_S):
             while not self._over.is_set():
                 if self._idle_s is None:

@@ -125,6 +125,14 @@ async def test_a_consumer_is_done_when_nothing_comes_any_more(autojump_clock: Mo
     assert (meter.messages, meter.seconds(meter.ended)) == (100, pytest.approx(0.99))
 
 
+async def test_a_slow_join_does_not_end_a_consumer(autojump_clock: MockClock) -> None:
+    consuming = Consuming(Meter(trio.current_time()), count=None, idle_s=2.0)
+    await trio.sleep(5)
+    joined = trio.current_time()
+    await consuming.wait(None)
+    assert trio.current_time() - joined == pytest.approx(2.0)
+
+
 async def test_a_consumer_stops_at_a_count_and_at_a_time(autojump_clock: MockClock) -> None:
     """Whichever comes first; an empty topic ends as well."""
     counted = Consuming(Meter(trio.current_time()), count=5, idle_s=None)
