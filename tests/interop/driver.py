@@ -13,8 +13,14 @@ import threading
 from collections.abc import Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, Protocol
+
+from broker_trio.model.codes import RequestCode
+from tests.interop import raw
+from tests.interop.clusters import Cluster
+from tests.interop.waiting import wait_for
 
 READY_SECONDS: Final = 30.0
 ANSWER_SECONDS: Final = 45.0
@@ -131,4 +137,18 @@ class Driver(LineProcess):
 
     def ask(self, cluster: HasNameserver, *words: object, **options: object) -> Any:
         """The answer, as a JSON value. Raises `ClientError`, or `TimeoutError` past 45 s."""
-        return self.start(cluster, *words, **options).result(ANSWER_SECONDS)
+        wait_until_readable(cluster)  # what another client has sent
+        answer = self.start(cluster, *words, **options).result(ANSWER_SECONDS)
+        wait_until_readable(cluster)  # what this one has sent
+        return answer
+
+
+def wait_until_readable(cluster: HasNameserver) -> None:
+    """Apache acknowledges a send before the message is in its queue and in the key index."""
+
+    def is_dispatched(broker: str) -> bool:
+        answer = raw.ask(broker, RequestCode.GET_BROKER_RUNTIME_INFO)
+        return int(json.loads(answer.body)["table"]["dispatchBehindBytes"]) <= 0
+
+    if isinstance(cluster, Cluster) and cluster.name == "apache":
+        wait_for(partial(is_dispatched, cluster.broker), "Apache dispatches all messages")
