@@ -5,8 +5,14 @@ import subprocess
 import sys
 from typing import Any
 
+import pytest
+
 from broker_trio.client import blocking
 from tests.interop.clusters import Cluster
+
+COUNT, TASKS = 400, 8  # each task may have one more in flight at the end
+# A count and no duration, so that the speed of the broker and of this machine decide nothing.
+LOAD = ("--count", str(COUNT), "--tasks", str(TASKS), "--warm-up", "0", "--timeout", "30")
 
 
 def bench(cluster: Cluster, *words: str) -> dict[str, Any]:
@@ -19,24 +25,29 @@ def bench(cluster: Cluster, *words: str) -> dict[str, Any]:
     return told
 
 
-def test_bench_consumes_every_produced_message(cluster: Cluster, topic: str) -> None:
-    """Produce for a second, then catch up: the same number, and rates that add up."""
-    sent = bench(cluster, "produce", topic, "--seconds", "1", "--warm-up", "0", "--tasks", "8")
+@pytest.fixture
+def created(cluster: Cluster, topic: str) -> str:
+    """The topic, with one message: the first send can take long on a broker that is cold."""
+    with blocking.connect(cluster.nameserver) as mq:
+        mq.send(topic, b"." * 128, timeout_s=60)
+    return topic
+
+
+def test_bench_consumes_every_produced_message(cluster: Cluster, created: str) -> None:
+    """Produce, then catch up: the same number, and rates that add up."""
+    sent = bench(cluster, "produce", created, *LOAD)
     assert sent["errors"] == {}
     assert sent["rate"] == sent["messages"] / sent["seconds"]
-    got = bench(cluster, "consume", topic)
-    assert sent["messages"] <= got["messages"] <= sent["messages"] + 8  # some were in flight
+    got = bench(cluster, "consume", created)
+    assert COUNT <= sent["messages"] < got["messages"] <= sent["messages"] + 1 + TASKS
     assert got["bytes"] == got["messages"] * 128
 
 
-def test_end_to_end_is_measured_from_when_it_was_due(cluster: Cluster, topic: str) -> None:
+def test_end_to_end_is_measured_from_when_it_was_due(cluster: Cluster, created: str) -> None:
     """Everything is delivered, and nothing before it was sent."""
-    with blocking.connect(cluster.nameserver) as mq:
-        mq.send(topic, "creating the topic can outlast the measurement", timeout_s=60)
-    words = ("--rate", "200", "--seconds", "2", "--warm-up", "1", "--tasks", "8")
-    told = bench(cluster, "e2e", topic, *words)
+    told = bench(cluster, "e2e", created, "--rate", "200", *LOAD)
     sends, delivered = told["sends"], told["delivered"]
-    assert delivered["acknowledged_and_not_delivered"] == 0
-    assert 200 <= delivered["messages"] <= 408  # 400 are due; a busy machine comes late to the last
+    assert (sends["errors"], delivered["acknowledged_and_not_delivered"]) == ({}, 0)
+    assert COUNT <= delivered["messages"] <= COUNT + TASKS
     assert delivered["due_ms"]["p50"] >= delivered["service_ms"]["p50"]
     assert delivered["service_ms"]["max"] > sends["service_ms"]["min"]
