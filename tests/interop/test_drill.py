@@ -1,7 +1,6 @@
 """Drills on a laptop cluster of real processes: carried out by the command, judged, kept."""
 
 import json
-import os
 import re
 import signal
 import subprocess
@@ -14,7 +13,6 @@ from typing import Any
 import pytest
 
 PROGRAM = [sys.executable, "-m", "broker_trio"]
-READY_S = 120.0
 DRILL_S = 600.0
 pytestmark = pytest.mark.interop
 
@@ -51,6 +49,16 @@ def drill(home: Path, *words: str, code: int = 0) -> tuple[dict[str, Any], str]:
     )  # fmt: skip
     assert done.returncode == code, done.stdout[-2000:] + done.stderr
     return (json.loads(done.stdout) if done.stdout else {}), done.stderr
+
+
+def read_until(running: "subprocess.Popen[str]", text: str) -> str:
+    """The first line with this text that a drill says."""
+    assert running.stderr is not None
+    said = ""
+    while text not in (line := running.stderr.readline()):
+        assert line, f"it ended by itself:\n{said}"
+        said += line
+    return line
 
 
 def test_a_drill_without_the_clusters_name_touches_nothing(home: Path, tmp_path: Path) -> None:
@@ -96,18 +104,15 @@ def test_a_drill_that_is_interrupted_heals_and_says_so(home: Path, tmp_path: Pat
     """Ctrl-C in the middle of a stalled nameserver: it goes on, and nothing is proved."""
     command = [
         *PROGRAM, "drill", "run", "lose-all-nameservers", "--confirm", "DefaultCluster",
-        "--dir", str(home), "--keep", str(tmp_path), "--steady", "2", "--json",
+        "--dir", str(home), "--keep", str(tmp_path), "--steady", "5", "--json",
     ]  # fmt: skip
     with subprocess.Popen(
         command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE,
         text=True,
     ) as running:  # fmt: skip
         assert running.stderr is not None
-        deadline = time.monotonic() + READY_S
-        while "kill all: " not in (line := running.stderr.readline()):
-            assert line, "it ended by itself"
-            assert time.monotonic() < deadline
-        os.kill(running.pid, signal.SIGINT)
+        read_until(running, "kill all: ")
+        running.send_signal(signal.SIGINT)
         running.stderr.read()
         assert running.wait(60) != 0
     (report,) = tmp_path.glob("*/report.json")
@@ -123,15 +128,12 @@ def test_up_does_not_play_for_the_person(home: Path, tmp_path: Path) -> None:
     """The killed master stays away, though `up` starts it again after ten seconds."""
     command = [
         *PROGRAM, "drill", "run", "kill-master", "--human", "--confirm", "DefaultCluster",
-        "--dir", str(home), "--keep", str(tmp_path), "--steady", "2", "--json",
+        "--dir", str(home), "--keep", str(tmp_path), "--steady", "5", "--json",
     ]  # fmt: skip
     with subprocess.Popen(
         command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     ) as running:
-        assert running.stderr is not None
-        while "Commands need" not in (line := running.stderr.readline()):
-            assert line, "it ended by itself"
-        nameservers = line.partition("-n ")[2].strip().strip("'")
+        nameservers = read_until(running, "Commands need").partition("-n ")[2].strip().strip("'")
         time.sleep(15)
         pair = [*PROGRAM, "pair", "status", "broker-a", "--json", "-n", nameservers]
         told = json.loads(subprocess.run(pair, capture_output=True, check=True).stdout)
