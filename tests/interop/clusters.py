@@ -28,6 +28,10 @@ from tests.ports import take_port
 START_SECONDS: Final = 240.0
 STOP_SECONDS: Final = 90.0  # Apache's broker takes 12 s on an idle machine
 APACHE: Final = {"HEAP": "768m", "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}  # starts sooner
+PATIENT: Final[dict[str, Any]] = dict.fromkeys(
+    ("call_timeout_s", "nameserver_timeout_s", "send_timeout_s"), 30.0
+)
+"""Options of our client: a JVM on a busy machine can miss the default timeouts."""
 LIKE_OURS: Final = (
     "recallMessageEnable=true",
     "waitTimeMillsInSendQueue=10000",  # a slow machine is no reason to refuse

@@ -22,8 +22,8 @@ from tests.interop import raw
 from tests.interop.clusters import Cluster
 from tests.interop.waiting import wait_for
 
-READY_SECONDS: Final = 30.0
-ANSWER_SECONDS: Final = 45.0
+READY_SECONDS: Final = 120.0
+ANSWER_SECONDS: Final = 180.0  # on a busy machine, reading a load back can take a minute
 PAUSE_MS: Final = 2  # of each of "send until"'s threads, where all of it is read back
 HEAP: Final = "384m"  # some 80,000 messages read back in one answer are too many for it
 
@@ -136,7 +136,7 @@ class Driver(LineProcess):
         return self.request(f"namesrv={cluster.nameserver}", *words, **options)
 
     def ask(self, cluster: HasNameserver, *words: object, **options: object) -> Any:
-        """The answer, as a JSON value. Raises `ClientError`, or `TimeoutError` past 45 s."""
+        """The answer, as a JSON value. Raises `ClientError`, or `TimeoutError`."""
         wait_until_readable(cluster)  # what another client has sent
         answer = self.start(cluster, *words, **options).result(ANSWER_SECONDS)
         wait_until_readable(cluster)  # what this one has sent

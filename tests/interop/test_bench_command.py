@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from broker_trio.client import blocking
-from tests.interop.clusters import Cluster
+from tests.interop.clusters import PATIENT, Cluster
 
 COUNT, TASKS = 400, 8  # each task may have one more in flight at the end
 # A count and no duration, so that the speed of the broker and of this machine decide nothing.
@@ -28,8 +28,8 @@ def bench(cluster: Cluster, *words: str) -> dict[str, Any]:
 @pytest.fixture
 def created(cluster: Cluster, topic: str) -> str:
     """The topic, with one message: the first send can take long on a broker that is cold."""
-    with blocking.connect(cluster.nameserver) as mq:
-        mq.send(topic, b"." * 128, timeout_s=60)
+    with blocking.connect(cluster.nameserver, **PATIENT) as mq:
+        mq.send(topic, b"." * 128)
     return topic
 
 

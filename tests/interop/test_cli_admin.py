@@ -17,7 +17,7 @@ from broker_trio.cli.main import cli
 from broker_trio.client.admin.admin import Admin
 from broker_trio.model.codes import RequestCode
 from broker_trio.wire.headers.send import ConsumerSendMsgBackRequestHeader
-from tests.interop.clusters import Cluster
+from tests.interop.clusters import PATIENT, Cluster
 from tests.interop.driver import Driver
 from tests.interop.raw import ask
 
@@ -160,7 +160,7 @@ def test_dead_letters_are_counted_and_come_back_to_a_java_consumer(
     message_id = consumed["first"]["offsetMsgId"]
 
     async def give_up() -> None:
-        async with connect(cluster.nameserver) as mq:
+        async with connect(cluster.nameserver, **PATIENT) as mq:
             admin: Admin = mq.admin
             message = await admin.messages.by_id(message_id)
             header = ConsumerSendMsgBackRequestHeader(

@@ -16,11 +16,11 @@ from broker_trio.client.connect import Client, connect
 from broker_trio.client.consume.queues.delivered import Delivered
 from broker_trio.client.consume.subscribe import Subscription
 from broker_trio.client.consumer_events import OffsetMoved
-from tests.interop.clusters import Cluster
-from tests.interop.driver import Driver
+from tests.interop.clusters import PATIENT, Cluster
+from tests.interop.driver import Driver, wait_until_readable
 
 QUEUES = 4
-WITHIN_S = 40.0
+WITHIN_S = 120.0
 
 
 class Program:
@@ -37,7 +37,11 @@ class Program:
         return anyio.run(bounded, backend=self.backend)
 
     def connect(self, **options: Any) -> Client:
-        return connect(self.cluster.nameserver, **options)
+        return connect(self.cluster.nameserver, **PATIENT, **options)
+
+    async def readable(self) -> None:
+        """Until the end of each queue is behind what was sent."""
+        await anyio.to_thread.run_sync(wait_until_readable, self.cluster)
 
 
 @pytest.fixture(params=["trio", "asyncio"])
@@ -180,6 +184,7 @@ async def two_of_ours_share(program: Program, topic: str, group: str) -> None:
     got: list[Delivered] = []
     async with program.connect() as one, program.connect() as two:
         await create(one, topic)
+        await program.readable()
         async with one.subscribe(topic, group=group, start="last") as first:
             async with two.subscribe(topic, group=group, start="last") as second, anyio.create_task_group() as tasks:  # fmt: skip  # noqa: E501
                 await until(lambda: len(shares(first, topic)) == len(shares(second, topic)) == 2)
@@ -305,6 +310,7 @@ async def every_member_gets_a_broadcast(program: Program, topic: str, group: str
     two_got: list[Delivered] = []
     async with program.connect() as one, program.connect() as two:
         await create(one, topic)
+        await program.readable()
         async with (
             one.subscribe(topic, group=group, mode="broadcast") as first,
             two.subscribe(topic, group=group, mode="broadcast") as second,
@@ -323,6 +329,7 @@ def test_every_member_gets_a_broadcast(program: Program, topic: str, group: str)
 async def pulled_by_hand(program: Program, topic: str, group: str) -> None:
     async with program.connect() as mq:
         receipts = await mq.send_batch(topic, [f"m{number}" for number in range(10)])
+        await program.readable()
         puller = mq.pull(group)
         queues = await puller.queues(topic)
         assert len(queues) == QUEUES

@@ -18,8 +18,9 @@ from broker_trio.client.errors import BrokerRefused, Unreachable
 from broker_trio.client.produce.message import DelayLevel, Message
 from broker_trio.client.produce.receipt import Durability, Receipt
 from broker_trio.model.codes import ResponseCode
-from tests.interop.clusters import Cluster, Program, start_broker, start_nameserver
+from tests.interop.clusters import PATIENT, Cluster, Program, start_broker, start_nameserver
 from tests.interop.driver import Driver
+from tests.interop.waiting import wait_for
 
 Work = Callable[[Client], Awaitable[Any]]
 TOLD = {"ours": Durability.MEMORY, "apache": Durability.NOT_TOLD}
@@ -37,7 +38,7 @@ def send(cluster: Cluster, backend: str) -> Iterator[Callable[..., Any]]:
 
     def run(work: Work, **options: Any) -> Any:
         async def main() -> Any:
-            async with connect(cluster.nameserver, **options) as mq:
+            async with connect(cluster.nameserver, **PATIENT, **options) as mq:
                 return await work(mq)
 
         return anyio.run(main, backend=backend)
@@ -152,11 +153,10 @@ def test_a_delayed_message_comes_later_and_is_the_same(
 
     async def work(mq: Client) -> Receipt:
         await mq.send(topic, "now", ordering_key="k")
-        receipt = await mq.send(topic, "later", ordering_key="k", delay=DelayLevel.S1)
-        await anyio.sleep(2.5)
-        return receipt
+        return await mq.send(topic, "later", ordering_key="k", delay=DelayLevel.S1)
 
     receipt = send(work)
+    wait_for(lambda: len(driver.ask(cluster, "pull", group, topic)) > 1, "the delayed message")
     messages = driver.ask(cluster, "pull", group, topic)
     assert [message["body"] for message in messages] == ["now", "later"]
     assert messages[1]["msgId"] == receipt.message_id
@@ -183,7 +183,7 @@ def test_a_script_without_a_loop(
     cluster: Cluster, backend: blocking.Backend, driver: Driver, topic: str, group: str
 ) -> None:
     """The façade, on either loop in its thread."""
-    with blocking.connect(f"rocketmq://{cluster.nameserver}", backend=backend) as mq:
+    with blocking.connect(f"rocketmq://{cluster.nameserver}", backend=backend, **PATIENT) as mq:
         receipt = mq.send(topic, "hello")
     (message,) = driver.ask(cluster, "pull", group, topic)
     assert message["msgId"] == receipt.message_id

@@ -36,8 +36,8 @@ def test_the_lite_consumer_goes_on_where_its_group_committed(
     driver.ask(cluster, "send", "sync", topic, 20)
     assert numbers(driver.ask(cluster, "lite", group, topic, count=20)) == numbered(20)
     driver.ask(cluster, "send", "sync", topic, 8, body="later")
-    messages = driver.ask(cluster, "lite", group, topic, count=9, ms=3_000)
-    assert numbers(messages) == numbered(8, "later")
+    assert numbers(driver.ask(cluster, "lite", group, topic, count=8)) == numbered(8, "later")
+    assert driver.ask(cluster, "lite", group, topic, count=1, ms=3_000) == []
     other = driver.ask(cluster, "lite", f"{group}-other", topic, count=28)
     assert numbers(other) == sorted([*numbered(20), *numbered(8, "later")])
 

@@ -10,7 +10,7 @@ import pytest
 
 from broker_trio import NoReply, sql
 from broker_trio.client import blocking
-from tests.interop.clusters import Cluster
+from tests.interop.clusters import PATIENT, Cluster
 from tests.interop.driver import Driver
 from tests.interop.go_programs import go_program
 
@@ -31,7 +31,7 @@ def go(cluster: Cluster, _driver: Driver, topic: str) -> Iterator[None]:
     """It selects requests by SQL92, and would end at any other message."""
     command = [go_program("replies"), cluster.nameserver, topic, "reply", "TTL > 0"]
     with subprocess.Popen(command, stdin=subprocess.PIPE) as process:
-        with blocking.connect(cluster.nameserver) as mq:
+        with blocking.connect(cluster.nameserver, **PATIENT) as mq:
             mq.send(topic, "no request")
         yield
     assert process.returncode == 0
@@ -55,7 +55,7 @@ def python(cluster: Cluster, _driver: Driver, topic: str) -> Iterator[None]:
 
     with (
         ThreadPoolExecutor() as threads,
-        blocking.connect(cluster.nameserver, compress_above_bytes=4_096) as mq,
+        blocking.connect(cluster.nameserver, compress_above_bytes=4_096, **PATIENT) as mq,
         mq.subscribe(topic, group=f"python-{topic}", start="first", on_error="raise") as requests,
     ):
         serving = threads.submit(serve)
@@ -73,7 +73,7 @@ def test_each_client_gets_the_reply_of_each(
 ) -> None:
     """Three requesters ask one replier, with bodies below and above the size of compression."""
     name, program = replier.__name__, go_program("replies")
-    with blocking.connect(cluster.nameserver) as mq:
+    with blocking.connect(cluster.nameserver, **PATIENT) as mq:
         driver.ask(cluster, "mqadmin", "updateTopic", "-b", cluster.broker, "-t", topic)
         mq.wait(mq.client.pull("waits-for-the-route").queues, topic)
         with replier(cluster, driver, topic):
@@ -89,12 +89,12 @@ def test_a_reply_to_a_requester_that_left_is_only_stored(
     cluster: Cluster, topic: str, group: str
 ) -> None:
     """Both brokers tell the replier, and keep the same record."""
-    with blocking.connect(cluster.nameserver) as mq:
+    with blocking.connect(cluster.nameserver, **PATIENT) as mq:
         mq.send(topic, "makes the topic")
         with pytest.raises(NoReply):
             mq.request(topic, "anybody?", timeout_s=2.0)
     with (
-        blocking.connect(cluster.nameserver) as mq,
+        blocking.connect(cluster.nameserver, **PATIENT) as mq,
         mq.subscribe(topic, group=group, start="first") as messages,
     ):
         request = next(message for message in messages if message.is_request)

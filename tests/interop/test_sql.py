@@ -7,7 +7,7 @@ import trio
 
 from broker_trio import Message, connect, sql
 from tests import sql_cases
-from tests.interop.clusters import Cluster
+from tests.interop.clusters import PATIENT, Cluster
 from tests.interop.driver import ClientError, Driver
 from tests.seeds import drawn
 
@@ -47,7 +47,7 @@ def test_consumers_get_the_few_messages_that_match(
     driver.ask(cluster, "mqadmin", "updateTopic", "-b", cluster.broker, "-t", topic)
 
     async def send_and_consume() -> list[bytes]:
-        async with connect(cluster.nameserver) as mq:
+        async with connect(cluster.nameserver, **PATIENT) as mq:
             batch = [
                 Message(str(n), "odd" if n % 2 else "even", properties={"price": str(n)})
                 for n in range(2_000)

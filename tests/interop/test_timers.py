@@ -12,7 +12,7 @@ from broker_trio.model.names import TIMER_TOPIC
 from broker_trio.wire.records.record import decode_records
 from broker_trio.wire.timers import encode_handles
 from tests.interop import cache
-from tests.interop.clusters import Place, start_broker, start_nameserver
+from tests.interop.clusters import PATIENT, Place, start_broker, start_nameserver
 from tests.interop.differ import create_topic, ext, pull, send, sides
 from tests.interop.raw import connected
 from tests.interop.test_files import APACHE, OURS, side_of
@@ -87,7 +87,7 @@ def test_java_and_python_send_and_recall(cluster, driver, topic, group):
     assert driver.ask(cluster, "recall", topic, handle=sent["recallHandle"]) == sent["msgId"]
 
     async def python():
-        async with broker_trio.connect(cluster.nameserver) as mq:
+        async with broker_trio.connect(cluster.nameserver, **PATIENT) as mq:
             await (await mq.send(topic, "recalled", delay=7)).recall()
             await mq.send(topic, "level", delay=5)
 

@@ -3,7 +3,7 @@
 import trio
 
 from broker_trio import Client, connect
-from tests.interop.clusters import Cluster
+from tests.interop.clusters import PATIENT, Cluster
 from tests.interop.driver import Driver
 
 
@@ -28,7 +28,7 @@ def test_each_side_reads_the_others_traces(
         return True
 
     async def main() -> tuple[str, str]:
-        async with connect(cluster.nameserver, group="shop", message_traces=True) as mq:
+        async with connect(cluster.nameserver, group="shop", message_traces=True, **PATIENT) as mq:
             mq.answer_checks(topic, committed, group=group)
             async with mq.transaction(topic, "p") as transaction:
                 ours = transaction.receipt.message_id

@@ -14,7 +14,7 @@ from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS
 from broker_trio.model.codes import RequestCode as Code
 from broker_trio.wire.records.record import decode_records
 from tests.interop import cache
-from tests.interop.clusters import Cluster, Place, start_broker, start_nameserver
+from tests.interop.clusters import PATIENT, Cluster, Place, start_broker, start_nameserver
 from tests.interop.differ import Side, create_topic, ext, pull, send
 from tests.interop.raw import ask
 from tests.ports import take_port
@@ -189,7 +189,7 @@ async def answer(side, topic, wanted, work=None):
         asked.add(message.body.decode())
         return not message.body.startswith(b"no")
 
-    async with connect(side.cluster.nameserver) as mq:
+    async with connect(side.cluster.nameserver, **PATIENT) as mq:
         mq.answer_checks(topic, check, group="shop")
         if work is not None:
             await work(mq)

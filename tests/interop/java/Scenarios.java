@@ -440,7 +440,7 @@ public class Scenarios {
         c.start();
         try {
             List<Object> out = new ArrayList<>();
-            long end = System.currentTimeMillis() + Long.parseLong(opt.getOrDefault("ms", "8000"));
+            long end = System.currentTimeMillis() + Long.parseLong(opt.getOrDefault("ms", "30000"));
             int want = Integer.parseInt(opt.getOrDefault("count", "1"));
             while (out.size() < want && System.currentTimeMillis() < end) for (MessageExt m : c.poll(500)) out.add(shown(m));
             c.commitSync();
