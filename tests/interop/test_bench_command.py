@@ -37,7 +37,7 @@ def test_bench_consumes_every_produced_message(cluster: Cluster, created: str) -
     """Produce, then catch up: the same number, and rates that add up."""
     sent = bench(cluster, "produce", created, *LOAD)
     assert sent["errors"] == {}
-    assert sent["rate"] == sent["messages"] / sent["seconds"]
+    assert sent["rate"] == pytest.approx(sent["messages"] / sent["seconds"], rel=1e-3)  # rounded
     got = bench(cluster, "consume", created)
     assert COUNT <= sent["messages"] < got["messages"] <= sent["messages"] + 1 + TASKS
     assert got["bytes"] == got["messages"] * 128
