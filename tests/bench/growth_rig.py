@@ -1,6 +1,5 @@
 """The clients and meters of `growth.py`. Clients block, and do little but copy bytes."""
 
-import json
 import os
 import re
 import socket
@@ -10,7 +9,6 @@ import time
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from broker_trio.model.codes import RequestCode
 from broker_trio.store import snapshot
 from broker_trio.store.recovery.watermarks import WATERMARKS_PATH, Watermarks
 from broker_trio.wire.frames.command import RESPONSE, Serialize
@@ -139,8 +137,7 @@ class Meter:
 
     def until_flushed(self):
         """Wait until the consume queues are on disk, which is part of the cost of a send."""
-        facts = raw.ask(self.broker.address, RequestCode.GET_BROKER_RUNTIME_INFO)
-        end = int(json.loads(facts.body)["table"]["commitLogMaxOffset"])
+        end = int(raw.runtime_info(self.broker.address)["commitLogMaxOffset"])
         path = self.broker.store / WATERMARKS_PATH
 
         def is_flushed():

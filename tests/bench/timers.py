@@ -21,7 +21,6 @@ import time
 from contextlib import contextmanager
 from pathlib import Path
 
-from broker_trio.model.codes import RequestCode
 from tests.interop import raw
 from tests.interop.clusters import Program, listens, ours
 from tests.interop.waiting import wait_for
@@ -98,8 +97,7 @@ class Measured:
 
     def until_pending(self, count):
         def holds():
-            answer = raw.ask(self.program.address, RequestCode.GET_BROKER_RUNTIME_INFO)
-            table = json.loads(answer.body)["table"]
+            table = raw.runtime_info(self.program.address)
             return (table["timerCongestNum"], table["timerOffsetBehind"]) == (str(count), "0")
 
         wait_for(holds, f"{count} pending", 1_800)

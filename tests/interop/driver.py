@@ -13,11 +13,9 @@ import threading
 from collections.abc import Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import Any, Final, Protocol
 
-from broker_trio.model.codes import RequestCode
 from tests.interop import raw
 from tests.interop.clusters import Cluster
 from tests.interop.waiting import wait_for
@@ -145,10 +143,8 @@ class Driver(LineProcess):
 
 def wait_until_readable(cluster: HasNameserver) -> None:
     """Apache acknowledges a send before the message is in its queue and in the key index."""
-
-    def is_dispatched(broker: str) -> bool:
-        answer = raw.ask(broker, RequestCode.GET_BROKER_RUNTIME_INFO)
-        return int(json.loads(answer.body)["table"]["dispatchBehindBytes"]) <= 0
-
     if isinstance(cluster, Cluster) and cluster.name == "apache":
-        wait_for(partial(is_dispatched, cluster.broker), "Apache dispatches all messages")
+        wait_for(
+            lambda: int(raw.runtime_info(cluster.broker)["dispatchBehindBytes"]) <= 0,
+            "Apache dispatches all messages",
+        )

@@ -1,11 +1,12 @@
 """A blocking connection that asks raw requests: for what no client would send."""
 
+import json
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from broker_trio.model.codes import LanguageCode
+from broker_trio.model.codes import LanguageCode, RequestCode
 from broker_trio.wire.frames.command import RESPONSE, Command, Ext, Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
@@ -54,3 +55,8 @@ def ask(address: str, code: int, ext: Ext | None = None, body: bytes = b"") -> C
     """One question on a connection of its own."""
     with connected(address) as connection:
         return connection.ask(code, ext, body)
+
+
+def runtime_info(broker: str) -> dict[str, str]:
+    """The table that `mqadmin brokerStatus` prints."""
+    return json.loads(ask(broker, RequestCode.GET_BROKER_RUNTIME_INFO).body)["table"]

@@ -110,8 +110,7 @@ def log_of(folder: Path, end: int) -> bytes:
 
 
 def end_of(broker: Program) -> int:
-    table = json.loads(raw.ask(broker.address, Code.GET_BROKER_RUNTIME_INFO).body)["table"]
-    return int(table["commitLogMaxOffset"])
+    return int(raw.runtime_info(broker.address)["commitLogMaxOffset"])
 
 
 def say(text: str) -> None:

@@ -1,6 +1,5 @@
 """Java consumers when the master is away: they read on at the slave and come back, unconfigured."""
 
-import json
 import time
 from typing import Final
 
@@ -63,8 +62,7 @@ def _far_behind(pair: Pair, topic: str, count: int) -> None:
 
 def _served(address: str) -> int:
     """How many messages a broker gave to consumers."""
-    answer = raw.ask(address, RequestCode.GET_BROKER_RUNTIME_INFO)
-    return int(json.loads(answer.body)["table"]["msgGetTotalTodayNow"])
+    return int(raw.runtime_info(address)["msgGetTotalTodayNow"])
 
 
 def _committed(address: str, group: str, topic: str) -> int:
