@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 PROGRAM = [sys.executable, "-m", "broker_trio"]
+READY_S = 120.0
 DRILL_S = 600.0
 pytestmark = pytest.mark.interop
 
@@ -54,10 +55,11 @@ def drill(home: Path, *words: str, code: int = 0) -> tuple[dict[str, Any], str]:
 def read_until(running: "subprocess.Popen[str]", text: str) -> str:
     """The first line with this text that a drill says."""
     assert running.stderr is not None
-    said = ""
+    said, deadline = "", time.monotonic() + READY_S
     while text not in (line := running.stderr.readline()):
         assert line, f"it ended by itself:\n{said}"
         said += line
+        assert time.monotonic() < deadline, said
     return line
 
 
