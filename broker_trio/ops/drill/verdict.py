@@ -8,8 +8,9 @@ A broken promise fails the drill. Missing proof leaves it inconclusive: no fault
 cluster was not well before, the drill was aborted, or not all queues were read.
 """
 
+import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -31,6 +32,7 @@ from broker_trio.ops.drill.timeline import (
 )
 from broker_trio.ops.ledger.evidence import Evidence
 from broker_trio.ops.ledger.judge import judge
+from broker_trio.ops.ledger.records import SendOutcome
 from broker_trio.ops.ledger.report import Demands, Report, Verdict
 
 STEADY_MIN: Final = 10  # acknowledgements before the fault that prove a steady state
@@ -97,7 +99,7 @@ def outcome_of(folder: Folder) -> DrillOutcome:
         *_state(folder, drill, fault),
         *(_automatic(made, folder, drill) if run.takeover == "auto" and fault else ()),
         *_clients(folder, drill, fault),
-        *_times(made, drill, stood_still_s(marks, fault or 0), human=run.human),
+        *_times(made, folder, drill, fault),
     ]
     _doubt_what_was_cut_short(made.checks, folder, drill, fault)
     broken = [c for c in made.checks if c.ok is False]
@@ -230,7 +232,7 @@ def _clients(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
         enough = len(looks) >= READS_MIN
         found.append(Check("reads go on", "all of them", text, ok=not wrong if enough else None))
     if drill.causes and fault is not None:
-        causes = Counter(folder_causes(folder, fault, healed))
+        causes = _failures(folder, fault, healed or math.inf)
         wrong = Counter({cause: n for cause, n in causes.items() if cause not in drill.causes})
         wanted = " or ".join(sorted(drill.causes))
         found.append(
@@ -240,16 +242,15 @@ def _clients(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
     return found
 
 
-def folder_causes(folder: Folder, fault: int, healed: int | None) -> list[str]:
-    """Causes of the sends that failed between fault and healing."""
-    return [
-        outcome.cause or outcome.how
-        for writer in folder.evidence.writers.values()
-        for outcome in writer.outcomes.values()
-        if outcome.how != "ok"
-        and writer.wall_ms(outcome.t) >= fault
-        and (healed is None or writer.wall_ms(outcome.t) < healed)
-    ]
+def _outcomes(folder: Folder, since: float, until: float) -> Iterator[SendOutcome]:
+    """The sends that ended between two times of the wall clock, in milliseconds."""
+    for writer in folder.evidence.writers.values():
+        yield from (o for o in writer.outcomes.values() if since <= writer.wall_ms(o.t) < until)
+
+
+def _failures(folder: Folder, since: float, until: float) -> Counter[str]:
+    """The causes of those that were not acknowledged."""
+    return Counter(o.cause or o.how for o in _outcomes(folder, since, until) if o.how != "ok")
 
 
 def _told(causes: Counter[str]) -> str:
@@ -272,21 +273,18 @@ def _writers(folder: Folder) -> list[Check]:
 
 
 def _steady(folder: Folder, fault: int | None) -> Check:
-    wanted = f"{STEADY_MIN} acknowledged sends, no failures"
+    """Check the last `steady_s` before the fault; a slow controller may take much longer to it."""
+    seconds = folder.run.steady_s
+    wanted = f"{STEADY_MIN} acknowledged sends, no failures in the last {seconds:g} s"
     if fault is None:
         return Check("steady before", wanted, "no fault was recorded", ok=None)
-    acks = failures = 0
     since = max(
         (m.at_ms for m in folder.marks if m.name == "steady" and m.at_ms < fault), default=0
     )
-    for writer in folder.evidence.writers.values():
-        for outcome in writer.outcomes.values():
-            at = writer.wall_ms(outcome.t)
-            if since <= at < fault:
-                acks += outcome.how == "ok"
-                failures += outcome.how != "ok"
+    acks = sum(outcome.how == "ok" for outcome in _outcomes(folder, since, fault))
+    failures = _failures(folder, max(since, fault - 1_000 * seconds), fault)
     ok = True if acks >= STEADY_MIN and not failures else None
-    return Check("steady before", wanted, f"{acks} acknowledged, {failures} not", ok)
+    return Check("steady before", wanted, f"{acks} acknowledged{_told(failures)}", ok)
 
 
 def stood_still_s(marks: Sequence[DrillMark], since_ms: int) -> float:
@@ -294,19 +292,19 @@ def stood_still_s(marks: Sequence[DrillMark], since_ms: int) -> float:
     return sum(float(m.text) for m in marks if m.name == "stood_still" and m.at_ms >= since_ms)
 
 
-def _times(made: DrillOutcome, drill: Drill, still_s: float, *, human: bool) -> list[Check]:
+def _times(made: DrillOutcome, folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
     """Check the recovery times; without a fault there is nothing to measure.
 
     A goal that is missed by no more than the observer's own stalls is not proved, in either
     direction. A person is timed, and has no goal but to repair the pair.
     """
-    found, fault = [], made.moments[0].at_ms is not None
+    found, still_s = [], stood_still_s(folder.marks, fault or 0)
     still = f"; the observer itself stalled for {still_s:.1f} s"
     goals = (
         (
             "recovery (RTO)",
             made.rto_s,
-            PATIENCE_S if human and drill.rto_max_s else drill.rto_max_s,
+            PATIENCE_S if folder.run.human and drill.rto_max_s else drill.rto_max_s,
         ),
         ("recovery after the healing", made.after_heal_s, drill.after_heal_max_s),
         ("longest gap", made.gap_s, drill.gap_max_s),
@@ -319,7 +317,7 @@ def _times(made: DrillOutcome, drill: Drill, still_s: float, *, human: bool) -> 
                 ok, text = None, text + still
             found.append(Check(name, f"at most {most:g} s", text if fault else "no fault", ok))
     if drill.errors_max is not None:
-        errors = made.ledger.failed + made.ledger.unknown
+        errors = made.ledger.failed + made.ledger.unknown - _failures(folder, 0, fault or 0).total()
         ok = errors <= drill.errors_max if fault else None
         text = f"{errors}"
         if ok is False and still_s:

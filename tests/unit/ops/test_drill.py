@@ -281,6 +281,21 @@ def test_steady_state_starts_after_the_last_failure() -> None:
     assert check_of(made.outcome(), "steady before").ok is True
 
 
+@pytest.mark.parametrize(("steady_s", "ok"), [(6.0, True), (8.0, None)])
+def test_only_failures_within_the_steady_time_void_a_drill(steady_s, ok) -> None:
+    """A slow controller injects the fault long after the sends were found steady."""
+    made = Made(outage=(12.0, 13.0), cause="timeout", run=run_of(steady_s=steady_s))
+    check = check_of(made.outcome(), "steady before")
+    assert check.ok is ok
+    assert check.found == "90 acknowledged" + ("" if ok else ", 10 timeout")
+
+
+@pytest.mark.parametrize(("begins", "ok"), [(2.0, True), (FAULT_S, False)])
+def test_only_failures_since_the_fault_count_against_its_limit(begins, ok) -> None:
+    made = Made(outage=(begins, begins + 1), run=run_of("lose_nameserver"))
+    assert check_of(made.outcome(), "sends not acknowledged").ok is ok
+
+
 def test_an_observer_that_stood_still_proves_no_failure_of_others() -> None:
     """A machine without time for the ledger makes gaps of its own: inconclusive, never a pass.
 
