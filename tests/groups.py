@@ -59,6 +59,8 @@ SECURITY: Final = _product("access remoting/tls runtime/tls wire/access ops/secu
 STORE: Final = _product("store native")
 ALL_CORES: Final = 64.0
 """For a group that judges speed, so that nothing runs beside it."""
+DRILL_CORES: Final = 1.4
+"""More than their average: a drill's sends time out after 2 s, so its hosts must not starve."""
 
 GROUPS: Final = (
     Group("deploy", _files("fleet", "install_page"), 300, 1.4, is_required=True),
@@ -81,12 +83,12 @@ GROUPS: Final = (
     Group("fleet-alerts", _files("fleet", "monitoring"), 1200, 0.5, PLAYBOOKS + ALERTS),
     Group("fleet-runbooks",
           (*_files("fleet", "host_runbooks"), "tests/fleet/test_drills.py::test_normal_load"),
-          850, 0.6, PLAYBOOKS + ALERTS),
+          850, DRILL_CORES, PLAYBOOKS + ALERTS),
     Group("fleet-outage-drills",
           tuple(f"tests/fleet/test_drills.py::test_drill_passes_on_hosts[{begin}_"
                 for begin in ("lose", "forget", "disk")),
-          950, 0.8, DRILLS + PAIRS),
-    Group("fleet-drills", _files("fleet", "drills"), 1050, 0.9, DRILLS + PAIRS),
+          950, DRILL_CORES, DRILLS + PAIRS),
+    Group("fleet-drills", _files("fleet", "drills"), 1050, DRILL_CORES, DRILLS + PAIRS),
     Group("fleet-drill-safety", _files("fleet", "drill_safety"), 1300, 0.7, DRILLS),
     Group("fleet-large", _files("fleet", "asking_host"), 350, 1.2, PLAYBOOKS),
     Group("fleet-busy", _files("fleet", "no_false_takeover"), 100, ALL_CORES, PAIRS),
