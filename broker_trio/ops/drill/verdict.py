@@ -8,7 +8,6 @@ A broken promise fails the drill. Missing proof leaves it inconclusive: no fault
 cluster was not well before, the drill was aborted, or not all queues were read.
 """
 
-import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -232,7 +231,7 @@ def _clients(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
         enough = len(looks) >= READS_MIN
         found.append(Check("reads go on", "all of them", text, ok=not wrong if enough else None))
     if drill.causes and fault is not None:
-        causes = _failures(folder, fault, healed or math.inf)
+        causes = _failures(folder, fault, healed)
         wrong = Counter({cause: n for cause, n in causes.items() if cause not in drill.causes})
         wanted = " or ".join(sorted(drill.causes))
         found.append(
@@ -242,13 +241,16 @@ def _clients(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
     return found
 
 
-def _outcomes(folder: Folder, since: float, until: float) -> Iterator[SendOutcome]:
-    """The sends that ended between two times of the wall clock, in milliseconds."""
+def _outcomes(folder: Folder, since: float, until: int | None) -> Iterator[SendOutcome]:
+    """The sends that ended between two times of the wall clock, in milliseconds; None: the end."""
     for writer in folder.evidence.writers.values():
-        yield from (o for o in writer.outcomes.values() if since <= writer.wall_ms(o.t) < until)
+        for outcome in writer.outcomes.values():
+            at = writer.wall_ms(outcome.t)
+            if since <= at and (until is None or at < until):
+                yield outcome
 
 
-def _failures(folder: Folder, since: float, until: float) -> Counter[str]:
+def _failures(folder: Folder, since: float, until: int | None) -> Counter[str]:
     """The causes of those that were not acknowledged."""
     return Counter(o.cause or o.how for o in _outcomes(folder, since, until) if o.how != "ok")
 
