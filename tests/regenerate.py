@@ -19,7 +19,7 @@ from tests.docs import (
     settings_page,
 )
 from tests.interop.promises import page as promises_page
-from tests.unit.ops import inventory_page, settings_keys
+from tests.unit.playbooks import inventory_page, settings_keys
 
 ROOT = Path(__file__).parents[1]
 

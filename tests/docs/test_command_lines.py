@@ -18,7 +18,7 @@ import pytest
 import yaml
 
 from broker_trio.cli.main import cli
-from tests.unit.ops.playbooks import PLAYBOOKS, ROOT, inventory_module
+from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, inventory_module
 
 PAGES = [ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("[gip]*/README.md")]
 COMMENTED = [

@@ -15,7 +15,7 @@ import yaml
 
 from broker_trio.ops.runbooks import load_runbooks
 from tests.docs.test_command_lines import mistakes
-from tests.unit.ops.playbooks import PLAYBOOKS, ROOT
+from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT
 
 MESSAGE_KEYS = ("msg", "fail_msg", "success_msg", "advice")
 NAME_IN_PROSE = r"(?!with |is |scrapes )"

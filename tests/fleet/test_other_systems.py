@@ -22,8 +22,8 @@ from tests.fleet.grafana_stub import build_stub
 from tests.fleet.plays import TOPIC, Play, booted
 from tests.fleet.watched import Compact
 from tests.interop.waiting import wait_for
-from tests.unit.ops.archives import publish, served
-from tests.unit.ops.playbooks import PLAYBOOKS, tree
+from tests.unit.playbooks.archives import publish, served
+from tests.unit.playbooks.playbooks import PLAYBOOKS, tree
 
 pytestmark = pytest.mark.fleet
 PROGRAMS = {

@@ -15,7 +15,7 @@ import pytest
 
 from tests.interop.pairs import NAME, Pair
 from tests.interop.waiting import wait_for
-from tests.unit.ops.playbooks import filters, plugin
+from tests.unit.playbooks.playbooks import filters, plugin
 
 SENT = [f"message {number}" for number in range(300)]
 SAVED = {

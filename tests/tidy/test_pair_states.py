@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from broker_trio.model.pair import LEADING, OWNING, PairState
-from tests.unit.ops.playbooks import plugin
+from tests.unit.playbooks.playbooks import plugin
 
 ROOT = Path(__file__).parents[2]
 HOMES = {"broker_trio/model/pair.py", "playbooks/plugins/module_utils/rmq_pairs.py"}

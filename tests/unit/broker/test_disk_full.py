@@ -6,9 +6,9 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from broker.fakes import SMALL, running, send_fields
 from broker_trio.broker.metrics.samples import broker_samples
 from broker_trio.model.topic import TopicConfig
+from tests.unit.broker.fakes import SMALL, running, send_fields
 
 COUNT = 60  # of 60,000 bytes, which fill three segments and a half
 

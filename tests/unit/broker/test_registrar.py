@@ -7,7 +7,6 @@ from itertools import pairwise
 import pytest
 import trio
 
-from broker.fakes import Tables
 from broker_trio.broker.registrar import SLICE, BrokerIdentity, Registrar, masked
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.route import QueueData
@@ -18,6 +17,7 @@ from broker_trio.wire.bodies.route import decode_route
 from broker_trio.wire.bodies.topic_config import TopicConfigSerializeWrapper
 from broker_trio.wire.frames.command import OUR_VERSION, Command, Serialize
 from broker_trio.wire.records.record import body_crc
+from tests.unit.broker.fakes import Tables
 from tests.unit.wire.whole import decode_register_body
 
 NS = ("n1:9876", "n2:9876")

@@ -5,9 +5,8 @@ from pathlib import Path
 import pytest
 
 from broker_trio.ops.access import default_nameservers as here
-
-from .commands import Run
-from .fake_cluster import FakeCluster
+from tests.unit.cli.commands import Run
+from tests.unit.cli.fake_cluster import FakeCluster
 
 
 @pytest.fixture(autouse=True)

@@ -12,9 +12,8 @@ from click.testing import Result
 
 from broker_trio.testing.options import Options
 from broker_trio.testing.threaded import ThreadedRocketMQ, open_threaded
+from tests.unit.cli.commands import invoke
 from tests.unit.client.admin.cluster import Running
-
-from .commands import invoke
 
 T = TypeVar("T")
 

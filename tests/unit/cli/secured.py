@@ -17,8 +17,7 @@ from broker_trio.model.parse.toml import read_toml
 from broker_trio.ops.access.identity import sections_of
 from broker_trio.runtime.host import read_file
 from broker_trio.testing import Options, embedded, open_threaded
-
-from .commands import invoke
+from tests.unit.cli.commands import invoke
 
 
 @dataclass

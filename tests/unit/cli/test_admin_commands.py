@@ -8,9 +8,8 @@ from click.shell_completion import BashComplete
 
 from broker_trio import __version__
 from broker_trio.cli.main import cli
+from tests.unit.cli.live import Live, live
 from tests.unit.client.admin.cluster import Running
-
-from .live import Live, live
 
 
 @pytest.fixture(scope="module")

@@ -13,8 +13,7 @@ from broker_trio.client.routes.nameservers import masters, read_queues, write_qu
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.route import BrokerData, MessageQueue, QueueData, TopicRouteData
 from broker_trio.remoting.client import RemotingClient, Unreachable
-
-from .fake_cluster import BROKER, NAMESERVER, FakeCluster
+from tests.unit.cli.fake_cluster import BROKER, NAMESERVER, FakeCluster
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])

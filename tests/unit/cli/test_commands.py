@@ -15,9 +15,8 @@ from broker_trio.model.message import MessageExt, SysFlag
 from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.client import ByteStream
 from broker_trio.wire.frames.command import Serialize
-
-from .commands import Run, invoke
-from .fake_cluster import BROKER, NAMESERVER, FakeCluster
+from tests.unit.cli.commands import Run, invoke
+from tests.unit.cli.fake_cluster import BROKER, NAMESERVER, FakeCluster
 
 
 def test_a_topic_is_created_on_the_masters(run: Run, cluster: FakeCluster) -> None:

@@ -26,10 +26,9 @@ from broker_trio.ops.drill.run.session import end_alone
 from broker_trio.ops.errors import Failure, NobodyReached
 from broker_trio.ops.ledger.read import PulledBatch, Stored
 from broker_trio.runtime.clock import RealClock
+from tests.unit.cli.commands import invoke
 from tests.unit.ops.drills import Made, run_of
 from tests.unit.ops.grafana import TOKEN, serving
-
-from .commands import invoke
 
 SLEEP = "import time; time.sleep(600)"
 DEADLINE_S = 60.0

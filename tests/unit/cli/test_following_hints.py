@@ -18,8 +18,7 @@ from broker_trio.ops.access.target import ClusterTarget
 from broker_trio.ops.errors import Failure
 from broker_trio.testing import Options, open_threaded
 from tests.interop.waiting import wait_for
-
-from .commands import invoke
+from tests.unit.cli.commands import invoke
 
 pytestmark = pytest.mark.slow
 PAIR = """

@@ -6,9 +6,8 @@ import pytest
 
 from broker_trio.ops.access import default_nameservers as here
 from broker_trio.ops.access.default_nameservers import ENVIRONMENT
-
-from .commands import Run
-from .fake_cluster import NAMESERVER
+from tests.unit.cli.commands import Run
+from tests.unit.cli.fake_cluster import NAMESERVER
 
 BROKER_FILE = """broker_name = "broker-a"
 listen = "10.0.0.4:10911"

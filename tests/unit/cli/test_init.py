@@ -8,8 +8,8 @@ import pytest
 from click.testing import CliRunner, Result
 
 from broker_trio.cli.main import cli
-from tests.unit.ops.inventories import SETTINGS
-from tests.unit.ops.rendered import Rendered
+from tests.unit.playbooks.inventories import SETTINGS
+from tests.unit.playbooks.rendered import Rendered
 
 SMALL = ("--nameservers", "10.0.0.1", "--broker", "10.0.0.1")
 

@@ -9,8 +9,7 @@ import pytest
 import trio
 
 from broker_trio.ops.access.run import run_loop
-
-from .live import live
+from tests.unit.cli.live import live
 
 
 def test_ctrl_c_comes_at_an_await() -> None:

@@ -9,9 +9,8 @@ import pytest
 from broker_trio.model.pair import SettingDifference
 from broker_trio.ops.migration import comparison
 from broker_trio.ops.migration.comparison import BrokerComparison, ContentDifference
-
-from .commands import Run, invoke
-from .test_classic import MASTER, NAME, SLAVE, FakeFollower
+from tests.unit.cli.commands import Run, invoke
+from tests.unit.cli.pair.test_classic import MASTER, NAME, SLAVE, FakeFollower
 
 CONF = """\
 # comment

@@ -7,8 +7,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.message import by_kind
 from broker_trio.wire.headers.send import ConsumerSendMsgBackRequestHeader
-
-from .live import live
+from tests.unit.cli.live import live
 
 ALL_KINDS = {"delay": 1, "timer": 8, "transaction": 1}
 

@@ -7,10 +7,9 @@ import pytest
 
 from broker_trio.client.errors import NoAnswer
 from broker_trio.client.routes.calls import Calls
+from tests.unit.cli.live import Live, live
+from tests.unit.cli.test_admin_commands import consumed, dead, filled
 from tests.unit.client.admin.cluster import Running
-
-from .live import Live, live
-from .test_admin_commands import consumed, dead, filled
 
 
 @pytest.fixture(scope="module")

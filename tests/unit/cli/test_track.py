@@ -11,8 +11,7 @@ from broker_trio.client.admin.connections import Member
 from broker_trio.model.names import TRACE_TOPIC
 from broker_trio.ops.diagnosis.stalls import process_text
 from broker_trio.wire.records.traces import TraceStep, encode_step
-
-from .live import Live, live
+from tests.unit.cli.live import Live, live
 
 
 @pytest.fixture(scope="module")

@@ -2,8 +2,7 @@
 
 from broker_trio.broker.transactions import listing
 from broker_trio.broker.transactions.history import TransactionHistory
-
-from .live import live
+from tests.unit.cli.live import live
 
 
 def test_list_and_resume(monkeypatch):

@@ -19,7 +19,7 @@ from broker_trio import connect
 from broker_trio.ops.drill.page import page as report_page
 from broker_trio.ops.drill.report import document
 from broker_trio.ops.drill.verdict import outcome_of
-from tests.unit.cli.test_up_real import running
+from tests.unit.cli.up.test_real import running
 from tests.unit.ops.drills import Made
 
 from .served import SHOP

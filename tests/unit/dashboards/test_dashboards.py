@@ -30,7 +30,7 @@ from tests.interop.faults import FAULTS
 from tests.interop.monitored import binary
 from tests.interop.runbooks import ON_HOSTS, RUN_HERE
 from tests.interop.seen_firing import missing, seen
-from tests.unit.ops.playbooks import page_of
+from tests.unit.playbooks.playbooks import page_of
 
 BOARDS = sorted((ROOT / "grafana/dashboards").glob("*.json"))
 RULE_TESTS = sorted((ROOT / "grafana/rules_test").glob("*.yml"))

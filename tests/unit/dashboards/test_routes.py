@@ -18,7 +18,7 @@ from grafana.src.__main__ import ROOT
 from grafana.src.alerts import ALERTS
 from tests.interop.faults import FAULTS
 from tests.interop.monitored import alertmanager_command, binary, child, wait_until_ready
-from tests.unit.ops.playbooks import plugin
+from tests.unit.playbooks.playbooks import plugin
 
 TEMPLATE = ROOT / "playbooks/roles/alertmanager/templates/alertmanager.yml.j2"
 HOOK = {"webhook_configs": [{"url": "http://127.0.0.1:9/hook"}]}

@@ -11,7 +11,7 @@ import pytest
 from broker_trio.cli.bundle import tags_by_cpu
 from broker_trio.model.errors import ConfigError
 from broker_trio.ops.bundle import lock_of, manifest_of, tar_of, wheel_of
-from tests.unit.ops.playbooks import plugin
+from tests.unit.playbooks.playbooks import plugin
 
 FILES = {
     "broker_trio-0.3.0-py3-none-any.whl": b"ours",

@@ -1,0 +1,120 @@
+"""Doctor asks the programs of its own host whether they serve, at doors of this test."""
+
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from threading import Thread
+
+import pytest
+
+from broker_trio.cli.doctor import local_programs
+from broker_trio.metrics.http import Readiness
+from broker_trio.ops.doctor.findings import Finding
+from tests.unit.cli.commands import invoke
+
+RECOVERS = Readiness(ready=False, reasons=("recovering the store",), progress={"logs": 0.43})
+
+
+@contextmanager
+def door(said: Readiness) -> Iterator[str]:
+    """Its address; answers as a program's own does."""
+
+    class Says(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            assert self.path == "/readyz"
+            body = said.to_json()
+            self.send_response(200 if said.ready else 503)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        def log_message(self, *_: object) -> None:
+            """Says nothing."""
+
+    with HTTPServer(("127.0.0.1", 0), Says) as server:
+        thread = Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
+        thread.start()
+        try:
+            yield f"127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
+            thread.join()
+
+
+def put(folder: Path, name: str, address: str) -> None:
+    folder.mkdir(exist_ok=True)
+    (folder / name).write_text(f'[http]\naddress = "{address}"\n')
+
+
+def test_each_server_of_the_host_is_checked(told: Path) -> None:
+    with door(Readiness(ready=True)) as good, door(RECOVERS) as bad:
+        put(told, "nameserver.toml", good)
+        put(told, "broker-a-1.toml", f"0.0.0.0:{bad.partition(':')[2]}")
+        broker, nameserver = local_programs.of_this_host()
+        done = invoke("doctor", "--host", "--json")
+    assert nameserver == Finding("ok", "serves", "nameserver", f"ready at http://{good}/readyz")
+    assert broker == Finding(
+        "fail", "serves", "broker-a-1",
+        "running, but not ready: recovering the store (logs 43%)",
+        "journalctl -u broker-trio-broker@broker-a-1 -n 50",
+    )  # fmt: skip
+    assert done.exit_code == 1
+    assert broker._asdict() in json.loads(done.stdout)["findings"]
+
+
+def test_unanswered_http_port_is_a_failure(told: Path) -> None:
+    with door(RECOVERS) as address:
+        pass
+    put(told, "nameserver.toml", address)
+    (found,) = local_programs.of_this_host()
+    assert (found.level, found.advice) == ("fail", "systemctl status broker-trio-nameserver")
+    assert found.text == f"no response at http://{address}/readyz within 2 s"
+
+
+def test_server_without_an_http_port_is_named(told: Path) -> None:
+    put(told, "broker-a-1.toml", "")
+    (found,) = local_programs.of_this_host()
+    assert (found.level, found.subject) == ("info", "broker-a-1")
+    assert "has no HTTP listener" in found.text
+    assert found.advice == "systemctl status broker-trio-broker@broker-a-1"
+
+
+def test_config_without_an_http_port_uses_the_default(told: Path) -> None:
+    """A nameserver's default differs from a broker's."""
+    told.mkdir()
+    for name in ("broker-a-1.toml", "nameserver.toml"):
+        (told / name).write_text("[http]\nseries_max = 9" if name.startswith("b") else "")
+    doors = [local_programs.endpoint_of(path) for path in sorted(told.iterdir())]
+    assert doors == [("127.0.0.1:10913", "", None), ("127.0.0.1:9878", "", None)]
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        ("[http", "invalid TOML"),
+        ("http = 3", "not a section"),
+        ("[http]\naddress = 3", "not host:port"),
+        (None, "Is a directory"),
+    ],
+)
+def test_unreadable_config_file_is_reported(told: Path, text: str | None, problem: str) -> None:
+    told.mkdir()
+    path = told / "nameserver.toml"
+    path.mkdir() if text is None else path.write_text(text)
+    (found,) = local_programs.of_this_host()
+    assert (found.level, found.subject) == ("warn", "nameserver")
+    assert problem in found.text
+    assert found.advice == f"broker-trio nameserver --config {path} --check"
+
+
+def test_nothing_is_reported_if_nothing_is_installed(told: Path) -> None:
+    assert local_programs.of_this_host() == []
+    told.mkdir()
+    assert local_programs.of_this_host() == []
+
+
+@pytest.mark.parametrize("body", [b"", b"[]", b"<html>", b'{"reasons": 3}'])
+def test_foreign_http_response_is_shown(body: bytes) -> None:
+    assert local_programs.reasons_in(body) == repr(body)

@@ -1,0 +1,133 @@
+"""`pair status` and `promote` where the broker is a slave of an Apache master."""
+
+import json
+
+import msgspec
+import pytest
+
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.message import PendingCount
+from broker_trio.model.pair import Following, MemberStatus
+from broker_trio.model.route import BrokerData
+from broker_trio.remoting.client import ByteStream
+from broker_trio.wire.bodies import pair as bodies
+from broker_trio.wire.bodies.route import ClusterInfo, encode_cluster_info
+from broker_trio.wire.frames.command import Command
+from tests.unit.cli.commands import Run
+from tests.unit.cli.fake_cluster import NAMESERVER
+from tests.unit.client.fake_net import FakeStream, no, yes
+
+NAME, MASTER, SLAVE = "broker-a", "127.0.0.1:10911", "127.0.0.1:20911"
+LEVEL = Following(
+    master=MASTER, following=True, answers=True, master_end=900, answered_ms=200, still_ms=5_000,
+    tables_ms=400,
+)  # fmt: skip
+
+
+class FakeFollower:
+    """A nameserver and an Apache master, which know nothing of ours, and their slave."""
+
+    def __init__(self) -> None:
+        self.following = LEVEL
+        self.log_end = 900
+        self.later: list[Following] = []  # one for each of the next statuses
+        self.orders: list[bodies.Order] = []
+
+    async def connect(self, address: str) -> ByteStream:
+        return FakeStream(lambda command: self.answer(address, command))
+
+    def answer(self, address: str, command: Command) -> Command:
+        if command.code == RequestCode.GET_BROKER_CLUSTER_INFO and address == NAMESERVER:
+            data = BrokerData("DefaultCluster", NAME, {0: MASTER, 1: SLAVE})
+            info = ClusterInfo({NAME: data}, {"DefaultCluster": [NAME]})
+            return yes(encode_cluster_info(info, command.serialize))
+        if address != SLAVE:
+            return no(ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
+        if command.code == RequestCode.PAIR_ORDER:
+            self.orders.append(bodies.decode(command.body, bodies.Order))
+            self.following = msgspec.structs.replace(self.following, promoted=True)
+        elif command.code == RequestCode.PAIR_STATUS and self.later:
+            self.following = self.later.pop(0)
+        status = MemberStatus(
+            pending=(PendingCount("delay", 2), PendingCount("delay", 1, "0.8")),
+            broker_name=NAME,
+            replica_id=1,
+            address=SLAVE,
+            state="owner" if self.following.promoted else "following Apache",
+            log_end=self.log_end,
+            durable_end=self.log_end,
+            classic=self.following,
+        )
+        return yes(bodies.encode(status))
+
+
+@pytest.fixture
+def follower() -> FakeFollower:
+    return FakeFollower()
+
+
+@pytest.fixture
+def run(follower: FakeFollower) -> Run:
+    return Run(follower.connect, ("-n", NAMESERVER))
+
+
+def test_status_shows_progress_and_the_next_step(run: Run) -> None:
+    shown = run("pair", "status", NAME, code=0)
+    running = f"not yet  the old master {MASTER} is still running"
+    for text in ("following Apache", "900", running, "brokerPermission"):
+        assert text in shown.output
+
+
+def test_it_is_not_promoted_beside_its_master(run: Run, follower: FakeFollower) -> None:
+    done = run("promote", f"{NAME}/1", "--yes", "--wait", "0.1", code=3)
+    assert f"the old master {MASTER} is still running" in done.stderr
+    assert not follower.orders
+
+
+def test_known_missing_messages_need_accept_loss(run: Run, follower: FakeFollower) -> None:
+    follower.following = msgspec.structs.replace(LEVEL, answers=False, master_end=5_000)
+    done = run("promote", f"{NAME}/1", "--yes", code=3)
+    assert "it lacks" in done.output
+    done = run("promote", f"{NAME}/1", "--yes", "--accept-loss", "--reason", "burnt", "--json")
+    assert done.exit_code == 0, done.output
+    told = json.loads(done.stdout)
+    assert told["verdict"] == "done"
+    assert "known to have stored" in told["plan"]["loss"]
+    assert follower.orders[0].risk is not None
+
+
+def test_promote_shows_its_plan_and_has_nothing_to_do_again(
+    run: Run, follower: FakeFollower
+) -> None:
+    follower.following = msgspec.structs.replace(
+        LEVEL, answers=False, unserved={"rmq_sys_wheel_timer": 3}
+    )
+    done = run("promote", f"{NAME}/1", "--yes", code=0)
+    for text in ("accepts writes", "lost     nothing", "rmq_sys_wheel_timer holds 3"):
+        assert text in done.output
+    assert [order.verb for order in follower.orders] == ["promote"]
+    again = run("promote", SLAVE, "--name", NAME, "--yes", code=0)
+    assert "already" in again.output
+    assert len(follower.orders) == 1
+
+
+def test_the_plan_of_a_promotion_names_the_pending_work(run: Run, follower: FakeFollower) -> None:
+    follower.following = msgspec.structs.replace(LEVEL, answers=False)
+    done = run("promote", f"{NAME}/1", "--dry-run", code=0)
+    assert "pending work: up to 3 delayed messages or retries" in done.output
+
+
+def test_a_master_that_was_busy_to_the_end_leaves_a_doubt(run: Run, follower: FakeFollower) -> None:
+    follower.following = msgspec.structs.replace(LEVEL, answers=False, still_ms=100)
+    done = run("promote", f"{NAME}/1", "--dry-run", code=0)
+    assert "the amount is unknown" in done.output
+
+
+def test_promote_waits_until_apaches_shutdown_has_ended(run: Run, follower: FakeFollower) -> None:
+    stopping = msgspec.structs.replace(
+        LEVEL, answers=False, answered_ms=15_000, tables_ms=15_000, closed_ms=14_000, heard_ms=900
+    )
+    follower.later = [stopping, msgspec.structs.replace(stopping, following=False)]
+    done = run("promote", f"{NAME}/1", "--yes", code=0)
+    assert f"waiting: the old master {MASTER} does not respond, but still replicates" in done.stderr
+    assert [(order.verb, order.risk) for order in follower.orders] == [("promote", None)]

@@ -1,0 +1,100 @@
+"""`pair status`, `pair pause` and `doctor` on a pair with automatic takeover."""
+
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from broker_trio.model.pair import AutomaticOrder, TakeoverStatus
+from broker_trio.ops.survival import survival
+from broker_trio.wire.bodies import pair as bodies
+from tests.unit.cli.doctor.test_pairs import Asked
+from tests.unit.cli.pair.test_pair import ADDRESSES, NAME, A, B, run
+from tests.unit.client.fake_net import yes
+
+__all__ = ["run"]  # a fixture
+
+
+class Automatic(Asked):
+    def __init__(self):
+        super().__init__()
+        both = TakeoverStatus(peer_is_auto=True, goes_on_alone=True)
+        orders = (AutomaticOrder("takeover", "master_disk", 7, 1_700_000_000_000),)
+        self.told = {
+            ADDRESSES[A]: replace(both, would="degrade", obstacle="no send waits", orders=orders),
+            ADDRESSES[B]: replace(both, would="takeover", obstacle="the master is healthy"),
+        }
+
+    def status(self, address, *, table=False):
+        found = super().status(address, table=table)
+        return replace(found, takeover=self.told[address]) if address in self.told else found
+
+    def order(self, address, order):
+        assert order.verb == "suspend"
+        self.told[address] = replace(self.told[address], paused_ms=order.for_ms)
+        return yes(bodies.encode(self.status(address)))
+
+
+@pytest.fixture
+def pair():
+    return Automatic()
+
+
+def findings(run):
+    found = json.loads(run("doctor", "--json").stdout)["findings"]
+    return {one["level"]: one["text"] for one in found if one["check"] == "takeover"}
+
+
+def test_status_shows_planned_and_past_automatic_actions(run):
+    shown = run("pair", "status", NAME).stdout
+    assert "takeover: auto\n  broker-a/1 would run degraded, but no send waits" in shown
+    assert "broker-a/2 would take over, but the master is healthy" in shown
+    assert "broker-a/1 started takeover (epoch 7): the master's disk hung" in shown
+
+
+def test_one_manual_replica_makes_the_pair_manual(run, pair):
+    del pair.told[ADDRESSES[B]]
+    assert json.loads(run("pair", "status", NAME, "--json").stdout)["takeover"] == "manual"
+    assert "works as a manual pair" in findings(run)["warn"]
+
+
+def test_a_pause_reaches_both_replicas_and_doctor_warns_until_its_end(run, pair):
+    assert run("pair", "pause", NAME, "--for", "5 min").exit_code == 0
+    assert [one.paused_ms for one in pair.told.values()] == [300_000, 300_000]
+    assert list(findings(run)) == ["warn"]
+    assert "paused for another 5 min" in findings(run)["warn"]
+    assert "broker-trio pair resume broker-a" in run("pair", "status", NAME).stdout
+    assert run("pair", "resume", NAME).exit_code == 0
+    assert list(findings(run)) == ["info"]
+    assert "not survive: the loss of 127.0.0.1, which has both replicas" in findings(run)["info"]
+
+
+def test_a_pause_names_silent_replicas_and_fails_without_any(run, pair):
+    pair.down.add(ADDRESSES[B])
+    told = json.loads(run("pair", "pause", NAME, "--json").stdout)
+    assert (told["replicas"], told["silent"]) == (["broker-a/1"], [ADDRESSES[B]])
+    pair.down.add(ADDRESSES[A])
+    assert run("pair", "pause", NAME).exit_code == 4
+
+
+@pytest.mark.parametrize("span", ["soon", "0s", "2d"])
+def test_a_pause_needs_a_time_that_ends(run, span):
+    done = run("pair", "pause", NAME, "--for", span)
+    assert done.exit_code == 2
+    assert span in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("nameservers", "fatal"),
+    [
+        ("xyz", []),
+        ("x", ["while a nameserver is down"]),
+        ("xy", ["while a nameserver is down"]),
+        ("a", ["loss of a with 1 of 1", "while a nameserver is down"]),
+        ("bx", ["loss of b with 1 of 2", "while a nameserver is down"]),
+        ("abx", ["a replica's and a nameserver's host"]),
+    ],
+)
+def test_faults_that_a_two_host_pair_does_not_survive(nameservers, fatal):
+    found = survival(["a", "b"], list(nameservers)).does_not
+    assert all(words in fault for words, fault in zip(fatal, found, strict=True))

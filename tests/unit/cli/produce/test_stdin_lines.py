@@ -1,0 +1,112 @@
+"""What becomes a message of standard input: line ends, marks, empty and endless lines."""
+
+import codecs
+import itertools
+from pathlib import Path
+
+import pytest
+
+from broker_trio.cli.produce.command import SendTally
+from broker_trio.cli.produce.stdin_lines import LINE_BYTES_MAX, InputLine, LongLine, lines_of
+from broker_trio.ops.errors import Failure
+from tests.unit.cli.commands import Run
+from tests.unit.cli.fake_cluster import FakeCluster
+
+
+async def lines(*chunks: bytes) -> list[InputLine | LongLine]:
+    """What is made of a stdin that gives these pieces, one a read, and then ends."""
+    reads = itertools.chain(chunks, itertools.repeat(b""))
+    return [line async for line in lines_of(lambda _size: next(reads), "broker-trio produce x")]
+
+
+async def test_lines_are_put_together_and_counted() -> None:
+    """However the bytes arrive; the last line needs no end."""
+    assert await lines(b"on", b"e\n\ntw", b"o\nthree") == [
+        InputLine(1, b"one"), InputLine(2, b""), InputLine(3, b"two"), InputLine(4, b"three"),
+    ]  # fmt: skip
+    assert await lines() == []
+
+
+async def test_windows_ends_lines_with_two_bytes() -> None:
+    """They are the line's end and no text; any other carriage return is the message's own."""
+    assert await lines(b"one\r", b"\n\r\na\rb\r\r\nlast\r") == [
+        InputLine(1, b"one"), InputLine(2, b""), InputLine(3, b"a\rb\r"), InputLine(4, b"last"),
+    ]  # fmt: skip
+
+
+async def test_a_mark_in_front_is_no_text() -> None:
+    """Also where it comes byte by byte; later ones, and what is no mark, stay."""
+    assert await lines(b"\xef", b"\xbb", b"\xbfone\n\xef\xbb\xbftwo\n") == [
+        InputLine(1, b"one"), InputLine(2, b"\xef\xbb\xbftwo"),
+    ]  # fmt: skip
+    assert await lines(b"\xef\xbb") == [InputLine(1, b"\xef\xbb")]
+    assert await lines(b"\xfff\xfc\n") == [InputLine(1, b"\xfff\xfc")]
+
+
+@pytest.mark.parametrize(
+    ("data", "name"),
+    [
+        ("one\n".encode("utf-16"), "UTF-16"),
+        ("one\n".encode("utf-32"), "UTF-32"),
+        ("one\r\ntwo\r\n".encode("utf-16-le"), "UTF-16LE"),
+        ("one\r\ntwo\r\n".encode("utf-16-be"), "UTF-16BE"),
+        (codecs.BOM_UTF16_BE, "UTF-16"),
+    ],
+)
+async def test_utf_16_is_refused_by_name(data: bytes, name: str) -> None:
+    """Its lines would be cut in the middle of letters; the text says how it is converted."""
+    with pytest.raises(Failure, match=f"standard input is {name},") as caught:
+        await lines(data)
+    assert caught.value.advice == f"iconv -f {name} -t UTF-8 FILE | broker-trio produce x"
+
+
+async def test_a_line_without_an_end_does_not_fill_the_memory() -> None:
+    """It comes in parts, of one line; the largest message is whole, whatever ends its line."""
+    half = b"x" * (LINE_BYTES_MAX // 2)
+    found = await lines(half, half, half, half, half, b"\r\ntwo\n", half, half, b"\r\n")
+    assert [(line.number, type(line)) for line in found] == [
+        (1, LongLine), (1, LongLine), (2, InputLine), (3, InputLine),
+    ]  # fmt: skip
+    long = [line for line in found if isinstance(line, LongLine)]
+    assert b"".join(line.part for line in long) == half * 5 + b"\r"
+    assert [(line.size, line.ended) for line in long] == [
+        (len(half) * 3, False),
+        (len(half) * 5, True),
+    ]
+
+
+def test_a_line_that_is_too_long_is_kept_and_the_next_ones_are_sent(
+    run: Run, cluster: FakeCluster, tmp_path: Path
+) -> None:
+    """Named by its number, in --rejected as it was; exit code 1."""
+    long, rejected = "x" * 5_000_000, tmp_path / "rejected"
+    stdin = f"one\n{long}\n\nfour\n"
+    result = run("produce", "orders", "--rejected", str(rejected), "--quiet", stdin=stdin)
+    assert (result.exit_code, result.stdout) == (1, "2 stored\n")
+    assert result.stderr.splitlines() == [
+        "not stored: line 2: 5000000 bytes, a message has at most 4194304",
+        "empty lines, which make no message: 1",
+        f"lines that were not stored: {rejected}",
+        "error: 2 stored, 1 refused, 0 not sent, 0 of unknown outcome",
+    ]
+    assert rejected.read_text() == f"{long}\n"
+    bodies = sorted(m.body for found in cluster.messages.values() for m in found)
+    assert bodies == [b"four", b"one"]
+
+
+def test_lines_refused_meanwhile_stand_behind_a_long_one(tmp_path: Path) -> None:
+    """A long line comes in parts, while other senders learn that theirs was not stored."""
+    tally = SendTally(tmp_path / "rejected")
+    tally.refuse(LongLine(1, b"lo", 2, ended=False))
+    tally.note(InputLine(2, b"two"), ValueError("no"), Failure("no"))  # type: ignore[arg-type]
+    tally.refuse(LongLine(1, b"ng", 4, ended=True))
+    tally.refuse(LongLine(3, b"cut", 3, ended=False))
+    tally.close()
+    assert (tmp_path / "rejected").read_bytes() == b"long\ntwo\ncut\n"
+
+
+def test_a_file_or_text_as_an_argument_is_answered_with_the_command(run: Run) -> None:
+    """Most programs take a file's name there."""
+    ended = run("produce", "orders", "my file.txt", code=2)
+    assert "broker-trio produce orders < 'my file.txt'" in ended.stderr
+    assert "broker-trio message send orders 'my file.txt'" in ended.stderr

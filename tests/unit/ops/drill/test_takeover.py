@@ -1,0 +1,200 @@
+"""Drills on a pair under automatic takeover: their steps, their demands, and who decided."""
+
+import subprocess
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import msgspec
+import pytest
+import trio
+
+from broker_trio.client.admin.pairs.view import PairView
+from broker_trio.model.pair import AutomaticOrder, MemberStatus, TakeoverStatus
+from broker_trio.ops.drill.catalogue import BY_NAME, DRILLS
+from broker_trio.ops.drill.compare import compare
+from broker_trio.ops.drill.decisions import OrderWatch, decisions_in
+from broker_trio.ops.drill.guards import StateBefore, guards_of, refused_by
+from broker_trio.ops.drill.modes import drill_of, mode_of
+from broker_trio.ops.drill.page import page
+from broker_trio.ops.drill.plot import rows_of
+from broker_trio.ops.drill.records import DrillMark, DrillRun, lines_of, marks_in
+from broker_trio.ops.drill.report import document, markdown
+from broker_trio.ops.drill.run import preconditions
+from broker_trio.ops.drill.run.pause import paused
+from tests.unit.ops.drills import (
+    ADDRESSES,
+    FAULT_S,
+    NAMESERVER,
+    ONE,
+    TWO,
+    Made,
+    changed,
+    run_of,
+    status_of,
+)
+from tests.unit.ops.ledgers import wall
+from tests.unit.playbooks.playbooks import PLAYBOOKS
+
+ARMED = TakeoverStatus(peer_is_auto=True, goes_on_alone=True)
+TAKEOVER = DrillMark(
+    at_ms=wall(FAULT_S + 2.5), name="automatic", text="takeover", who=TWO, cause="master_silent"
+)
+
+
+def replicas(
+    one: TakeoverStatus | None, two: TakeoverStatus | None, mode: str = "sync"
+) -> dict[str, MemberStatus]:
+    return {
+        ONE: msgspec.structs.replace(status_of(1, "owner"), takeover=one, mode=mode),
+        TWO: msgspec.structs.replace(status_of(2, "slave"), takeover=two, mode=mode),
+    }
+
+
+def automatic(name: str, *marks: DrillMark) -> Made:
+    made = Made(run_of(name, takeover="auto", goes_on_alone=True))
+    made.marks = [*(m for m in made.marks if m.name not in {"decided", "promoted"}), *marks]
+    return made
+
+
+@pytest.mark.parametrize(
+    ("name", "pair", "human", "mode"),
+    [
+        ("kill_master", replicas(None, None), True, "manual"),
+        ("kill_master", replicas(ARMED, None), False, "manual"),
+        ("kill_master", replicas(ARMED, ARMED), False, "auto"),
+        ("kill_master", replicas(ARMED, ARMED), True, "paused"),
+        ("kill_master", replicas(ARMED, ARMED, "async"), False, "paused"),
+        ("wrong_key", replicas(ARMED, ARMED), False, "paused"),
+    ],
+)
+def test_the_mode_follows_from_the_pairs_status(
+    *, name: str, pair: dict[str, MemberStatus], human: bool, mode: str
+) -> None:
+    """Both replicas must be automatic, and must not act for a person."""
+    assert mode_of(BY_NAME[name], PairView.of("broker-a", pair.values()), human=human) == mode
+
+
+def test_under_auto_no_drill_gives_an_order() -> None:
+    """The faults stay, and in the other modes every step does."""
+    for drill in DRILLS:
+        assert drill_of(run_of(drill.name, takeover="paused")).steps == drill.steps
+        fitted = drill_of(automatic(drill.name).run)
+        orders = {step.do for step in fitted.steps} & {"promote", "switchover", "degrade"}
+        assert drill.by_hand or not orders, drill.name
+        assert fitted.faults == drill.faults
+
+
+def test_a_pair_that_refuses_to_go_on_alone_is_timed_from_the_healing() -> None:
+    """It still takes over, and is not expected to degrade."""
+    fitted = (drill_of(run_of(name, takeover="auto")) for name in ("kill_master", "cut_pair"))
+    found = [(one.automatic, one.rto_max_s, one.after_heal_max_s) for one in fitted]
+    assert found == [("takeover", None, 60), (None, None, 30)]
+
+
+def test_report_names_the_deciding_replica_time_and_reason() -> None:
+    """The replica's order is T2."""
+    made = automatic("kill_master", TAKEOVER)
+    outcome, why = made.outcome(), "the master did not respond"
+    told = document(made.run, outcome)
+    assert (told["verdict"], told["moments"][2]["seconds"]) == ("pass", 2.5)
+    assert (told["decided"]["who"], told["decided"]["cause"]) == (TWO, "master_silent")
+    assert f"| +2.500 | {TWO} | takeover | {why} |" in markdown(made.run, outcome, [])
+    assert f"automatically, 2.5 s after the fault: {why}" in page(made.run, outcome, None, [])
+
+
+def test_moments_within_a_second_do_not_cover_each_other() -> None:
+    """The plot takes as many rows as their labels need."""
+    assert rows_of([0, 1, 2, 3, 4, 5, 90]) == [0, 1, 2, 3, 4, 5, 0]
+
+
+def test_a_pair_that_did_not_decide_fails_with_its_obstacle() -> None:
+    """After an interruption, the missing order is merely not proved."""
+    aborted = DrillMark(at_ms=wall(FAULT_S + 2), name="aborted", text="early")
+    assert automatic("kill_master", aborted).outcome().verdict == "inconclusive"
+    made = automatic("kill_master", DrillMark(at_ms=aborted.at_ms, name="not_decided"), aborted)
+    made.samples = [changed(one, obstacle="it is fenced") for one in made.samples]
+    outcome = made.outcome()
+    assert outcome.verdict == "fail"
+    assert f"no such action (it is fenced), wanted takeover by {TWO}" in outcome.reasons[0]
+
+
+def test_a_takeover_that_the_fault_does_not_need_fails() -> None:
+    """The master of a slow slave is well."""
+    outcome = automatic("slow_disk", TAKEOVER).outcome()
+    assert [check.name for check in outcome.checks if check.ok is False] == ["takeovers"]
+
+
+def test_each_new_order_is_marked_once_and_a_wrong_clock_is_not_believed() -> None:
+    """Orders from before the drill are left out."""
+    old, new, skewed = (AutomaticOrder("degrade", "slave_gone", t, t) for t in (5, 150, 9_000))
+    watch = OrderWatch(ONE)
+    assert watch.marks((old,), 100, 110) == []
+    assert [mark.at_ms for mark in watch.marks((old, new), 200, 210)] == [150]
+    assert [mark.at_ms for mark in watch.marks((old, new, skewed), 300, 310)] == [310]
+
+
+def test_a_playbooks_order_is_shown_without_paths_and_addresses() -> None:
+    """It reads as it does on a laptop."""
+    text = "/opt/broker-trio/current/bin/broker-trio promote broker-a/2 --replica a;b -n c --yes"
+    (found,) = decisions_in(run_of(), [DrillMark(at_ms=1, name="decided", text=text)])
+    assert (found.who, found.order) == ("the drill", "promote broker-a/2")
+
+
+def test_a_run_of_a_release_without_takeover_is_a_manual_one() -> None:
+    """It is read, and differs in nothing from the same run today."""
+    now = document(run_of(), Made().outcome())
+    old = {k: v for k, v in now["run"].items() if k not in {"takeover", "goes_on_alone", "steps"}}
+    assert msgspec.convert(old, DrillRun) == run_of()
+    assert [change for change in compare(now | {"run": old}, now) if change.trend] == []
+
+
+def test_a_paused_pair_refuses_a_drill() -> None:
+    """One paused replica is enough."""
+    pair = replicas(ARMED, msgspec.structs.replace(ARMED, paused_ms=90_000))
+    seen = StateBefore("c1", pair, {NAMESERVER: ADDRESSES[ONE]})
+    (guard,) = refused_by(guards_of(BY_NAME["kill_master"], seen, "c1"))
+    assert guard.fact == "automatic failover is paused for another 90 s"
+
+
+async def test_tickets_about_the_past_refuse_no_drill(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Other tickets do."""
+
+    async def firing(*_: str) -> dict[str, str]:
+        raised = ("PairTookOver", "PairWentOnAlone", "DivergentTailCut")
+        return dict.fromkeys((*raised, "ClockSkew"), "ticket")
+
+    monkeypatch.setattr(preconditions, "firing", firing)
+    assert await preconditions.alerts_of("prometheus", "c1") == ["ClockSkew"]
+
+
+async def test_a_pause_outlasts_the_fault_and_ends_with_an_interrupted_drill() -> None:
+    """A drill under auto orders no pause."""
+    asked: list[float] = []
+
+    async def look(_name: str) -> None:
+        await trio.lowlevel.checkpoint()
+
+    async def pause(_view: None, seconds: float) -> None:
+        await trio.lowlevel.checkpoint()
+        asked.append(seconds)
+
+    admin: Any = SimpleNamespace(pairs=SimpleNamespace(look=look, pause=pause))
+    for mode in ("auto", "paused"):
+        with trio.CancelScope() as scope:
+            async with paused(admin, run_of(takeover=mode, revert_s=200), pytest.fail):
+                scope.cancel()
+                await trio.sleep_forever()
+    assert asked == [350, 0]
+
+
+@pytest.mark.parametrize(("order", "code", "last"), [(1, 0, "automatic"), (-1, 1, "not_decided")])
+def test_a_playbook_waits_for_an_order_after_the_fault(
+    tmp_path: Path, order: int, code: int, last: str
+) -> None:
+    """One from before the fault does not count."""
+    marks = tmp_path / "marks.jsonl"
+    marks.write_bytes(lines_of([DrillMark(at_ms=1, name="fault"), TAKEOVER][::order]))
+    command = ["sh", str(PLAYBOOKS / "drills/files/await.sh"), str(marks), TWO, "0"]
+    done = subprocess.run(command, capture_output=True, check=False)
+    assert (done.returncode, marks_in(marks.read_bytes())[-1].name) == (code, last)

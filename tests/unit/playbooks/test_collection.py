@@ -1,0 +1,332 @@
+"""The collection `broker_trio.cluster`, run without ansible.cfg and outside the checkout.
+
+tests/fleet/test_install_page.py deploys with the one that pip has installed.
+"""
+
+import fcntl
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+from broker_trio.ops.errors import Failure
+from broker_trio.ops.install.collection import PLACE, write_collection
+from broker_trio.ops.install.project import copy_project
+from broker_trio.ops.security.inventory import secure_inventory
+from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, filters, plugin, tree
+
+BOOKS = sorted([*PLAYBOOKS.glob("*.yml"), *PLAYBOOKS.glob("drills/*.yml")])
+DRILLS = [path for path in BOOKS if path.parent.name == "drills" and path.stem != "drill"]
+# With pipelining, Ansible takes the exit code of `false` for that of a module that failed.
+NO_SSH = ("-e", "ansible_ssh_executable=/bin/false ansible_pipelining=false")
+
+
+def name_of(playbook: Path) -> str:
+    return ".".join(["broker_trio.cluster", *playbook.relative_to(PLAYBOOKS).with_suffix("").parts])
+
+
+@pytest.fixture(scope="module")
+def site_packages(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("site-packages")
+    write_collection(ROOT, folder / PLACE, "0.8.0")
+    return folder
+
+
+@pytest.fixture
+def mine(tmp_path: Path) -> Path:
+    """An inventory as released, with its CA in tls/."""
+    shutil.copytree(ROOT / "inventory/example", tmp_path / "mine")
+    secure_inventory(tmp_path / "mine")
+    return tmp_path / "mine"
+
+
+def play(
+    site_packages: Path, inventory: Path, *words: str, **variables: str
+) -> subprocess.CompletedProcess[str]:
+    environment = {k: v for k, v in os.environ.items() if not k.startswith("ANSIBLE_")}
+    environment |= {"ANSIBLE_COLLECTIONS_PATH": str(site_packages), "LC_ALL": "C.UTF-8"}
+    return subprocess.run(
+        [Path(sys.executable).with_name("ansible-playbook"), "-i", inventory, *words],
+        cwd=inventory.parent, env=environment | variables, stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
+    )  # fmt: skip
+
+
+def test_no_play_depends_on_ansible_cfg_or_playbook_dir() -> None:
+    """A collection has no ansible.cfg, and an operator's own play has another directory."""
+    plays = [(path.name, each) for path in BOOKS for each in tree(path) if "hosts" in each]
+    needed = {"any_errors_fatal", "gather_facts"}
+    assert [(name, each["name"]) for name, each in plays if needed - each.keys()] == []
+    files = [*PLAYBOOKS.rglob("*.yml"), *PLAYBOOKS.rglob("*.j2")]
+    assert [path.name for path in files if "playbook_dir" in path.read_text()] == []
+
+
+def test_wheel_has_the_files_of_the_checkouts_collection(site_packages: Path) -> None:
+    """A new role needs a link in .collections/, or it would exist only when installed."""
+
+    def files(collection: Path) -> dict[str, bytes]:
+        paths = [
+            Path(folder, name)
+            for folder, _, names in os.walk(collection, followlinks=True)
+            for name in names
+            if not name.endswith(".pyc")
+        ]
+        return {str(path.relative_to(collection)): path.read_bytes() for path in paths}
+
+    built = files(site_packages / PLACE)
+    linked = files(ROOT / ".collections" / PLACE)
+    only_built = ("grafana/", "project/", "meta/", "galaxy.yml", "README.md")
+    only_linked = ("plugins/", "roles/", "ansible.cfg", "README.md")
+    only_linked = tuple(f"playbooks/{name}" for name in only_linked)
+    assert {name: data for name, data in built.items() if not name.startswith(only_built)} == {
+        name: data for name, data in linked.items() if not name.startswith(only_linked)
+    }
+
+
+def test_modules_filters_and_roles_have_their_full_names() -> None:
+    """A short name may work from a checkout, and fail when installed."""
+    short = re.compile(
+        r"(?<!broker_trio\.cluster\.)\b(?:bt_\w+|rmq_\w+:)"
+        r"|(?:- role:|_role:\s+\{?name:) (?!\W?broker_trio\.cluster\.).*"
+        r"|^ *roles:(?!\s+- role:).*|ansible\.legacy",
+        re.MULTILINE,
+    )
+    files = [*PLAYBOOKS.rglob("*.yml"), *PLAYBOOKS.rglob("*.j2"), *ROOT.glob("inventory/**/*.yml")]
+    assert [(path.name, name) for path in files for name in short.findall(path.read_text())] == []
+
+
+@pytest.mark.slow
+def test_every_playbook_loads_when_installed(site_packages: Path, mine: Path) -> None:
+    names = [name_of(path) for path in BOOKS]
+    done = play(site_packages, mine, "--syntax-check", *names)
+    assert done.returncode == 0, done.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("drill", DRILLS, ids=lambda path: path.stem)
+def test_installed_drill_runs_until_it_needs_a_host(
+    site_packages: Path, mine: Path, drill: Path
+) -> None:
+    recap = mine.with_name("recap.json")
+    words = (name_of(drill), "-e", "pair=broker-a", *NO_SSH)
+    done = play(site_packages, mine, *words, BROKER_TRIO_RECAP=str(recap))
+    tasks = {task for _, task, _ in json.loads(recap.read_text())["failed"]}
+    first = "Copy the fault script" if drill.stem == "heal" else "List the drills"
+    assert tasks == {first}, done.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["site", "drills.kill_master"])
+def test_installed_playbook_respects_the_lock(site_packages: Path, mine: Path, name: str) -> None:
+    lock_path = plugin("callback/recap_json.py").lock_path(mine / "hosts.yml")
+    with Path(lock_path).open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        done = play(site_packages, mine, f"broker_trio.cluster.{name}", *NO_SSH)
+    assert (done.returncode, "another run is changing" in done.stdout) == (3, True), done.stdout
+
+
+@pytest.mark.slow
+def test_callback_enabled_by_name_does_not_lock_itself_out(site_packages: Path, mine: Path) -> None:
+    enabled = {"ANSIBLE_CALLBACKS_ENABLED": "broker_trio.cluster.recap_json"}
+    done = play(site_packages, mine, "broker_trio.cluster.drills.heal", *NO_SSH, **enabled)
+    assert "UNREACHABLE" in done.stdout, done.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("ignored", [True, False])
+def test_recap_lists_an_unreachable_host_as_failed_only_if_it_ends_the_play(
+    site_packages: Path, mine: Path, ignored: bool
+) -> None:
+    task = {"name": "Ping", "ansible.builtin.ping": {}, "ignore_unreachable": ignored}
+    own = {"hosts": "ns1", "gather_facts": False, "tasks": [task]}
+    mine.with_name("own.yml").write_text(yaml.safe_dump([own]))
+    path = mine.with_name("recap.json")
+    enabled = {"ANSIBLE_CALLBACKS_ENABLED": "broker_trio.cluster.recap_json"}
+    play(site_packages, mine, "own.yml", *NO_SSH, BROKER_TRIO_RECAP=str(path), **enabled)
+    recap = json.loads(path.read_text())
+    assert [row[:2] for row in recap["unreachable"]] == [["ns1", "Ping"]]
+    assert [row[:2] for row in recap["failed"]] == ([] if ignored else [["ns1", "Ping"]])
+
+
+@pytest.mark.slow
+def test_destroy_command_of_the_scaling_page_passes_its_safety_check(
+    site_packages: Path, mine: Path
+) -> None:
+    page = (ROOT / "docs/operating/scaling.md").read_text()
+    (command,) = re.findall(r"broker_trio\.cluster\.destroy .*", page)
+    done = play(site_packages, mine, *command.split(), "--check", *NO_SSH)
+    assert "plan: destroy orders-prod on broker-b0, broker-b1;" in done.stdout, done.stdout
+
+
+def test_playbooks_and_drills_enable_the_same_callbacks() -> None:
+    def enabled(folder: Path) -> dict[str, str]:
+        paths = folder.glob("callback_plugins/*.py")
+        return {path.stem: path.read_text() for path in paths if path.stem != "progress"}
+
+    ours = {path.stem for path in PLAYBOOKS.glob("plugins/callback/*.py")}
+    assert enabled(PLAYBOOKS).keys() == ours - {"progress"} | {"default"}  # which is progress
+    assert enabled(PLAYBOOKS / "drills") == enabled(PLAYBOOKS)
+
+
+def test_installed_package_has_the_same_sources_as_the_checkout(
+    site_packages: Path, tmp_path: Path
+) -> None:
+    """So both build the same release."""
+
+    def files(project: Path, name: str) -> set[Path]:
+        copy = copy_project(project, tmp_path / name)
+        return {path.relative_to(copy) for path in copy.rglob("*")}
+
+    with pytest.raises(Failure, match=r"neither pyproject\.toml nor our collection"):
+        copy_project(tmp_path, tmp_path / "none")
+    excluded = shutil.ignore_patterns("*.[ch]", "build_hook.py", "__pycache__")
+    shutil.copytree(ROOT / "broker_trio", site_packages / "broker_trio", ignore=excluded)
+    assert files(ROOT, "checkout") == files(site_packages, "installed")
+
+
+def test_failed_build_is_reported_with_its_cause() -> None:
+    problem = filters().bundle_facts("", "no such index")["problem"]
+    assert problem.startswith("the bundle could not be built: no such index; ")
+
+
+def test_other_options_get_another_bundle() -> None:
+    cache = filters().bundle_cache
+    assert cache(["--python=3.12"]) == cache(["--python=3.12"]) != cache([])
+
+
+@pytest.mark.slow
+def test_own_play_uses_roles_modules_and_data_of_the_collection(
+    site_packages: Path, mine: Path
+) -> None:
+    out = mine.with_name("out")
+    local_path = "'.drills' | broker_trio.cluster.bt_local"
+    content = "{{ [nameserver_addresses, prometheus_rules[0], " + local_path + "] | to_json }}"
+    tasks = [
+        {"import_role": {"name": "broker_trio.cluster.prometheus"}, "when": False},
+        {"include_role": {"name": "broker_trio.cluster.runtime", "tasks_from": "service"}},
+        {"copy": {"content": content, "dest": str(out)}, "check_mode": False},
+    ]
+    local = {
+        "ansible_connection": "local", "ansible_python_interpreter": sys.executable,
+        "runtime_root": str(mine.with_name("opt")), "runtime_release": "0.8.0-0a",
+        "host_now": {"facts": {"units": {}}},
+    }  # fmt: skip
+    own = {"hosts": "ns1", "gather_facts": False, "vars": local, "tasks": tasks}
+    book = [
+        {"import_playbook": "broker_trio.cluster.preflight", "when": False},
+        own | {"roles": ["broker_trio.cluster.variables"]},
+    ]
+    mine.with_name("own.yml").write_text(yaml.safe_dump(book))
+    progress = {"ANSIBLE_STDOUT_CALLBACK": "broker_trio.cluster.progress"}
+    done = play(site_packages, mine, "own.yml", "--check", "--limit=ns1", *NO_SSH, **progress)
+    assert done.returncode == 0, done.stdout
+    nameservers, rules, drills = yaml.safe_load(out.read_text())
+    assert nameservers[0] == "10.20.0.11:9876"
+    assert rules == str(site_packages / PLACE / "grafana/rules/brokers.yml")
+    assert drills == str(mine.with_name(".drills"))
+    assert "PRIVATE KEY-----\n" not in done.stdout
+
+
+def topic_options(folder: Path) -> dict[str, object]:
+    """Options for `rmq_topic`, with a program that fails with words that we can recognize."""
+    program = folder / "program"
+    program.write_text("#!/bin/sh\necho the program was asked >&2\nexit 1\n")
+    program.chmod(0o755)
+    return {"name": "orders", "nameservers": ["127.0.0.1:9876"], "program": str(program)}
+
+
+def play_with_short_names(folder: Path) -> dict[str, object]:
+    tasks = [
+        {"rmq_topic": topic_options(folder), "register": "topic", "ignore_errors": True},
+        {"assert": {"that": "'the program was asked' in topic.msg"}},
+        {"assert": {"that": "'x' | bt_local == 'x' | broker_trio.cluster.bt_local"}},
+    ]
+    local = {"ansible_connection": "local", "ansible_python_interpreter": sys.executable}
+    return {"hosts": "ns1", "gather_facts": False, "vars": local, "tasks": tasks}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("installed", [True, False], ids=["installed", "checkout"])
+def test_own_play_has_short_names_after_it_imports_a_playbook(
+    site_packages: Path, mine: Path, installed: bool
+) -> None:
+    book = [
+        {"import_playbook": "broker_trio.cluster.preflight", "when": False},
+        play_with_short_names(mine.parent),
+    ]
+    mine.with_name("own.yml").write_text(yaml.safe_dump(book))
+    collections = site_packages if installed else ROOT / ".collections"
+    done = play(collections, mine, "own.yml", "--limit=ns1", *NO_SSH)
+    assert (done.returncode, done.stdout.count("All assertions passed")) == (0, 2), done.stdout
+
+
+@pytest.mark.slow
+def test_ansible_cfg_gives_own_plays_short_names(mine: Path) -> None:
+    role = {"role": "nameserver", "when": False}
+    book = [play_with_short_names(mine.parent) | {"roles": [role]}]
+    mine.with_name("own.yml").write_text(yaml.safe_dump(book))
+    config = {"ANSIBLE_CONFIG": str(PLAYBOOKS / "ansible.cfg")}
+    config["ANSIBLE_STDOUT_CALLBACK"] = "progress"
+    done = play(ROOT / ".collections", mine, "own.yml", *NO_SSH, **config)
+    assert (done.returncode, "skipping" in done.stdout) == (0, False), done.stdout
+
+
+@pytest.mark.slow
+def test_ansible_cfg_gives_ad_hoc_commands_short_names(tmp_path: Path) -> None:
+    environment = {k: v for k, v in os.environ.items() if not k.startswith("ANSIBLE_")}
+    environment |= {"ANSIBLE_CONFIG": str(PLAYBOOKS / "ansible.cfg"), "LC_ALL": "C.UTF-8"}
+    words = ["localhost", "-m", "rmq_topic", "-a", json.dumps(topic_options(tmp_path))]
+    done = subprocess.run(
+        [Path(sys.executable).with_name("ansible"), *words],
+        cwd=tmp_path, env=environment, stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
+    )  # fmt: skip
+    assert "the program was asked" in done.stdout, done.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "text", "problem"),
+    [
+        ("more.yml", "brokers:\n  hosts: [\n", "more.yml could not be parsed"),
+        ("more.yml", "brokers:\n  hosts:\n    a0: {}\n    a0: {}\n", "more.yml has a0 twice"),
+        ("group_vars/all/more.yml", "a: 1\nb:\xa02\nc: 3\n", "it has a no-break space"),
+        ("shop.secret", "word\n", "shop.secret was taken for a list of hosts"),
+    ],
+)
+@pytest.mark.parametrize("playbook", ["preflight", "drills.kill_master"])
+def test_misread_inventory_ends_the_run_before_any_task(
+    site_packages: Path, mine: Path, name: str, text: str, problem: str, playbook: str
+) -> None:
+    (mine / name).write_text(text)
+    done = play(site_packages, mine, f"broker_trio.cluster.{playbook}", *NO_SSH)
+    assert (done.returncode, "TASK" in done.stdout) == (2, False), done.stdout
+    assert problem in " ".join(done.stdout.split())
+
+
+@pytest.mark.slow
+def test_no_bundle_is_built_for_hosts_that_cannot_be_read(site_packages: Path, mine: Path) -> None:
+    cache = mine.with_name("cache")
+    done = play(site_packages, mine, "broker_trio.cluster.site", *NO_SSH, XDG_CACHE_HOME=str(cache))
+    assert (done.returncode, "cannot gather facts" in done.stdout) == (2, True), done.stdout
+    assert "runtime_bundle" not in done.stdout
+    assert not cache.exists()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("callback", ["default", "broker_trio.cluster.progress"])
+def test_each_problem_of_preflight_has_its_own_line(
+    site_packages: Path, mine: Path, callback: str
+) -> None:
+    words = ("broker_trio.cluster.preflight", "-e", "broker_mode=snyc broker_flsh=1", *NO_SSH)
+    done = play(site_packages, mine, *words, ANSIBLE_STDOUT_CALLBACK=callback)
+    assert done.returncode == 2, done.stdout
+    assert re.search(
+        r"is not one of sync, async\n *group all: unknown variable broker_flsh", done.stdout
+    )

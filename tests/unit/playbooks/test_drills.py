@@ -1,0 +1,315 @@
+"""Drills on a fleet, without any host: rows and playbooks agree, whom a step is about, scripts."""
+
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from broker_trio.cli.drill import told_of
+from broker_trio.ops.drill.catalogue import BREAKS, DRILLS, find
+from broker_trio.ops.drill.records import marks_in
+from broker_trio.ops.lab.processes import wait_until
+from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, tree
+
+f = filters()
+FOLDER = PLAYBOOKS / "drills"
+RUN = {
+    "pair": "broker-a",
+    "master": "broker-a/2",
+    "slave": "broker-a/1",
+    "proxies": ["10.0.0.1:8081", "10.0.0.2:8081"],
+}
+GROUPS = {"nameservers": ["ns1", "ns2", "ns3"], "brokers": ["a0", "a1", "b0"]}
+HOSTVARS: dict[str, dict[str, Any]] = {
+    "ns1": {"ansible_host": "10.0.0.1"},
+    "ns2": {"ansible_host": "10.0.0.2"},
+    "ns3": {"ansible_host": "10.0.0.3", "nameserver_data": "/srv/ns"},
+    "a0": {"ansible_host": "10.0.0.4", "broker_name": "broker-a", "broker_id": 0},
+    "a1": {
+        "ansible_host": "10.0.0.5", "broker_name": "broker-a", "broker_id": 1, "ansible_port": 2222,
+    },
+    "b0": {"ansible_host": "10.0.0.6", "broker_name": "broker-b", "broker_id": 0},
+}  # fmt: skip
+
+
+def steps_of(name: str, *, human: bool = False) -> list[dict[str, Any]]:
+    drill = find(name)
+    assert drill is not None
+    found: list[dict[str, Any]] = f.drill_steps(
+        told_of(drill)["steps"], RUN, HOSTVARS, GROUPS, human
+    )
+    return found
+
+
+def test_every_drill_has_its_playbook() -> None:
+    """The same names, and each file says only which drill it is."""
+    files = {path.stem for path in FOLDER.glob("*.yml")} - {"drill", "heal", "human"}
+    assert files == {drill.name for drill in DRILLS}
+    for drill in DRILLS:
+        (play,) = tree(FOLDER / f"{drill.name}.yml")
+        assert play["ansible.builtin.import_playbook"] == "drill.yml"
+        assert play["vars"] == {"drill": drill.name}
+
+
+def test_every_kind_of_step_has_its_tasks() -> None:
+    """A file for each, and the script knows each verb that breaks."""
+    kinds = {step["kind"] for drill in DRILLS for step in steps_of(drill.name)}
+    assert kinds == {"fault", "order", "hold", "heal", "whole"}
+    assert all((FOLDER / "tasks" / f"{kind}.yml").is_file() for kind in kinds)
+    script = (FOLDER / "files/fault.sh").read_text()
+    for verb in (*BREAKS, "start", "nothing", "arm", "disarm", "heal"):
+        assert f"\n{verb})\n" in script, verb
+
+
+def test_faults_hit_the_current_master() -> None:
+    """The inventory names only the initial master."""
+    kill = steps_of("kill_master")[0]
+    (target,) = kill["targets"]
+    assert (target["host"], target["who"]) == ("a1", "broker-a/2")
+    assert target["words"] == ["kill", "broker-trio-broker@broker-a-2.service"]
+    promote = steps_of("kill_master")[1]
+    assert promote["command"] == ["promote", "broker-a/1", "--one-copy"]
+
+
+def test_kill_proxy_hits_the_last_proxy_of_the_run() -> None:
+    (target,) = steps_of("kill_proxy")[0]["targets"]
+    assert (target["host"], target["words"]) == ("ns2", ["kill", "broker-trio-proxy.service"])
+    with pytest.raises(ValueError, match="is not in the inventory"):
+        f.drill_steps([{"do": "kill", "whom": "proxy"}], RUN, HOSTVARS, {**GROUPS, "proxies": []})
+
+
+def test_the_steps_of_the_run_replace_those_of_the_row() -> None:
+    """Only the run knows whether its pair decides by itself."""
+    run = {**RUN, "steps": [{"do": "await", "whom": "slave"}]}
+    (step,) = f.drill_steps(told_of(DRILLS[0])["steps"], run, HOSTVARS, GROUPS)
+    assert (step["kind"], step["command"]) == ("await", [])
+    assert (FOLDER / "tasks/await.yml").is_file()
+
+
+def test_each_fault_has_the_words_it_needs() -> None:
+    """The port of ssh stays open, a cut names the other one, a disk its folder."""
+    words = {name: steps_of(name)[0]["targets"][0]["words"] for name in (
+        "isolate_master", "cut_pair", "disk_full", "wrong_key", "power_off", "forget_nameserver",
+    )}  # fmt: skip
+    assert words == {
+        "isolate_master": ["isolate", "2222"],
+        "cut_pair": ["cut", "10.0.0.5"],
+        "disk_full": ["fill", "/var/lib/broker-trio/broker-a-2"],
+        "wrong_key": [
+            "key", "broker-trio-broker@broker-a-1.service",
+            "/etc/broker-trio/secrets/broker-a-1.pair-key",
+        ],
+        "power_off": ["poweroff"],
+        "forget_nameserver": ["forget", "broker-trio-nameserver.service", "/srv/ns"],
+    }  # fmt: skip
+
+
+def test_nameservers_are_lost_from_the_last_on() -> None:
+    """The ledger is kept on the first one's host."""
+    hosts = {name: f.drill_hosts(steps_of(name)) for name in (
+        "lose_nameserver", "lose_all_but_one", "lose_all_nameservers",
+    )}  # fmt: skip
+    assert hosts == {
+        "lose_nameserver": ["ns3"],
+        "lose_all_but_one": ["ns2", "ns3"],
+        "lose_all_nameservers": ["ns1", "ns2", "ns3"],
+    }
+    assert f.drill_ends(steps_of("power_off"), "poweroff") == ["a1"]
+
+
+@pytest.mark.parametrize(
+    ("drill", "pair", "shared", "expected"),
+    [
+        ("power_off", "broker-a", {}, "ns1"),
+        ("kill_master", "broker-a", {"ns1": "a0"}, "ns1"),
+        ("power_off", "broker-a", {"ns1": "a0"}, "ns2"),
+        ("power_off", "broker-a", {"ns1": "b0"}, "ns1"),
+        ("cut_pair", "", {"ns1": "a0", "ns2": "a1"}, "ns3"),
+        ("disk_hangs", "broker-a", {"ns1": "a0", "ns2": "a1", "ns3": "a1"}, "b0"),
+    ],
+)
+def test_ledger_is_kept_on_a_host_that_the_fault_spares(
+    drill: str, pair: str, shared: dict[str, str], expected: str
+) -> None:
+    moved = {ns: {"ansible_host": HOSTVARS[host]["ansible_host"]} for ns, host in shared.items()}
+    assert f.drill_ledger_host(drill, pair, HOSTVARS | moved, GROUPS) == expected
+
+
+def test_human_drill_output_hides_the_affected_host() -> None:
+    """Every host is visited, in the order of their names; one of them is hit, really."""
+    targets = steps_of("kill_master", human=True)[0]["targets"]
+    assert [target["host"] for target in targets] == ["a0", "a1", "b0", "ns1", "ns2", "ns3"]
+    words = {target["host"]: target["words"] for target in targets}
+    assert words.pop("a1") == ["kill", "broker-trio-broker@broker-a-2.service"]
+    assert all(said == ["nothing"] for said in words.values())
+
+
+def test_human_drill_needs_an_operator_action() -> None:
+    """It never needs a host to be powered on by hand."""
+    draw, unknown = tree(FOLDER / "human.yml")
+    (task,) = draw["tasks"]
+    drawn = re.findall(r"'(\w+)'", task["ansible.builtin.set_fact"]["drill_drawn"])
+    assert len(drawn) >= 3
+    for name in drawn:
+        drill = find(name)
+        assert drill is not None
+        assert drill.playable
+        assert f.drill_ends(steps_of(name), "poweroff") == []
+    assert unknown["vars"]["human"] is True
+
+
+def test_drill_check_mode_changes_nothing() -> None:
+    """What comes before `end_play` changes nothing, and runs in check mode."""
+    for task in tree(FOLDER / "tasks/begin.yml"):
+        if "ansible.builtin.command" in task:
+            assert (task["changed_when"], task["check_mode"]) == (False, False), task["name"]
+        else:
+            said = {"ansible.builtin.set_fact", "ansible.builtin.debug", "ansible.builtin.fail"}
+            assert said & task.keys(), task["name"]
+
+
+@pytest.mark.parametrize("name", ["fault.sh", "order.sh", "whole.sh"])
+def test_scripts_are_sound(name: str) -> None:
+    """sh can read them."""
+    done = subprocess.run(["sh", "-n", FOLDER / "files" / name], capture_output=True, check=False)
+    assert (done.returncode, done.stderr) == (0, b"")
+
+
+@pytest.fixture
+def host(tmp_path: Path) -> Callable[..., "subprocess.CompletedProcess[str]"]:
+    """fault.sh with folders of its own, and with programs that stand in for the host's."""
+    programs = tmp_path / "bin"
+    programs.mkdir()
+    systemctl = f'echo "$*" >> {tmp_path}/systemctl; [ "$*" != service-watchdogs ] || echo yes'
+    said = {"nft": "exit 1", "systemctl": systemctl, "findmnt": "echo /", "fsfreeze": "exit 1"}
+    for name, script in said.items():
+        (programs / name).write_text(f"#!/bin/sh\n{script}\n")
+        (programs / name).chmod(0o755)
+    places = {"DRILL_NOTES": str(tmp_path / "run"), "DRILL_LASTING": str(tmp_path / "lib")}
+    places["DRILL_UNITS"] = str(tmp_path / "units")
+    path = f"{programs}:{os.environ['PATH']}"
+
+    def run(*words: str | Path) -> "subprocess.CompletedProcess[str]":
+        return subprocess.run(
+            ["sh", FOLDER / "files/fault.sh", *words], env={**os.environ, **places, "PATH": path},
+            capture_output=True, text=True, timeout=30, check=False,
+        )  # fmt: skip
+
+    return run
+
+
+def test_lasting_fault_is_reverted_after_a_reboot(
+    host: Callable[..., "subprocess.CompletedProcess[str]"], tmp_path: Path
+) -> None:
+    """The notes below /run are gone then; a pair's key is put back all the same, once."""
+    key = tmp_path / "pair-key"
+    key.write_text("ours")
+    assert host("key", "broker.service", key).returncode == 0
+    assert key.read_text() != "ours"
+    shutil.rmtree(tmp_path / "run")
+    assert host("heal").stdout == "undone\n"
+    assert key.read_text() == "ours"
+    assert "restart --no-block broker.service" in (tmp_path / "systemctl").read_text()
+    assert (host("heal").returncode, host("heal").stdout) == (0, "")
+
+
+@pytest.mark.parametrize("volume", ["/", "/var"])
+def test_a_volume_that_healing_needs_is_not_frozen(
+    host: Callable[..., "subprocess.CompletedProcess[str]"], tmp_path: Path, volume: str
+) -> None:
+    """The refusal leaves nothing to undo."""
+    (tmp_path / "bin/findmnt").write_text(f"#!/bin/sh\necho {volume}\n")
+    done = host("hang", "broker.service", tmp_path)
+    assert (done.returncode, host("heal").stdout) == (1, "")
+    assert done.stderr.startswith(f"{volume} cannot be frozen")
+
+
+def test_watchdog_does_not_kill_a_stalled_unit(
+    host: Callable[..., "subprocess.CompletedProcess[str]"], tmp_path: Path
+) -> None:
+    """A unit's watchdog counts from its start, whatever a drop-in says now: it rests meanwhile."""
+    assert host("stall", "broker.service").returncode == 0
+    assert host("heal").stdout == "undone\n"
+    asked = (tmp_path / "systemctl").read_text().splitlines()
+    order = [asked.index(each) for each in (
+        "service-watchdogs no", "kill --signal=SIGSTOP broker.service",
+        "kill --signal=SIGCONT broker.service", "service-watchdogs yes",
+    )]  # fmt: skip
+    assert order == sorted(order)
+
+
+@pytest.mark.parametrize(("address", "rule"), [("::2", "ip6 saddr"), ("10.0.0.2", "ip saddr")])
+def test_a_pair_is_cut_by_either_kind_of_address(
+    host: Callable[..., "subprocess.CompletedProcess[str]"], tmp_path: Path, address: str, rule: str
+) -> None:
+    """nft knows no IPv6 address behind `ip`."""
+    (tmp_path / "bin/nft").write_text(f"#!/bin/sh\ncat >> {tmp_path}/rules\n")
+    assert host("cut", address).returncode == 0
+    assert f"{rule} {address} drop" in (tmp_path / "rules").read_text()
+
+
+def test_a_hosts_own_disk_is_not_filled(
+    host: Callable[..., "subprocess.CompletedProcess[str]"], tmp_path: Path
+) -> None:
+    """Who heals needs room there."""
+    done = host("fill", tmp_path)
+    assert (done.returncode, list(tmp_path.glob(".drill-fill*"))) == (1, [])
+    assert "/ cannot be filled" in done.stderr
+    assert host("heal").stdout == ""
+
+
+def order(tmp_path: Path, *words: str, hit: str = "") -> tuple[int, list[str]]:
+    """Run order.sh; its exit code and the marks that it left."""
+    marks = tmp_path / "marks.jsonl"
+    done = subprocess.run(
+        ["sh", FOLDER / "files/order.sh", marks, *words],
+        capture_output=True, timeout=30, check=False, env={**os.environ, "HIT": hit},
+    )  # fmt: skip
+    return done.returncode, [mark.name for mark in marks_in(marks.read_bytes())]
+
+
+def test_an_order_is_noted_before_and_after(tmp_path: Path) -> None:
+    """With the moment that the hit host told, and whatever the command prints."""
+    words = ("sh", "-c", 'printf \'{"verdict": "done\\n"}\\\\\'')
+    assert order(tmp_path, "promoted", "5", "0", *words, hit="1234") == (
+        0, ["hit", "decided", "promoted"],
+    )  # fmt: skip
+
+
+def test_an_order_that_must_be_refused_is_given_once(tmp_path: Path) -> None:
+    """Exit code 3 is what is wanted; a promotion that is done instead is noted as such."""
+    assert order(tmp_path, "refused", "5", "3", "sh", "-c", "exit 3") == (0, ["decided", "refused"])
+    other = tmp_path / "other"
+    other.mkdir()
+    assert order(other, "refused", "5", "3", "true") == (1, ["decided", "not_refused"])
+
+
+@pytest.mark.parametrize(("word", "code"), [("whole", 0), ("not_whole", 1)])
+def test_the_watchers_word_on_the_pair_is_waited_for(tmp_path: Path, word: str, code: int) -> None:
+    """One that was said before is none."""
+    marks = tmp_path / "marks.jsonl"
+    marks.write_text('{"at_ms":1,"name":"whole"}\n')
+    with subprocess.Popen(
+        ["sh", FOLDER / "files/whole.sh", marks], stderr=subprocess.PIPE
+    ) as asked:
+        wait_until(lambda: "awaited" in marks.read_text(), "the question", 10)
+        with marks.open("a") as file:
+            file.write(f'{{"at_ms":3,"name":"{word}","text":"b is silent"}}\n')
+        _, said = asked.communicate(timeout=10)
+    assert (asked.returncode, b"b is silent" in said) == (code, code == 1)
+
+
+@pytest.mark.slow
+def test_an_order_is_tried_again_until_its_time_is_over(tmp_path: Path) -> None:
+    """And then it is said that it was not done."""
+    counter = tmp_path / "counter"
+    script = f'echo x >> {counter}; [ "$(wc -l < {counter})" -ge 3 ]'
+    assert order(tmp_path, "promoted", "20", "0", "sh", "-c", script)[0] == 0
+    assert counter.read_text() == "x\n" * 3
+    code, marks = order(tmp_path, "degrade", "0", "0", "false")
+    assert (code, marks[-1]) == (1, "not_degrade")

@@ -1,0 +1,108 @@
+"""Which runs go on without a host, and which changes of nameservers keep a majority."""
+
+from typing import Any
+
+import pytest
+
+from tests.unit.playbooks.playbooks import plugin
+
+f = {
+    name.removeprefix("bt_"): each
+    for name, each in plugin("filter/broker_trio.py").FilterModule().filters().items()
+}
+RELEASE = "0.9.0-aaaaaaaa"
+ADDRESSES = {name: f"10.0.0.{n}" for n, name in enumerate(["ns1", "ns2", "ns3", "a0", "a1"], 1)}
+
+
+def cluster(*down: str) -> tuple[dict[str, Any], dict[str, list[str]]]:
+    """Three nameservers and a pair, deployed without accounts and TLS."""
+    hostvars: dict[str, Any] = {}
+    for host, address in ADDRESSES.items():
+        variables = {"ansible_host": address, "allow_insecure_listen": True}
+        instance, unit = "nameserver", "broker-trio-nameserver.service"
+        if host.startswith("a"):
+            variables |= {"broker_name": "broker-a", "broker_id": int(host[1])}
+            instance = f"broker-a-{int(host[1]) + 1}"
+            unit = f"broker-trio-broker@{instance}.service"
+        program = {"auth": "disabled", "tls": "disabled", "pair": ["key"]}
+        facts = {"units": {unit: "active"}, "release": RELEASE}
+        facts["security"] = {"programs": {instance: program}}
+        read = {"unreachable": True, "msg": "no route"} if host in down else {"facts": facts}
+        hostvars[host] = variables | {"host_now": read}
+    groups = {"all": list(ADDRESSES), "nameservers": ["ns1", "ns2", "ns3"], "brokers": ["a0", "a1"]}
+    return hostvars, groups | {"hosts_down": list(down)}
+
+
+def test_host_of_a_new_cluster_is_never_down() -> None:
+    hostvars, groups = cluster("ns3")
+    assert [host for host in hostvars if f["is_down"](hostvars, groups, host)] == ["ns3"]
+    for variables in hostvars.values():
+        variables["host_now"].get("facts", {})["units"] = {}
+    assert not f["is_down"](hostvars, groups, "ns3")
+
+
+@pytest.mark.parametrize("down", [["ns3"], ["a0"], ["ns1", "a1"]])
+def test_run_goes_on_without_a_minority_or_one_replica(down: list[str]) -> None:
+    assert f["down_problems"](*cluster(*down), "", "") == []
+
+
+@pytest.mark.parametrize(
+    ("down", "release", "reason"),
+    [
+        (["ns2", "ns3"], "", "ns2, ns3 are down, and 1 of 3 nameservers are no majority"),
+        (["a0", "a1"], "", "a0, a1 are down, and no other replica of broker-a runs"),
+        (
+            ["ns3"],
+            "0.9.1-b",
+            "ns3 is down, and a change to the release 0.9.1-b must reach every host",
+        ),
+    ],
+)
+def test_unsafe_run_is_refused_with_advice(down: list[str], release: str, reason: str) -> None:
+    first, *advice = f["down_problems"](*cluster(*down), release, "")
+    assert first == reason
+    assert [line.partition(",")[0] for line in advice] == [f"next: start {host}" for host in down]
+
+
+def test_change_of_a_mode_is_refused_while_a_host_is_down() -> None:
+    hostvars, groups = cluster("a1")
+    hostvars["ns1"]["tls_mode"] = "permissive"
+    assert "tls_mode must reach every host" in f["down_problems"](hostvars, groups, "", "")[0]
+
+
+def test_nameserver_does_not_restart_if_the_rest_is_no_majority() -> None:
+    hostvars, groups = cluster("ns3")
+    hostvars["a0"]["broker_stale"] = ["broker-a-1"]
+    assert f["restart_obstacles"](hostvars, groups) == []
+    hostvars["ns1"]["nameserver_stale"] = True
+    assert "no majority while ns1 restarts" in f["restart_obstacles"](hostvars, groups)[0]
+
+
+@pytest.mark.parametrize(
+    ("staying", "removed", "added", "answers", "problem"),
+    [
+        (2, 1, 0, True, ""),
+        (1, 1, 0, False, ""),
+        (2, 1, 1, False, ""),
+        (2, 1, 1, True, "still answers"),
+        (3, 2, 0, True, "still answers"),
+        (1, 2, 0, False, "only 1 of the 3 nameservers would stay"),
+        (0, 1, 1, False, "only 0 of the 1 nameservers would stay"),
+    ],
+)
+def test_nameservers_leave_only_if_every_old_majority_keeps_a_member(
+    staying: int, removed: int, added: int, answers: bool, problem: str
+) -> None:
+    hosts = [f"ns{n}" for n in range(staying + added)]
+    new = {"nameservers": hosts[staying:], "removed": [f"old{n}:9876" for n in range(removed)]}
+    new["instances"] = []
+    seen = {each: {} if answers else {"error": "refused"} for each in new["removed"]}
+    found = "".join(f["removal_problems"](new, hosts, seen))
+    assert problem in found
+    assert bool(found) == bool(problem)
+
+
+def test_replica_of_a_lost_host_is_replaced_before_its_nameserver() -> None:
+    new = {"nameservers": ["ns4"], "removed": ["old:9876"], "instances": ["broker-a-2"]}
+    (problem,) = f["removal_problems"](new, ["ns1", "ns2", "ns4"], {})
+    assert "broker-a-2 are new too: first deploy them with" in problem

@@ -1,0 +1,191 @@
+"""What an existing Prometheus and an existing Grafana get. tests/fleet has real scrapes."""
+
+import json
+import subprocess
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import promql_parser
+import pytest
+import yaml
+
+from broker_trio.ops.install.inventory import NewCluster, write_inventory
+from tests.fleet.grafana_server import Grafana
+from tests.interop.cache import require
+from tests.unit.playbooks.inventories import SETTINGS, Found, pair_of
+from tests.unit.playbooks.playbooks import ROOT, filters, inventory_module
+from tests.unit.playbooks.rendered import Rendered
+from tests.unit.playbooks.test_static import ansible
+
+f = filters()
+SHOP = NewCluster("shop", "me", ("127.0.0.1",), (("127.0.0.1",),), (), (), ())
+DROP_IN = "/etc/systemd/system/grafana-server.service.d/broker-trio.conf"
+TOKEN = "a token of the stand-in"
+
+
+@pytest.fixture(scope="module")
+def example() -> Rendered:
+    return Rendered(ROOT / "inventory/example")
+
+
+def pair_with(**variables: Any) -> Found:
+    hostvars, groups = pair_of(0, 1)
+    return {host: own | variables for host, own in hostvars.items()}, groups
+
+
+def selectors(query: str) -> list[Any]:
+    found = []
+
+    def visit(node: Any) -> None:
+        if isinstance(node, promql_parser.VectorSelector | promql_parser.MatrixSelector):
+            found.append(getattr(node, "vector_selector", node))
+
+    promql_parser.walk(promql_parser.parse(query), visit)
+    return found
+
+
+def test_exported_rules_see_only_this_cluster() -> None:
+    """`up == 0` would fire for every other target of that Prometheus."""
+    hostvars, groups = pair_with(cluster_name="shop", prometheus_compat_rocketmq_exporter=True)
+    place = {"folder": "", "owner": "", "group": ""}
+    files = {e["path"]: e["content"] for e in f.export_files(hostvars, groups, place, {})}
+    rules = [e for group in yaml.safe_load(files["/rules.yml"])["groups"] for e in group["rules"]]
+    for rule in rules:
+        found = [{(m.name, m.value) for m in e.matchers.matchers} for e in selectors(rule["expr"])]
+        assert found, rule
+        assert all(("cluster", "shop") in matchers for matchers in found), rule
+    shipped = [yaml.safe_load(path.read_text()) for path in ROOT.glob("grafana/rules/*.yml")]
+    alerts = {e.get("alert") for tree in shipped for g in tree["groups"] for e in g["rules"]}
+    assert alerts - {rule.get("alert") for rule in rules} == {
+        "AlertmanagerUnreachable", "ConfigReloadFailed", "RuleEvalFailing", "Watchdog",
+    }  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("variables", "problem"),
+    [
+        ({"prometheus_export_hosts": ["ns1"]}, "needs an absolute prometheus_export_dir"),
+        (
+            {"prometheus_export_hosts": ["p1"], "prometheus_export_dir": "/etc/prometheus"},
+            "p1 is not in the inventory",
+        ),
+        ({"prometheus_export_hosts": {"p1": 1}}, "is not a list"),
+        ({"grafana_url": "grafana.example"}, "'grafana.example' is not a URL"),
+        ({"grafana_url": "https://grafana.example"}, "needs grafana_token"),
+        ({"grafana_url": "https://grafana.example"}, "needs grafana_prometheus_url"),
+        ({"node_exporter_mode": "yes"}, "is not one of auto, install, existing"),
+        ({"grafana_install": True}, "grafana_admin_password of at least 8"),
+    ],
+)
+def test_preflight_names_wrong_variables(variables: dict[str, Any], problem: str) -> None:
+    hostvars, groups = pair_with(**variables)
+    if "grafana_install" in variables:
+        groups["monitors"] = groups["nameservers"]
+    assert problem in "\n".join(f.cluster_problems(hostvars, groups, SETTINGS))
+
+
+@pytest.mark.parametrize(
+    ("mode", "monitors", "installed", "scraped"),
+    [
+        ("auto", [], False, False), ("auto", ["m"], True, True),
+        ("install", [], True, True), ("existing", ["m"], False, True),
+    ],
+)  # fmt: skip
+def test_node_exporter_mode(mode: str, monitors: list[str], installed: bool, scraped: bool) -> None:
+    asked = {"node_exporter_mode": mode}, {"monitors": monitors}
+    assert f.installs_node_exporter(*asked) == installed
+    assert inventory_module("monitoring").has_node_exporter(*asked) == scraped
+
+
+@pytest.mark.parametrize(
+    ("installs", "unit", "expected"),
+    [
+        (False, {"rc": 1}, [False, False, False]),
+        (False, {"rc": 0, "stdout": ""}, [False, True, False]),
+        (True, {"rc": 1}, [True, True, True]),
+        (True, {"rc": 0, "stdout": f"# {DROP_IN}"}, [False, True, True]),
+        (True, {"rc": 0, "stdout": "[Unit]"}, [False, True, False]),
+    ],
+)
+def test_only_a_grafana_that_we_installed_gets_our_password(
+    installs: bool, unit: dict[str, Any], expected: list[bool], example: Rendered
+) -> None:
+    asked = "[grafana_from_repository, grafana_is_there, grafana_is_ours]"
+    found = example.say("monitor1", "grafana", asked, grafana_install=installs, grafana_unit=unit)
+    assert expected == found
+
+
+def test_grafana_repository_follows_the_family_unless_a_mirror_is_set(example: Rendered) -> None:
+    rocky = {"os": {"id": "rocky", "version": "9.4", "like": ["rhel"], "name": "Rocky"}}
+    on_rocky = Rendered(ROOT / "inventory/example", facts={"monitor1": rocky})
+    asked = "monitor1", "grafana", "grafana_key_url"
+    assert example.say(*asked) == "https://apt.grafana.com/gpg.key"
+    assert on_rocky.say(*asked) == "https://rpm.grafana.com/gpg.key"
+    assert example.say(*asked, grafana_repository="http://mirror/") == "http://mirror/gpg.key"
+
+
+def export(folder: Path, **variables: str) -> subprocess.CompletedProcess[str]:
+    """Run monitoring_export.yml without its preflight, so that it contacts no host."""
+    if not (folder / "mine").exists():
+        write_inventory(folder / "mine", SHOP)
+    extra = json.dumps({"preflight_passed": True, **variables})
+    book = "playbooks/monitoring_export.yml"
+    return ansible("ansible-playbook", "-i", str(folder / "mine"), book, "-e", extra)
+
+
+@pytest.mark.slow
+def test_exported_files_pass_promtool_and_route_only_our_alerts(tmp_path: Path) -> None:
+    require("promtool", "amtool")
+    done = export(tmp_path, prometheus_export_dir=str(tmp_path), node_exporter_mode="existing")
+    assert done.returncode == 0, done.stdout
+    out = tmp_path / "broker-trio-shop"
+    assert f"{out}/rules.yml" in done.stdout
+    assert (out / "secret").stat().st_mode & 0o777 == 0o640
+    assert (out / "secret").read_text() not in done.stdout
+    assert json.loads((out / "targets/node.json").read_text())[0]["targets"] == ["127.0.0.1:9100"]
+    theirs = yaml.safe_load((out / "scrape_configs.yml").read_text())
+    theirs["scrape_configs"] += [{"job_name": "node"}, {"job_name": "broker-trio"}]
+    (tmp_path / "theirs.yml").write_text(json.dumps(theirs | {"rule_files": [f"{out}/rules.yml"]}))
+    subprocess.run(["promtool", "check", "config", tmp_path / "theirs.yml"], check=True)
+
+    def receiver(*labels: str) -> str:
+        command = ["amtool", "config", "routes", "test", f"--config.file={out}/alertmanager.yml"]
+        return subprocess.check_output([*command, *labels], text=True).strip()
+
+    assert receiver("cluster=shop", "severity=page") == "broker-trio-page"
+    assert receiver("cluster=shop", "severity=ticket") == "broker-trio-ticket"
+    assert receiver("cluster=other", "severity=page") == "broker-trio-nobody"
+
+
+@pytest.fixture
+def grafana() -> Iterator[Grafana]:
+    with Grafana(("127.0.0.1", 0), TOKEN) as server:
+        thread = threading.Thread(target=server.serve_forever)
+        thread.start()
+        yield server
+        server.shutdown()
+        thread.join()
+
+
+@pytest.mark.slow
+def test_existing_grafana_gets_data_source_and_dashboards_once(
+    grafana: Grafana, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("no_proxy", "*")
+    url = f"http://127.0.0.1:{grafana.server_port}/"
+    variables = {"grafana_url": url, "grafana_prometheus_url": "http://prometheus.example:9090"}
+    first = export(tmp_path, **variables, grafana_token=TOKEN)
+    assert first.returncode == 0, first.stdout
+    assert grafana.sources["Broker Trio shop"]["url"] == "http://prometheus.example:9090"
+    folders = {uid: each["meta"]["folderUid"] for uid, each in grafana.dashboards.items()}
+    ours = grafana.folders["broker-trio"]["uid"]
+    assert folders == {path.stem: ours for path in ROOT.glob("grafana/dashboards/*.json")}
+    second = export(tmp_path, **variables, grafana_token=TOKEN)
+    assert " changed=0 " in second.stdout.rpartition("PLAY RECAP")[2], second.stdout
+    grafana.sources["Broker Trio shop"]["basicAuthUser"] = "theirs"
+    variables["grafana_prometheus_url"] = "http://moved.example:9090"
+    export(tmp_path, **variables, grafana_token=TOKEN)
+    source = grafana.sources["Broker Trio shop"]
+    assert (source["url"], source["basicAuthUser"]) == ("http://moved.example:9090", "theirs")

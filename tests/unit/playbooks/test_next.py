@@ -1,0 +1,73 @@
+"""Each `next:` that playbooks print names something that works: a test on real hosts does it."""
+
+import ast
+import re
+from pathlib import Path
+
+from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT
+
+TRIED = {  # what is printed: the test that does it, and the words in which it does
+    "next: ansible-playbook -i INVENTORY broker_trio.cluster.rejoin -e pair=": (
+        "fleet/test_change.py", "test_failover_loses_nothing_and_rejoin_saves_the_divergent_tail",
+        'manual.play("rejoin", pair="broker-a")',
+    ),
+    "next: remove its hosts from the inventory, then run ansible-playbook": (
+        "fleet/test_decommission.py", "test_killed_while_it_stops_the_next_run_ends_it",
+        'small.left_out |= NEW\n    small.play("site")',
+    ),
+    "next: {playbook_command('site')}, or ": (
+        "fleet/test_restart.py", "test_health_advice_starts_a_stopped_nameserver",
+        'small.play("site")',
+    ),
+    "ca.pem to every client, then run": (
+        "fleet/test_secured.py", "test_the_ca_is_rotated_once_clients_have_it",
+        'loud.play("rotate", what="ca", clients="done")',
+    ),
+    "next: accept that with -e patch_downtime=true": (
+        "fleet/test_planned_work.py", "test_patch_needs_consent_for_downtime",
+        "patch_downtime=True",
+    ),
+    "next: {advise_on_host(": (
+        "fleet/test_team.py", "test_dead_nameserver_blocks_only_unsafe_runs_and_is_replaced",
+        'team.play("replace_nameserver")',
+    ),
+    "next: {secure_command(variables)} --encrypt": (
+        "fleet/test_team.py", "test_lost_vault_and_ca_are_recovered_without_losing_a_message",
+        "--encrypt",
+    ),
+    "next: no host has ca.key": (
+        "fleet/test_team.py", "test_lost_vault_and_ca_are_recovered_without_losing_a_message",
+        'team.play("rotate", what="ca")',
+    ),
+    "; next: ": (  # the command of `pair status`
+        "interop/test_drill.py", "test_up_does_not_play_for_the_person",
+        'told["instruction"]["command"]',
+    ),
+}  # fmt: skip
+
+
+def printed() -> list[str]:
+    """Every place of playbooks and their plugins that prints one, from there to the line's end."""
+    files = [*PLAYBOOKS.rglob("*.yml"), *(PLAYBOOKS / "plugins/filter").glob("*.py")]
+    files += [
+        *(PLAYBOOKS / "plugins/modules").glob("*.py"),
+        *(PLAYBOOKS / "plugins/plugin_utils").rglob("*.py"),
+    ]
+    found = [re.findall(r"(?:; )?next: .*", path.read_text()) for path in files]
+    return [text for texts in found for text in texts]
+
+
+def source_of(file: str, name: str) -> str:
+    text = (ROOT / "tests" / file).read_text()
+    (found,) = [n for n in ast.walk(ast.parse(text)) if getattr(n, "name", "") == name]
+    return str(ast.get_source_segment(text, found))
+
+
+def test_each_next_line_is_tried_by_a_test() -> None:
+    """Whoever prints a new one writes the test that follows it."""
+    lines = printed()
+    assert len(lines) >= len(TRIED)
+    known = {line: [key for key in TRIED if key in line] for line in lines}
+    assert [line for line, keys in known.items() if not keys] == []
+    for file, name, does in TRIED.values():
+        assert does in source_of(file, name), (Path(file).name, name)

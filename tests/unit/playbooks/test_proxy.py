@@ -1,0 +1,143 @@
+"""Where the playbooks put gRPC proxies, what they write for them and what they refuse."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from broker_trio.model.settings.load import load
+from broker_trio.ops.security.inventory import secure_inventory
+from broker_trio.proxy.config import ProxyConfig, check
+from tests.unit.playbooks.playbooks import ROOT, filters, inventory_module
+from tests.unit.playbooks.rendered import Rendered
+
+RELEASE, OLD = "0.8.0-0a", "0.7.0-0a"
+OWN_HOST = "[proxies]\nedge ansible_host=10.20.0.41 grpc_proxy_names=mq.example.org\n"
+TARGETS = "lookup('ansible.builtin.template', role_path ~ '/templates/broker-trio.json.j2')"
+f = filters()
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    mine = shutil.copytree(ROOT / "inventory/example", tmp_path_factory.mktemp("proxy") / "mine")
+    secure_inventory(mine)
+    return mine
+
+
+def with_lines(folder: Path, tmp_path: Path, text: str) -> Rendered:
+    (tmp_path / "more").write_text(text)
+    return Rendered(folder, tmp_path / "more")
+
+
+def scraped(hosts: Rendered) -> list[str]:
+    targets = json.loads(hosts.say("monitor1", "prometheus", TARGETS))
+    return [one["labels"]["host"] for one in targets if one["labels"]["node_type"] == "proxy"]
+
+
+@pytest.mark.parametrize(
+    ("lines", "expected"), [("", ["ns1", "ns2", "ns3"]), ("[proxies]\n", []), (OWN_HOST, ["edge"])]
+)
+def test_group_decides_hosts_ports_and_targets(
+    folder: Path, tmp_path: Path, lines: str, expected: list[str]
+) -> None:
+    hosts = with_lines(folder, tmp_path, f"[all:vars]\n{lines}")
+    assert (
+        hosts.say("ns1", "base", "groups | broker_trio.cluster.bt_proxy_hosts")
+        == expected
+        == scraped(hosts)
+    )
+    assert hosts.say("ns1", "base", "groups | broker_trio.cluster.bt_proxy_only_hosts") == [
+        "edge"
+    ] * ("edge" in lines)
+    assert ({8081, 8083} <= set(hosts.say("ns1", "base", "base_ports"))) == ("ns1" in expected)
+
+
+def test_own_host_gets_settings_secret_certificate_and_access(folder: Path, tmp_path: Path) -> None:
+    hosts = with_lines(folder, tmp_path, f"{OWN_HOST}[proxies:vars]\ntls_ca={folder}/tls\n")
+    unit, text = hosts.say("edge", "grpc_proxy", "grpc_proxy_texts", wanted_release=RELEASE)
+    config = load(ProxyConfig, text, {}, check)
+    assert (config.listen, config.http.address) == ("10.20.0.41:8081", "10.20.0.41:8083")
+    assert "enforcing" == config.auth.mode == config.tls.mode
+    assert f"\nExecStart=/opt/broker-trio/{RELEASE}/bin/broker-trio proxy --config " in unit
+    assert "/secrets" not in unit
+    files = hosts.say(
+        "edge", "runtime", "hostvars.edge | broker_trio.cluster.bt_secret_files(my_tls_texts)"
+    )
+    assert config.auth.inner_file in [one["path"] for one in files]
+    assert "10.20.0.41" in hosts.say("broker-a0", "base", "base_allowed.v4")
+    variables = {"inventory_hostname": "a", "group_names": ["proxies"], "grpc_proxy_names": ["mq"]}
+    assert inventory_module("security.files").names_of(variables) == ["a", "mq"]
+
+
+def test_own_host_is_monitored_also_by_an_existing_prometheus(folder: Path, tmp_path: Path) -> None:
+    hosts = with_lines(folder, tmp_path, f"{OWN_HOST}[proxies:vars]\ntls_certificate_name=mq\n")
+    assert "proxies" in hosts.say(
+        "ns1", "base", "hostvars | broker_trio.cluster.bt_monitored_hosts(groups)"
+    )
+    assert "10.20.0.41:9100" in str(
+        hosts.say("ns1", "base", "hostvars | broker_trio.cluster.bt_node_targets(groups)")
+    )
+    place = {"folder": "", "owner": "", "group": ""}
+    jobs = hosts.say(
+        "ns1",
+        "base",
+        "hostvars | broker_trio.cluster.bt_export_files(groups, place, {})",
+        place=place,
+    )
+    assert "server_name: mq\n" in jobs[0]["content"]
+
+
+def test_older_release_has_no_target_and_leaves_a_taken_port_alone(folder: Path) -> None:
+    facts = {"release": OLD, "units": {"a": "active"}, "taken": {"8081": "nexus.service"}}
+    hosts = Rendered(folder, facts={"ns1": facts})
+    assert scraped(hosts) == []
+    assert 8081 not in hosts.say("ns1", "base", "base_ports")
+    problems = inventory_module("hosts").port_problems
+    assert list(problems(facts, {}, ["nameservers"], OLD)) == []
+    (problem,) = problems(facts, {}, ["nameservers"], RELEASE)
+    assert "port 8081, which the gRPC proxy needs, is taken by nexus.service" in problem
+
+
+@pytest.mark.parametrize(
+    ("release", "more", "expected"),
+    [(RELEASE, {}, []), (OLD, {}, ["ns"]), (RELEASE, {"proxies": []}, ["ns"])],
+)
+def test_proxy_is_removed_with_its_release_or_its_group(
+    release: str, more: dict[str, list[str]], expected: list[str]
+) -> None:
+    hostvars = {"ns": {"release_wanted": release, "host_now": {"facts": {"stateless": ["proxy"]}}}}
+    assert f.proxies_to_remove(hostvars, {"nameservers": ["ns"], **more}, ["ns"]) == expected
+
+
+@pytest.mark.parametrize(
+    ("line", "problem"),
+    [
+        ("ns1 grpc_proxy_port=9874", "ns1: grpc_proxy_port 9874 is a port of a server"),
+        ("10.20.0.41 vault_inner_secret=another", "10.20.0.41: vault_inner_secret differs"),
+    ],
+)
+def test_preflight_names_a_mistake(folder: Path, tmp_path: Path, line: str, problem: str) -> None:
+    hosts = with_lines(folder, tmp_path, f"[proxies]\n{line}\n")
+    (found,) = hosts.say(
+        "ns1", "base", "hostvars | broker_trio.cluster.bt_cluster_problems(groups, {})"
+    )
+    assert found.startswith(problem)
+
+
+def test_changed_secret_is_not_written_outside_a_rotation() -> None:
+    known = inventory_module("stateless").known_as("old")
+    variables = {"host_now": {"facts": {"security": {"inner": [known]}}}}
+    assert f.secret_problems({**variables, "vault_inner_secret": "old"}) == []
+    assert (
+        "broker_trio.cluster.rotate"
+        in f.secret_problems({**variables, "vault_inner_secret": "new"})[0]
+    )
+
+
+def test_rotation_needs_and_waits_for_proxies() -> None:
+    groups = {"nameservers": [], "brokers": [], "proxies": ["edge"]}
+    hostvars = {"edge": {"host_now": {"facts": {"stateless": ["proxy"]}}}}
+    assert "--limit leaves out edge" in f.rotation_problems(hostvars, groups, [], "inner")[0]
+    seconds = [f.reload_seconds(hostvars, groups, what) for what in ("pair", "inner", "ca")]
+    assert seconds == [0, 12, 22]

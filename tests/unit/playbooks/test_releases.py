@@ -1,0 +1,144 @@
+"""Which release a host gets: what runs stays, who is new gets what the others run."""
+
+import os
+import tarfile
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from ansible.parsing.dataloader import DataLoader
+from ansible.template import Templar, trust_as_template
+
+from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, tree
+from tests.unit.playbooks.rendered import start_ansible
+
+f = filters()
+UNIT = "broker-trio-nameserver.service"
+
+
+def read(release: str, *units: str, bundles: tuple[str, ...] = ()) -> dict[str, Any]:
+    """What `rmq_host` answered."""
+    facts = {"units": dict.fromkeys(units, "active"), "release": release, "bundles": bundles}
+    return {"facts": {**facts, "told": {}}}
+
+
+def cluster(**hosts: dict[str, Any]) -> dict[str, Any]:
+    return {name: {"host_now": each} for name, each in hosts.items()}
+
+
+def wanted(host: dict[str, Any], **more: str | bool) -> str:
+    """`wanted_release` of vars/cluster.yml, as a host's tasks have it; the newest bundle is 3-c."""
+    start_ansible()
+    variables = {
+        name: trust_as_template(str(value))
+        for name, value in yaml.safe_load((PLAYBOOKS / "vars/cluster.yml").read_text()).items()
+    }
+    variables |= {"bundle": {"release": "3-c"}, "host_now": host, **more}
+    templar = Templar(loader=DataLoader(), variables=variables)
+    return str(templar.template(trust_as_template("{{ wanted_release }}")))
+
+
+def test_only_an_upgrade_changes_the_running_release() -> None:
+    runs, new = read("1-a", UNIT), read("")
+    assert wanted(runs, cluster_release="2-b") == "1-a"
+    assert wanted(new, cluster_release="2-b") == "2-b"
+    assert wanted(new, cluster_release="") == "3-c"
+    assert wanted(runs, cluster_release="2-b", brings_release=True) == "3-c"
+    assert wanted(runs, cluster_release="2-b", runtime_release="0-z") == "0-z"
+    plays = {play["name"]: play for play in tree(PLAYBOOKS / "upgrade.yml")}
+    assert plays["Deploy the release"]["vars"] == {"brings_release": True}
+    others = [p.name for p in PLAYBOOKS.glob("*.yml") if "brings_release: true" in p.read_text()]
+    assert others == ["upgrade.yml"]
+
+
+def test_majority_of_hosts_decides_the_cluster_release() -> None:
+    """Only hosts that run a server count."""
+    hosts = cluster(a=read("1-a", UNIT), b=read("2-b", UNIT), c=read("2-b", UNIT), d=read("9-z"))
+    assert f.common_release(hosts, list(hosts), []) == "2-b"
+    assert f.common_release(hosts, ["d"], []) == ""
+
+
+def test_a_host_that_came_after_an_upgrade_goes_back_with_the_others() -> None:
+    """It has no release before, and would end the whole rollback."""
+    before = {"rollback_now": {"facts": {"previous": "1-a"}}}
+    later = {"rollback_now": {"facts": {"previous": ""}}}
+    assert f.common_previous({"a": before, "new": later}, ["a", "new"]) == "1-a"
+    assert f.common_previous({"new": later}, ["new"]) == ""
+
+
+def test_a_run_of_new_hosts_only_asks_the_others() -> None:
+    """`--limit` to a host that is to be added, or that was built anew."""
+    hosts = {**cluster(new=read("")), "ns1": {}, "a0": {}}
+    groups = {"nameservers": ["ns1"], "brokers": ["a0", "new"]}
+    assert f.hosts_to_ask(hosts, groups, ["new"]) == ["ns1", "a0"]
+    asked = [{"left_out": "ns1", "unreachable": True}, {"left_out": "a0", **read("1-a", UNIT)}]
+    assert f.common_release(hosts, ["new"], asked) == "1-a"
+    runs = {**hosts, **cluster(ns1=read("1-a", UNIT))}
+    assert f.hosts_to_ask(runs, groups, ["ns1", "new"]) == []
+
+
+def test_a_bundle_comes_from_a_host_that_keeps_it() -> None:
+    """Where the controller has another one."""
+    keeps = read("2-b", UNIT, bundles=("1-a", "2-b"))
+    hosts = {**cluster(ns1=read("2-b", UNIT), a0=keeps), "a1": {}}
+    groups = {"nameservers": ["ns1"], "brokers": ["a0", "a1"]}
+    assert f.bundle_keeper(hosts, groups, "2-b") == "a0"
+    assert f.bundle_keeper(hosts, groups, "3-c") == ""
+    asked = [{"left_out": "a1", **read("3-c", UNIT, bundles=("3-c",))}]
+    assert f.bundle_keeper(hosts, groups, "3-c", asked) == "a1"
+
+
+def test_the_newest_bundle_is_the_one_of_the_highest_version(tmp_path: Path) -> None:
+    """0.10 comes after 0.9; of two with one version the younger file."""
+    names = ["broker-trio-0.9.0-py3.11.tar", "broker-trio-0.10.0-py3.11.tar"]
+    paths = [str(tmp_path / name) for name in [*names, "broker-trio-0.10.0-py3.12.tar"]]
+    for age, path in enumerate(paths):
+        Path(path).touch()
+        os.utime(path, (1000 - age, 1000 - age))
+    assert f.newest_bundle(paths) == paths[1]
+    assert f.newest_bundle([]) == ""
+
+
+def test_the_plan_is_one_line() -> None:
+    """Who is deployed, who is changed, who is compared, and which bundle nobody gets."""
+    hosts = cluster(a=read(""), b=read("0.1.0-x", "u"), c=read("0.2.0-y", "u"))
+    for host in hosts.values():
+        host["release_wanted"] = "0.2.0-y"
+    assert f.plan_line(hosts, ["a", "b", "c"], "0.2.0-y") == (
+        "plan: 1 deployed with 0.2.0-y (a); 1 changed to 0.2.0-y, one at a time (b); "
+        "1 on 0.2.0-y already, compared"
+    )
+    assert f.plan_line(hosts, ["c"], "0.3.0-z") == (
+        "plan: 1 on 0.2.0-y already, compared; "
+        "0.3.0-z, the bundle's release, is installed by "
+        "ansible-playbook -i INVENTORY broker_trio.cluster.upgrade"
+    )
+
+
+@pytest.mark.parametrize(
+    ("wheel", "lacks"),
+    [
+        ("0.8.0-py3-none-any", True),
+        ("0.8.0-cp311-abi3-linux_x86_64", False),
+        ("0.4.0-py3-none-any", False),
+    ],
+)
+def test_the_plan_names_a_bundle_without_the_native_module(
+    tmp_path, wheel: str, lacks: bool
+) -> None:
+    with tarfile.open(tmp_path / "bundle.tar", "w") as tar:
+        for name in (f"broker_trio-{wheel}.whl", "trio-1-py3-none-any.whl"):
+            tar.addfile(tarfile.TarInfo(name))
+    hosts = cluster(a=read("0.1.0-x", "u"))
+    hosts["a"]["release_wanted"] = "new"
+    assert (
+        "lacks the native module" in f.plan_line(hosts, ["a"], "new", str(tmp_path / "bundle.tar"))
+    ) == lacks
+
+
+@pytest.mark.parametrize("verb", ["site", "scale_out", "restore"])
+def test_a_bundle_is_asked_for_where_it_is_installed(verb: str) -> None:
+    """A cluster that runs is changed from any checkout, with or without a bundle in it."""
+    (first,) = [each for each in tree(PLAYBOOKS / f"{verb}.yml") if each["name"] == "Preflight"]
+    assert first["vars"]["preflight_needs_bundle"].startswith("{{ takes_bundle and ")

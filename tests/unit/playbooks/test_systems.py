@@ -1,0 +1,303 @@
+"""Systems that cannot be booted here, by their facts: what they get, and what preflight says."""
+
+import ast
+import hashlib
+import os
+import socket
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+import yaml
+
+from tests.unit.playbooks.archives import publish, served
+from tests.unit.playbooks.inventories import Found, pair_of
+from tests.unit.playbooks.modules import Played, run
+from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, filters, inventory_module, plugin
+from tests.unit.playbooks.plugins.test_files import bring, folder
+from tests.unit.playbooks.rendered import Rendered
+from tests.unit.playbooks.test_static import ansible
+
+f, systems = filters(), inventory_module("systems")
+os_of = plugin("module_utils/rmq_system.py").os_of
+NO_MANAGER = {"manager": "", "zone": "", "open": [], "opened": [], "admitted": {}}
+
+
+def facts(name: str = "debian", version: str = "12", like: str = "", **more: Any) -> dict[str, Any]:
+    """What rmq_host reads on a new host."""
+    text = f'PRETTY_NAME="{name} {version}"\nID={name}\nID_LIKE="{like}"\nVERSION_ID="{version}"\n'
+    addresses = [f"10.0.0.{number}" for number in range(1, 6)]
+    return {
+        **systems.UNREAD, "os": os_of(text), "firewall": NO_MANAGER, "has_etc": False,
+        "has_address": True, "taken": {}, "listening": [], "foreign": [], "occupied": {},
+        "peers": {each: {"addresses": [each], "sources": ["10.0.0.3"]} for each in addresses},
+        "releases": [], **more,
+    }  # fmt: skip
+
+
+def read(**by_host: dict[str, Any]) -> Found:
+    """Two nameservers and a pair after preflight has read them."""
+    hostvars, groups = pair_of(0, 1)
+    for host, variables in hostvars.items():
+        variables |= {"inventory_hostname": host, "host_now": {"facts": by_host.get(host, facts())}}
+    return hostvars, groups
+
+
+@pytest.mark.parametrize(
+    ("system", "python3", "name", "python", "packages"),
+    [
+        (("debian", "13"), "3.13", "Debian 13", "3", []),
+        (("ubuntu", "22.04", "debian"), "3.10", "Ubuntu 22.04", "3.11", ["python3.11"]),
+        (("ubuntu", "24.04", "debian"), "3.12", "Ubuntu 24.04", "3", []),
+        (("ubuntu", "26.04", "debian"), "3.14", "Ubuntu 26.04", "3", []),
+        (("rhel", "9.6", "fedora"), "3.9", "RHEL 9", "3.12", ["tar", "python3.12"]),
+        (("ol", "9.1", "fedora"), "3.9", "RHEL 9", "3.12", ["tar", "python3.12"]),
+        (("centos", "9", "rhel fedora"), "3.9", "RHEL 9", "3.12", ["tar", "python3.12"]),
+        (("almalinux", "10.0", "rhel centos fedora"), "3.12", "RHEL 10", "3", ["tar"]),
+        (("amzn", "2023", "fedora"), "3.9", "Amazon Linux 2023", "3.11", ["tar", "python3.11"]),
+    ],
+)
+def test_supported_system_gets_its_python_and_packages(system, python3, name, python, packages):
+    hostvars, groups = read(a0=facts(*system, python=python3, lacks=["nft", "tar", "semanage"]))
+    groups["monitors"] = ["ns1"]
+    found = f.system_of(hostvars["a0"])
+    assert (found["name"], found["python"]) == (name, f"/usr/bin/python{python}")
+    assert found["monitoring"] == ("archives" if "tar" in packages else "packages")
+    assert f.missing_packages(hostvars["a0"], groups) == ["nftables", *packages]
+    assert f.host_findings(hostvars, groups, {}) == {"problems": [], "warnings": []}
+
+
+def test_taken_port_is_refused_unless_the_program_is_left_to_the_operator() -> None:
+    hostvars, groups = read(ns1=facts(taken={"3000": "gitea.service", "9100": "theirs.service"}))
+    groups["monitors"] = ["ns1"]
+    hostvars["ns1"]["grafana_install"] = True
+    problems = f.host_findings(hostvars, groups, {})["problems"]
+    assert [each.partition(": stop")[0] for each in problems] == [
+        "ns1: port 9100 is taken by theirs.service", "ns1: port 3000 is taken by gitea.service",
+    ]  # fmt: skip
+    hostvars["ns1"] |= {"grafana_install": False, "node_exporter_mode": "existing"}
+    assert f.host_findings(hostvars, groups, {})["problems"] == []
+
+
+def test_runtime_python_replaces_the_distributions() -> None:
+    hostvars, groups = read(a0=facts("rhel", "9.6", python="3.9", pythons={"/opt/py": "3.14"}))
+    hostvars["a0"]["runtime_python"] = "/opt/py"
+    assert f.missing_packages(hostvars["a0"], groups) == []
+    assert f.bundle_options(hostvars, groups) == ["--python=3.11", "--up-to=3.14", "--cpu=x86_64"]
+    hostvars["a0"]["runtime_python"] = "/opt/typo"
+    (problem,) = systems.python_problems(hostvars["a0"], {}, "")
+    assert problem.startswith("runtime_python: /opt/typo does not run here")
+
+
+@pytest.mark.parametrize(
+    ("host", "words"),
+    [
+        (facts("rocky", "8.9"), "a0: rocky 8.9 is not supported: use one of Debian 12, "),
+        (facts("debian", "120"), "a0: debian 120 is not supported"),
+        (facts(cpu="riscv64"), "a0: the CPU riscv64 is not supported: use x86_64 or aarch64"),
+    ],
+)
+def test_unsupported_host_is_refused_only_while_it_is_new(host: dict[str, Any], words: str) -> None:
+    hostvars, groups = read(a0=host)
+    (problem,) = f.host_findings(hostvars, groups, {})["problems"]
+    assert problem.startswith(words)
+    running = f.host_findings(*read(a0={**host, "has_etc": True}), {})
+    assert running == {"problems": [], "warnings": [problem]}
+    hostvars["a0"]["base_allow_unsupported"] = "true"
+    assert f.host_findings(hostvars, groups, {})["problems"] == []
+
+
+def test_new_host_that_the_clusters_release_does_not_serve_is_refused() -> None:
+    old = facts(
+        releases=["0.7.0-ab"], serves={"0.7.0-ab": {"pythons": ["3.11"], "cpus": ["x86_64"]}}
+    )
+    hostvars, groups = read(ns1=old, a1=facts("debian", "13", python="3.13", cpu="aarch64"))
+    assert f.release_problems(hostvars, groups, list(hostvars), "0.7.0-ab", []) == [
+        "a1: has Python 3.13 on aarch64, 0.7.0-ab is for 3.11 on x86_64: broker-trio bundle "
+        ".bundles --python=3.11 --cpu=aarch64 --cpu=x86_64, "
+        "then the playbook upgrade on the other hosts"
+    ]
+
+
+def test_release_without_packages_for_the_hosts_new_python_does_not_run(tmp_path: Path) -> None:
+    runs = plugin("module_utils/rmq_links.py").runs
+    for name in ("bin", "lib/python3.11"):
+        (tmp_path / name).mkdir(parents=True)
+    (tmp_path / "bin/python").symlink_to(tmp_path / "python3.13")
+    (tmp_path / "python3.13").touch()
+    assert not runs(str(tmp_path))
+    (tmp_path / "lib/python3.13").symlink_to("python3.11")
+    assert runs(str(tmp_path))
+
+
+def test_missing_collection_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    hosts = inventory_module("hosts")
+    monkeypatch.setattr(hosts.module_loader, "has_plugin", lambda name: "posix" in name)
+    hostvars, _ = read(a0=facts(firewall={"manager": "firewalld"}, selinux="enforcing"))
+    (problem,) = hosts.module_problems(hostvars["a0"])
+    assert problem.startswith("has SELinux, and the controller lacks community.general.sefcontext")
+
+
+def test_code_that_runs_on_hosts_is_python_3_9() -> None:
+    """The python3 of RHEL 9 and Amazon Linux 2023."""
+    files = [*PLAYBOOKS.glob("plugins/modules/*.py"), *PLAYBOOKS.glob("plugins/module_utils/*.py")]
+    for path in [*files, ROOT / "broker_trio/runtime/floating.py"]:
+        ast.parse(path.read_text(), path, feature_version=(3, 9))
+        assert "tomllib" not in path.read_text() or path.name == "rmq_secured.py"
+
+
+def test_python_3_9_reads_settings_with_the_releases_python(monkeypatch: pytest.MonkeyPatch):
+    secured = plugin("module_utils/rmq_secured.py")
+    monkeypatch.setattr(secured, "sys", SimpleNamespace(version_info=(3, 9)))
+    monkeypatch.setattr(secured, "COMMAND", str(Path(sys.executable).with_name("broker-trio")))
+    assert secured.tables_in('[tls]\nmode = "é"\n') == {"tls": {"mode": "é"}}
+    assert secured.tables_in("[damaged") == {}
+
+
+def test_units_are_validated_without_an_option_that_systemd_249_lacks() -> None:
+    hosts = Rendered(ROOT / "inventory/example", facts={"ns1": {"systemd": 249}})
+    assert hosts.say("ns1", "base", "verify_unit") == "systemd-analyze verify --man=no"
+    users = [path.name for path in PLAYBOOKS.rglob("*.yml") if "--recursive-e" in path.read_text()]
+    assert users == ["cluster.yml"]
+
+
+def targets(found: Found, *, is_later: bool = False) -> list[tuple[str, int]]:
+    listed = f.targets_of(*found, "a0", list(found[0]), is_later)
+    return [(each["host"], each["port"]) for each in listed]
+
+
+def test_ports_that_the_run_will_open_are_tried_afterwards() -> None:
+    ufw = facts(firewall={**NO_MANAGER, "manager": "ufw", "open": [":10911/tcp"]})
+    table = {"9876": ["10.0.0.4/31"], "9878": ["10.0.0.0/8"]}
+    found = read(a1=ufw, ns2=facts(firewall={**NO_MANAGER, "admitted": table}))
+    assert targets(found) == [("a1", 10911), ("ns1", 9876)]
+    assert targets(found, is_later=True) == [("a1", 10912), ("ns2", 9876)]
+    found[0]["a1"]["base_firewall"] = False
+    assert ("a1", 10912) in targets(found)
+
+
+def test_table_admits_by_port_and_only_once_it_is_applied() -> None:
+    """A new monitor in a network of clients is not yet admitted to the node exporters."""
+    admitted = plugin("module_utils/rmq_system.py").admitted
+    networks = {"base_client_networks": ["10.0.0.0/8", "fd00::/8"], "base_operator_networks": []}
+    hostvars = "dict(hostvars, ns1=dict(hostvars.ns1, **networks))"
+    hosts = Rendered(ROOT / "inventory/example")
+    allowed = hosts.say(
+        "ns1",
+        "base",
+        f"{hostvars} | broker_trio.cluster.bt_allowed(groups, 'ns1')",
+        networks=networks,
+    )
+    template = PLAYBOOKS / "roles/base/templates/firewall.nft.j2"
+    table = hosts.say("ns1", "base", f"lookup('template', '{template}')", base_allowed=allowed)
+    found = admitted(table, hashlib.sha256(table.encode()).hexdigest())
+    assert {"10.0.0.0/8", "fd00::/8"} <= set(found["9876"]) - set(found["9100"])
+    assert "10.20.0.31" in found["9100"]
+    assert admitted(table, "") == {port: [] for port in found}
+
+
+def test_host_with_only_a_proxy_is_checked_like_a_server() -> None:
+    old = facts(releases=["0.8.0-ab"], serves={"0.8.0-ab": {"pythons": ["3.11"], "cpus": []}})
+    hostvars, groups = read(ns1=old)
+    rocky = {"facts": facts("rocky", "9.6", "rhel", python="3.9")}
+    hostvars["p"] = {"inventory_hostname": "p", "ansible_host": "10.0.0.5", "host_now": rocky}
+    groups |= {"proxies": ["p"], "monitors": ["ns1"]}
+    assert f.all_groups(groups) == ["nameservers", "brokers", "monitors", "proxies"]
+    assert f.missing_packages(hostvars["p"], groups) == ["python3.12"]
+    (problem,) = f.release_problems(hostvars, groups, ["ns1"], "0.8.0-ab", [])
+    assert problem.startswith("p: has Python 3.12 on x86_64, 0.8.0-ab is for 3.11")
+    needed = inventory_module("reach").needed_ports
+    assert {("ns1", 9876), ("a1", 10911)} <= needed(hostvars, groups, "p")
+    assert {("p", 8083), ("p", 9100)} <= needed(hostvars, groups, "ns1")
+
+
+def test_another_programs_port_and_a_wrong_address_are_not_tried() -> None:
+    found = read(a1=facts(has_address=False), ns1=facts(taken={"9876": "java.service"}))
+    assert targets(found) == [("ns2", 9876)]
+
+
+def test_operators_open_port_never_becomes_ours() -> None:
+    firewall = {"manager": "firewalld", "zone": "z", "open": ["z:1", "z:2", "z:3"]}
+    changes = f.port_changes({**firewall, "opened": ["z:2", "z:3"]}, ["1", "2", "4"])
+    assert changes == {"close": ["z:3"], "open": ["z:4"], "ours": ["z:2", "z:4"]}
+
+
+def test_refused_connection_is_blocked_only_where_a_server_listens() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as open_, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        ports = [each.getsockname()[1] for each in (open_, closed)]
+        assert plugin("modules/rmq_host.py").listening_at(["127.0.0.1"], ports) == ports[:1]
+        common = {"host": "h", "address": "127.0.0.1", "remedy": "open it"}
+        for listens in (False, True):
+            tried = [{**common, "port": port, "listens": listens} for port in ports]
+            found = run("rmq_reach", Played({}, targets=tried, timeout=60, listen=[]))
+            line = (
+                f"cannot connect to h (127.0.0.1) on port {ports[1]}: refused, although it listens"
+            )
+            assert found["blocked"] == [f"{line}; open it"] * listens
+
+
+@pytest.mark.slow  # It needs more than the README's command may expect.
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files away")
+def test_store_of_a_former_user_id_is_adopted(tmp_path: Path) -> None:
+    """After a new system disk. Files of third users, and what links point to, stay theirs."""
+    (data := tmp_path / "data").mkdir()
+    paths = [data, data / "log", data / "other", tmp_path / "outside"]
+    for path, owner in zip(paths, (60001, 60001, 60002, 60001), strict=True):
+        path.touch()
+        os.chown(path, owner, owner)
+    (data / "link").symlink_to(paths[-1])
+    bring(folders=[{**folder(data), "owner": "nobody"}])
+    assert [path.stat().st_uid for path in paths] == [65534, 65534, 60002, 60001]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_pinned", [False, True])
+def test_archive_with_a_wrong_checksum_is_refused(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_pinned: bool
+) -> None:
+    """A checksum in the inventory overrides the one beside the archive."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    file = publish(tmp_path, "tool", "1.0", "arm64", {"tool": Path(__file__)})
+    if not is_pinned:
+        file.write_bytes(b"replaced")
+    with served(tmp_path) as url:
+        variables = {
+            "archive": {"name": "tool", "version": "1.0", "unit": "tool", "commands": {}},
+            "my_system": {"archive_cpu": "arm64"},
+            "base_archives_url": url,
+            "base_archive_checksums": {file.name: "1" * 64} if is_pinned else {},
+        }
+        tasks = [{"import_tasks": str(PLAYBOOKS / "tasks/archive.yml")}]
+        book = tmp_path / "book.yml"
+        book.write_text(yaml.safe_dump([{"hosts": "all", "vars": variables, "tasks": tasks}]))
+        done = ansible("ansible-playbook", "-i", "host,", "-c", "local", str(book))
+    assert done.returncode == 2
+    assert "did not match" in done.stdout, done.stdout
+    assert "Unpack the archive" not in done.stdout
+
+
+@pytest.mark.slow
+def test_lost_monitor_does_not_fail_preflight_and_a_new_one_is_judged(tmp_path: Path) -> None:
+    ssh = tmp_path / "ssh"
+    ssh.write_text("#!/bin/sh\nexit 255\n")
+    ssh.chmod(0o755)
+    here = {"ansible_host": "127.0.0.1", "ansible_connection": "local", "ansible_become": False}
+    monitors = {
+        "lost": {"ansible_host": "127.0.0.2", "ansible_ssh_executable": str(ssh)},
+        "new": {**here, "prometheus_port": 0},
+    }
+    common = {"cluster_name": "c", "allow_insecure_listen": True, "broker_name": "b"}
+    common |= {"base_firewall": False, "check_connections": False}
+    inventory = {group: {"hosts": {"one": here}} for group in ("nameservers", "brokers")}
+    inventory |= {"monitors": {"hosts": monitors}, "all": {"vars": common}}
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = monitors["new"]["prometheus_port"] = other.getsockname()[1]
+        (tmp_path / "hosts.yml").write_text(yaml.safe_dump(inventory))
+        words = ("ansible-playbook", "-i", str(tmp_path / "hosts.yml"), "playbooks/preflight.yml")
+        lost, new = (ansible(*words, "--limit", host) for host in monitors)
+    assert (lost.returncode, "UNREACHABLE" in lost.stdout) == (0, True), lost.stdout
+    assert new.returncode == 2
+    assert f"new: port {port} is taken by " in new.stdout

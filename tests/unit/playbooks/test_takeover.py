@@ -1,0 +1,184 @@
+"""What the playbooks write and say for pairs with automatic takeover."""
+
+import json
+import tomllib
+from typing import Any
+
+import pytest
+
+from tests.unit.playbooks.inventories import SETTINGS, Found, cluster
+from tests.unit.playbooks.modules import Played, run
+from tests.unit.playbooks.playbooks import filters
+
+f = filters()
+FLOATING = "10.0.0.99"
+MANUAL_KEYS = {"replica_id", "role", "mode", "peer", "key_file"}
+
+
+def pair(**variables: Any) -> Found:
+    both = {"broker_name": "broker-a", **variables}
+    return cluster(a0={"broker_id": 0, **both}, a1={"broker_id": 1, **both})
+
+
+def written(found: Found, release: str = "") -> dict[str, Any]:
+    """The keys of [replication] on a0 that not every pair has."""
+    text = f.broker_file(*found, "a0", f.instances_of(found[0]["a0"])[0], release)
+    return {k: v for k, v in tomllib.loads(text)["replication"].items() if k not in MANUAL_KEYS}
+
+
+def test_keys_are_written_only_under_auto() -> None:
+    """So the files of a manual pair stay as they are."""
+    assert written(pair(broker_alone="refuse")) == {}
+    found = pair(broker_takeover="auto", broker_alone="refuse")
+    assert written(found, "0.10.0-0a") == {"takeover": "auto", "alone": "refuse"}
+
+
+@pytest.mark.parametrize("release", ["0.4.0-0a", "0.5.0-0a"])
+def test_an_older_release_gets_no_key_that_it_would_refuse(release: str) -> None:
+    """Not from broker_settings either, so that a rollback starts."""
+    more = {"replication": {"takeover_after_ms": 5_000, "lease_ms": 7_000}}
+    found = pair(broker_takeover="auto", broker_address=FLOATING, broker_settings=more)
+    assert written(found)["floating_address"] == FLOATING
+    assert f.floating_of(*found, "a0") == {"broker-a-1": [FLOATING, "10.0.0.4"]}
+    assert f.floating_of(*found, "a0", release) == {}
+    assert written(found, release) == {"lease_ms": 7_000}
+
+
+def on_one_host(**variables: Any) -> Found:
+    hostvars, groups = pair()
+    hostvars["a0"] |= variables
+    return hostvars, groups
+
+
+@pytest.mark.parametrize(
+    ("found", "text"),
+    [
+        (pair(broker_address="10.0.0.99/24"), "without port or prefix"),
+        (pair(broker_address="10.0.0.4"), "a replica's own address"),
+        (pair(broker_address=FLOATING, brokers_per_host=2), "give each pair its own"),
+        (on_one_host(broker_address=FLOATING), "10.0.0.99 on a0, none on a1"),
+        (cluster(a0={"broker_name": "a", "broker_address": FLOATING}), "needs a pair"),
+    ],
+)
+def test_a_wrong_floating_address_is_reported_once(found: Found, text: str) -> None:
+    """The inventory alone shows these mistakes."""
+    (problem,) = f.cluster_problems(*found, SETTINGS)
+    assert text in problem
+
+
+def test_preflight_reports_survivable_faults() -> None:
+    """That depends on the nameservers' hosts and on the pair's settings."""
+
+    def said(found: Found) -> str:
+        return "\n".join(f.notes(*found))
+
+    assert "broker-a" not in said(pair())
+    hostvars, groups = pair(broker_takeover="auto")
+    assert "It does not survive: a replica's dead process while a nameserver is down" in said(
+        (hostvars, groups)
+    )
+    beside = hostvars, groups | {"nameservers": ["a0"]}
+    assert "It does not survive: the loss of 10.0.0.3 with 1 of 1 nameservers" in said(beside)
+    assert "never fails over" in said(pair(broker_takeover="auto", broker_mode="async"))
+    assert "refuses sends" in said(pair(broker_takeover="auto", broker_alone="refuse"))
+    assert "auto for a1 too" in said(on_one_host(broker_takeover="auto"))
+
+
+def test_only_a_pair_whose_replicas_are_both_worked_on_is_paused() -> None:
+    """A replica that stays must be free to take over."""
+    found, both = pair(broker_takeover="auto"), ["a0", "a1"]
+    assert list(f.pairs_to_pause(*found, "a0", both)) == ["broker-a"]
+    assert f.pairs_to_pause(*found, "a0", ["a0"]) == f.pairs_to_pause(*pair(), "a0", both) == {}
+    assert f.pairs_to_pause(*found, "a0", both, "broker-b") == {}
+
+
+@pytest.mark.parametrize(
+    ("code", "text", "warns"),
+    [(0, "", False), (2, "No such command 'pause'.", False), (4, "", False), (1, "full", True)],
+)
+def test_a_pause_never_stops_a_playbook(code: int, text: str, *, warns: bool) -> None:
+    """An old release and a stopped pair need none; another failure is a warning."""
+    words = "pair pause p --for 60s --replica h:1"
+    played = Played({words: (code, "", text)}, pair="p", addresses=["h:1"], seconds=60)
+    assert run("rmq_pause", played) == {"changed": False, "replicas": []}
+    assert (played.asked, hasattr(played, "warned")) == ([words], warns)
+
+
+@pytest.mark.parametrize(
+    ("verb", "state", "disk_ms", "to", "commands"),
+    [
+        ("ok", "slave", 0, "p/2", 1),
+        ("wait", "detached", 0, "p/2", 1),
+        ("wait", "slave", 9_000, "p/1", 3),
+    ],
+)
+def test_a_failover_leaves_a_pair_alone_that_was_faster(
+    verb: str, state: str, disk_ms: int, to: str, commands: int
+) -> None:
+    """Unless the disk of its master hangs."""
+    takeover = {"disk_ms": disk_ms, "orders": [{"verb": "takeover"}]}
+    replicas = {
+        "h:1": {"replica_id": 1, "state": state},
+        "h:2": {"replica_id": 2, "state": "owner", "takeover": takeover},
+    }
+    status = {"takeover": "auto", "replicas": replicas, "instruction": {"verb": verb, "text": ""}}
+    played = Played(
+        {"pair status p --replica h:1;h:2 --timeout 1": (0, json.dumps(status), "")}, pair="p",
+        to="", addresses=list(replicas), accept_loss=False, reason="", timeout=1, wait=30,
+    )  # fmt: skip
+    assert (run("rmq_failover", played)["to"], len(played.asked)) == (to, commands)
+
+
+BALANCED = {"broker_balancer": "10.0.0.99", "broker_balancer_sources": ["10.0.9.0/28"]}
+
+
+def test_balancer_is_written_only_for_a_release_that_has_it() -> None:
+    found = pair(**BALANCED)
+    instance = f.instances_of(found[0]["a0"])[0]
+    assert tomllib.loads(f.broker_file(*found, "a0", instance))["balancer"] == {
+        "address": "10.0.0.99:10911",
+        "sources": ["10.0.9.0/28"],
+        "proxy_protocol": True,
+    }
+    assert "balancer" not in f.broker_file(*found, "a0", instance, "0.8.0-0a")
+    assert f.cluster_problems(*found, SETTINGS) == []
+    assert 10914 in f.ports_of(found[0]["a0"], ["brokers"])
+
+
+@pytest.mark.parametrize(
+    ("found", "text"),
+    [
+        (pair(**BALANCED | {"broker_balancer": "http://lb"}), "http:// is not allowed"),
+        (pair(**BALANCED | {"broker_balancer": "10.0.0.4"}), "a broker's own address"),
+        (pair(**BALANCED | {"broker_balancer": "lb:1"}, brokers_per_host=2), "each pair its own"),
+        (pair(**BALANCED, broker_address=FLOATING), "exclude each other"),
+        (on_one_host(**BALANCED), "10.0.0.99:10911 on a0, none on a1"),
+        (cluster(a0={"broker_name": "a", **BALANCED}), "needs a pair"),
+        (pair(broker_balancer="lb"), "broker_balancer_sources: it is empty"),
+        (pair(broker_balancer="lb", broker_balancer_sources="lb"), "'lb' is no IP address"),
+        (pair(broker_balancer="lb", broker_balancer_sources=["::/0"]), "claim any address"),
+        (pair(**BALANCED, broker_balancer_proxy_protocol="v2"), "proxy_protocol: 'v2'"),
+    ],
+)
+def test_a_wrong_balancer_is_reported_once(found: Found, text: str) -> None:
+    (problem,) = f.cluster_problems(*found, SETTINGS)
+    assert text in problem
+
+
+@pytest.mark.parametrize(
+    ("master", "verb", "targets", "obstacles"),
+    [
+        ("broker-a/1", "wait", [], 0),
+        ("broker-a/2", "ok", ["broker-a/1"], 0),
+        ("broker-a/2", "wait", [], 1),
+        ("", "promote", [], 1),
+    ],
+)
+def test_failback_switches_only_to_a_replica_in_sync(
+    master: str, verb: str, targets: list[str], obstacles: int
+) -> None:
+    status = json.dumps({"owner": master, "instruction": {"verb": verb, "text": "advice"}})
+    instances = f.all_instances(pair()[0], ["a0", "a1"])
+    plan = f.failback_plan([{"pair_name": "broker-a", "stdout": status}], instances)
+    assert [each["to"] for each in plan["switchovers"]] == targets
+    assert len(plan["obstacles"]) == obstacles

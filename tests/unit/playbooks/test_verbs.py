@@ -1,0 +1,700 @@
+"""The verbs that add and take away: what they refuse, what they plan, what their modules do."""
+
+import importlib
+import json
+import os
+import signal
+import subprocess
+import sys
+import types
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+from ansible.inventory.manager import InventoryManager
+from ansible.parsing.dataloader import DataLoader
+
+from tests.unit.playbooks.modules import NS, Played, run
+from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, page_of, plugin, tree
+
+f = filters()
+UNIT = "broker-trio-broker@%s.service"
+NAMESERVER = "broker-trio-nameserver.service"
+
+
+def host(address: str, *units: str, release: str = "1-a", **variables: Any) -> dict[str, Any]:
+    """A host as preflight read it; brokers that run were told of 10.0.0.1 only."""
+    facts: dict[str, Any] = {"units": dict.fromkeys(units, "active")}
+    facts["release"] = release if units else ""
+    instances = [unit[unit.index("@") + 1 : -len(".service")] for unit in units if "@" in unit]
+    facts |= {"told": {each: ["10.0.0.1:9876"] for each in instances}, "late": [], "emptied": []}
+    return {"ansible_host": address, "host_now": {"facts": facts}, **variables}
+
+
+def cluster(*more: tuple[str, dict[str, Any]]) -> dict[str, dict[str, Any]]:
+    """A nameserver and a pair that run, and whatever else."""
+    member = {"broker_name": "broker-a"}
+    return {
+        "ns1": host("10.0.0.1", NAMESERVER),
+        "a0": host("10.0.0.2", UNIT % "broker-a-1", broker_id=0, **member),
+        "a1": host("10.0.0.3", UNIT % "broker-a-2", broker_id=1, **member),
+        **dict(more),
+    }
+
+
+def scale(
+    hostvars: dict[str, Any], nameservers: list[str], *, run: list[str] | None = None
+) -> tuple[list[str], str]:
+    """What speaks against it, and the plan."""
+    brokers = [name for name in hostvars if name not in nameservers]
+    everybody = nameservers + brokers
+    new = f.added(hostvars, nameservers, brokers)
+    problems = f.scale_problems(hostvars, everybody, run or everybody, new, True)
+    return problems, f.scale_plan(hostvars, everybody, new)
+
+
+def test_pair_is_added_without_a_restart() -> None:
+    b0 = host("10.0.0.4", broker_name="broker-b", broker_id=0)
+    b1 = host("10.0.0.5", broker_name="broker-b", broker_id=1)
+    problems, plan = scale(cluster(("b0", b0), ("b1", b1)), ["ns1"])
+    assert problems == []
+    assert plan == "plan: add broker broker-b; nothing is restarted"
+
+
+def test_new_nameserver_restarts_all_running_servers() -> None:
+    """They restart one by one, and the plan announces it."""
+    problems, plan = scale(cluster(("ns2", host("10.0.0.9"))), ["ns1", "ns2"])
+    assert problems == []
+    assert "add nameserver ns2; 3 hosts restarted one at a time" in plan
+
+
+def test_a_nameserver_whose_adding_was_cut_short_is_still_new() -> None:
+    """It runs; brokers were not told of it, or were told by a file that they did not begin with."""
+    hosts = cluster(("ns2", host("10.0.0.9", NAMESERVER)))
+    names = (["ns1", "ns2"], ["a0", "a1"])
+    assert f.added(hosts, *names)["nameservers"] == ["ns2"]
+    for member in ("a0", "a1"):
+        facts = hosts[member]["host_now"]["facts"]
+        facts["told"] = {each: ["10.0.0.1:9876", "10.0.0.9:9876"] for each in facts["told"]}
+    assert f.added(hosts, *names)["nameservers"] == []
+    hosts["a1"]["host_now"]["facts"]["late"] = ["broker-a-2"]
+    row = {"missing": ["no broker-a-1 at 10.0.0.3:10911"]}
+    hosts["ns1"]["scale_seen"] = {"seen": {"10.0.0.9:9876": row}}
+    assert f.added(hosts, *names)["nameservers"] == ["ns2"]
+    row["missing"] = []  # late by another change of its file
+    assert f.added(hosts, *names)["nameservers"] == []
+
+
+def test_site_names_scale_out_for_a_nameserver_that_brokers_do_not_know() -> None:
+    """Not on bare hosts, nor where everybody knows everybody."""
+    groups = {"nameservers": ["ns1", "ns2"], "brokers": ["a0", "a1"]}
+    hosts = cluster(("ns2", host("10.0.0.9")))
+    assert f.strange_nameservers(hosts, groups) == [
+        "ns2 is a nameserver that the running broker-a-1 does not know: add it with "
+        "ansible-playbook -i INVENTORY broker_trio.cluster.scale_out"
+    ]
+    assert f.strange_nameservers(hosts, {**groups, "nameservers": ["ns1"]}) == []
+    for name in ("a0", "a1"):
+        hosts[name]["host_now"]["facts"]["units"] = {}
+    assert f.strange_nameservers(hosts, groups) == []
+    (first,) = [each for each in tree(PLAYBOOKS / "site.yml") if each["name"] == "Preflight"]
+    assert "bt_strange_nameservers" in first["vars"]["preflight_more"]
+
+
+def test_two_nameservers_at_once_are_refused() -> None:
+    """Of one and two more, the two would be a majority that knows no pair."""
+    more = (("ns2", host("10.0.0.9")), ("ns3", host("10.0.0.8")))
+    (problem,), _ = scale(cluster(*more), ["ns1", "ns2", "ns3"])
+    assert problem.startswith("2 nameservers at once (ns2, ns3): add them one by one")
+
+
+def test_nothing_to_add_and_a_limit_are_named() -> None:
+    """Each in the operator's words, with what to run instead."""
+    (problem,), _ = scale(cluster(), ["ns1"])
+    assert problem.startswith("the inventory has nothing new")
+    bare = {"ns1": host("10.0.0.1"), "a": host("10.0.0.2", broker_name="a", broker_id=0)}
+    (problem,), _ = scale(bare, ["ns1"])
+    assert problem == (
+        "nothing runs yet: deploy a new cluster with "
+        "ansible-playbook -i INVENTORY broker_trio.cluster.site"
+    )
+    more = cluster(("ns2", host("10.0.0.9")))
+    problems, _ = scale(more, ["ns1", "ns2"], run=["ns2"])
+    assert problems == ["--limit leaves out a0, a1, ns1: every host must learn of the new ones"]
+
+
+def test_topics_that_a_new_pair_lacks_are_named() -> None:
+    """Those that fewer brokers have than others; clients need no restart."""
+    topics = '{"topics": [{"topic": "orders", "brokers": 1}, {"topic": "bills", "brokers": 2}]}'
+    said = f.scale_said(topics, {"nameservers": [], "brokers": ["broker-b"], "removed": []})
+    assert said[0] == "clients find the brokers at their next route update, within 30 s"
+    assert said[1].startswith("not on every broker: orders; broker-trio topic create NAME")
+    added = {"nameservers": ["ns2"], "brokers": [], "removed": []}
+    assert "clients keep" in f.scale_said("", added)[0]
+
+
+def test_a_restart_says_its_order() -> None:
+    """Nameservers, slaves, masters; those of the run only."""
+    groups = {
+        "nameservers": ["ns1"],
+        "brokers_restart_slave": ["a1"],
+        "brokers_restart_master": ["a0"],
+    }
+    plan = f.restart_plan(groups, ["a0", "a1", "ns1"])
+    assert plan == (
+        "plan: restart ns1, a1, a0, one at a time; a master switches over first; "
+        "while ns1, the only nameserver, is down, new clients find no broker; then the proxies"
+    )
+    several = f.restart_plan(groups | {"nameservers": ["ns1", "ns2"], "proxies": []}, ["ns1"])
+    assert several == "plan: restart ns1, one at a time; a master switches over first"
+    assert f.restart_plan(groups, ["a1"]).startswith("plan: restart a1, one at a time")
+    assert f.restart_plan(groups, ["ns1"], ["restart_proxies"]).startswith("plan: restart the prox")
+    tagged = f.restart_plan(groups, ["ns1", "a1"], ["restart_brokers"])
+    assert tagged.startswith("plan: restart a1, one at a time")
+
+
+def test_health_takes_no_silence_for_an_answer() -> None:
+    """Reasons of all that were asked, each once, and the unit that starts who does not run."""
+    fine = {"missing": [], "role": "master"}
+
+    def broker(answer: dict[str, Any]) -> dict[str, Any]:
+        return {"results": [{**answer, "broker_each": {"unit": UNIT % "broker-a-1"}}]}
+
+    def unwell(nameserver: dict[str, Any], brokers: dict[str, Any]) -> list[str]:
+        told = {"health_nameserver": nameserver, "health_brokers": brokers}
+        return list(f.unwell({"a": told, "b": told}, ["a", "b"]))
+
+    assert unwell({"skipped": True}, broker(fine)) == []
+    assert unwell({"skipped": True}, broker({"missing": ["pair x: y"]})) == ["pair x: y"]
+    off = {"unreachable": True, "msg": "no route"}
+    assert unwell(off, {"results": []}) == [
+        "a: cannot be asked: no route",
+        "b: cannot be asked: no route",
+    ]
+    assert unwell(fine, broker({"failed": True, "msg": "MODULE FAILURE"}))[0] == (
+        "a: cannot be asked: MODULE FAILURE"
+    )
+    silent = {"missing": ["10.0.0.1:9878 does not answer: refused"]}
+    assert unwell(silent, broker(fine)) == [
+        "10.0.0.1:9878 does not answer: refused",
+        "next: ansible-playbook -i INVENTORY broker_trio.cluster.site, "
+        f"or systemctl start {NAMESERVER} on a, systemctl start {NAMESERVER} on b",
+    ]
+    for task in tree(PLAYBOOKS / "health.yml")[0]["tasks"][:2]:
+        assert task["check_mode"] is False
+
+
+def test_a_pair_that_was_found_empty_is_not_drained_again() -> None:
+    """Its note counts while a member is down; a pair that is not there has nothing, either."""
+    hosts = cluster()
+    members = f.all_instances(hosts, ["a0", "a1"])
+    assert not f.emptied(hosts, members)
+    first, second = (hosts[name]["host_now"]["facts"] for name in ("a0", "a1"))
+    second["emptied"] = ["broker-a-2"]
+    assert not f.emptied(hosts, members)  # both serve: somebody started them again
+    first["units"] = {}
+    assert f.emptied(hosts, members)
+    second["emptied"] = []
+    assert not f.emptied(hosts, members)  # it is down, and may hold anything
+    second["units"], first["told"], second["told"] = {}, {}, {}
+    assert f.emptied(hosts, members)
+
+
+def test_a_drain_that_was_cut_short_goes_on() -> None:
+    """With the time that its groups have left, unless somebody opened the pair meanwhile."""
+    hosts = cluster()
+    members = f.all_instances(hosts, ["a0", "a1"])
+    drained = {"writable": {"10.0.0.1:9876": False}}
+    assert f.draining(hosts, members, drained) == 0
+    for name, instance, begun in (("a0", "broker-a-1", 1200), ("a1", "broker-a-2", 1000)):
+        hosts[name]["host_now"]["facts"]["draining"] = {instance: begun}
+    assert f.draining(hosts, members, drained) == 1000
+    assert f.draining(hosts, members, {"writable": {"10.0.0.1:9876": True}}) == 0
+
+
+def test_a_record_of_the_lost_is_known_by_its_nameservers() -> None:
+    """Then a restored store needs an order to own."""
+    told = '{"witnesses": {"ns1": {"record": %s}, "ns2": {"record": null}}}'
+    assert f.recorded(told % '{"epoch": [1, "e"]}')
+    assert not f.recorded(told % "null")
+    assert not f.recorded("")
+
+
+def test_decommission_markers_are_read(tmp_path: Path) -> None:
+    (tmp_path / "broker-b-1.draining").write_text("1000\n")
+    (tmp_path / "broker-b-1.toml").touch()
+    assert plugin("modules/rmq_host.py").notes(".draining", tmp_path) == {"broker-b-1": "1000"}
+
+
+def test_configured_nameservers_are_read_from_broker_files(tmp_path: Path) -> None:
+    module = plugin("modules/rmq_host.py")
+    config = tmp_path / "broker-a-1.toml"
+    config.write_text('broker_name = "broker-a"\nnameservers = ["h:1", "i:2"]\n')
+    (tmp_path / "nameserver.toml").write_text('name = "ns1"\n')
+    assert module.told(f"{tmp_path}/*.toml") == {"broker-a-1": ["h:1", "i:2"]}
+    stamp = tmp_path / "started-broker-a-1"
+    stamp.write_text(f"release /opt/x/1\n{module.digest_of(str(config))}  {config}\n")
+    late = lambda: module.late(["broker-a-1", "broker-b-1"], f"{tmp_path}/started-%s")  # noqa: E731
+    assert late() == []
+    config.write_text("other\n")
+    assert late() == ["broker-a-1"]
+
+
+SERVING = {
+    "kind": "nameserver", "address": NS[0], "http": "", "broker_name": "", "pair": False,
+    "expect": "serving", "members": [], "timeout": 0, "advice": "the playbook scale_out ends it",
+}  # fmt: skip
+
+
+def test_check_mode_warns_instead_of_waiting() -> None:
+    row = f'{{"nameservers": [{{"nameserver": "{NS[0]}", "missing": ["no broker-a-0 at h:1"]}}]}}'
+    for check in (True, False):
+        played = Played({"cluster nameservers": (0, row, "")}, **SERVING, check_mode=check)
+        result = run("rmq_state", played)
+        assert result.get("failed", False) is not check
+        assert result["missing"] == [f"{NS[0]} shows no broker-a-0 at h:1"]
+        if check:
+            assert played.warned == [f"a run would wait for: {NS[0]} shows no broker-a-0 at h:1"]
+        else:
+            assert result["msg"].endswith("no broker-a-0 at h:1; the playbook scale_out ends it")
+
+
+def test_silence_names_the_firewall() -> None:
+    """A program that is down is refused by its kernel; what is dropped on the way is not."""
+    row = '{"nameservers": [{"nameserver": "%s", "error": "%s: %s"}]}'
+    for error, is_named in (("no answer within 5 s", True), ("Connection refused", False)):
+        answers = {"cluster nameservers": (0, row % (NS[0], NS[0], error), "")}
+        result = run("rmq_state", Played(answers, **SERVING))
+        assert ("nft list table inet broker_trio" in result["msg"]) is is_named
+
+
+def test_a_broker_that_refuses_sends_does_not_serve() -> None:
+    """Its disk is full: it answers, it is registered, and every send fails. Said once."""
+    full = {"address": "h:1", "refuses": "the disk is full: /srv/a"}
+    listed = (0, json.dumps({"brokers": [full]}), "")
+    wanted = {**SERVING, "kind": "broker", "address": "h:1"}
+    played = PerNameserver({f"cluster list @{each}": listed for each in NS}, **wanted)
+    assert run("rmq_state", played)["missing"] == ["h:1 refuses sends: the disk is full: /srv/a"]
+
+
+@pytest.mark.parametrize(("silent", "is_serving"), [(1, True), (2, False)])
+def test_majority_of_nameservers_is_enough_if_allowed(silent: int, is_serving: bool) -> None:
+    three = [*NS, "10.0.0.3:9876"]
+    listed = (0, json.dumps({"brokers": [{"address": "h:1"}]}), "")
+    answers = {f"cluster list @{each}": listed for each in three}
+    answers |= {f"cluster list @{each}": (4, "", "no answer") for each in three[:silent]}
+    wanted = {**SERVING, "kind": "broker", "address": "h:1", "nameservers": three}
+    result = run("rmq_state", PerNameserver(answers, **wanted, all_nameservers=False))
+    assert (result["missing"] == []) is is_serving
+    assert run("rmq_state", PerNameserver(answers, **wanted))["missing"] != []
+
+
+def test_silent_nameserver_is_reported_without_local_cluster_advice() -> None:
+    said = "error: n: refused\n next: broker-trio up, or -n HOST:PORT"
+    wanted = {**SERVING, "kind": "broker", "address": "h:1"}
+    played = PerNameserver({f"cluster list @{NS[0]}": (4, "", said)}, **wanted)
+    assert run("rmq_state", played)["missing"][0] == f"{NS[0]}: n: refused"
+
+
+# -- write permission ----------------------------------------------------------------------------
+
+ROUTE = '{"brokers": [{"name": "broker-b", "perm": "%s"}]}'
+
+
+class PerNameserver(Played):
+    """Answers that differ from nameserver to nameserver: {(nameserver, words): answer}."""
+
+    def run_command(self, command: list[str]) -> tuple[int, str, str]:
+        words, _, rest = " ".join(command[1:]).partition(" -n ")
+        nameserver = rest.split()[0]
+        self.asked.append(f"{words} @{nameserver}" if ";" not in nameserver else words)
+        return self.answers.get(self.asked[-1], (0, "{}", ""))
+
+
+def drained(first: str, second: str, **params: Any) -> PerNameserver:
+    words = "topic route broker-b"
+    answers = {
+        f"{words} @{NS[0]}": (0, ROUTE % first, ""),
+        f"{words} @{NS[1]}": (0, ROUTE % second, ""),
+        "cluster info broker-b": (0, '{"msgPutTotalTodayNow": "5"}', ""),
+    }
+    wanted = {"broker_name": "broker-b", "state": "drained", "quiet_for": 0, "timeout": 1}
+    return PerNameserver(answers, **{**wanted, **params})
+
+
+def test_only_nameservers_that_differ_are_changed() -> None:
+    """One shows it writable, the other does not any more."""
+    played = drained("rwi", "ri")
+    result = run("rmq_write_perm", played)
+    assert result["changed"]
+    assert result["before"] == {NS[0]: "rw", NS[1]: "r"}
+    assert result["diff"]["after"] == {NS[0]: "r", NS[1]: "r"}
+    assert played.asked[2:] == [f"cluster drain broker-b @{NS[0]}"]
+
+
+def test_a_broker_as_wanted_is_unchanged_and_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Drained is also that nobody puts any more; where somebody does, it is said after a while."""
+    clock = [0.0]
+    library = types.SimpleNamespace(
+        monotonic=lambda: clock[0], sleep=lambda s: clock.append(clock.pop() + s)
+    )
+    quiet = plugin("modules/rmq_write_perm.py").quiet
+    monkeypatch.setitem(quiet.__globals__, "time", library)
+    puts = iter(["1", "2", "2", "2", "2"])
+    still = types.SimpleNamespace(must=lambda *_: {"msgPutTotalTodayNow": next(puts)})
+    assert quiet(still, "broker-b", 3, 90) == 4
+    busy = types.SimpleNamespace(must=lambda *_: {"msgPutTotalTodayNow": str(clock[0])})
+    assert quiet(busy, "broker-b", 3, 5) is None
+    result = run("rmq_write_perm", drained("ri", "ri"))
+    assert not result["changed"]
+
+
+def test_check_mode_tells_the_permission_and_changes_none() -> None:
+    """Both directions."""
+    for state, changed in (("drained", True), ("open", False)):
+        played = drained("rw", "rw", state=state, check_mode=True)
+        assert run("rmq_write_perm", played)["changed"] is changed
+        assert [words for words in played.asked if "route" not in words] == []
+
+
+def test_a_nameserver_that_does_not_show_the_broker_ends_it() -> None:
+    """A drain at some of them would let producers write by the others."""
+    played = drained("rw", "rw")
+    played.answers[f"topic route broker-b @{NS[1]}"] = (4, "", "nobody")
+    result = run("rmq_write_perm", played)
+    assert result["failed"]
+    assert f"broker-b is not shown by {NS[1]}" in result["msg"]
+
+
+HELD = {
+    "unread": [{"group": "billing", "topic": "orders", "messages": 7}],
+    "unowned": [{"group": "", "topic": "audit", "messages": 2}],
+    "dead_letters": [{"group": "billing", "topic": "%DLQ%billing", "messages": 1}],
+    "delayed": 3,
+}
+
+
+def test_holdings_are_reported_line_by_line() -> None:
+    """Topics that may be lost are named one by one; a delay cannot be abandoned."""
+    reasons = plugin("modules/rmq_holdings.py").reasons_of
+    assert reasons(HELD, []) == [
+        "group billing has 7 unread messages of orders",
+        "2 messages of audit, which no group reads",
+        "1 dead letters of group billing (%DLQ%billing)",
+        "3 messages wait for their delay",
+    ]
+    assert reasons(HELD, ["audit", "%DLQ%billing", "orders"]) == ["3 messages wait for their delay"]
+    held = {**HELD, "undecided": [{"group": "shop", "topic": "paid", "messages": 2}]}
+    assert "group shop has 2 undecided transactions of paid" in reasons(held, [])
+    assert reasons(held, ["paid"]) == reasons(HELD, [])
+
+
+# -- destroy -------------------------------------------------------------------------------------
+
+
+def gone(*paths: Path | str, check: bool = False) -> Any:
+    played = Played({}, paths=[str(path) for path in paths], check_mode=check)
+    return run("rmq_gone", played)
+
+
+def test_paths_go_and_the_second_run_is_unchanged(tmp_path: Path) -> None:
+    """Check mode tells the same and leaves everything; a link goes without what it points to."""
+    (tmp_path / "store" / "deep").mkdir(parents=True)
+    (tmp_path / "store" / "deep" / "file").write_text("x")
+    (tmp_path / "kept").write_text("x")
+    (tmp_path / "store" / "link").symlink_to(tmp_path / "kept")
+    for check in (True, False):
+        result = gone(tmp_path / "store", tmp_path / "none", check=check)
+        assert result["removed"] == [str(tmp_path / "store")]
+        assert (tmp_path / "store").exists() is check
+    assert not gone(tmp_path / "store")["changed"]
+    assert (tmp_path / "kept").read_text() == "x"
+
+
+def test_of_a_mounted_folder_the_contents_go(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its folder is the mount's, and stays."""
+    (tmp_path / "volume" / "commitlog").mkdir(parents=True)
+    ismount = os.path.ismount
+    monkeypatch.setattr(os.path, "ismount", lambda p: str(p).endswith("/volume") or ismount(p))
+    both = gone(tmp_path / "volume/commitlog", tmp_path / "volume")  # twice the same
+    assert both["removed"] == [str(tmp_path / "volume/commitlog")]
+    assert list((tmp_path / "volume").iterdir()) == []
+    assert not gone(tmp_path / "volume")["changed"]
+
+
+@pytest.mark.parametrize("path", ["/", "/etc", "/var/..", "relative/path"])
+def test_root_and_top_level_paths_are_never_removed(path: str) -> None:
+    """If the check breaks, the fake protects this machine."""
+    assert run("rmq_gone", Played({}, paths=[path]), found=lambda _: [])["failed"]
+
+
+def test_destroy_wants_the_name_and_begins_with_asking_for_it() -> None:
+    """The first task of the first play refuses; nothing that changes comes before it."""
+    first = tree(PLAYBOOKS / "destroy.yml")[0]["tasks"][0]
+    assert first["ansible.builtin.assert"]["that"] == "destroy_problems | length == 0"
+    assert "cluster | default('') == cluster_name" in first["vars"]["destroy_problems"]
+    assert "when" not in first
+
+
+# -- support bundle ------------------------------------------------------------------------------
+
+support = plugin("modules/rmq_support.py")
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ('admin_secret = "abc"', "admin_secret = [redacted]"),
+        ("  password: hunter2  # ours", "  password: [redacted]"),
+        ('listen = "10.0.0.1:9876"', 'listen = "10.0.0.1:9876"'),
+        ('{"pair_key": "k"}', '{"pair_key": "k"}'),  # of one line JSON: by the secret's own value
+        ("log: the value s3cr3t-of-pair is bad", "log: the value [redacted] is bad"),
+        ("SetCredential=key:abc", "SetCredential=[redacted]"),
+        ('Environment="A=1" "API_TOKEN=abc"', 'Environment="A=1" "API_TOKEN=[redacted]'),
+        ("PrivateKey = abc", "PrivateKey = [redacted]"),
+        ('password_file = "/etc/x"', 'password_file = "/etc/x"'),
+    ],
+)
+def test_secrets_are_replaced_by_name_and_by_value(text: str, expected: str) -> None:
+    """What is called a secret, and what is one, wherever it stands."""
+    assert support.redacted(text, ["s3cr3t-of-pair"]) == expected
+
+
+def test_redaction_keeps_non_secret_settings() -> None:
+    templates = (PLAYBOOKS / "roles").glob("*/templates/*")
+    texts = [path.read_text() for path in templates if "grafana" not in path.parts]  # not collected
+    assert any("PrivateTmp=yes" in text for text in texts)
+    assert any("LoadCredential=pair-key:" in text for text in texts)
+    assert [support.redacted(text, []) for text in texts] == texts
+
+
+def test_credentials_are_read_to_be_hidden(tmp_path: Path) -> None:
+    """Their contents; none that is so short that it would hide half of every text."""
+    (tmp_path / "a.pair-key").write_text("a long secret of a pair\n")
+    (tmp_path / "b").write_text("x")
+    assert support.secrets_in(str(tmp_path)) == ["a long secret of a pair"]
+
+
+READING = {"preflight", "status", "health", "support_bundle"}
+
+
+class Exited(Exception):
+    """What a process would have ended with, and what it said."""
+
+
+@pytest.fixture
+def begins(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Any]]:
+    """A run of a playbook begins, on one inventory: its callback, which holds what it took."""
+    recap, said, all_begun = plugin("callback/recap_json.py"), list[str](), list[Any]()
+    monkeypatch.setattr(recap.tempfile, "gettempdir", lambda: str(tmp_path))
+
+    def ended(code: int) -> None:
+        raise Exited(code, said[-1])
+
+    monkeypatch.setattr(recap.os, "_exit", ended)
+
+    for name in ("mine/hosts.yml", "mine/staging.yml", "yours/hosts.yml"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(f"all: {{hosts: {{{Path(name).stem}1: }}}}")
+    (tmp_path / "link").symlink_to("mine")
+    (tmp_path / "lab").write_text("""#!/bin/sh\necho '{"all": ["ns1"]}'""")
+    (tmp_path / "lab").chmod(0o755)
+
+    def begin(book: str, *, check: bool = False, inventory: str = "mine") -> Any:
+        hosts = InventoryManager(DataLoader(), [str(tmp_path / inventory)])
+        variables = types.SimpleNamespace(_inventory=hosts)
+        options = types.SimpleNamespace(CLIARGS={"inventory": (inventory,), "check": check})
+        monkeypatch.setattr(recap, "context", options)
+        begun = recap.CallbackModule()
+        all_begun.append(begun)
+        begun._display = types.SimpleNamespace(error=said.append)
+        begun.v2_playbook_on_start(types.SimpleNamespace(_file_name=f"/x/{book}.yml"))
+        for _ in range(2):
+            play = types.SimpleNamespace(get_variable_manager=lambda: variables)
+            begun.v2_playbook_on_play_start(play)
+        return begun
+
+    yield begin
+    for each in all_begun:
+        unlock(each)
+
+
+def unlock(run: Any) -> None:
+    for lock in run.locks:
+        lock.close()
+    if run.run_lock:
+        run.run_lock.close()
+
+
+@pytest.mark.parametrize("same", ["mine/hosts.yml", "link", "yours/../mine"])
+def test_lock_is_shared_by_all_paths_to_an_inventory(
+    same: str, begins: Callable[..., Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Also if only one of the two shells names a lab."""
+    begins("site")
+    monkeypatch.setenv("BROKER_TRIO_LAB", "other")
+    with pytest.raises(Exited):
+        begins("site", inventory=same)
+
+
+def test_inventory_files_in_one_directory_have_separate_locks(begins: Callable[..., Any]) -> None:
+    """Production and staging may lie side by side."""
+    assert begins("site", inventory="mine/hosts.yml").locks
+    assert begins("site", inventory="mine/staging.yml").locks
+
+
+def test_each_lab_has_one_lock(begins: Callable[..., Any], monkeypatch: pytest.MonkeyPatch) -> None:
+    """The default lab has the same lock with and without its name."""
+    for name in ("", "other"):
+        monkeypatch.setenv("BROKER_TRIO_LAB", name)
+        assert begins("site", inventory="lab").locks
+    monkeypatch.setenv("BROKER_TRIO_LAB", "lab")
+    with pytest.raises(Exited):
+        begins("site", inventory="lab")
+
+
+@pytest.mark.parametrize("book", sorted(path.stem for path in PLAYBOOKS.glob("*.yml")))
+def test_one_run_at_a_time_changes_a_cluster(book: str, begins: Callable[..., Any]) -> None:
+    """Every verb but those that read; a look, and another cluster's run, are free."""
+    first = begins("site")
+    if book in READING:
+        assert not begins(book).locks
+    else:
+        with pytest.raises(Exited) as told:
+            begins(book)
+        text = f"another run is changing this cluster: process {os.getpid()}, site.yml"
+        assert told.value.args == (3, f"{text}; wait until it finishes")
+    assert not begins(book, check=True).locks
+    other = begins(book, inventory="yours")
+    unlock(first)
+    second = begins(book)
+    for each in (other, second):
+        assert (not each.locks) == (book in READING)
+
+
+def test_empty_inventory_fails(tmp_path: Path) -> None:
+    """A lab that is not up, a wrong file: Ansible would skip everything and end with 0."""
+    empty = tmp_path / "hosts.yml"
+    empty.write_text("all: {children: {nameservers: {}, brokers: {}}}\n")
+    words = ["-i", str(empty), f"{PLAYBOOKS}/health.yml"]
+    done = subprocess.run(
+        [Path(sys.executable).with_name("ansible-playbook"), *words],
+        capture_output=True, text=True, check=False, timeout=120,
+        env={**os.environ, "ANSIBLE_CONFIG": f"{PLAYBOOKS}/ansible.cfg", "HOME": str(tmp_path)},
+    )  # fmt: skip
+    assert done.returncode == 2, done.stdout + done.stderr
+    assert "no host in this inventory" in done.stderr
+
+
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")  # a worker of xdist is
+def test_workers_do_not_keep_the_lock(begins: Callable[..., Any]) -> None:
+    """A run that was killed outright leaves some behind, and they may hang for ever."""
+    first, (heard, begun) = begins("upgrade"), os.pipe()
+    worker = os.fork()
+    if not worker:
+        os.write(begun, b".")
+        signal.pause()
+    try:
+        assert os.read(heard, 1) == b"."
+        unlock(first)
+        assert begins("site").locks
+    finally:
+        os.kill(worker, signal.SIGKILL)
+        os.waitpid(worker, 0)
+        os.close(heard)
+        os.close(begun)
+
+
+def test_modules_here_are_loaded_by_their_own_names() -> None:
+    """The shared part of saved stores is a module of Ansible's, as on a host."""
+    assert importlib.import_module("playbooks.plugins.module_utils.rmq_saved").FORMAT == 1
+
+
+@pytest.mark.parametrize(
+    "verb",
+    ["scale_out", "decommission", "backup", "restore", "destroy", "restart", "status", "health"],
+)
+def test_every_play_has_a_tag(verb: str) -> None:
+    """Parts can then be run alone; the checks always run."""
+    plays = [play for play in tree(PLAYBOOKS / f"{verb}.yml") if "hosts" in play]
+    assert [play["name"] for play in plays if not play.get("tags")] == []
+    own = {tag for play in plays for tag in play["tags"]} - {"always"}
+    assert own
+    assert all(tag.startswith((verb, "nameserver_", "broker_", "scale_")) for tag in own)
+
+
+# -- pages ---------------------------------------------------------------------------------------
+
+PARTS = {"nameservers", "brokers", "hosts", "owners"}  # of other playbooks
+
+
+@pytest.mark.parametrize("verb", sorted({path.stem for path in PLAYBOOKS.glob("*.yml")} - PARTS))
+def test_table_of_playbooks_links_to_a_page_with_the_command(verb: str) -> None:
+    page = page_of(f"{verb}.yml")
+    assert f"broker_trio.cluster.{verb}" in page
+
+
+def options_of(verb: str) -> set[str]:
+    """What -e may say: the variables of the verb's plays."""
+    return {name for play in tree(PLAYBOOKS / f"{verb}.yml") for name in play.get("vars", {})}
+
+
+@pytest.mark.parametrize("verb", ["decommission", "backup", "support_bundle", "destroy"])
+def test_options_of_a_page_exist(verb: str) -> None:
+    """Each row of its table of options is a default of the verb, or what it asks for."""
+    text = page_of(f"{verb}.yml")
+    rows = [line.split("`")[1] for line in text.splitlines() if line.startswith("| `")]
+    named = {row for row in rows if row.startswith((f"{verb}_", "support_"))}
+    assert len(named) >= 2
+    assert named <= options_of(verb)
+
+
+def rollback_refusal(release, *answers):
+    """The refusal and the warnings, after these answers of the command line."""
+    cli, warnings = Mock(**{"ask.side_effect": answers}), []
+    return plugin("modules/rmq_pending.py").refusal_of(cli, warnings.append, release), warnings
+
+
+def test_a_rollback_waits_for_each_kind_that_its_release_lacks():
+    """Also for a kind that the module has never heard of."""
+    rows = [("delay", 5, ""), ("delay", 1, "0.8"), ("timer", 2, "0.7"), ("lease", 3, "0.10")]
+    counts = [{"kind": kind, "messages": count, "since": since} for kind, count, since in rows]
+    register = Mock(code=0, data={"brokers": {"a": counts, "b": counts}, "problems": {}})
+    assert "(delay: 2, lease: 6)" in rollback_refusal("0.7.0-12ab", register)[0]
+    assert "(lease: 6)" in rollback_refusal("0.9.0-12ab", register)[0]
+    assert rollback_refusal("0.10.0-12ab", register) == ("", [])
+
+
+def test_a_rollback_from_a_release_without_a_register_waits_for_timers_and_transactions():
+    timers = Mock(code=0, data={"brokers": {"a": {"pending": {"t": 2}}}, "problems": {}})
+    undecided = Mock(code=0, data={"transactions": [{}], "problems": {}})
+    refusal, warnings = rollback_refusal("0.4.0-0a", Mock(code=2), timers, undecided)
+    assert ("(timer: 2, transaction: 1)" in refusal, warnings) == (True, [])
+
+
+def test_a_rollback_does_not_wait_for_a_silent_cluster():
+    """The rollback may be what fixes that cluster."""
+    refusal, warnings = rollback_refusal("0.4.0-0a", *[Mock(code=4, problem="no answer")] * 3)
+    assert (refusal, warnings[0]) == ("", "`cluster pending` did not count the cluster: no answer")
+
+
+def read_host(name: str, release: str = "", *programs: str) -> dict[str, Any]:
+    """A result of tasks/find_asker.yml."""
+    security = {"programs": {each: {} for each in programs}}
+    return {"candidate": name, "facts": {"release": release, "security": security}}
+
+
+def test_the_cluster_is_asked_from_a_host_with_settings() -> None:
+    """Without any, it is asked from a host with the command, and else from one that answers."""
+    silent = {"candidate": "silent", "unreachable": True}
+    bare, retired = read_host("bare"), read_host("retired", "1-a")
+    broken, serving = read_host("broken", "", "broker-a-1"), read_host("b0", "1-a", "broker-b-1")
+    unfit = [bare, silent, broken, retired]
+    assert [f.can_ask(each) for each in (*unfit, serving)] == [False] * 4 + [True]
+    assert f.asker([*unfit, serving]) == "b0"
+    assert f.asker(unfit) == "retired"
+    assert f.asker([silent, bare]) == "bare"
