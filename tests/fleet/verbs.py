@@ -5,8 +5,9 @@
     grown    ns2 and the pair broker-b added to it under load
     saved    a backup of broker-a
 
-    look ──▶ traces before = traces after        a look changes nothing, on no host, in no record
-    look ──▶ run: the same changes of the same hosts, the plan said before the first
+Each playbook is first tested in Ansible's check mode (`--check --diff`), which must change no host
+and no epoch record. The real run must then change the same tasks on the same hosts that check mode
+reported, and both must print their plan before the first change.
 
 Each file gets a cluster of its own, and its tests run in their order.
 """
@@ -110,7 +111,7 @@ class Small(Fleet):
         (other,) = set(self.members) - {self.master()}
         return other
 
-    # -- what a look promises ----------------------------------------------------------------------
+    # -- check mode --------------------------------------------------------------------------------
 
     def traces(self) -> dict[str, list[str]]:
         """What a verb could change: of each host, and of the cluster as it shows itself."""
@@ -133,7 +134,7 @@ class Small(Fleet):
         return found
 
     def look(self, book: str, *words: str, **extra: object) -> Play:
-        """`--check --diff` of a verb: nothing is anywhere that was not there before."""
+        """Run a playbook in check mode, and assert that it changed no host and no cluster state."""
         before = self.traces()
         look = self.play(book, "--check", "--diff", *words, **extra)
         after = self.traces()
@@ -143,7 +144,7 @@ class Small(Fleet):
         return look
 
     def rehearsed(self, book: str, *words: str, **extra: object) -> tuple[Play, Play]:
-        """A look, and the run that does what the look said."""
+        """Run a playbook in check mode and then for real, and assert that both agree."""
         look = self.look(book, *words, **extra)
         play = self.play(book, "--diff", *words, **extra)
         agree(look, play)
@@ -192,7 +193,7 @@ def workers_gone(folder: Path) -> None:
 
 
 def agree(look: Play, play: Play) -> None:
-    """What the look said would change is what the run changed; the plan was said before."""
+    """Assert that the run changed what check mode reported, and that the plan came first."""
     only = {
         "said, not done": sorted(look.changed_tasks - play.changed_tasks),
         "done, not said": sorted(play.changed_tasks - look.changed_tasks),
