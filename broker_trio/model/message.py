@@ -67,7 +67,8 @@ PROPERTY_TIMER_DEL_UNIQKEY: Final = "TIMER_DEL_UNIQKEY"
 PROPERTY_TIMER_DELAY_LEVEL: Final = "TIMER_DELAY_LEVEL"
 OUR_PREFER_TIMER: Final = "__RMQ.TRANSIENT.PREFER_TIMER"
 """Ours: the message's DELAY is only for brokers that do not know this name; its timer counts."""
-# Inner batches and light queues
+# Inner batches, light queues and lite topics
+PROPERTY_LITE_TOPIC: Final = "__LITE_TOPIC"  # see model/lite.py
 PROPERTY_INNER_NUM: Final = "INNER_NUM"
 PROPERTY_INNER_BASE: Final = "INNER_BASE"
 PROPERTY_INNER_MULTI_DISPATCH: Final = "INNER_MULTI_DISPATCH"

@@ -6,23 +6,40 @@ Attributes are stored without the sign. An unknown attribute, or a value that th
 support, is refused when the topic or group is created.
 """
 
+from collections.abc import Callable
 from typing import Final
 
+from broker_trio.model import lite
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import PAUSED_SINCE
+from broker_trio.model.names import check_topic
 
-Values = frozenset[str] | range
+Values = frozenset[str] | range | Callable[[str], None]
+"""The allowed texts, the allowed numbers, or a check that raises `ValueError`."""
+
+BOOLEANS: Final = frozenset({"true", "false"})
 
 OF_TOPICS: Final[dict[str, Values]] = {
     "message.type": frozenset(
-        {"UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY"}
+        {"UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", lite.LITE_TYPE}
     ),
     "queue.type": frozenset({"SimpleCQ"}),
     "cleanup.policy": frozenset({"DELETE"}),
     "reserve.time": range(-1, 10**18),  # ms
+    lite.LITE_EXPIRATION: range(-1, lite.LITE_EXPIRATION_MINUTES_MAX + 1),
 }
-OF_GROUPS: Final[dict[str, Values]] = {"priority.factor": range(101), PAUSED_SINCE: range(10**18)}
+OF_GROUPS: Final[dict[str, Values]] = {
+    "priority.factor": range(101),
+    PAUSED_SINCE: range(10**18),
+    lite.LITE_BIND_TOPIC: check_topic,
+    lite.LITE_SUB_MODEL: frozenset({lite.LITE_SHARED, lite.LITE_EXCLUSIVE}),
+    lite.LITE_SUB_WILDCARD: BOOLEANS,
+    lite.LITE_RESET_EXCLUSIVE: BOOLEANS,
+    lite.LITE_RESET_UNSUBSCRIBE: BOOLEANS,
+    lite.LITE_CLIENT_QUOTA: range(-1, 2**31),
+    lite.LITE_CLIENT_EVENTS_MAX: range(10, 2**31),
+}
 DIGITS_MAX: Final = 18
 
 
@@ -53,6 +70,12 @@ def merged_attributes(
 
 
 def _check(name: str, value: str, allowed: Values) -> None:
+    if callable(allowed):
+        try:
+            allowed(value)
+        except ValueError as error:
+            raise _refused(name, str(error)) from None
+        return
     if not isinstance(allowed, range):
         if value not in allowed:
             raise _refused(name, f"{value!r} is none of {', '.join(sorted(allowed))}")

@@ -24,7 +24,7 @@ POP: Final = "POP"
 class BatchAck(msgspec.Struct, frozen=True, gc=False):
     """Acknowledges offset `start_offset` + i for each bit i of `bits` (base64, lowest first).
 
-    `topic` is the popped one, and `retry` that of the messages' handles.
+    `topic` is the popped one, and `retry` that of the messages' handles. `lite_topic` is ours.
     """
 
     consumer_group: str = msgspec.field(name="c")
@@ -36,6 +36,7 @@ class BatchAck(msgspec.Struct, frozen=True, gc=False):
     revive_qid: int = msgspec.field(default=0, name="rq")
     pop_time: int = msgspec.field(default=0, name="pt")
     invisible_time: int = msgspec.field(default=0, name="it")
+    lite_topic: str | None = msgspec.field(default=None, name="lt")
 
     @property
     def stored_topic(self) -> str:

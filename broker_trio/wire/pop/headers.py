@@ -1,6 +1,7 @@
 """Typed headers of the requests that pop, acknowledge and wait for messages.
 
-Fields that are marked as ours are optional, and Apache's broker ignores them.
+Fields that are marked as ours are optional, and Apache's broker ignores them. A request with
+`lite_topic` names the parent as its topic, queue 0, and the lite offset.
 """
 
 from typing import Final
@@ -69,6 +70,7 @@ class AckMessageRequestHeader(Header, frozen=True, kw_only=True):
     extra_info: str
     offset: I64
     bname: str | None = None
+    lite_topic: str | None = None
 
 
 class ChangeInvisibleTimeRequestHeader(Header, frozen=True, kw_only=True):
@@ -90,6 +92,7 @@ class ChangeInvisibleTimeRequestHeader(Header, frozen=True, kw_only=True):
     attempt: I32 | None = None
     back_off: bool | None = None
     extend: bool | None = None
+    lite_topic: str | None = None
 
 
 class ChangeInvisibleTimeResponseHeader(Header, frozen=True, kw_only=True):
@@ -108,6 +111,7 @@ class DeadLetterRequestHeader(Header, frozen=True, kw_only=True):
     queue_id: I32
     offset: I64
     cause: str | None = None
+    lite_topic: str | None = None
 
 
 class ListLeasesRequestHeader(Header, frozen=True, kw_only=True):
@@ -118,6 +122,7 @@ class ListLeasesRequestHeader(Header, frozen=True, kw_only=True):
     queue_id: I32
     offset: I64 = 0
     count: I32 = 1
+    lite_topic: str | None = None
 
 
 class PeekMessageRequestHeader(Header, frozen=True, kw_only=True):
@@ -131,7 +136,11 @@ class PeekMessageRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class NotificationRequestHeader(Header, frozen=True, kw_only=True):
-    """NOTIFICATION: wait until a pop may find a message. `init_mode` is ours, as in a pop."""
+    """NOTIFICATION: wait until a pop may find a message. `init_mode` is ours, as in a pop.
+
+    With `is_lite_consumer` it waits for the lite topics of `client_id`. `needs_subscription` is
+    ours, as in a lite pop.
+    """
 
     consumer_group: str
     topic: str
@@ -144,6 +153,9 @@ class NotificationRequestHeader(Header, frozen=True, kw_only=True):
     exp: str | None = None
     bname: str | None = None
     init_mode: I32 | None = None
+    is_lite_consumer: bool | None = None
+    client_id: str | None = None
+    needs_subscription: bool | None = None
 
 
 class NotificationResponseHeader(Header, frozen=True, kw_only=True):

@@ -70,13 +70,14 @@ BESIDE_THE_TABLE = {
     "lo",
     *("holder", "maxAttempts", "attempts", "attempt", "backOff", "extend", "suspend"),  # of pop
     *("expType", "exp", "initMode"),  # of a notification
+    *("needsSubscription", "restNum"),  # of lite topics
 }
 # Paging starts at 0 where all three fields are absent.
 OPTIONAL_HERE = {(21, "topicSeq"), (201, "groupSeq")}
 # Static topics, access control, cleaning, containers,
 # controllers, acting masters: no header yet.
 NOT_YET = {308, 321, 354, 355, 513, 902, 903, 905, 906, 908}
-NOT_YET_RANGES = ((1000, 4000),)
+NOT_YET_RANGES = ((1000, 4000), (200070, 200080))
 
 SEND = {
     "producerGroup": "PG",

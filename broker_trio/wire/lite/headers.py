@@ -1,0 +1,91 @@
+"""Typed headers of the requests that pop and describe lite topics.
+
+Fields that are marked as ours are optional, and Apache's broker ignores them.
+"""
+
+from broker_trio.wire.headers.base import I32, I64, Header
+
+
+class PopLiteMessageRequestHeader(Header, frozen=True, kw_only=True):
+    """POP_LITE_MESSAGE: lease messages of the client's lite topics in the parent `topic`.
+
+    Ours: `holder`, `max_attempts` and `finds_crashes`, as in a plain pop. With `needs_subscription`
+    a master that has not had this client's complete set refuses with SUBSCRIPTION_NOT_EXIST.
+    """
+
+    client_id: str
+    consumer_group: str
+    topic: str
+    max_msg_num: I32
+    invisible_time: I64
+    poll_time: I64
+    born_time: I64
+    attempt_id: str | None = None
+    bname: str | None = None
+    holder: str | None = None
+    max_attempts: I32 | None = None
+    finds_crashes: bool | None = None
+    needs_subscription: bool | None = None
+
+
+class PopLiteMessageResponseHeader(Header, frozen=True, kw_only=True):
+    """Response to a lite pop, whose body has the records as the parent's queues store them.
+
+    `order_count_info` has an item for each message, joined by `;`: `0` at the first delivery, else
+    `0 qo0%OFFSET REPEATS`. Ours, as in a plain pop: `rest_num`, `attempts` and `lapsed`.
+    """
+
+    pop_time: I64
+    invisible_time: I64
+    revive_qid: I32
+    start_offset_info: str | None = None
+    msg_offset_info: str | None = None
+    order_count_info: str | None = None
+    rest_num: I64 | None = None
+    attempts: str | None = None
+    lapsed: str | None = None
+
+
+class NotifyUnsubscribeLiteRequestHeader(Header, frozen=True, kw_only=True):
+    """NOTIFY_UNSUBSCRIBE_LITE, one-way to a proxy: the client has lost an exclusive lite topic."""
+
+    lite_topic: str
+    consumer_group: str
+    client_id: str
+
+
+class GetParentTopicInfoRequestHeader(Header, frozen=True, kw_only=True):
+    """GET_PARENT_TOPIC_INFO."""
+
+    topic: str
+
+
+class GetLiteTopicInfoRequestHeader(Header, frozen=True, kw_only=True):
+    """GET_LITE_TOPIC_INFO."""
+
+    parent_topic: str
+    lite_topic: str
+
+
+class GetLiteClientInfoRequestHeader(Header, frozen=True, kw_only=True):
+    """GET_LITE_CLIENT_INFO: a client's subscriptions, at most `max_count` of them."""
+
+    parent_topic: str
+    group: str
+    client_id: str
+    max_count: I32 = 1_000
+
+
+class GetLiteGroupInfoRequestHeader(Header, frozen=True, kw_only=True):
+    """GET_LITE_GROUP_INFO: a group's lag in one lite topic, or in all with the `top_k` worst."""
+
+    group: str
+    lite_topic: str | None = None
+    top_k: I32 = 0
+
+
+class TriggerLiteDispatchRequestHeader(Header, frozen=True, kw_only=True):
+    """TRIGGER_LITE_DISPATCH: search again for unread lite topics, of one client or of all."""
+
+    group: str
+    client_id: str | None = None
