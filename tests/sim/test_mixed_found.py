@@ -258,3 +258,14 @@ def test_lag_includes_a_new_broker_that_a_group_has_never_seen():
         the members of audit stop
     """
     take_steps(steps, seed=9501493)  # the proxy's route still lacks broker-b when audit starts
+
+
+def test_the_held_pop_of_a_former_member_does_not_undo_a_reset():
+    steps = """
+        broker-a is a single broker
+        a member joins billing: gRPC ordered, filter *
+        send 1 tagged red, plain; handlers succeed
+        a member joins billing: pull, filter *
+        reset billing to the first message
+    """
+    take_steps(steps, seed=246035294)

@@ -114,6 +114,7 @@ class AckRequests:
         if queue is not None and self._table.remove(queue, offset):
             self._table.events["acknowledged"] += 1
             self._state.offsets.tallies.note_acknowledged(queue.key)
+            self._state.offsets.end_reset(group, topic, queue_id)
             self._state.lease_ended(queue)
             self._state.note_progress(queue)
 

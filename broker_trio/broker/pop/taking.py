@@ -205,7 +205,6 @@ class PopTaker:
             offsets.expect_start(wish.group, topic, queue_id)
         cursor = min(cursor, self._store.queues.next_offset(topic, queue_id))
         offsets.follow_pop(key, queue_id, cursor)
-        offsets.end_reset(wish.group, topic, queue_id)
         return self._table.open(key, queue_id, cursor)
 
     def _start(self, wish: PopWish, topic: str, queue_id: int) -> int:

@@ -17,7 +17,8 @@ so clients need no support for resets, and a lost response does no harm. The que
 mark, which therefore survives a restart and a failover together with the offset.
 
 In a queue that its group pops, the offset is the lowest unacknowledged one (`follow_pop`). A commit
-that changes it, a reset and a deletion drop the group's cursor and leases there.
+that changes it, a reset and a deletion drop the group's cursor and leases there. Only an ack ends a
+pending reset, because the pop that a reset wakes may be that of a member that has left.
 
 Every move is reported to the tallies (tallies.py), which the same file keeps.
 """
