@@ -17,8 +17,8 @@ from typing import Final, final
 import structlog
 import trio
 
+from broker_trio.broker.alarm import Alarm
 from broker_trio.broker.pop import records
-from broker_trio.broker.pop.alarm import Alarm
 from broker_trio.broker.pop.follower import LeaseFollower
 from broker_trio.broker.pop.leases import QueueLeases
 from broker_trio.broker.pop.records import ENTRY_BYTES, LEASE_BYTES, RecordDraft

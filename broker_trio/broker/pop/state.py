@@ -14,8 +14,8 @@ from typing import Final, final
 
 import trio
 
+from broker_trio.broker.alarm import Alarm
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.pop.alarm import Alarm
 from broker_trio.broker.pop.journal import LeaseJournal
 from broker_trio.broker.pop.leases import READY, UNCOUNTED, QueueLeases
 from broker_trio.broker.pop.table import EXPIRED_A_STEP, NAMED_MS, LeaseTable, leases_of

@@ -15,7 +15,7 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.broker.pop.alarm import Alarm
+from broker_trio.broker.alarm import Alarm
 from broker_trio.model.errors import Refused
 from broker_trio.model.names import RETRY_PREFIX, is_retry
 from broker_trio.remoting.dispatch import (
