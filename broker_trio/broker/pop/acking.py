@@ -9,13 +9,13 @@ could undo it, the queue would wait for a lease that no consumer works on any mo
 """
 
 from functools import partial
-from itertools import islice, starmap
-from typing import Any, Final, final
+from itertools import islice
+from typing import Any, Final, NamedTuple, final
 
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
 from broker_trio.broker.pop.leases import READY, UNCOUNTED, WAITING, PopLease, QueueLeases
-from broker_trio.broker.pop.popping import invisible_ms
+from broker_trio.broker.pop.popping import limit_invisible_ms
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.produce.send_back import one_line
 from broker_trio.broker.tables.groups import BrokerGroups
@@ -36,6 +36,7 @@ from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.pop.bodies import (
     ACKS_MAX,
+    BatchAck,
     BatchAckResult,
     LeaseList,
     ListedLease,
@@ -56,15 +57,29 @@ from broker_trio.wire.records.record import queue_offset_of
 LISTED_MAX: Final = 1_000
 
 
+class AckTarget(NamedTuple):
+    """The message that a request names. `pop_time` is its handle's, or 0."""
+
+    group: str
+    topic: str
+    queue_id: int
+    offset: int
+    pop_time: int = 0
+
+
 @final
 class AckRequests:
     """Handles the requests that end or change leases."""
 
     def __init__(self, state: PopState, dead: PopDeadLetters, groups: BrokerGroups) -> None:
-        self._state, self._table, self._dead, self._groups = state, state.table, dead, groups
+        self._state = state
+        self._table = state.table
+        self._dead = dead
+        self._groups = groups
 
     def routes(self) -> tuple[Route[Any], ...]:
-        code, route = RequestCode, partial(Route, processor="ack")
+        code = RequestCode
+        route = partial(Route, processor="ack")
         each = by_handler("`Sub` on each topic and group")
         return (
             route(code.ACK_MESSAGE, AckMessageRequestHeader, self.ack, settle_lease, "local"),
@@ -84,14 +99,13 @@ class AckRequests:
             ),
         )  # fmt: skip
 
-    def _delivered(
-        self, group: str, topic: str, queue_id: int, offset: int, pop_time: int
-    ) -> QueueLeases | None:
+    def _find_delivered(self, target: AckTarget) -> QueueLeases | None:
         """Return the queue of a delivered message, or None if its group no longer pops it.
 
         Raises `Refused` for a message that this broker does not know as delivered.
         """
         state = self._state
+        group, topic, queue_id, offset, pop_time = target
         queue = self._table.find(f"{topic}@{group}", queue_id)
         if queue is None:
             config = state.topics.require(topic)
@@ -99,8 +113,10 @@ class AckRequests:
                 text = f"queueId {queue_id} is illegal, topic {topic} has {config.read_queue_nums}"
                 raise Refused(ResponseCode.MESSAGE_ILLEGAL, text)
             cursor = state.offsets.query(group, topic, queue_id)
+        elif 0 < pop_time < state.led_since_ms:  # an earlier master has delivered it
+            cursor = queue.restored_cursor
         else:
-            cursor = queue.restored_cursor if 0 < pop_time < state.led_since_ms else queue.cursor
+            cursor = queue.cursor
         if not 0 <= offset < cursor:
             raise Refused(
                 ResponseCode.NO_MESSAGE,
@@ -109,13 +125,13 @@ class AckRequests:
             )
         return queue
 
-    def _ack(self, group: str, topic: str, queue_id: int, offset: int, pop_time: int) -> None:
-        queue = self._delivered(group, topic, queue_id, offset, pop_time)
-        if queue is not None and self._table.remove(queue, offset):
+    def _remove_lease(self, target: AckTarget) -> None:
+        queue = self._find_delivered(target)
+        if queue is not None and self._table.remove(queue, target.offset):
             self._table.events["acknowledged"] += 1
             self._state.offsets.tallies.note_acknowledged(queue.key)
-            self._state.offsets.end_reset(group, topic, queue_id)
-            self._state.lease_ended(queue)
+            self._state.offsets.end_reset(queue.group, queue.topic, queue.queue_id)
+            self._state.wake_after_lease(queue)
             self._state.note_progress(queue)
 
     def _is_ordered(self, group: str, revive_qid: int) -> bool:
@@ -145,20 +161,16 @@ class AckRequests:
         """ACK_MESSAGE (200051): remove the lease, however late and from whichever delivery."""
         self._state.check_leads()
         pop_time, revive_qid = times_of(header.extra_info)
-        self._ack(header.consumer_group, header.topic, header.queue_id, header.offset, pop_time)
-        if self._is_ordered(header.consumer_group, revive_qid):
+        group = header.consumer_group
+        self._remove_lease(AckTarget(group, header.topic, header.queue_id, header.offset, pop_time))
+        if self._is_ordered(group, revive_qid):
             return self._respond_when_durable(Response())
         return Response()
 
     def ack_batch(self, request: Request, _header: None) -> Response | Later:
         """BATCH_ACK_MESSAGE (200151). A refused entry does not stop the others."""
         acks = decode_batch_ack(request.command.body, request.command.serialize)
-        offsets, count = [], 0
-        for one in acks[: ACKS_MAX + 1]:
-            offsets.append(one.offsets())
-            if (count := count + max(len(offsets[-1]), 1)) > ACKS_MAX:
-                text = f"a batch ack may name {ACKS_MAX} messages"
-                raise Refused(ResponseCode.INVALID_PARAMETER, text)
+        offsets = _list_offsets(acks)
         if request.caller is not None:
             for group, topic in dict.fromkeys((one.consumer_group, one.topic) for one in acks):
                 request.require(on_topic(SUB, popped_topic(group, topic)), on_group(SUB, group))
@@ -169,13 +181,14 @@ class AckRequests:
         for index, one in enumerate(acks):
             topic = one.stored_topic
             for offset in offsets[index]:
+                target = AckTarget(one.consumer_group, topic, one.queue_id, offset, one.pop_time)
                 try:
-                    self._ack(one.consumer_group, topic, one.queue_id, offset, one.pop_time)
+                    self._remove_lease(target)
                 except Refused as refusal:
                     refused[index] = RefusedAck(index, int(refusal.code), one_line(refusal.remark))
         result = BatchAckResult(list(refused.values()))
         response = Response(body=encode_body(result, request.command.serialize) if refused else b"")
-        if any(starmap(self._is_ordered, {(one.consumer_group, one.revive_qid) for one in acks})):
+        if any(self._is_ordered(one.consumer_group, one.revive_qid) for one in acks):
             return self._respond_when_durable(response)
         return response
 
@@ -184,10 +197,12 @@ class AckRequests:
     ) -> Response | Later:
         """CHANGE_MESSAGE_INVISIBLETIME (200053): set a lease's time, and remove its holder."""
         self._state.check_leads()
-        group, offset = header.consumer_group, header.offset
+        group = header.consumer_group
+        offset = header.offset
         pop_time, revive_qid = times_of(header.extra_info)
-        queue = self._delivered(group, header.topic, header.queue_id, offset, pop_time)
-        lease = queue and queue.get(offset)
+        target = AckTarget(group, header.topic, header.queue_id, offset, pop_time)
+        queue = self._find_delivered(target)
+        lease = None if queue is None else queue.get(offset)
         if queue is None or lease is None:
             raise Refused(ResponseCode.NO_MESSAGE, f"offset {offset} is acknowledged already")
         if header.attempt is not None and header.attempt < lease.attempt:
@@ -195,43 +210,49 @@ class AckRequests:
             raise Refused(ResponseCode.NO_MESSAGE, text)
         if not header.suspend and not header.extend:  # the handler has failed, and said so
             queue.lapsed.discard(offset)
-        wait_ms = header.invisible_time
-        if header.back_off:
-            config = self._groups.get(group)
-            policy = config.group_retry_policy if config else GroupRetryPolicy()
-            wait_ms = retry_delay_ms(policy, lease.attempt)
-        state = lease.state | UNCOUNTED if header.suspend else lease.state
-        state = state & ~WAITING if header.extend and wait_ms > 0 else state | WAITING
-        wait_ms = invisible_ms(wait_ms)
+        wait_ms = self._choose_wait_ms(header, lease)
+        state = lease.state | WAITING
+        if header.extend and wait_ms > 0:
+            state &= ~WAITING
+        if header.suspend:
+            state |= UNCOUNTED
         due_ms = self._table.now_ms() + wait_ms if wait_ms else READY
         self._table.put(queue, PopLease(offset, due_ms, state))
-        answer = ChangeInvisibleTimeResponseHeader(
+        fields = ChangeInvisibleTimeResponseHeader(
             pop_time=self._state.pop_time(), invisible_time=wait_ms, revive_qid=revive_qid
         )
-        response = Response(ext=to_ext(answer))
+        response = Response(ext=to_ext(fields))
         if self._is_ordered(group, revive_qid):
             return self._respond_when_durable(response)
         return response
 
+    def _choose_wait_ms(self, header: ChangeInvisibleTimeRequestHeader, lease: PopLease) -> int:
+        if not header.back_off:
+            return limit_invisible_ms(header.invisible_time)
+        config = self._groups.get(header.consumer_group)
+        policy = config.group_retry_policy if config else GroupRetryPolicy()
+        return limit_invisible_ms(retry_delay_ms(policy, lease.attempt))
+
     def dead_letter(self, _request: Request, header: DeadLetterRequestHeader) -> Later:
         """POP_DEAD_LETTER (26402, ours): answer when the dead letter is as durable as a send."""
-        state, offset = self._state, header.offset
-        place = header.consumer_group, header.topic, header.queue_id, offset, 0
+        state = self._state
+        offset = header.offset
+        target = AckTarget(header.consumer_group, header.topic, header.queue_id, offset)
         state.check_leads()
-        self._delivered(*place)
+        self._find_delivered(target)
 
         async def later() -> Response:
             opening = state.store.log.openings
             got = await state.store.reader.get(header.topic, header.queue_id, offset, count_max=1)
             state.check_leads()
-            queue = self._delivered(*place)
-            lease = queue and queue.get(offset)
+            queue = self._find_delivered(target)
+            lease = None if queue is None else queue.get(offset)
             if queue is not None and lease is not None:
                 is_read = got.records and queue_offset_of(got.records[0]) == offset
                 if not is_read or opening != state.store.log.openings:
                     raise Refused(ResponseCode.NO_MESSAGE, f"offset {offset} is no longer stored")
                 self._dead.bury(queue, lease, got.records[0], header.cause)
-                state.lease_ended(queue)
+                state.wake_after_lease(queue)
                 state.journal.write_if_possible()
             outcome = await state.role.confirmed(state.store.log.max_offset)
             if outcome is not AckOutcome.OK:
@@ -247,7 +268,8 @@ class AckRequests:
         if queue is None:
             text = f"group {header.consumer_group} does not pop queue {header.queue_id}"
             raise Refused(ResponseCode.QUERY_NOT_FOUND, text)
-        now_ms, grants = self._table.now_ms(), self._table.grants
+        now_ms = self._table.now_ms()
+        grants = self._table.grants
         leases = [
             ListedLease(
                 lease.offset,
@@ -260,10 +282,24 @@ class AckRequests:
                 queue.leases_from(header.offset), min(max(header.count, 0), LISTED_MAX)
             )
         ]
-        limits, limit = self._state.limits, ""
+        limits = self._state.limits
+        limit = ""
         if self._table.groups[key].count >= limits.group_leases_max:
             limit = f"pop.group_leases_max = {limits.group_leases_max}"
         elif self._table.count >= limits.leases_max:
             limit = f"pop.leases_max = {limits.leases_max}"
         body = LeaseList(queue.cursor, leases, limit)
         return Response(body=encode_body(body, request.command.serialize))
+
+
+def _list_offsets(acks: list[BatchAck]) -> list[list[int]]:
+    """Return the offsets of each entry. Raises `Refused` if they are too many together."""
+    offsets = []
+    count = 0
+    for one in acks:
+        offsets.append(one.offsets())
+        count += max(len(offsets[-1]), 1)
+        if count > ACKS_MAX:
+            text = f"a batch ack may name {ACKS_MAX} messages"
+            raise Refused(ResponseCode.INVALID_PARAMETER, text)
+    return offsets

@@ -32,8 +32,11 @@ class PopDeadLetters:
         table: LeaseTable,
         stats: BrokerStats,
     ) -> None:
-        self._store, self._admission, self._topics = store, admission, topics
-        self._table, self._stats = table, stats
+        self._store = store
+        self._admission = admission
+        self._topics = topics
+        self._table = table
+        self._stats = stats
 
     def bury(self, queue: QueueLeases, lease: PopLease, record: bytes, cause: str | None) -> None:
         """Append the dead letter and remove the lease. Raises `Refused`."""

@@ -28,7 +28,8 @@ class LeaseFollower:
     """The position of the table in the log. The master's journal moves it as it appends."""
 
     def __init__(self, store: Store, table: LeaseTable) -> None:
-        self._store, self._table = store, table
+        self._store = store
+        self._table = table
         self.restart()
 
     def restart(self) -> None:
@@ -56,7 +57,9 @@ class LeaseFollower:
     def passed(self, base: int, offset: int, position: int, size: int) -> None:
         """Note a record that the table has."""
         if base != self.base:
-            self.base, self.base_position, self.bytes_since_base = base, position, 0
+            self.base = base
+            self.base_position = position
+            self.bytes_since_base = 0
         self.bytes_since_base += size
         self._next = offset + 1
 

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from math import inf
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 import structlog
 import trio
@@ -51,6 +51,13 @@ HELD_SPANS: Final = 4
 log = structlog.get_logger()
 
 
+class UnconfirmedRecord(NamedTuple):
+    """A record's end in the commit log, and the offsets to commit once it is confirmed."""
+
+    log_end: int
+    lowest: dict[QueueLeases, int]
+
+
 @final
 class LeaseJournal:
     """Writes or follows the records. Implements `PendingKind`."""
@@ -68,15 +75,21 @@ class LeaseJournal:
         clock: Clock,
         segment_bytes: int,
     ) -> None:
-        self._store, self._admission, self._role, self._table = store, admission, role, table
-        self._topics, self._offsets, self._clock = topics, offsets, clock
+        self._store = store
+        self._admission = admission
+        self._role = role
+        self._table = table
+        self._topics = topics
+        self._offsets = offsets
+        self._clock = clock
         self._segment_bytes = segment_bytes
         self._follower = LeaseFollower(store, table)
-        self._unconfirmed: deque[tuple[int, list[tuple[QueueLeases, int]]]] = deque()
+        self._unconfirmed: deque[UnconfirmedRecord] = deque()
         self._kept_base = 0  # of a snapshot that is on disk
         self._snapshot_at = 0.0
         self._searched_at = 0.0
-        self._alarm, self._deleted_log = Alarm(), LogLimit()
+        self._alarm = Alarm()
+        self._deleted_log = LogLimit()
         self.is_stalled = False
         self.on_lead: Callable[[], None] = lambda: None
         table.on_dirty = lambda: self._alarm.within(RECORD_S)
@@ -98,22 +111,22 @@ class LeaseJournal:
     def write(self) -> None:
         """Append all changes. Raises `Refused`, after which the rest waits for the next call."""
         while self._table.dirty or self._table.dropped:
-            self._write_some()
+            self._write_record()
 
     def write_if_possible(self) -> None:
-        """The same, where a refusal only makes messages come again after a crash."""
+        """Append all changes, for a caller to whom a refusal only means repeats after a crash."""
         if self.leads:
             with suppress(Refused):
                 self.write()
 
-    def _write_some(self) -> None:
+    def _write_record(self) -> None:
         self._check_writable()
         draft = RecordDraft(self._table, self._offsets.reset_counts)
         draft.add_changes()
         self._append(draft, self._follower.base if self._table.groups else None)
         draft.mark_logged()
-        lowest = [(queue, min(queue.lowest, queue.logged_cursor)) for queue in draft.queues]
-        self._unconfirmed.append((self._store.log.max_offset, lowest))
+        lowest = {queue: min(queue.lowest, queue.logged_cursor) for queue in draft.queues}
+        self._unconfirmed.append(UnconfirmedRecord(self._store.log.max_offset, lowest))
         if not self._table.groups and not self._table.dropped:
             self._follower.base = None  # retention may delete all records now
         self._store.write_out()
@@ -140,8 +153,8 @@ class LeaseJournal:
 
     def commit_confirmed(self) -> None:
         """Give the table of offsets what the confirmed records say."""
-        while self._unconfirmed and self._unconfirmed[0][0] <= self._store.confirm_offset:
-            for queue, lowest in self._unconfirmed.popleft()[1]:
+        while self._unconfirmed and self._unconfirmed[0].log_end <= self._store.confirm_offset:
+            for queue, lowest in self._unconfirmed.popleft().lowest.items():
                 if not queue.is_dropped:
                     self._commit(queue, lowest)
 
@@ -220,7 +233,7 @@ class LeaseJournal:
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Read the table, then work until cancelled. Raises `StoreFailed`."""
-        await self._try_round()
+        await self._try_synchronize()
         task_status.started()
         while True:
             table = self._table
@@ -228,11 +241,11 @@ class LeaseJournal:
                 self._alarm.within(RECORD_S)
             is_idle = not table.groups and not self.is_stalled and self._follower.is_current
             await self._alarm.wait(inf if is_idle and self._role.replica is None else LOOK_S)
-            await self._try_round()
+            await self._try_synchronize()
 
-    async def _try_round(self) -> None:
+    async def _try_synchronize(self) -> None:
         try:
-            await self._round()
+            await self._synchronize()
         except (Refused, OSError) as error:
             if not self.is_stalled:
                 log.warning("pop.not_logged", reason=str(error))
@@ -240,8 +253,10 @@ class LeaseJournal:
         else:
             self.is_stalled = False
 
-    async def _round(self) -> None:
-        table, role = self._table, self._role
+    async def _synchronize(self) -> None:
+        """Follow the log as a slave, take the table over as a new master, or else write."""
+        table = self._table
+        role = self._role
         if table.is_logged and not (self.leads and (role.is_master() or role.leads)):
             self._unconfirmed.clear()
             self._follower.restart()  # the table has changes that the log may never get
@@ -254,7 +269,7 @@ class LeaseJournal:
         self._forget_deleted_leases()
         self.commit_confirmed()
         while self.leads and (table.dirty or table.dropped):
-            self._write_some()
+            self._write_record()
             self.commit_confirmed()
             if table.dirty or table.dropped:
                 await trio.lowlevel.checkpoint()
@@ -266,8 +281,10 @@ class LeaseJournal:
 
         An older release may have been the master, or a crash may have lost the newest records.
         """
-        table, offsets = self._table, self._offsets
-        table.is_logged, self._snapshot_at = True, self._clock.monotonic()
+        table = self._table
+        offsets = self._offsets
+        table.is_logged = True
+        self._snapshot_at = self._clock.monotonic()
         for key, group in list(table.groups.items()):
             resets = offsets.reset_counts.get(key, 0)
             for queue in list(group.queues.values()):
@@ -311,7 +328,8 @@ class LeaseJournal:
 
     async def needed_from(self) -> int:
         """Keep the last snapshot, unless the master is of a release that writes no new one."""
-        store, follower = self._store, self._follower
+        store = self._store
+        follower = self._follower
         queue = store.queues.get(LEASES_TOPIC, 0)
         if queue is None:
             return NO_BOUND

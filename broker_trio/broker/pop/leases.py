@@ -38,16 +38,21 @@ class PopLease(NamedTuple):
 
     @property
     def next_attempt(self) -> int:
-        return self.attempt + (not self.state & UNCOUNTED)
+        return self.attempt if self.state & UNCOUNTED else self.attempt + 1
 
 
 @final
 class _Block:
+    """Up to about 500 leases, with one array for each field of `PopLease`."""
+
     __slots__ = ("columns", "dues", "offsets", "ready", "soonest")
 
     def __init__(self, columns: "list[array[int]]") -> None:
-        self.columns, self.offsets, self.dues = columns, columns[0], columns[1]
-        self.soonest, self.ready = min(self.dues, default=READY), self.dues.count(READY)
+        self.columns = columns
+        self.offsets = columns[0]
+        self.dues = columns[1]
+        self.soonest = min(self.dues, default=READY)
+        self.ready = self.dues.count(READY)
 
     def lease(self, at: int) -> PopLease:
         offsets, dues, states, grants = self.columns
@@ -73,9 +78,13 @@ class QueueLeases:
 
     def __init__(self, key: str, queue_id: int, cursor: int) -> None:
         """`key` is `topic@group`, as in the table of offsets."""
-        self.key, self.queue_id, self.cursor = key, queue_id, cursor
+        self.key = key
+        self.queue_id = queue_id
+        self.cursor = cursor
         self.topic, _, self.group = key.rpartition("@")
-        self.count = self.waiting = self.ready = 0  # ready leases are waiting too
+        self.count = 0
+        self.waiting = 0
+        self.ready = 0  # ready leases are waiting too
         self.logged_cursor = cursor
         self.changed: set[int] = set()  # offsets below `logged_cursor` that the next record needs
         self.lapsed: set[int] = set()  # leases that ran out with no failure reported; not stored
@@ -89,24 +98,31 @@ class QueueLeases:
         return self._blocks[0].offsets[0] if self._blocks else self.cursor
 
     @property
+    def has_running_lease(self) -> bool:
+        """Whether a message is in flight or waits for its time, which blocks an ordered queue."""
+        return self.count > self.ready
+
+    @property
     def soonest_ms(self) -> int:
         """A lower bound of the deadlines, or `READY`."""
         return min([block.soonest for block in self._blocks], default=READY)
 
-    def _index(self, offset: int) -> int:
+    def _find_block(self, offset: int) -> int:
         blocks = self._blocks
-        return 0 if len(blocks) < 2 else max(bisect_right(blocks, offset, key=_first_offset) - 1, 0)
+        if len(blocks) < 2:
+            return 0
+        return max(bisect_right(blocks, offset, key=_first_offset) - 1, 0)
 
     def get(self, offset: int) -> PopLease | None:
         if not self._blocks:
             return None
-        block = self._blocks[self._index(offset)]
+        block = self._blocks[self._find_block(offset)]
         at = bisect_left(block.offsets, offset)
         return block.lease(at) if at < len(block.offsets) and block.offsets[at] == offset else None
 
     def leases_from(self, offset: int) -> Iterator[PopLease]:
         """Yield the leases from this offset on. Nothing may change meanwhile."""
-        for block in islice(self._blocks, self._index(offset), None):
+        for block in islice(self._blocks, self._find_block(offset), None):
             yield from map(block.lease, range(bisect_left(block.offsets, offset), len(block.dues)))
 
     def ready_run(self, count_max: int) -> list[PopLease]:
@@ -133,7 +149,8 @@ class QueueLeases:
         """Add equal leases for ascending offsets behind all others."""
         if not self._blocks or len(self._blocks[-1].offsets) >= BLOCK_MAX:
             self._blocks.append(_empty_block())
-        block, count = self._blocks[-1], len(offsets)
+        block = self._blocks[-1]
+        count = len(offsets)
         block.offsets.extend(offsets)
         for column, value in zip(block.columns[1:], (due_ms, state, grant), strict=True):
             column.extend([value] * count)
@@ -144,14 +161,15 @@ class QueueLeases:
         """Add or replace a lease, and return the replaced one."""
         if not self._blocks:
             self._blocks.append(_empty_block())
-        index = self._index(lease.offset)
-        block, old = self._blocks[index], None
+        index = self._find_block(lease.offset)
+        block = self._blocks[index]
+        old = None
         at = bisect_left(block.offsets, lease.offset)
         if at < len(block.offsets) and block.offsets[at] == lease.offset:
-            old = self._take(block, at)
+            old = self._pop_at(block, at)
         for column, value in zip(block.columns, lease, strict=True):
             column.insert(at, value)
-        self._tally(block, lease, 1)
+        self._update_counts(block, lease, 1)
         block.soonest = min(block.soonest, lease.due_ms)
         if len(block.offsets) > 2 * BLOCK_MAX:
             halves = slice(BLOCK_MAX), slice(BLOCK_MAX, None)
@@ -164,12 +182,13 @@ class QueueLeases:
         """Remove and return a lease. Small neighbours merge, or each lease might keep a block."""
         if not self._blocks:
             return None
-        blocks, index = self._blocks, self._index(offset)
+        blocks = self._blocks
+        index = self._find_block(offset)
         block = blocks[index]
         at = bisect_left(block.offsets, offset)
         if at == len(block.offsets) or block.offsets[at] != offset:
             return None
-        old = self._take(block, at)
+        old = self._pop_at(block, at)
         if not block.offsets:
             del blocks[index]
         elif index and len(blocks[index - 1].offsets) + len(block.offsets) <= BLOCK_MAX:
@@ -177,13 +196,13 @@ class QueueLeases:
             blocks[index - 1 : index + 1] = [_Block([left + right for left, right in pairs])]
         return old
 
-    def _take(self, block: _Block, at: int) -> PopLease:
+    def _pop_at(self, block: _Block, at: int) -> PopLease:
         offsets, dues, states, grants = block.columns
         lease = PopLease(offsets.pop(at), dues.pop(at), states.pop(at), grants.pop(at))
-        self._tally(block, lease, -1)
+        self._update_counts(block, lease, -1)
         return lease
 
-    def _tally(self, block: _Block, lease: PopLease, step: int) -> None:
+    def _update_counts(self, block: _Block, lease: PopLease, step: int) -> None:
         self.count += step
         if lease.state & WAITING:
             self.waiting += step

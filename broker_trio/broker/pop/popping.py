@@ -13,7 +13,8 @@ from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.consume.reading import ConsumerReader, parse_subscription, wanted_by
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome
-from broker_trio.broker.pop.answers import pop_answer, pop_fields
+from broker_trio.broker.pop.answers import build_response, pop_fields
+from broker_trio.broker.pop.choosing import QueueChooser
 from broker_trio.broker.pop.leases import UNCOUNTED, WAITING
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.pop.taking import PopBatch, PopTaker, PopWish
@@ -41,7 +42,7 @@ INVISIBLE_MS_MAX: Final = 24 * 3_600_000
 NAME_CHARS_MAX: Final = 255  # of a holder and of an attempt id
 
 
-def invisible_ms(asked: int) -> int:
+def limit_invisible_ms(asked: int) -> int:
     return min(max(asked, 0), INVISIBLE_MS_MAX)
 
 
@@ -52,18 +53,26 @@ class PopRequests:
     def __init__(
         self,
         state: PopState,
+        *,
+        chooser: QueueChooser,
         taker: PopTaker,
         reader: ConsumerReader,
         mover: RetryMover,
         stats: BrokerStats,
         config: BrokerConfig,
     ) -> None:
-        self._state, self._taker, self._reader, self._stats = state, taker, reader, stats
+        self._state = state
+        self._chooser = chooser
+        self._taker = taker
+        self._reader = reader
         self._mover = mover
-        self._broker_name, self._hold_ms_max = config.broker_name, config.pull.hold_ms_max
+        self._stats = stats
+        self._broker_name = config.broker_name
+        self._hold_ms_max = config.pull.hold_ms_max
 
     def routes(self) -> tuple[Route[Any], ...]:
-        code, sub = RequestCode, named(SUB, "topic", "consumerGroup")
+        code = RequestCode
+        sub = named(SUB, "topic", "consumerGroup")
         route = partial(Route, processor="pop")
         return (
             route(code.POP_MESSAGE, PopMessageRequestHeader, self.pop, sub, "local"),
@@ -79,44 +88,54 @@ class PopRequests:
 
     def pop(self, request: Request, header: PopMessageRequestHeader) -> Response | Parked:
         """POP_MESSAGE (200050): lease messages, or wait for some."""
-        _check_count(header.max_msg_nums)
-        holder, attempt_id = header.holder or "", header.attempt_id or ""
-        if not all(
-            len(one) <= NAME_CHARS_MAX and one.isprintable() for one in (holder, attempt_id)
-        ):
-            text = f"attemptId and holder may have {NAME_CHARS_MAX} printable characters"
-            raise Refused(ResponseCode.INVALID_PARAMETER, text)
         wish = PopWish(
-            header.consumer_group, header.topic, max(header.queue_id, ANY_QUEUE), header.order,
-            header.init_mode, header.max_msg_nums, invisible_ms(header.invisible_time),
-            holder=holder, attempt_id=attempt_id, session=request.session.id,
-            attempts_max=max(header.max_attempts or 0, 0), finds_crashes=bool(header.finds_crashes),
-        )  # fmt: skip
-        self._check(wish, create=True)
+            group=header.consumer_group,
+            topic=header.topic,
+            queue_id=max(header.queue_id, ANY_QUEUE),
+            is_ordered=header.order,
+            init_mode=header.init_mode,
+            count=header.max_msg_nums,
+            invisible_ms=limit_invisible_ms(header.invisible_time),
+            holder=header.holder or "",
+            attempt_id=header.attempt_id or "",
+            attempts_max=max(header.max_attempts or 0, 0),
+            finds_crashes=bool(header.finds_crashes),
+            session=request.session.id,
+        )
+        check_wish(wish)
+        self.check_access(wish, create=True)
         if header.exp or header.exp_type:
             subscription = parse_subscription(header.topic, header.exp, header.exp_type)
             wish.wanted = wanted_by(subscription)
             if isinstance(wish.wanted, frozenset):
                 wish.tags = frozenset(tag.encode(errors="replace") for tag in subscription.tags_set)
         poll = Poll(
-            request, wish.group, wish.topic, wish.queue_id, wish.is_ordered, True,
-            self._until(header.poll_time), partial(self._try_pop, request, wish),
-            partial(self._no_messages, wish),
-            attempt_id and f"{wish.queue_id} {holder} {attempt_id}", len(header.exp or ""),
-        )  # fmt: skip
+            request=request,
+            group=wish.group,
+            topic=wish.topic,
+            queue_id=wish.queue_id,
+            is_ordered=wish.is_ordered,
+            is_pop=True,
+            until=self.find_deadline(header.poll_time),
+            attempt=partial(self._try_pop, request, wish),
+            respond_empty=partial(self.respond_empty, wish),
+            attempt_id=name_attempt(wish),
+            filter_chars=len(header.exp or ""),
+        )
         return self._state.waiting.take(poll)
 
-    def _check(self, wish: PopWish, *, create: bool = False) -> SubscriptionGroupConfig:
+    def check_access(self, wish: PopWish, *, create: bool = False) -> SubscriptionGroupConfig:
+        """Return the group if it may pop the topic here and now. Raises `Refused`."""
         self._state.role.check_master()
         queue_id = None if wish.queue_id == ANY_QUEUE else wish.queue_id
         group = self._reader.check(wish.group, wish.topic, queue_id, create=create)
         self._mover.note_pop(wish.group)
         return group
 
-    def _until(self, poll_ms: int) -> float:
+    def find_deadline(self, poll_ms: int) -> float:
         return self._state.clock.monotonic() + min(poll_ms, self._hold_ms_max) / 1_000
 
-    def _no_messages(self, wish: PopWish, is_full: bool) -> Response:
+    def respond_empty(self, wish: PopWish, is_full: bool) -> Response:
         fields = pop_fields(wish, self._state.pop_time())
         if not is_full:
             return Response(ResponseCode.POLLING_TIMEOUT, "no message", fields)
@@ -128,42 +147,51 @@ class PopRequests:
         return Response(ResponseCode.POLLING_FULL, text, fields)
 
     def _try_pop(self, request: Request, wish: PopWish) -> Response | Parked | None:
-        state, group = self._state, self._check(wish)
+        state = self._state
+        group = self.check_access(wish)
         if not state.journal.leads:
             return None  # it is woken when the table is complete
+        queues = self._chooser.choose(wish, group)
         if is_paused(group):
-            self._taker.queues_of(wish, group)  # a new group starts now, and not at its resumption
-            return None
-        batch = self._taker.take(wish, group)
+            return None  # only now, so that a new group does not start at its resumption
+        batch = self._taker.take(wish, group, queues)
         if not batch.deliveries:
             return None
         self._stats.got(wish.topic, wish.group, len(batch.deliveries), batch.size)
-        rest = self._taker.available(batch.queues, is_ordered=wish.is_ordered)
-        answer = pop_answer(batch, state.pop_time(), rest, self._broker_name)
+        rest = self._taker.count_available(queues, is_ordered=wish.is_ordered)
+        response = build_response(batch, state.pop_time(), rest, self._broker_name)
         if not wish.is_ordered:
-            return answer
+            return response
+        return self.respond_when_durable(request, batch, response)
+
+    def respond_when_durable(self, request: Request, batch: PopBatch, response: Response) -> Parked:
+        """Log the leases of an ordered pop, and respond later. Raises `Refused`."""
         try:
-            state.journal.write()
+            self._state.journal.write()
         except Refused:
             self._give_back(batch)
             raise
-        state.waiting.nursery.start_soon(self._answer_ordered, request, batch, answer)
+        self._state.waiting.nursery.start_soon(self._wait_and_respond, request, batch, response)
         return PARKED
 
-    async def _answer_ordered(self, request: Request, batch: PopBatch, answer: Response) -> None:
+    async def _wait_and_respond(
+        self, request: Request, batch: PopBatch, response: Response
+    ) -> None:
         outcome = await self._state.role.confirmed(self._state.store.log.max_offset)
         if outcome is not AckOutcome.OK:
-            answer = Response(outcome, f"the leases of an ordered pop are {REMARKS[outcome]}")
+            response = Response(outcome, f"the leases of an ordered pop are {REMARKS[outcome]}")
         if outcome is not AckOutcome.OK or request.session.closed:
             self._give_back(batch)
-        request.answer(answer)
+        request.answer(response)
 
     def _give_back(self, batch: PopBatch) -> None:
-        """Undo the leases of an answer that nobody gets, unless they have changed since."""
-        for queue, offset, attempt, _ in batch.deliveries:
-            lease = None if queue.is_dropped else queue.get(offset)
-            is_same = lease and (lease.attempt, lease.grant) == (attempt, batch.grant)
-            if lease and is_same and not lease.state & WAITING:
+        """Undo the leases of a response that nobody gets, unless they have changed since."""
+        for delivery in batch.deliveries:
+            queue = delivery.queue
+            lease = None if queue.is_dropped else queue.get(delivery.offset)
+            if lease is None or lease.state & WAITING:
+                continue
+            if lease.attempt == delivery.attempt and lease.grant == batch.grant:
                 self._state.table.release(queue, lease._replace(state=lease.state | UNCOUNTED))
 
     # -- looking without taking -------------------------------------------------------------------
@@ -173,32 +201,43 @@ class PopRequests:
         init_mode = FROM_LAST if header.init_mode is None else header.init_mode
         queue_id = max(header.queue_id, ANY_QUEUE)
         wish = PopWish(header.consumer_group, header.topic, queue_id, header.order, init_mode)
-        self._check(wish, create=True)
+        self.check_access(wish, create=True)
         poll = Poll(
-            request, wish.group, wish.topic, queue_id, wish.is_ordered, False,
-            self._until(header.poll_time), partial(self._try_notify, wish), _not_notified,
-        )  # fmt: skip
+            request=request,
+            group=wish.group,
+            topic=wish.topic,
+            queue_id=queue_id,
+            is_ordered=wish.is_ordered,
+            is_pop=False,
+            until=self.find_deadline(header.poll_time),
+            attempt=partial(self._try_notify, wish),
+            respond_empty=respond_not_notified,
+        )
         return self._state.waiting.take(poll)
 
     def _try_notify(self, wish: PopWish) -> Response | None:
-        group = self._check(wish)
+        group = self.check_access(wish)
         if not self._state.journal.leads:
             return None
-        queues = self._taker.queues_of(wish, group)
-        if is_paused(group) or not self._taker.available(queues, is_ordered=wish.is_ordered):
+        queues = self._chooser.choose(wish, group)
+        if is_paused(group) or not self._taker.count_available(queues, is_ordered=wish.is_ordered):
             return None
         return Response(ext=to_ext(NotificationResponseHeader(has_msg=True)))
 
     def peek(self, _request: Request, header: PeekMessageRequestHeader) -> Later:
         """PEEK_MESSAGE (200052): read from the cursors on, and change nothing."""
         _check_count(header.max_msg_nums)
-        group, topic, state = header.consumer_group, header.topic, self._state
+        group = header.consumer_group
+        topic = header.topic
+        state = self._state
         self._reader.check(group, topic, None if header.queue_id < 0 else header.queue_id)
         count = state.topics.require(topic).read_queue_nums
         ids = range(count) if header.queue_id < 0 else (header.queue_id,)
 
         async def later() -> Response:
-            records, rest, size = list[bytes](), 0, 0
+            records = list[bytes]()
+            rest = 0
+            size = 0
             for queue_id in ids:
                 offset = max(
                     state.offsets.query(group, topic, queue_id),
@@ -210,7 +249,8 @@ class PopRequests:
                     room = header.max_msg_nums - len(records)
                     got = await self._reader.get(None, (topic, queue_id, offset), room, None)
                     records += got.records
-                    offset, size = got.next_begin_offset, size + got.bytes
+                    offset = got.next_begin_offset
+                    size = size + got.bytes
                 rest += max(end - offset, 0)
             fields = pop_fields(PopWish(group, topic, ANY_QUEUE, False, FROM_LAST), 0, rest)
             code = ResponseCode.SUCCESS if records else ResponseCode.PULL_NOT_FOUND
@@ -220,10 +260,26 @@ class PopRequests:
 
     def polling_info(self, _request: Request, header: PollingInfoRequestHeader) -> Response:
         """POLLING_INFO (200055): count the pops that wait."""
-        group, topic, queue_id = header.consumer_group, header.topic, header.queue_id
+        group = header.consumer_group
+        topic = header.topic
+        queue_id = header.queue_id
         self._reader.check(group, topic, None if queue_id < 0 else queue_id)
         count = self._state.waiting.pops_at(group, topic, max(queue_id, ANY_QUEUE))
         return Response(ext=to_ext(PollingInfoResponseHeader(polling_num=count)))
+
+
+def check_wish(wish: PopWish) -> None:
+    """Raise `Refused` for a pop whose fields are out of bounds."""
+    _check_count(wish.count)
+    for name in (wish.holder, wish.attempt_id):
+        if len(name) > NAME_CHARS_MAX or not name.isprintable():
+            text = f"attemptId and holder may have {NAME_CHARS_MAX} printable characters"
+            raise Refused(ResponseCode.INVALID_PARAMETER, text)
+
+
+def name_attempt(wish: PopWish) -> str:
+    """Return the name under which a waiting pop replaces an earlier one; empty for none."""
+    return f"{wish.queue_id} {wish.holder} {wish.attempt_id}" if wish.attempt_id else ""
 
 
 def _check_count(count: int) -> None:
@@ -232,5 +288,5 @@ def _check_count(count: int) -> None:
         raise Refused(ResponseCode.INVALID_PARAMETER, text)
 
 
-def _not_notified(is_full: bool) -> Response:
+def respond_not_notified(is_full: bool) -> Response:
     return Response(ext=to_ext(NotificationResponseHeader(has_msg=False, polling_full=is_full)))

@@ -11,7 +11,7 @@ The clients also become members of their groups, for tools and for the checks of
 """
 
 from contextlib import suppress
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
 
 import trio
 
@@ -33,7 +33,13 @@ PARTS_MAX: Final = 1_000  # of all proxies
 MEMBERS_MAX: Final = 10 * PROXY_CLIENTS_MAX  # pairs of client and group or topic, in one part
 LOOKED_A_SLICE: Final = 500
 
-Member = tuple[bool, str, str]  # whether it consumes, group, client id
+
+class Member(NamedTuple):
+    """A client as the consumer of a group, or as the producer of a topic."""
+
+    is_consumer: bool
+    group_or_topic: str
+    client_id: str
 
 
 @final
@@ -41,7 +47,8 @@ class ProxyRoster:
     """The clients that each proxy has named last."""
 
     def __init__(self, table: LeaseTable, sessions: Sessions) -> None:
-        self._table, self._sessions = table, sessions
+        self._table = table
+        self._sessions = sessions
         self._parts: dict[int, dict[int, dict[Member, None]]] = {}  # by connection and part
 
     def routes(self) -> tuple[Route[Any], ...]:
@@ -52,26 +59,29 @@ class ProxyRoster:
     def name(self, request: Request, _header: None) -> Response:
         """PROXY_CLIENTS (26401, ours): replace one part of this connection's list."""
         body = decode_request(request.command.body, request.command.serialize, ProxyClients)
-        session, parts = request.session, self._parts.get(request.session.id, {})
+        session = request.session
+        parts = self._parts.get(request.session.id, {})
         self._check(body, is_new=body.part not in parts)
         for client in body.restarted:
             self._release_inherited(client)
         members: dict[Member, None] = {}
         for client in body.clients:
             if client.group:
-                members[True, client.group, client.client_id] = None
-            members.update({(False, topic, client.client_id): None for topic in client.topics})
+                members[Member(True, client.group, client.client_id)] = None
+            for topic in client.topics:
+                members[Member(False, topic, client.client_id)] = None
             with suppress(Refused, RemoteProtocolError):  # it is only missing from the lists
                 self._sessions.join_proxied(request, client)
-        before, parts[body.part] = parts.get(body.part, {}), members
+        before = parts.get(body.part, {})
+        parts[body.part] = members
         self._parts[session.id] = parts
         for member in before:
             if member not in members and not any(member in other for other in parts.values()):
                 self._sessions.leave(member, session)
-                self._gone(member)
+                self._start_grace_time(member)
         for client in body.clients:
             if (holder := self._table.holders.get(client.client_id)) is not None:
-                self._named(holder, session)
+                self._renew_holder(holder, session)
         return Response()
 
     def _check(self, body: ProxyClients, *, is_new: bool) -> None:
@@ -95,7 +105,7 @@ class ProxyRoster:
             text = f"all proxies together may send {PARTS_MAX} parts (PARTS_MAX)"
             raise Refused(ResponseCode.SYSTEM_BUSY, text)
 
-    def _named(self, holder: LeaseHolder, session: Session) -> None:
+    def _renew_holder(self, holder: LeaseHolder, session: Session) -> None:
         now_ms = self._table.now_ms()
         holder.until_ms = now_ms + NAMED_MS
         for grant in list(holder.grants.values()):
@@ -115,15 +125,15 @@ class ProxyRoster:
                 table.release(queue, lease)
                 table.events["released"] += 1
 
-    def _gone(self, member: Member) -> None:
+    def _start_grace_time(self, member: Member) -> None:
         """Another proxy that has the client names it again within 5 s."""
-        if (holder := self._table.holders.get(member[2])) is not None:
+        if (holder := self._table.holders.get(member.client_id)) is not None:
             holder.until_ms = min(holder.until_ms, self._table.now_ms() + GONE_MS)
 
     def session_closed(self, session: Session) -> None:
         for members in self._parts.pop(session.id, {}).values():
             for member in members:
-                self._gone(member)
+                self._start_grace_time(member)
 
     def release_gone(self) -> Slices[None]:
         """Make the messages of holders that are gone ready for the next pop."""

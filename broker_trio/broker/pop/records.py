@@ -95,7 +95,9 @@ class RecordDraft:
     """Collects the entries of one record, without changing the table."""
 
     def __init__(self, table: LeaseTable, resets: Mapping[str, int]) -> None:
-        self._table, self._resets, self._room = table, resets, RECORD_BYTES
+        self._table = table
+        self._resets = resets
+        self._room = RECORD_BYTES
         self.entries: list[QueueEntry] = []
         self.queues: list[QueueLeases] = []  # whose changes it has
 
@@ -105,24 +107,29 @@ class RecordDraft:
 
     def add_changes(self) -> None:
         """Add what was not logged yet, as far as it fits. Drops go first."""
-        for key, queue_id in takewhile(lambda _: not self.is_full, self._table.dropped):
-            self._entry(key, queue_id, None)
-        for queue in takewhile(lambda _: not self.is_full, self._table.dirty):
-            entry = self._entry(queue.key, queue.queue_id, queue.logged_cursor)
+        for key, queue_id in self._table.dropped:
+            if self.is_full:
+                return
+            self._add_entry(key, queue_id, None)
+        for queue in self._table.dirty:
+            if self.is_full:
+                return
+            entry = self._add_entry(queue.key, queue.queue_id, queue.logged_cursor)
             self.queues.append(queue)
             changed = {at: queue.get(at) for at in islice(queue.changed, REMOVED_MAX)}
             entry.removed = [offset for offset, lease in changed.items() if lease is None]
             self._room -= 8 * len(entry.removed)
-            self._add(entry, filter(None, changed.values()))
-            unlisted = self._add(entry, queue.leases_from(queue.logged_cursor))
+            self._add_leases(entry, filter(None, changed.values()))
+            unlisted = self._add_leases(entry, queue.leases_from(queue.logged_cursor))
             entry.cursor = queue.cursor if unlisted is None else unlisted
 
     def mark_logged(self) -> None:
         """Tell the table that the record with these changes was appended."""
         table = self._table
-        for entry in self.entries[: len(self.entries) - len(self.queues)]:
+        drop_count = len(self.entries) - len(self.queues)
+        for entry in self.entries[:drop_count]:
             del table.dropped[entry.key, entry.queue_id]
-        for queue, entry in zip(reversed(self.queues), reversed(self.entries), strict=False):
+        for queue, entry in zip(self.queues, self.entries[drop_count:], strict=True):
             assert entry.cursor is not None
             queue.logged_cursor = entry.cursor
             queue.changed.difference_update(entry.removed, [lease[0] for lease in entry.leases])
@@ -134,14 +141,15 @@ class RecordDraft:
         """Add a queue's logged leases from `offset` on; return the first that does not fit."""
         cursor = queue.logged_cursor
         leases = takewhile(lambda lease: lease.offset < cursor, queue.leases_from(offset))
-        return self._add(self._entry(queue.key, queue.queue_id, cursor), leases)
+        return self._add_leases(self._add_entry(queue.key, queue.queue_id, cursor), leases)
 
-    def _entry(self, key: str, queue_id: int, cursor: int | None) -> QueueEntry:
+    def _add_entry(self, key: str, queue_id: int, cursor: int | None) -> QueueEntry:
         self.entries.append(QueueEntry(key, queue_id, self._resets.get(key, 0), cursor))
         self._room -= ENTRY_BYTES + len(key)
         return self.entries[-1]
 
-    def _add(self, entry: QueueEntry, leases: Iterable[PopLease]) -> int | None:
+    def _add_leases(self, entry: QueueEntry, leases: Iterable[PopLease]) -> int | None:
+        """Add leases to an entry, and return the offset of the first that does not fit."""
         for lease in leases:
             if self.is_full:
                 return lease.offset

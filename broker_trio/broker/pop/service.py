@@ -12,11 +12,12 @@ from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.topic_starts import TopicStarts
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pop.acking import AckRequests
+from broker_trio.broker.pop.choosing import QueueChooser
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
 from broker_trio.broker.pop.popping import PopRequests
 from broker_trio.broker.pop.proxies import ProxyRoster
 from broker_trio.broker.pop.state import PopState
-from broker_trio.broker.pop.taking import PopTaker
+from broker_trio.broker.pop.taking import PopTaker, TopicSource
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.retry_mover import RetryMover
 from broker_trio.broker.tables.groups import BrokerGroups
@@ -42,19 +43,27 @@ class BrokerPop:
         stats: BrokerStats,
         config: BrokerConfig,
     ) -> None:
-        self.state, store, table, topics = state, state.store, state.table, state.topics
-        dead = PopDeadLetters(store, admission, topics, table, stats)
-        tables = topics, groups, state.offsets
-        taker = PopTaker(
-            store, reader, table, state.journal, dead, tables, config, starts=starts, peers=peers
+        self.state = state
+        self.dead_letters = PopDeadLetters(state.store, admission, state.topics, state.table, stats)
+        taker = PopTaker(state, TopicSource(state, reader), self.dead_letters)
+        chooser = QueueChooser(
+            state, taker, groups=groups, starts=starts, peers=peers, config=config
         )
-        self._pops = PopRequests(state, taker, reader, mover, stats, config)
-        self._acks = AckRequests(state, dead, groups)
-        self._proxies = ProxyRoster(table, sessions)
+        self.pops = PopRequests(
+            state,
+            chooser=chooser,
+            taker=taker,
+            reader=reader,
+            mover=mover,
+            stats=stats,
+            config=config,
+        )
+        self.acks = AckRequests(state, self.dead_letters, groups)
+        self._proxies = ProxyRoster(state.table, sessions)
         groups.on_resume.append(state.waiting.wake_all)
 
     def routes(self) -> tuple[Route[Any], ...]:
-        return (*self._pops.routes(), *self._acks.routes(), *self._proxies.routes())
+        return (*self.pops.routes(), *self.acks.routes(), *self._proxies.routes())
 
     def session_closed(self, session: Session) -> None:
         self.state.waiting.session_closed(session)
@@ -68,7 +77,8 @@ class BrokerPop:
 
     def samples(self) -> Iterator[Sample]:
         """Only the master shows its leases, so that sums count a pair once."""
-        table, limits = self.state.table, self.state.limits
+        table = self.state.table
+        limits = self.state.limits
         yield sample("brokertrio_pop_waiting_requests", self.state.waiting.count)
         yield sample(
             "brokertrio_pop_table_used_ratio", table.is_logged * table.count / limits.leases_max
@@ -77,7 +87,8 @@ class BrokerPop:
             yield sample("brokertrio_pop_events_total", count, event)
         for key, group in list(table.groups.items()) if table.is_logged else ():
             topic, _, name = key.rpartition("@")
-            count, waiting = group.count, sum(queue.waiting for queue in group.queues.values())
+            count = group.count
+            waiting = sum(queue.waiting for queue in group.queues.values())
             yield sample("brokertrio_pop_leases", count - waiting, topic, name, "in_flight")
             yield sample("brokertrio_pop_leases", waiting, topic, name, "waiting")
             yield sample(

@@ -50,8 +50,12 @@ class PopState:
         clock: Clock,
         config: BrokerConfig,
     ) -> None:
-        self.store, self.role, self.topics, self.offsets = store, role, topics, offsets
-        self.clock, self.limits = clock, config.pop
+        self.store = store
+        self.role = role
+        self.topics = topics
+        self.offsets = offsets
+        self.clock = clock
+        self.limits = config.pop
         table = self.table = LeaseTable(clock)
         self.groups = table.groups
         self.journal = LeaseJournal(
@@ -69,10 +73,10 @@ class PopState:
         self._confirmed_grants: set[int] | None = None  # those known as a slave, until it leads
         self._alarm = Alarm()
         table.on_ready = self._wake
-        table.on_sooner = lambda: self._alarm.within(self._until_expiry_s())
-        self.journal.on_lead = self._led
-        store.arrivals.append(self._arrived)
-        role.on_change.append(self._role_changed)
+        table.on_sooner = lambda: self._alarm.within(self._seconds_to_expiry())
+        self.journal.on_lead = self._take_over
+        store.arrivals.append(self._handle_arrivals)
+        role.on_change.append(self._handle_role_change)
         role.before_pause.append(self.journal.write_if_possible)
         offsets.popped = self
 
@@ -86,18 +90,18 @@ class PopState:
         return config is not None and config.consume_message_orderly
 
     def pop_time(self) -> int:
-        """The time for a handle, by which an ack shows which master it is from."""
+        """Return the time for a handle, by which an ack shows which master it is from."""
         return max(self.clock.wall_ms(), self.led_since_ms)
 
     # -- events -----------------------------------------------------------------------------------
 
-    def _arrived(self, entries: list[Entry]) -> None:
+    def _handle_arrivals(self, entries: list[Entry]) -> None:
         if self.waiting.lines:
             self.waiting.arrived(entries)
         if not self.table.is_logged:
             self.journal.arrived()
 
-    def _role_changed(self) -> None:
+    def _handle_role_change(self) -> None:
         self._was_slave = self._was_slave or not self.role.is_master()
         if not self.role.is_master():
             self._confirmed_grants = None
@@ -106,7 +110,7 @@ class PopState:
         self.journal.look_soon()
         self.waiting.wake_all()
 
-    def _led(self) -> None:
+    def _take_over(self) -> None:
         self.led_since_ms = self.clock.wall_ms() + 1
         for holder in self.table.holders.values():
             holder.until_ms = self.table.now_ms() + NAMED_MS
@@ -163,13 +167,13 @@ class PopState:
             self.waiting.wake(queue.group, queue.topic)
             self.waiting.wake(queue.group, popped_topic(queue.group, queue.topic))
 
-    def lease_ended(self, queue: QueueLeases) -> None:
+    def wake_after_lease(self, queue: QueueLeases) -> None:
         """Wake the pops that an ordered queue or a limit has kept waiting."""
         if self.table.count == self.limits.leases_max - 1:
             self.waiting.wake_all()
         elif self.groups[queue.key].count == self.limits.group_leases_max - 1:
             self._wake(queue)
-        elif queue.count == queue.ready:
+        elif not queue.has_running_lease:
             end = self.store.queues.max_offset(queue.topic, queue.queue_id)
             if queue.ready or queue.cursor < end:
                 self._wake(queue)
@@ -196,16 +200,20 @@ class PopState:
 
     def leased(self, key: str, queue_id: int, end: int) -> Iterator[int]:
         queue = self.table.find(key, queue_id)
-        for lease in queue.leases_from(0) if queue is not None else ():
+        if queue is None:
+            return
+        for lease in queue.leases_from(0):
             if lease.offset >= end:
                 return
             yield lease.offset
 
     # -- the tasks --------------------------------------------------------------------------------
 
-    def _until_expiry_s(self) -> float:
+    def _seconds_to_expiry(self) -> float:
         table = self.table
-        return inf if table.soonest_ms == READY else (table.soonest_ms + 1 - table.now_ms()) / 1_000
+        if table.soonest_ms == READY:
+            return inf
+        return (table.soonest_ms + 1 - table.now_ms()) / 1_000
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Read the table, then work until cancelled. Raises `StoreFailed`."""
@@ -215,6 +223,6 @@ class PopState:
             await nursery.start(self.journal.run)
             task_status.started()
             while True:
-                await self._alarm.wait(self._until_expiry_s())
-                if self._until_expiry_s() <= 0.001 and self.table.expire() < EXPIRED_A_STEP:
+                await self._alarm.wait(self._seconds_to_expiry())
+                if self._seconds_to_expiry() <= 0.001 and self.table.expire() < EXPIRED_A_STEP:
                     await trio.sleep(EXPIRE_EVERY_S)

@@ -60,7 +60,8 @@ class LeaseTable:
     """All cursors and leases of one broker. Each method is atomic."""
 
     def __init__(self, clock: Clock) -> None:
-        self._clock, self._shift_ms = clock, 0
+        self._clock = clock
+        self._shift_ms = 0
         self.events = Counter(dict.fromkeys(EVENTS, 0))
         self.groups: dict[str, GroupLeases] = {}  # by `topic@group`
         self.on_dirty: Callable[[], None] = lambda: None
@@ -74,7 +75,9 @@ class LeaseTable:
             queue.is_dropped = True
         self.groups.clear()
         self.is_logged = False
-        self.count = self.queue_count = self._last_grant = 0
+        self.count = 0
+        self.queue_count = 0
+        self._last_grant = 0
         self.grants: dict[int, Grant] = {}
         self.holders: dict[str, LeaseHolder] = {}
         self.attempts: dict[tuple[str, str, str], Grant] = {}  # by group, holder and attempt id
@@ -104,15 +107,16 @@ class LeaseTable:
         queue = QueueLeases(key, queue_id, cursor)
         self.groups.setdefault(key, GroupLeases()).queues[queue_id] = queue
         self.queue_count += 1
-        self._touch(queue)
+        self._mark_dirty(queue)
         return queue
 
     def drop(self, queue: QueueLeases) -> None:
         """Forget a cursor and its leases, so that the group goes on at its committed offset."""
         group = self.groups[queue.key]
-        for lease in queue.leases_from(0) if self.grants else ():
-            self._detach(queue, lease)
-        self._count(queue, -queue.count)
+        if self.grants:
+            for lease in queue.leases_from(0):
+                self._remove_from_grant(queue, lease)
+        self._add_to_counts(queue, -queue.count)
         del group.queues[queue.queue_id]
         if not group.queues:
             del self.groups[queue.key]
@@ -127,7 +131,7 @@ class LeaseTable:
 
     def move(self, queue: QueueLeases, cursor: int) -> None:
         queue.cursor = cursor
-        self._touch(queue)
+        self._mark_dirty(queue)
 
     def skip_to(self, queue: QueueLeases, offset: int) -> int:
         """Treat all messages before `offset` as acknowledged; return how many had a lease."""
@@ -143,7 +147,7 @@ class LeaseTable:
     def lend(self, queue: QueueLeases, offsets: Sequence[int], due_ms: int, grant: int) -> None:
         """Lease messages at or behind the cursor. The caller moves the cursor past them."""
         queue.extend(offsets, due_ms, ATTEMPT, grant)
-        self._count(queue, len(offsets))
+        self._add_to_counts(queue, len(offsets))
         if grant:
             self.grants[grant].leases.update({(queue, offset): None for offset in offsets})
         self._arm(queue, due_ms)
@@ -151,7 +155,7 @@ class LeaseTable:
     def put(self, queue: QueueLeases, lease: PopLease) -> None:
         """Add or replace a lease."""
         self._replace(queue, lease)
-        self._touch(queue, lease.offset)
+        self._mark_dirty(queue, lease.offset)
 
     def release(self, queue: QueueLeases, lease: PopLease) -> None:
         """Make a message ready for the next pop."""
@@ -163,20 +167,22 @@ class LeaseTable:
         if old is None:
             return False
         queue.lapsed.discard(offset)
-        self._count(queue, -1)
-        self._detach(queue, old)
-        self._touch(queue, offset)
+        self._add_to_counts(queue, -1)
+        self._remove_from_grant(queue, old)
+        self._mark_dirty(queue, offset)
         return True
 
     def expire(self) -> int:
         """Make some leases ready whose time has passed, and count them. That needs no record."""
-        now_ms, room = self.now_ms(), EXPIRED_A_STEP
+        now_ms = self.now_ms()
+        room = EXPIRED_A_STEP
         due = (queue for queue, due_ms in self._timed.items() if due_ms <= now_ms)
         for queue in list(islice(due, EXPIRED_A_STEP)):
             for lease in queue.take_expired(now_ms, room):
-                self.events["expired"] += self.is_logged and not lease.state & WAITING
                 if not lease.state & WAITING:
                     queue.lapsed.add(lease.offset)
+                    if self.is_logged:
+                        self.events["expired"] += 1
                 self._replace(queue, PopLease(lease.offset, READY, lease.state | WAITING))
                 room -= 1
             if (soonest_ms := queue.soonest_ms) == READY:
@@ -191,15 +197,15 @@ class LeaseTable:
         if lease.grant:
             self.grants[lease.grant].leases[queue, lease.offset] = None
         if old is None:
-            self._count(queue, 1)
+            self._add_to_counts(queue, 1)
         elif old.grant != lease.grant:
-            self._detach(queue, old)
+            self._remove_from_grant(queue, old)
         if lease.due_ms == READY:
             self.on_ready(queue)
         else:
             self._arm(queue, lease.due_ms)
 
-    def _count(self, queue: QueueLeases, step: int) -> None:
+    def _add_to_counts(self, queue: QueueLeases, step: int) -> None:
         self.count += step
         self.groups[queue.key].count += step
 
@@ -210,7 +216,8 @@ class LeaseTable:
                 self.soonest_ms = due_ms
                 self.on_sooner()
 
-    def _touch(self, queue: QueueLeases, offset: int = READY) -> None:
+    def _mark_dirty(self, queue: QueueLeases, offset: int = READY) -> None:
+        """Note that the next record must have the queue, and the lease at `offset` if given."""
         if not self.is_logged:
             return
         if offset < queue.logged_cursor:
@@ -238,7 +245,7 @@ class LeaseTable:
             holder = self.holders.setdefault(grant.holder, LeaseHolder(self.now_ms() + NAMED_MS))
             holder.grants[grant.number] = grant
 
-    def _detach(self, queue: QueueLeases, lease: PopLease) -> None:
+    def _remove_from_grant(self, queue: QueueLeases, lease: PopLease) -> None:
         if not lease.grant:
             return
         grant = self.grants[lease.grant]
@@ -246,7 +253,8 @@ class LeaseTable:
         if grant.leases:
             return
         del self.grants[grant.number]
-        if self.attempts.get(key := (grant.group, grant.holder, grant.attempt_id)) is grant:
+        key = (grant.group, grant.holder, grant.attempt_id)
+        if self.attempts.get(key) is grant:
             del self.attempts[key]
         if grant.holder:
             del self.holders[grant.holder].grants[grant.number]

@@ -43,9 +43,9 @@ class Unfinished(Exception):
         self.wait = wait
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, kw_only=True)
 class Poll:
-    """A pop or a notification. `attempt` returns None for nothing; `nothing` makes that answer."""
+    """A pop or a notification that may have to wait."""
 
     request: Request
     group: str
@@ -54,8 +54,8 @@ class Poll:
     is_ordered: bool
     is_pop: bool
     until: float
-    attempt: Callable[[], Response | Parked | None]
-    nothing: Callable[[bool], Response]  # takes whether it could not wait
+    attempt: Callable[[], Response | Parked | None]  # returns None if there is no message
+    respond_empty: Callable[[bool], Response]  # takes whether it was not allowed to wait
     attempt_id: str = ""
     filter_chars: int = 0
     was_tried: bool = False
@@ -71,7 +71,7 @@ class _Line:
     is_woken: bool = False
     is_served: bool = False
 
-    def place(self, poll: Poll) -> dict[int | str, Poll]:
+    def find_polls(self, poll: Poll) -> dict[int | str, Poll]:
         return self.pops if poll.is_pop else self.notifications
 
 
@@ -80,12 +80,14 @@ class WaitingPops:
     """All waiting pops and notifications of one broker."""
 
     def __init__(self, clock: Clock, count_max: int) -> None:
-        self._clock, self.count_max = clock, count_max
+        self._clock = clock
+        self.count_max = count_max
         self.lines: dict[str, dict[str, _Line]] = {}  # by topic and group
         self._all: dict[int, Poll] = {}
         self._by_session: dict[int, dict[int, Poll]] = {}
         self._deadlines: list[tuple[float, int]] = []
-        self._sequence = self._filter_chars = 0
+        self._sequence = 0
+        self._filter_chars = 0
         self._alarm = Alarm()
         self.nursery: trio.Nursery  # of `run`
 
@@ -94,18 +96,19 @@ class WaitingPops:
         return len(self._all)
 
     def pops_at(self, group: str, topic: str, queue_id: int) -> int:
-        line = self._line(group, topic)
+        line = self._find_line(group, topic)
         return 0 if line is None else sum(one.queue_id == queue_id for one in line.pops.values())
 
-    def _line(self, group: str, topic: str) -> _Line | None:
+    def _find_line(self, group: str, topic: str) -> _Line | None:
         groups = self.lines.get(topic)
         return None if groups is None else groups.get(group)
 
     def take(self, poll: Poll) -> Response | Parked:
         """Answer a new request, or let it wait. Raises `Refused`."""
-        line = self._line(poll.group, poll.topic)
-        if line is not None and (earlier := line.pops.get(poll.attempt_id)) is not None:
-            self._answer(earlier, earlier.nothing(False))  # its client has stopped waiting for it
+        line = self._find_line(poll.group, poll.topic)
+        earlier = None if line is None else line.pops.get(poll.attempt_id)
+        if earlier is not None:  # its client has stopped waiting for it
+            self._finish(earlier, earlier.respond_empty(False))
         if line is None or not line.is_served:
             try:
                 result = poll.attempt()
@@ -115,30 +118,34 @@ class WaitingPops:
                 if result is not None:
                     return result
                 if poll.until <= self._clock.monotonic():
-                    return poll.nothing(False)
+                    return poll.respond_empty(False)
                 poll.was_tried = True
         is_full = self.count >= self.count_max or poll.request.session.parked_full
         if is_full or self._filter_chars + poll.filter_chars > FILTER_CHARS_MAX:
-            return poll.nothing(True)
+            return poll.respond_empty(True)
         self._add(poll)
         return PARKED
 
     def _add(self, poll: Poll) -> None:
         command = poll.request.command  # it keeps no field that a client can make large
-        command.ext, command.body, command.remark = {}, b"", None
-        number = poll.number = self._sequence = self._sequence + 1
+        command.ext = {}
+        command.body = b""
+        command.remark = None
+        self._sequence += 1
+        number = self._sequence
+        poll.number = number
         self._all[number] = poll
         self._by_session.setdefault(poll.request.session.id, {})[number] = poll
         self._filter_chars += poll.filter_chars
-        line = self._line(poll.group, poll.topic) or _Line(poll.topic, poll.group)
+        line = self._find_line(poll.group, poll.topic) or _Line(poll.topic, poll.group)
         self.lines.setdefault(poll.topic, {})[poll.group] = line
-        line.place(poll)[poll.attempt_id or number] = poll
+        line.find_polls(poll)[poll.attempt_id or number] = poll
         heapq.heappush(self._deadlines, (poll.until, number))
         self._alarm.within(poll.until - self._clock.monotonic())
         if not poll.was_tried:
             self._wake(line)
 
-    def _answer(self, poll: Poll, result: Response | Parked) -> None:
+    def _finish(self, poll: Poll, result: Response | Parked) -> None:
         """Remove a request, and answer it unless that is somebody else's job."""
         if self._all.pop(poll.number, None) is None:
             return
@@ -148,7 +155,7 @@ class WaitingPops:
             del self._by_session[poll.request.session.id]
         self._filter_chars -= poll.filter_chars
         line = self.lines[poll.topic][poll.group]
-        del line.place(poll)[poll.attempt_id or poll.number]
+        del line.find_polls(poll)[poll.attempt_id or poll.number]
         self._forget_if_idle(line)
         if isinstance(result, Response):
             poll.request.answer(result)
@@ -161,13 +168,13 @@ class WaitingPops:
 
     def session_closed(self, session: Session) -> None:
         for poll in list(self._by_session.get(session.id, {}).values()):
-            self._answer(poll, PARKED)
+            self._finish(poll, PARKED)
 
     async def answer_all(self) -> None:
         """Answer all that wait and let no more wait, because the broker stops."""
         self.count_max = 0
         for count, poll in enumerate(list(self._all.values()), 1):
-            self._answer(poll, poll.nothing(False))
+            self._finish(poll, poll.respond_empty(False))
             if count % EXPIRED_A_STEP == 0:
                 await trio.lowlevel.checkpoint()
 
@@ -182,7 +189,7 @@ class WaitingPops:
                 self.wake(group, popped)
 
     def wake(self, group: str, topic: str) -> None:
-        if (line := self._line(group, topic)) is not None:
+        if (line := self._find_line(group, topic)) is not None:
             self._wake(line)
 
     def wake_all(self) -> None:
@@ -199,21 +206,24 @@ class WaitingPops:
 
     async def _serve(self, line: _Line) -> None:
         while line.is_woken:
-            line.is_woken, tries = False, 0
+            line.is_woken = False
+            tries = 0
             empty: set[tuple[int, bool]] = set()
             for poll in [*line.pops.values(), *line.notifications.values()]:
                 if poll.was_tried and (poll.queue_id, poll.is_ordered) in empty:
                     continue
-                if await self._finds_nothing(poll):
+                if await self._try_poll(poll):
                     empty.add((poll.queue_id, poll.is_ordered))
-                if (tries := tries + 1) % SERVED_A_STEP == 0:
+                tries += 1
+                if tries % SERVED_A_STEP == 0:
                     await trio.lowlevel.checkpoint()
             if line.is_woken:
                 await trio.lowlevel.checkpoint()
         line.is_served = False
         self._forget_if_idle(line)
 
-    async def _finds_nothing(self, poll: Poll) -> bool:
+    async def _try_poll(self, poll: Poll) -> bool:
+        """Try a request, and return whether it has looked everywhere and found no message."""
         while poll.number in self._all:
             try:
                 poll.request.require()  # its account may have lost the right meanwhile
@@ -221,15 +231,15 @@ class WaitingPops:
             except Refused as refusal:
                 result = answer_to(refusal)
             except Unfinished as unfinished:
-                result = await settle(_then_parked(unfinished.wait))
+                result = await settle(_return_parked_after(unfinished.wait))
                 if result is PARKED:
                     continue
             if result is not None:
-                self._answer(poll, result)
+                self._finish(poll, result)
                 return False
             poll.was_tried = True
             if poll.until <= self._clock.monotonic():
-                self._answer(poll, poll.nothing(False))
+                self._finish(poll, poll.respond_empty(False))
             return True
         return False
 
@@ -238,7 +248,8 @@ class WaitingPops:
         async with trio.open_nursery() as self.nursery:
             task_status.started()
             while True:
-                heap, now = self._deadlines, self._clock.monotonic()
+                heap = self._deadlines
+                now = self._clock.monotonic()
                 for _ in range(EXPIRED_A_STEP):
                     if not heap or (heap[0][0] > now and heap[0][1] in self._all):
                         break
@@ -249,12 +260,12 @@ class WaitingPops:
         if (poll := self._all.get(number)) is None:
             return
         if poll.was_tried or deadline > poll.until:
-            self._answer(poll, poll.nothing(False))
+            self._finish(poll, poll.respond_empty(False))
         else:
             heapq.heappush(self._deadlines, (deadline + FIRST_TRY_S, number))
 
 
-def _then_parked(wait: Callable[[], Awaitable[None]]) -> Callable[[], Awaitable[Parked]]:
+def _return_parked_after(wait: Callable[[], Awaitable[None]]) -> Callable[[], Awaitable[Parked]]:
     async def later() -> Parked:
         await wait()
         return PARKED

@@ -1,0 +1,147 @@
+"""Chooses the queues of a topic that a pop reads, and gives a new group its cursors in them.
+
+The queues of the group's pop retry topics come first. Successive pops begin with different queues
+of the topic, so that none of them starves.
+"""
+
+from collections.abc import Sequence
+from functools import partial
+from typing import final
+
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.consume.peer_starts import PeerStarts
+from broker_trio.broker.consume.sql_filters import Place
+from broker_trio.broker.consume.topic_starts import TopicStarts
+from broker_trio.broker.pop.leases import QueueLeases
+from broker_trio.broker.pop.state import PopState
+from broker_trio.broker.pop.taking import PopTaker, PopWish
+from broker_trio.broker.pop.waiting import Unfinished
+from broker_trio.broker.tables.groups import BrokerGroups
+from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.model.names import RETRY_PREFIX, pop_retry_topic_v1, pop_retry_topic_v2
+from broker_trio.model.topic import TopicConfig
+from broker_trio.wire.pop.headers import ANY_QUEUE, FROM_FIRST
+
+
+@final
+class QueueChooser:
+    """Finds or opens the queues of pops, on the master."""
+
+    def __init__(
+        self,
+        state: PopState,
+        taker: PopTaker,
+        *,
+        groups: BrokerGroups,
+        starts: TopicStarts,
+        peers: PeerStarts,
+        config: BrokerConfig,
+    ) -> None:
+        self._store = state.store
+        self._table = state.table
+        self._journal = state.journal
+        self._topics = state.topics
+        self._offsets = state.offsets
+        self._taker = taker
+        self._groups = groups
+        self._starts = starts
+        self._peers = peers
+        self._young_bytes = config.pull.young_queue_bytes
+
+    def choose(self, wish: PopWish, group: SubscriptionGroupConfig) -> list[QueueLeases]:
+        """Return the queues to read, in order. Raises `Refused` and `Unfinished`."""
+        config = self._topics.require(wish.topic)
+        is_any = wish.queue_id == ANY_QUEUE
+        queue_ids = range(config.read_queue_nums) if is_any else [wish.queue_id]
+        queues = self._find_or_open(wish, wish.topic, queue_ids)
+        if len(queues) > 1:
+            queues = self._rotate(wish, queues, config, group)
+        return self._find_retry_queues(wish) + queues
+
+    def _rotate(
+        self,
+        wish: PopWish,
+        queues: list[QueueLeases],
+        config: TopicConfig,
+        group: SubscriptionGroupConfig,
+    ) -> list[QueueLeases]:
+        if wish.turn is None:
+            leases = self._table.groups[queues[0].key]
+            if wish.count:  # a notification takes nothing, so it uses up no turn
+                leases.pops += 1
+            wish.turn = leases.pops
+        is_priority = config.attributes.get("message.type") == "PRIORITY"
+        # A factor that is coprime with 100 spreads the chosen turns evenly.
+        if is_priority and wish.turn * 37 % 100 < _read_priority_factor(group):
+            return queues[::-1]
+        first = wish.turn % len(queues)
+        return queues[first:] + queues[:first]
+
+    def _find_retry_queues(self, wish: PopWish) -> list[QueueLeases]:
+        """Return the queues of the pop retry topics, which Apache and `RetryMover` fill."""
+        found = []
+        for name_of in (pop_retry_topic_v1, pop_retry_topic_v2):
+            topic = name_of(wish.group, wish.topic)
+            if self._topics.get(topic) is None:
+                continue
+            if self._groups.get(topic.removeprefix(RETRY_PREFIX)) is not None:
+                continue  # it is the retry topic of another group, whose name has a `_`
+            queue_ids = sorted(self._offsets.queues(wish.group, topic))
+            found += self._find_or_open(wish, topic, queue_ids)
+        return found
+
+    def _find_or_open(
+        self, wish: PopWish, topic: str, queue_ids: Sequence[int]
+    ) -> list[QueueLeases]:
+        key = f"{topic}@{wish.group}"
+        table = self._table
+        known = table.groups[key].queues if key in table.groups else {}
+        try:
+            return [known[queue_id] for queue_id in queue_ids]
+        except KeyError:
+            pass
+        if self._peers.must_ask(wish.group, topic):
+            raise Unfinished(partial(self._peers.ask, wish.group, topic))
+        try:
+            return [
+                table.find(key, queue_id) or self._open(wish, topic, queue_id)
+                for queue_id in queue_ids
+            ]
+        finally:
+            self._journal.write_if_possible()  # after a crash the group must not begin later
+
+    def _open(self, wish: PopWish, topic: str, queue_id: int) -> QueueLeases:
+        key = f"{topic}@{wish.group}"
+        offsets = self._offsets
+        cursor = offsets.query(wish.group, topic, queue_id)
+        if cursor < 0:
+            cursor = self._choose_start(wish, topic, queue_id)
+            offsets.expect_start(wish.group, topic, queue_id)
+        cursor = min(cursor, self._store.queues.next_offset(topic, queue_id))
+        offsets.follow_pop(key, queue_id, cursor)
+        return self._table.open(key, queue_id, cursor)
+
+    def _choose_start(self, wish: PopWish, topic: str, queue_id: int) -> int:
+        """Return where a group without an offset begins. It gets all of a young queue."""
+        queues = self._store.queues
+        log = self._store.log
+        first = queues.min_offset(topic, queue_id)
+        end = self._starts.start_in_queue(wish.group, topic, queue_id)
+        if end is None:
+            end = queues.max_offset(topic, queue_id)
+        if wish.init_mode == FROM_FIRST or first == end:
+            return first
+        if first > 0 and topic not in queues.deletions.topics:
+            return end
+        position = log.min_offset
+        if log.max_offset - position > self._young_bytes:
+            place: Place = (topic, queue_id, first)
+            position = self._taker.read(wish, place, 1).last_physical_offset
+            wish.cold.clear()
+        return first if log.max_offset - position <= self._young_bytes else end
+
+
+def _read_priority_factor(group: SubscriptionGroupConfig) -> int:
+    """Return the percentage of a group's pops that take the highest queue first."""
+    text = group.attributes.get("priority.factor", "")
+    return int(text) if text.isdecimal() and len(text) <= 3 else 100
