@@ -1,13 +1,13 @@
 """Holds what all handlers share, and reads the fields that several requests have."""
 
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from broker_trio.model import names
 from broker_trio.model.subscription import SQL92, TAG
 from broker_trio.proxy.calls.access import CallAccess, CallSender
 from broker_trio.proxy.cluster.clients import ClientRoll
-from broker_trio.proxy.cluster.facts import ClusterFacts
+from broker_trio.proxy.cluster.facts import ClusterFacts, GroupAndTopic
 from broker_trio.proxy.cluster.masters import BrokerMasters
 from broker_trio.proxy.grpc.call import GrpcCall
 from broker_trio.proxy.grpc.schema import Proto, pb
@@ -22,6 +22,13 @@ WAY_BACK_S: Final = 0.05
 EXPRESSION_CHARS_MAX: Final = 16 << 10
 
 
+class FilterText(NamedTuple):
+    """A consumer's filter, which the broker parses. `kind` is TAG or SQL92."""
+
+    kind: str
+    expression: str
+
+
 @dataclass(frozen=True, slots=True)
 class CallContext:
     """The parts of one worker."""
@@ -33,12 +40,13 @@ class CallContext:
     tasks: TaskPool
     stats: ProxyStats
 
-    def consumer(self, sender: CallSender, group: Proto, topic: Proto) -> tuple[str, str]:
+    def authorize_consumer(self, sender: CallSender, group: Proto, topic: Proto) -> GroupAndTopic:
         """The names of a group and a topic that the sender may consume. Raises `CallRefused`."""
-        group_name, topic_name = group_of(group), topic_of(topic)
+        group_name = read_group(group)
+        topic_name = read_topic(topic)
         if sender.is_checked:
             self.access.require(sender, on_topic(SUB, topic_name), on_group(SUB, group_name))
-        return group_name, topic_name
+        return GroupAndTopic(group_name, topic_name)
 
 
 def deadline_of(call: GrpcCall) -> float:
@@ -46,8 +54,8 @@ def deadline_of(call: GrpcCall) -> float:
     return call.began + min(call.timeout_s(), CALL_S_MAX) - WAY_BACK_S
 
 
-def topic_of(resource: Proto) -> str:
-    """Raises `CallRefused`. The namespace is ignored, as by Apache's proxy."""
+def read_topic(resource: Proto) -> str:
+    """The topic's name. Raises `CallRefused`. The namespace is ignored, as by Apache's proxy."""
     name: str = resource.name
     try:
         names.check_topic(name)
@@ -58,8 +66,8 @@ def topic_of(resource: Proto) -> str:
     return name
 
 
-def group_of(resource: Proto) -> str:
-    """Raises `CallRefused`."""
+def read_group(resource: Proto) -> str:
+    """The group's name. Raises `CallRefused`."""
     name: str = resource.name
     try:
         names.check_group(name)
@@ -71,13 +79,15 @@ def group_of(resource: Proto) -> str:
     return name
 
 
-def filter_of(expression: Proto) -> tuple[str, str]:
-    """The type and the text of a filter, which the broker parses. Raises `CallRefused`."""
+def read_filter(expression: Proto) -> FilterText:
+    """Raises `CallRefused` for a filter that is too long."""
     text: str = expression.expression
     if len(text) > EXPRESSION_CHARS_MAX:
         problem = f"the filter has {len(text)} characters, limit {EXPRESSION_CHARS_MAX}"
         raise CallRefused(StatusCode.ILLEGAL_FILTER_EXPRESSION, problem)
-    return (SQL92, text) if expression.type == pb.FilterType.SQL else (TAG, text or "*")
+    if expression.type == pb.FilterType.SQL:
+        return FilterText(SQL92, text)
+    return FilterText(TAG, text or "*")
 
 
 def succeed(call: GrpcCall, response: Proto) -> None:
@@ -86,16 +96,18 @@ def succeed(call: GrpcCall, response: Proto) -> None:
 
 
 def set_status(status: Proto, refusal: CallRefused) -> None:
-    status.code, status.message = refusal.code, refusal.text
+    status.code = refusal.code
+    status.message = refusal.text
 
 
 def finish_entries(call: GrpcCall, response: Proto) -> None:
     """Finish with the status that all entries of the response have, if they agree."""
     entries = response.entries
-    first, status = entries[0].status, response.status
-    code = status.code = first.code
+    first = entries[0].status
+    code = first.code
     if len(entries) > 1 and any(entry.status.code != code for entry in entries):
-        code = status.code = StatusCode.MULTIPLE_RESULTS.value
+        code = StatusCode.MULTIPLE_RESULTS.value
     elif code != StatusCode.OK:
-        status.message = first.message
+        response.status.message = first.message
+    response.status.code = code
     call.finish(str(code), response)

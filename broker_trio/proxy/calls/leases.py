@@ -6,11 +6,12 @@ one request. All three requests can be repeated without harm, so they wait out a
 
 from contextlib import suppress
 from functools import partial
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 import msgspec
 import trio
 
+from broker_trio.client.routes.calls import BodyOf
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.proxy.calls.access import CallSender
@@ -22,6 +23,7 @@ from broker_trio.proxy.calls.context import (
     succeed,
 )
 from broker_trio.proxy.calls.tokens import ReceiptHandle, read_handle
+from broker_trio.proxy.cluster.facts import GroupAndTopic
 from broker_trio.proxy.cluster.masters import MasterAway
 from broker_trio.proxy.grpc.call import GrpcCall
 from broker_trio.proxy.grpc.schema import Proto, milliseconds, pb
@@ -43,29 +45,38 @@ _OK: Final = StatusCode.OK.value
 
 @final
 class AckCall:
-    """A call that is finished when the last of its entries has a status."""
+    """An AckMessage call, which is finished when the last of its entries has a status."""
 
-    __slots__ = ("call", "open", "response")
+    __slots__ = ("call", "response", "unsettled")
 
     def __init__(self, call: GrpcCall, count: int) -> None:
-        self.call, self.open, self.response = call, count, pb.AckMessageResponse()
+        self.call = call
+        self.unsettled = count
+        self.response = pb.AckMessageResponse()
 
     def settle(self, entry: Proto, refusal: CallRefused | None) -> None:
         if refusal is None:
             entry.status.code = _OK
         else:
             set_status(entry.status, refusal)
-        self.open -= 1
-        if not self.open:
+        self.unsettled -= 1
+        if not self.unsettled:
             finish_entries(self.call, self.response)
 
 
 class WaitingAck(msgspec.Struct, frozen=True):
-    """One entry of a call."""
+    """One entry of a call, until the master has responded."""
 
-    call: AckCall
+    ack_call: AckCall
     entry: Proto
     ack: BatchAck
+
+
+class AckBatchKey(NamedTuple):
+    """Acks with the same key can share one request."""
+
+    broker_name: str
+    names: GroupAndTopic
 
 
 @final
@@ -74,130 +85,145 @@ class LeaseCalls:
 
     def __init__(self, context: CallContext) -> None:
         self._context = context
-        self._batches: dict[tuple[str, str, str], list[WaitingAck]] = {}
+        self._open_batches: dict[AckBatchKey, list[WaitingAck]] = {}
 
     def ack(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
-        group, topic = self._context.consumer(sender, request.group, request.topic)
+        """Add each entry to a batch, which a task sends after the current socket read."""
+        names = self._context.authorize_consumer(sender, request.group, request.topic)
         entries = request.entries
         if not 0 < len(entries) <= ENTRIES_MAX:
             text = f"the request has {len(entries)} entries, allowed are 1 to {ENTRIES_MAX}"
             raise CallRefused(StatusCode.BAD_REQUEST, text)
-        acking = AckCall(call, len(entries))
+        ack_call = AckCall(call, len(entries))
         for given in entries:
-            text = given.receipt_handle
-            entry = acking.response.entries.add(message_id=given.message_id, receipt_handle=text)
+            entry = ack_call.response.entries.add(
+                message_id=given.message_id, receipt_handle=given.receipt_handle
+            )
             try:
-                handle = read_handle(text)
+                handle = read_handle(given.receipt_handle)
             except CallRefused as refusal:
-                acking.settle(entry, refusal)
+                ack_call.settle(entry, refusal)
                 continue
-            key = (handle.broker_name, group, topic)
-            batch = self._batches.get(key)
-            if batch is None or len(batch) >= ENTRIES_MAX:
-                batch = self._batches[key] = []
-                self._context.tasks.run(self._flush, key, batch)
-            where = handle.queue_id, handle.offset
-            ack = BatchAck(group, topic, *where, retry=handle.retry, pop_time=handle.pop_time)
-            batch.append(WaitingAck(acking, entry, ack))
+            ack = BatchAck(
+                consumer_group=names.group,
+                topic=names.topic,
+                queue_id=handle.queue_id,
+                start_offset=handle.offset,
+                retry=handle.retry,
+                pop_time=handle.pop_time,
+            )
+            batch = self._find_open_batch(AckBatchKey(handle.broker_name, names))
+            batch.append(WaitingAck(ack_call, entry, ack))
 
-    async def _flush(self, key: tuple[str, str, str], batch: list[WaitingAck]) -> None:
-        if self._batches.get(key) is batch:
-            del self._batches[key]
-        name, _, topic = key
-        deadline = max(deadline_of(batch[0].call.call), deadline_of(batch[-1].call.call))
-        body = partial(encode_body, BatchAckRequest(name, [one.ack for one in batch]))
+    def _find_open_batch(self, key: AckBatchKey) -> list[WaitingAck]:
+        """The batch that has room and is not sent yet. A new one is started if there is none."""
+        batch = self._open_batches.get(key)
+        if batch is None or len(batch) >= ENTRIES_MAX:
+            batch = []
+            self._open_batches[key] = batch
+            self._context.tasks.run(self._send_batch, key, batch)
+        return batch
+
+    async def _send_batch(self, key: AckBatchKey, batch: list[WaitingAck]) -> None:
+        if self._open_batches.get(key) is batch:
+            del self._open_batches[key]
+        broker = key.broker_name
+        deadline = max(deadline_of(batch[0].ack_call.call), deadline_of(batch[-1].ack_call.call))
+        body = partial(encode_body, BatchAckRequest(broker, [waiting.ack for waiting in batch]))
+        code = RequestCode.BATCH_ACK_MESSAGE
         try:
-            code = RequestCode.BATCH_ACK_MESSAGE
-            refusals = _refusals(name, await self._ask(name, topic, code, None, deadline, body))
+            response = await self._ask_master(broker, key.names.topic, code, None, deadline, body)
+            refusals = _read_refused_acks(broker, response)
         except CallRefused as refusal:
             refusals = dict.fromkeys(range(len(batch)), CallRefused(refusal.code, refusal.text))
-        for index, one in enumerate(batch):
-            one.call.settle(one.entry, refusals.get(index))
+        for index, waiting in enumerate(batch):
+            waiting.ack_call.settle(waiting.entry, refusals.get(index))
 
-    async def _ask(
+    async def change(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
+        names = self._context.authorize_consumer(sender, request.group, request.topic)
+        handle = read_handle(request.receipt_handle)
+        invisible_ms = milliseconds(request.invisible_duration)
+        if not 0 <= invisible_ms <= INVISIBLE_MS_MAX:
+            text = f"the invisible duration is {invisible_ms} ms, allowed are 0 to 12 h"
+            raise CallRefused(StatusCode.ILLEGAL_INVISIBLE_TIME, text)
+        header = _make_change(names, handle, invisible_ms, suspend=request.suspend)
+        code = RequestCode.CHANGE_MESSAGE_INVISIBLETIME
+        await self._ask_master(handle.broker_name, names.topic, code, header, deadline_of(call))
+        succeed(call, pb.ChangeInvisibleDurationResponse(receipt_handle=request.receipt_handle))
+
+    async def dead_letter(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
+        names = self._context.authorize_consumer(sender, request.group, request.topic)
+        handle = read_handle(request.receipt_handle)
+        header = _make_dead_letter(names, handle, cause=None)
+        code = RequestCode.POP_DEAD_LETTER
+        await self._ask_master(handle.broker_name, names.topic, code, header, deadline_of(call))
+        succeed(call, pb.ForwardMessageToDeadLetterQueueResponse())
+
+    async def _ask_master(
         self,
-        name: str,
+        broker: str,
         topic: str,
         code: RequestCode,
         header: Header | None,
         deadline: float,
-        body: "bytes | partial[bytes]" = b"",
+        body: bytes | BodyOf = b"",
     ) -> Command:
-        """A master's successful response. Raises `CallRefused`."""
-        masters, invalid = self._context.masters, StatusCode.INVALID_RECEIPT_HANDLE
-        await self._context.facts.require_broker(topic, name, invalid, deadline)
+        """The successful response of the broker that a handle names. Raises `CallRefused`."""
+        masters = self._context.masters
+        facts = self._context.facts
+        await facts.require_broker(topic, broker, StatusCode.INVALID_RECEIPT_HANDLE, deadline)
 
         async def attempt() -> Command:
-            response = await masters.attempt(name, code, header, deadline, body)
+            response = await masters.attempt(broker, code, header, deadline, body)
             if response.code == ResponseCode.SYSTEM_BUSY:  # a new master still reads its leases
-                raise MasterAway(name, response.remark or "it is busy")
+                raise MasterAway(broker, response.remark or "it is busy")
             return response
 
         response = await masters.retry(attempt, deadline)
         if response.code:
-            raise refusal_of(name, response, NO_SUCH_LEASE)
+            raise refusal_of(broker, response, NO_SUCH_LEASE)
         return response
 
-    async def change(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
-        group, topic = self._context.consumer(sender, request.group, request.topic)
-        handle, value_ms = (
-            read_handle(request.receipt_handle),
-            milliseconds(request.invisible_duration),
-        )
-        if not 0 <= value_ms <= INVISIBLE_MS_MAX:
-            text = f"the invisible duration is {value_ms} ms, allowed are 0 to 12 h"
-            raise CallRefused(StatusCode.ILLEGAL_INVISIBLE_TIME, text)
-        header = _change(group, topic, handle, value_ms, suspend=request.suspend)
-        code = RequestCode.CHANGE_MESSAGE_INVISIBLETIME
-        await self._ask(handle.broker_name, topic, code, header, deadline_of(call))
-        succeed(call, pb.ChangeInvisibleDurationResponse(receipt_handle=request.receipt_handle))
 
-    async def dead_letter(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
-        group, topic = self._context.consumer(sender, request.group, request.topic)
-        handle = read_handle(request.receipt_handle)
-        header = _dead_letter(group, topic, handle, None)
-        code = RequestCode.POP_DEAD_LETTER
-        await self._ask(handle.broker_name, topic, code, header, deadline_of(call))
-        succeed(call, pb.ForwardMessageToDeadLetterQueueResponse())
-
-
-def _refusals(name: str, response: Command) -> dict[int, CallRefused]:
+def _read_refused_acks(broker: str, response: Command) -> dict[int, CallRefused]:
     """The refused entries of a batch ack, by their index."""
     if not response.body:
         return {}
     try:
         refused = decode_body(response.body, response.serialize, BatchAckResult).refused
     except RemoteProtocolError as error:
-        raise CallRefused(StatusCode.INTERNAL_SERVER_ERROR, f"{name}: {error}") from None
+        raise CallRefused(StatusCode.INTERNAL_SERVER_ERROR, f"{broker}: {error}") from None
     return {
-        one.index: refusal_of(name, Command(one.code, remark=one.remark), NO_SUCH_LEASE)
+        one.index: refusal_of(broker, Command(one.code, remark=one.remark), NO_SUCH_LEASE)
         for one in refused
     }
 
 
-def _change(
-    group: str, topic: str, handle: ReceiptHandle, value_ms: int, *, suspend: bool
+def _make_change(
+    names: GroupAndTopic, handle: ReceiptHandle, invisible_ms: int, *, suspend: bool
 ) -> ChangeInvisibleTimeRequestHeader:
+    """A push consumer changes the time to report a failure. A simple consumer wants more time."""
+    has_failed = handle.is_push and not suspend
     return ChangeInvisibleTimeRequestHeader(
-        consumer_group=group,
-        topic=stored_topic(group, topic, handle.retry),
+        consumer_group=names.group,
+        topic=stored_topic(names.group, names.topic, handle.retry),
         queue_id=handle.queue_id,
         extra_info=f"0 {handle.pop_time}",
         offset=handle.offset,
-        invisible_time=value_ms,
+        invisible_time=invisible_ms,
         suspend=suspend,
         attempt=handle.attempt,
-        extend=not (handle.is_push or suspend),  # only a push consumer says "failed" by this call
-        back_off=handle.is_push and not suspend and value_ms < BACK_OFF_BELOW_MS,
+        extend=not handle.is_push and not suspend,
+        back_off=has_failed and invisible_ms < BACK_OFF_BELOW_MS,
     )
 
 
-def _dead_letter(
-    group: str, topic: str, handle: ReceiptHandle, cause: str | None
+def _make_dead_letter(
+    names: GroupAndTopic, handle: ReceiptHandle, cause: str | None
 ) -> DeadLetterRequestHeader:
     return DeadLetterRequestHeader(
-        consumer_group=group,
-        topic=stored_topic(group, topic, handle.retry),
+        consumer_group=names.group,
+        topic=stored_topic(names.group, names.topic, handle.retry),
         queue_id=handle.queue_id,
         offset=handle.offset,
         cause=cause,
@@ -205,21 +231,19 @@ def _dead_letter(
 
 
 async def fail_delivery(
-    context: CallContext,
-    group: str,
-    topic: str,
-    handle: ReceiptHandle,
-    attempts_max: int,
-    cause: str,
+    context: CallContext, names: GroupAndTopic, handle: ReceiptHandle, attempts_max: int, cause: str
 ) -> None:
-    """Count an attempt for a client that cannot: retry after a back-off, or make a dead letter."""
+    """Report a failed attempt in the name of a client that could not read the message.
+
+    The message comes again after the group's back-off, or becomes a dead letter.
+    """
     header: Header
     if handle.attempt >= attempts_max:
         code = RequestCode.POP_DEAD_LETTER
-        header = _dead_letter(group, topic, handle, cause)
+        header = _make_dead_letter(names, handle, cause)
     else:
         code = RequestCode.CHANGE_MESSAGE_INVISIBLETIME
-        change = _change(group, topic, handle, 0, suspend=False)
+        change = _make_change(names, handle, 0, suspend=False)
         header = msgspec.structs.replace(change, extend=False, back_off=True)
     deadline = trio.current_time() + GIVE_BACK_S
     with suppress(MasterAway):  # then its lease runs out, which counts the attempt too
@@ -227,11 +251,12 @@ async def fail_delivery(
 
 
 async def give_back(
-    context: CallContext, group: str, topic: str, handles: list[ReceiptHandle]
+    context: CallContext, names: GroupAndTopic, handles: list[ReceiptHandle]
 ) -> None:
     """Make messages that no client has read visible at once, without counting the attempt."""
-    code, deadline = RequestCode.CHANGE_MESSAGE_INVISIBLETIME, trio.current_time() + GIVE_BACK_S
+    code = RequestCode.CHANGE_MESSAGE_INVISIBLETIME
+    deadline = trio.current_time() + GIVE_BACK_S
     with suppress(MasterAway):  # then their leases run out
         for handle in handles:
-            header = _change(group, topic, handle, 0, suspend=True)
+            header = _make_change(names, handle, 0, suspend=True)
             await context.masters.ask(handle.broker_name, code, header, deadline)

@@ -3,7 +3,7 @@
 import re
 import zlib
 from hashlib import md5
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -28,7 +28,9 @@ ID_CHARS_MAX: Final = 255
 GZIP_MAGIC: Final = b"\x1f\x8b"
 NO_LITE: Final = "lite topics are not supported: use a normal topic"
 TYPE_NUMBERS: Final[dict[str, int]] = vars(pb.MessageType)
-_GZIP, _IDENTITY, _MD5 = pb.Encoding.GZIP, pb.Encoding.IDENTITY, pb.DigestType.MD5
+_GZIP: Final = pb.Encoding.GZIP
+_IDENTITY: Final = pb.Encoding.IDENTITY
+_MD5: Final = pb.DigestType.MD5
 _has_control: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]").search
 
 
@@ -45,23 +47,32 @@ class BrokerMessage(msgspec.Struct, frozen=True, gc=False):
     priority: int | None
 
 
+class BodyToStore(NamedTuple):
+    """A body, and the flag that says whether it is compressed."""
+
+    data: bytes
+    sys_flag: int
+
+
 def to_broker(
     message: Proto, topic: str, born_host: str, client_id: str, body_bytes_max: int
 ) -> BrokerMessage:
     """Check a client's message. Raises `CallRefused`."""
-    system, body = message.system_properties, message.body
-    message_id, group, sys_flag = system.message_id, system.message_group, 0
+    system = message.system_properties
+    message_id = system.message_id
+    body = message.body
+    sys_flag = 0
     if not message_id.strip() or len(message_id) > ID_CHARS_MAX or _has_control(message_id):
         text = f"the message id must be 1 to {ID_CHARS_MAX} printable characters"
         raise CallRefused(StatusCode.ILLEGAL_MESSAGE_ID, text)
     if system.body_encoding == _GZIP:
-        body, sys_flag = _as_stored(body, body_bytes_max)
+        body, sys_flag = _convert_gzip(body, body_bytes_max)
     if not body:
         raise CallRefused(StatusCode.MESSAGE_BODY_EMPTY, "the body is empty")
     if len(body) > body_bytes_max:
         text = f"the body has {len(body)} bytes, limit {body_bytes_max} (store.message_size_max)"
         raise CallRefused(StatusCode.MESSAGE_BODY_TOO_LARGE, text)
-    pairs = _user_properties(message.user_properties)
+    pairs = _read_user_properties(message.user_properties)
     pairs[stored.PROPERTY_UNIQ_KEY] = message_id
     pairs[stored.PROPERTY_BORN_HOST] = system.born_host or born_host
     _add_labels(pairs, system)
@@ -69,26 +80,40 @@ def to_broker(
     if kind == "TRANSACTION":
         sys_flag |= SysFlag.TRANSACTION_PREPARED
     properties = "".join([f"{name}\x01{value}\x02" for name, value in pairs.items() if value])
-    if len(properties) * 4 > PROPERTY_BYTES_MAX < (size := len(properties.encode())):
-        text = f"properties, tag and keys have {size} bytes, limit {PROPERTY_BYTES_MAX}"
-        raise CallRefused(StatusCode.MESSAGE_PROPERTIES_TOO_LARGE, text)
+    _check_size(properties)
     if kind == "TRANSACTION" and not _has_control(client_id):
         # Checks go to this client. Its id does not count against the limit of its properties.
         properties += f"{stored.OUR_SENDER}\x01{client_id}\x02"
-    priority = system.priority if kind == "PRIORITY" else None
     born_ms = milliseconds(system.born_timestamp)
-    born_ms = born_ms if 0 <= born_ms < 1 << 63 else 0
-    return BrokerMessage(message_id, kind, body, properties, sys_flag, born_ms, group, priority)
+    return BrokerMessage(
+        id=message_id,
+        type=kind,
+        body=body,
+        properties=properties,
+        sys_flag=sys_flag,
+        born_ms=born_ms if 0 <= born_ms < 1 << 63 else 0,
+        group=system.message_group,
+        priority=system.priority if kind == "PRIORITY" else None,
+    )
 
 
-def _as_stored(body: bytes, bytes_max: int) -> tuple[bytes, int]:
+def _check_size(properties: str) -> None:
+    if len(properties) * 4 <= PROPERTY_BYTES_MAX:  # a character has at most four bytes
+        return
+    size = len(properties.encode())
+    if size > PROPERTY_BYTES_MAX:
+        text = f"properties, tag and keys have {size} bytes, limit {PROPERTY_BYTES_MAX}"
+        raise CallRefused(StatusCode.MESSAGE_PROPERTIES_TOO_LARGE, text)
+
+
+def _convert_gzip(body: bytes, bytes_max: int) -> BodyToStore:
     """Only C++ says GZIP, and means zlib. Real gzip is unpacked: remoting clients cannot do it."""
     if not body.startswith(GZIP_MAGIC):
-        return body, SysFlag.COMPRESSED
+        return BodyToStore(body, SysFlag.COMPRESSED)
     unpacked = _gunzip(body, bytes_max)
     if unpacked is None:
         raise CallRefused(StatusCode.MESSAGE_CORRUPTED, "the body is no valid gzip")
-    return unpacked, 0
+    return BodyToStore(unpacked, 0)
 
 
 def _gunzip(body: bytes, bytes_max: int) -> bytes | None:
@@ -101,7 +126,7 @@ def _gunzip(body: bytes, bytes_max: int) -> bytes | None:
     return content if stream.eof or len(content) > bytes_max else None
 
 
-def _user_properties(given: Proto) -> dict[str, str]:
+def _read_user_properties(given: Proto) -> dict[str, str]:
     if not given:
         return {}
     if len(given) > PROPERTIES_MAX:
@@ -127,19 +152,21 @@ def _add_labels(pairs: dict[str, str], system: Proto) -> None:
             raise CallRefused(StatusCode.ILLEGAL_MESSAGE_TAG, text)
         pairs[stored.PROPERTY_TAGS] = tag
     if keys := system.keys:
-        joined = pairs[stored.PROPERTY_KEYS] = stored.KEYS_SEPARATOR.join(keys)
+        joined = stored.KEYS_SEPARATOR.join(keys)
         if _has_control(joined) or not all(key.strip() for key in keys):
             text = "a key is blank, or has a control character"
             raise CallRefused(StatusCode.ILLEGAL_MESSAGE_KEY, text)
-    trace = pairs[TRACE_CONTEXT] = system.trace_context
-    if _has_control(trace + pairs[stored.PROPERTY_BORN_HOST]):
+        pairs[stored.PROPERTY_KEYS] = joined
+    pairs[TRACE_CONTEXT] = system.trace_context
+    if _has_control(system.trace_context + pairs[stored.PROPERTY_BORN_HOST]):
         text = "trace_context or born_host has a control character"
         raise CallRefused(StatusCode.ILLEGAL_MESSAGE_PROPERTY_KEY, text)
 
 
 def _add_type(pairs: dict[str, str], system: Proto, topic: str) -> str:
     """Add the properties of the message's type, and return that."""
-    kinds, declared = [], system.message_type
+    kinds = []
+    declared = system.message_type
     if declared == TYPE_NUMBERS["LITE"] or system.lite_topic:
         raise CallRefused(StatusCode.NOT_IMPLEMENTED, NO_LITE)
     if group := system.message_group:
@@ -155,7 +182,8 @@ def _add_type(pairs: dict[str, str], system: Proto, topic: str) -> str:
         pairs[PRIORITY] = str(system.priority)
         kinds.append("PRIORITY")
     if declared == TYPE_NUMBERS["TRANSACTION"]:
-        pairs[stored.PROPERTY_TRAN_MSG], pairs[stored.PROPERTY_PGROUP] = "true", topic
+        pairs[stored.PROPERTY_TRAN_MSG] = "true"
+        pairs[stored.PROPERTY_PGROUP] = topic
         if (immune_s := system.orphaned_transaction_recovery_duration.seconds) > 0:
             pairs[stored.PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS] = str(immune_s)
         kinds.append("TRANSACTION")
@@ -167,16 +195,21 @@ def _add_type(pairs: dict[str, str], system: Proto, topic: str) -> str:
 
 def to_client(message: Proto, record: MessageExt, topic: str) -> int:
     """Fill a gRPC message, but for its handle and attempt. Returns the size of its body."""
-    system, properties = message.system_properties, record.properties
-    body, is_packed = _readable(record) if record.sys_flag & SysFlag.COMPRESSED else (None, False)
+    system = message.system_properties
+    properties = record.properties
     message.topic.name = topic
-    body = message.body = record.stored_body if body is None else body
-    system.body_encoding = _GZIP if is_packed else _IDENTITY
-    digest = system.body_digest  # the clients disagree on how to write a CRC32
-    digest.type, digest.checksum = _MD5, md5(body, usedforsecurity=False).hexdigest().upper()
-    system.message_id, system.store_host = record.message_id, record.store_host
+    body = _unpack_body(record)
+    system.body_encoding = _GZIP if body is None else _IDENTITY
+    if body is None:
+        body = record.stored_body
+    message.body = body
+    system.body_digest.type = _MD5  # the clients disagree on how to write a CRC32
+    system.body_digest.checksum = md5(body, usedforsecurity=False).hexdigest().upper()
+    system.message_id = record.message_id
+    system.store_host = record.store_host
     system.born_host = properties.get(stored.PROPERTY_BORN_HOST) or record.born_host
-    system.queue_id, system.queue_offset = record.queue_id, record.queue_offset
+    system.queue_id = record.queue_id
+    system.queue_offset = record.queue_offset
     set_time(system.born_timestamp, record.born_timestamp_ms)
     set_time(system.store_timestamp, record.store_timestamp_ms)
     system.message_type = TYPE_NUMBERS[_set_type(system, properties)]
@@ -196,25 +229,37 @@ def to_client(message: Proto, record: MessageExt, topic: str) -> int:
     return len(body)
 
 
-def _readable(record: MessageExt) -> tuple[bytes | None, bool]:
-    """The unpacked body, since no compression is read by every client; else None, and True."""
+def _unpack_body(record: MessageExt) -> bytes | None:
+    """The uncompressed body, because not every client reads any one kind of compression.
+
+    Returns None if it is damaged or too large.
+    """
+    if not record.sys_flag & SysFlag.COMPRESSED:
+        return record.stored_body
     if record.stored_body.startswith(GZIP_MAGIC):
         body = _gunzip(record.stored_body, UNPACKED_MAX)
-        return (None, True) if body is None or len(body) > UNPACKED_MAX else (body, False)
+        return None if body is None or len(body) > UNPACKED_MAX else body
     try:
-        return record.body_within(UNPACKED_MAX), False
+        return record.body_within(UNPACKED_MAX)
     except BodyUnreadable:
-        return None, True
+        return None
 
 
 def _set_type(system: Proto, properties: dict[str, str]) -> str:
-    """A remoting producer may have set any of these properties, to any text."""
+    """Fill the fields of the message's type, and return that type.
+
+    A remoting producer may have set any of these properties, to any text.
+    """
     kind = "NORMAL"
     if PRIORITY in properties and (priority := whole_number(properties[PRIORITY])) is not None:
-        system.priority, kind = min(priority, (1 << 31) - 1), "PRIORITY"
+        system.priority = min(priority, (1 << 31) - 1)
+        kind = "PRIORITY"
     if stored.PROPERTY_SHARDING_KEY in properties:
-        system.message_group, kind = properties[stored.PROPERTY_SHARDING_KEY], "FIFO"
+        system.message_group = properties[stored.PROPERTY_SHARDING_KEY]
+        kind = "FIFO"
     if due := properties.get(stored.PROPERTY_TIMER_DELIVER_MS):
         set_time(system.delivery_timestamp, whole_number(due) or 0)
         kind = "DELAY"
-    return "TRANSACTION" if properties.get(stored.PROPERTY_TRAN_MSG) == "true" else kind
+    if properties.get(stored.PROPERTY_TRAN_MSG) == "true":
+        kind = "TRANSACTION"
+    return kind

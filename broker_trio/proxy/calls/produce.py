@@ -16,19 +16,19 @@ from broker_trio.proxy.calls.context import (
     CallContext,
     deadline_of,
     finish_entries,
+    read_topic,
     set_status,
     succeed,
-    topic_of,
 )
 from broker_trio.proxy.calls.messages import ID_CHARS_MAX, BrokerMessage, to_broker
 from broker_trio.proxy.calls.tokens import TransactionId, read_transaction_id
-from broker_trio.proxy.cluster.facts import KnownTopic
+from broker_trio.proxy.cluster.facts import BrokerQueue, BrokerResponse, KnownTopic
 from broker_trio.proxy.grpc.call import GrpcCall
 from broker_trio.proxy.grpc.schema import Proto, pb
 from broker_trio.proxy.status import CallRefused, StatusCode, refusal_of
 from broker_trio.wire.access.rights import PUB, on_topic
 from broker_trio.wire.access.signing import BY
-from broker_trio.wire.frames.command import Command, Ext
+from broker_trio.wire.frames.command import Ext
 from broker_trio.wire.headers.transaction import EndTransactionRequestHeader
 from broker_trio.wire.timers import RecallMessageRequestHeader, decode_handle
 
@@ -46,12 +46,15 @@ _OK: Final = StatusCode.OK.value
 
 def queue_of_group(message_group: str, queues: int) -> int:
     """The index that Apache's proxy chooses: a jump hash, as Guava has it, of Java's hash."""
-    state, index = java_hash(message_group), 0
+    state = java_hash(message_group)
+    index = 0
     while True:
         state = (state * 2862933555777941757 + 1) % (1 << 64)
         draw = (state >> 33) + 1
-        # Guava adds in 32 bits, so that its highest draw is negative and ends the search.
-        if draw == 1 << 31 or (jump := int((index + 1) / (draw / (1 << 31)))) >= queues:
+        if draw == 1 << 31:  # Guava adds in 32 bits, where this is negative and ends the search
+            return index
+        jump = int((index + 1) / (draw / (1 << 31)))
+        if jump >= queues:
             return index
         index = jump
 
@@ -61,10 +64,12 @@ class ProduceCalls:
     """The calls of producers."""
 
     def __init__(self, context: CallContext) -> None:
-        self._context, self._masters = context, context.masters
+        self._context = context
+        self._masters = context.masters
 
-    def _permitted(self, sender: CallSender, resource: Proto) -> str:
-        topic = topic_of(resource)
+    def _authorize(self, sender: CallSender, resource: Proto) -> str:
+        """The name of a topic that the sender may publish to. Raises `CallRefused`."""
+        topic = read_topic(resource)
         if sender.is_checked:
             self._context.access.require(sender, on_topic(PUB, topic))
         return topic
@@ -75,13 +80,15 @@ class ProduceCalls:
         if not 0 < len(given) <= MESSAGES_MAX:
             text = f"the request has {len(given)} messages, allowed are 1 to {MESSAGES_MAX}"
             raise CallRefused(StatusCode.BAD_REQUEST, text)
-        topic, deadline = self._permitted(sender, given[0].topic), deadline_of(call)
+        topic = self._authorize(sender, given[0].topic)
+        deadline = deadline_of(call)
         if len(given) > 1 and any(one.topic.name != topic for one in given):
             raise CallRefused(StatusCode.BAD_REQUEST, "the messages of a request need one topic")
         facts = await self._context.facts.topics.get(topic, deadline)
         host = host_of(call.connection.peer_address)
-        messages = self._checked(given, topic, facts.type, host, sender.client_id)
-        response, failure = pb.SendMessageResponse(), None
+        messages = self._convert_messages(given, topic, facts, host, sender.client_id)
+        response = pb.SendMessageResponse()
+        failure = None
         for message in messages:
             entry = response.entries.add(message_id=message.id)
             try:
@@ -95,15 +102,19 @@ class ProduceCalls:
                 set_status(entry.status, failure)
         finish_entries(call, response)
 
-    def _checked(
-        self, given: Proto, topic: str, kind: str, host: str, client_id: str
+    def _convert_messages(
+        self, given: Proto, topic: str, facts: KnownTopic, host: str, client_id: str
     ) -> list[BrokerMessage]:
-        """The limit is for all bodies together, as for a batch; gzip must not multiply it."""
-        messages, room = [], self._context.facts.body_bytes_max
+        """Check and convert a request's messages. Raises `CallRefused`.
+
+        The size limit is for all bodies together, as for a batch, so that gzip cannot multiply it.
+        """
+        messages = []
+        room = self._context.facts.body_bytes_max
         for one in given:
             message = to_broker(one, topic, host, client_id, room)
-            if kind not in ("", message.type):
-                text = f"topic {topic} takes messages of type {kind}, not {message.type}"
+            if not facts.accepts(message.type):
+                text = f"topic {topic} takes messages of type {facts.type}, not {message.type}"
                 raise CallRefused(StatusCode.MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, text)
             messages.append(message)
             room -= len(message.body)
@@ -118,59 +129,51 @@ class ProduceCalls:
         entry: Proto,
         deadline: float,
     ) -> None:
-        async def attempt() -> tuple[str, Command]:
-            name, queue_id = self._queue_of(topic, facts, message)
-            header: Ext = {
-                "a": topic,  # the producer group, which gets the checks of its transactions
-                "b": topic,
-                "c": NO_TEMPLATE,
-                "d": 0,
-                "e": queue_id,
-                "f": message.sys_flag,
-                "g": message.born_ms,
-                "h": 0,
-                "i": message.properties,
-                "k": False,
-                "m": False,
-                "n": name,
-            }
-            if sender.user:
-                header[BY] = sender.user  # the broker charges the quotas of that account
-            return name, await self._masters.attempt(name, _SEND, header, deadline, message.body)
+        """Send one message to a master, and fill its entry of the response."""
 
-        name, response = await self._masters.retry(attempt, deadline, unknown_too=False)
+        async def attempt() -> BrokerResponse:
+            queue = self._choose_queue(topic, facts, message)
+            broker = queue.broker_name
+            header = _make_send_header(sender, topic, queue, message)
+            response = await self._masters.attempt(broker, _SEND, header, deadline, message.body)
+            return BrokerResponse(broker, response)
+
+        broker, response = await self._masters.retry(attempt, deadline, unknown_too=False)
         if response.code:
             if response.code in OUTDATED:
                 self._context.facts.topics.refresh(topic)
             is_timer = message.type == "DELAY"
             illegal = StatusCode.ILLEGAL_DELIVERY_TIME if is_timer else StatusCode.BAD_REQUEST
-            raise refusal_of(name, response, {ResponseCode.MESSAGE_ILLEGAL: illegal})
+            raise refusal_of(broker, response, {ResponseCode.MESSAGE_ILLEGAL: illegal})
         self._context.stats.messages_in += 1
         entry.status.code = _OK
-        offset = entry.offset = number_of(response, "queueOffset", 0)
+        entry.offset = number_of(response, "queueOffset", 0)
         if message.type == "TRANSACTION":
-            position = decode_message_id(str(response.ext.get("msgId")))[1]
-            entry.transaction_id = str(TransactionId(offset, position, name))
+            _, position = decode_message_id(str(response.ext.get("msgId")))
+            entry.transaction_id = str(TransactionId(entry.offset, position, broker))
         elif message.type == "DELAY":
             entry.recall_handle = str(response.ext.get("recallHandle", ""))
 
-    def _queue_of(self, topic: str, facts: KnownTopic, message: BrokerMessage) -> tuple[str, int]:
-        queues = facts.in_turns
+    def _choose_queue(self, topic: str, facts: KnownTopic, message: BrokerMessage) -> BrokerQueue:
+        """The queue of the message's group. Without one, the next at a broker that responds."""
+        queues = facts.write_queues
         if not queues:
             raise CallRefused(StatusCode.FORBIDDEN, f"no broker allows writing to topic {topic}")
         if message.group:
-            return facts.write_queues[queue_of_group(message.group, len(queues))]
-        name, queue_id = queues[next(facts.turns) % len(queues)]
+            return queues[queue_of_group(message.group, len(queues))]
+        queue = facts.take_turn()
         for _ in queues:
-            if not self._masters.is_avoided(name):
+            if not self._masters.is_avoided(queue.broker_name):
                 break
-            name, queue_id = queues[next(facts.turns) % len(queues)]
-        if message.priority is not None:
-            queue_id = min(max(message.priority, 0), facts.brokers[name].write_queue_nums - 1)
-        return name, queue_id
+            queue = facts.take_turn()
+        if message.priority is None:
+            return queue
+        highest = facts.brokers[queue.broker_name].write_queue_nums - 1
+        return BrokerQueue(queue.broker_name, min(max(message.priority, 0), highest))
 
     async def end_transaction(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
-        topic, deadline = self._permitted(sender, request.topic), deadline_of(call)
+        topic = self._authorize(sender, request.topic)
+        deadline = deadline_of(call)
         half = read_transaction_id(request.transaction_id)
         await self._context.facts.require_broker(
             topic, half.broker_name, StatusCode.INVALID_TRANSACTION_ID, deadline
@@ -194,7 +197,8 @@ class ProduceCalls:
         succeed(call, pb.EndTransactionResponse())
 
     async def recall(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
-        topic, deadline = self._permitted(sender, request.topic), deadline_of(call)
+        topic = self._authorize(sender, request.topic)
+        deadline = deadline_of(call)
         text = request.recall_handle[:RECALL_HANDLE_CHARS_MAX]
         try:
             name = decode_handle(text).broker_name
@@ -206,3 +210,26 @@ class ProduceCalls:
         if response.code:
             raise refusal_of(name, response)
         succeed(call, pb.RecallMessageResponse(message_id=str(response.ext.get("msgId", ""))))
+
+
+def _make_send_header(
+    sender: CallSender, topic: str, queue: BrokerQueue, message: BrokerMessage
+) -> Ext:
+    """The fields of a `SendMessageV2RequestHeader`, without the cost of converting one."""
+    header: Ext = {
+        "a": topic,  # the producer group, which gets the checks of its transactions
+        "b": topic,
+        "c": NO_TEMPLATE,
+        "d": 0,  # the queues of a topic that the send creates
+        "e": queue.queue_id,
+        "f": message.sys_flag,
+        "g": message.born_ms,
+        "h": 0,  # flag
+        "i": message.properties,
+        "k": False,  # unit mode
+        "m": False,  # batch
+        "n": queue.broker_name,
+    }
+    if sender.user:
+        header[BY] = sender.user  # the broker charges the quotas of that account
+    return header

@@ -1,17 +1,15 @@
-"""Handles ReceiveMessage.
+"""Handles ReceiveMessage: pops at the masters until there are messages, or the time is up.
 
-    pop at each master ─▶ messages? ─▶ respond ─▶ the client has not read them? ─▶ give them back
+    pop at each master ─▶ messages? ─▶ respond (delivery.py)
             ▲                └─ no ─▶ wait at all masters ─▶ time is up: 40401
-            └── at the one that fired ◀──┘
+            └── at the one that has a message ◀──┘
 
 A push consumer receives from the broker that it names. A simple consumer names one queue after the
 other, and would wait at an empty one while another has messages, so it receives from all.
-
-A client may be unable to read a large message, and then drops the whole response. So a large one
-travels alone, and its loss counts as a failed attempt.
 """
 
 from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 from typing import Final, final
@@ -22,15 +20,15 @@ from broker_trio.client.routes.calls import answered
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.proxy.calls.access import CallSender
-from broker_trio.proxy.calls.context import OK, CallContext, deadline_of, filter_of
-from broker_trio.proxy.calls.leases import GIVE_BACK_S, INVISIBLE_MS_MAX, fail_delivery, give_back
-from broker_trio.proxy.calls.messages import to_client
-from broker_trio.proxy.calls.tokens import ReceiptHandle
+from broker_trio.proxy.calls.context import CallContext, deadline_of, read_filter
+from broker_trio.proxy.calls.delivery import MessageDelivery, make_handle
+from broker_trio.proxy.calls.leases import GIVE_BACK_S, INVISIBLE_MS_MAX, give_back
 from broker_trio.proxy.cluster.arrivals import MessageArrivals, PopTarget
 from broker_trio.proxy.cluster.clients import DELIVERED_S, KnownClient
+from broker_trio.proxy.cluster.facts import GroupAndTopic
 from broker_trio.proxy.cluster.masters import SEARCH_S, MasterAway
 from broker_trio.proxy.grpc.call import GrpcCall
-from broker_trio.proxy.grpc.schema import Proto, milliseconds, pb, set_time
+from broker_trio.proxy.grpc.schema import Proto, milliseconds, pb
 from broker_trio.proxy.status import CallRefused, StatusCode, refusal_of
 from broker_trio.runtime.seams import Clock
 from broker_trio.wire.access.rights import SUB, on_group, on_topic
@@ -46,13 +44,12 @@ from broker_trio.wire.pop.headers import (
 INVISIBLE_MS_MIN: Final = 1_000
 HELD_MS: Final = 60_000  # of a push consumer's message, until the proxy has named that consumer
 POLL_S_MAX: Final = 600.0
-REQUEST_S: Final = 3.0  # the clients' deadline is the poll and this
+REQUEST_S: Final = 3.0  # a client's deadline is its poll time plus this
 BEFORE_DEADLINE_S: Final = 0.5
 POP_S: Final = 3.0
-IN_VAIN_S: Final = 0.02  # after a wake-up without a message, so that false ones cost little
-RESPONSE_BYTES: Final = 16 << 20  # unpacked bodies; the messages behind them are given back
-LARGE_BODY_BYTES: Final = 1 << 20  # gRPC's default limit is 4 MiB, and slow links reach less
+FALSE_WAKE_UP_S: Final = 0.02  # the pause after a wake-up without a message
 ATTEMPT_ID_CHARS_MAX: Final = 128
+BROKER_NAME_CHARS_MAX: Final = 255
 NOT_DURABLE: Final = frozenset(
     {
         ResponseCode.FLUSH_DISK_TIMEOUT,
@@ -62,50 +59,70 @@ NOT_DURABLE: Final = frozenset(
 )
 
 
+@dataclass(slots=True)
+class OpenReceive:
+    """One ReceiveMessage call, while it looks for messages."""
+
+    call: GrpcCall
+    sender: CallSender
+    brokers: list[str]
+    header: PopMessageRequestHeader
+    target: PopTarget
+    until: float
+    maybe_leased: set[str] = field(default_factory=set)
+    """The brokers whose last pop got no response. They may have leased messages to this call."""
+
+
 @final
 class ReceiveCalls:
     """The receives of one worker."""
 
     def __init__(self, context: CallContext, clock: Clock) -> None:
-        self._context, self._clock = context, clock
-        self.arrivals = MessageArrivals(context.masters, context.tasks)
+        self._context = context
+        self._clock = clock
+        self._delivery = MessageDelivery(context, clock)
         self._turns = count()
+        self.arrivals = MessageArrivals(context.masters, context.tasks)
 
     async def receive(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
-        context, queue, deadline = self._context, request.message_queue, deadline_of(call)
-        group, topic = context.consumer(sender, request.group, queue.topic)
-        kind, expression = filter_of(request.filter_expression)
-        invisible_ms = _invisible_ms(request)
-        brokers = await self._brokers_of(request, topic, deadline)
-        config = await context.facts.groups.get((group, topic), deadline)
-        client = context.clients.seen(sender.user, sender.client_id, call, group)
-        context.clients.subscribe(client, topic, kind, expression)
-        is_push, is_ordered = request.auto_renew, config.consume_message_orderly
-        queue_id = max(queue.id, ANY_QUEUE) if is_push and is_ordered else ANY_QUEUE
-        attempt_id = request.attempt_id or f"{self._clock.wall_ms()} {call.stream_id} {client.id}"
+        context = self._context
+        deadline = deadline_of(call)
+        is_push = request.auto_renew
+        names = context.authorize_consumer(sender, request.group, request.message_queue.topic)
+        wanted = read_filter(request.filter_expression)
+        invisible_ms = _read_invisible_ms(request)
+        brokers = await self._choose_brokers(request, names.topic, deadline)
+        config = await context.facts.groups.get(names, deadline)
+        client = context.clients.seen(sender.user, sender.client_id, call, names.group)
+        context.clients.subscribe(client, names.topic, wanted.kind, wanted.expression)
+
+        is_ordered = config.consume_message_orderly
+        queue_id = max(request.message_queue.id, ANY_QUEUE) if is_push and is_ordered else ANY_QUEUE
         header = PopMessageRequestHeader(
-            consumer_group=group,
-            topic=topic,
+            consumer_group=names.group,
+            topic=names.topic,
             queue_id=queue_id,
             max_msg_nums=min(max(request.batch_size, 1), POP_COUNT_MAX),
             invisible_time=invisible_ms,
             poll_time=0,
             born_time=0,
             init_mode=FROM_LAST,
-            exp_type=kind,
-            exp=expression,
+            exp_type=wanted.kind,
+            exp=wanted.expression,
             order=is_ordered,
-            attempt_id=attempt_id[:ATTEMPT_ID_CHARS_MAX] if is_push else None,
-            holder=sender.client_id if is_push else None,
+            attempt_id=self._choose_attempt_id(call, request, client) if is_push else None,
+            holder=client.id if is_push else None,
         )
-        until = call.began + _poll_s(call, request, client)
-        doubted: set[str] = set()  # they may have leased messages to this attempt id
+        target = PopTarget(names.group, names.topic, queue_id, is_ordered)
+        until = call.began + _read_poll_s(call, request, client)
+        receive = OpenReceive(call, sender, brokers, header, target, until)
+
         client.receives += 1
         try:
-            popped = await self._find(call, sender, brokers, header, until, doubted)
+            popped = await self._pop_until_found(receive)
         finally:
             context.clients.end_receive(client, is_cut=call.is_lost)
-            if is_push and doubted:
+            if is_push and receive.maybe_leased:
                 context.tasks.run(self._reclaim, brokers[0], header)
         if not popped:
             context.masters.require_any(brokers)
@@ -114,12 +131,13 @@ class ReceiveCalls:
             return
         if is_push:
             client.keep_for(DELIVERED_S)
-        self._deliver(call, header, popped, max(config.retry_max_times, 0) + 1)
+        self._delivery.respond(call, names, config, popped, invisible_ms, is_push=is_push)
 
-    async def _brokers_of(self, request: Proto, topic: str, deadline: float) -> list[str]:
+    async def _choose_brokers(self, request: Proto, topic: str, deadline: float) -> list[str]:
+        """The broker that a push consumer names. For others all, each time from another on."""
         facts = self._context.facts
         if request.auto_renew:
-            name = request.message_queue.broker.name[:255]
+            name = request.message_queue.broker.name[:BROKER_NAME_CHARS_MAX]
             await facts.require_broker(topic, name, StatusCode.TOPIC_NOT_FOUND, deadline)
             return [name]
         readable = (await facts.topics.get(topic, deadline)).readable
@@ -128,117 +146,76 @@ class ReceiveCalls:
         first = next(self._turns) % len(readable)
         return readable[first:] + readable[:first]
 
-    async def _find(
-        self,
-        call: GrpcCall,
-        sender: CallSender,
-        brokers: list[str],
-        header: PopMessageRequestHeader,
-        until: float,
-        doubted: set[str],
-    ) -> list[PoppedMessage]:
-        """Pop until there are messages, or the time is up."""
-        names = brokers
-        target = PopTarget(header.consumer_group, header.topic, header.queue_id, header.order)
+    def _choose_attempt_id(self, call: GrpcCall, request: Proto, client: KnownClient) -> str:
+        """The id with which a repeated pop gets the same messages. Not every client sends one."""
+        attempt_id = request.attempt_id or f"{self._clock.wall_ms()} {call.stream_id} {client.id}"
+        return attempt_id[:ATTEMPT_ID_CHARS_MAX]
+
+    async def _pop_until_found(self, receive: OpenReceive) -> list[PoppedMessage]:
+        """The first messages that any broker has. None if the time is up, or the call is lost."""
+        call = receive.call
+        target = receive.target
+        brokers = receive.brokers
+        is_first_round = True
         while True:
-            for name in names:
-                try:
-                    popped = await self._pop(name, header)
-                except MasterAway as away:
-                    doubted.update([name] * away.is_unknown)
-                    continue
-                doubted.discard(name)
-                if popped:
-                    return popped
-            if names is not brokers or doubted:
-                await trio.sleep(SEARCH_S if doubted else IN_VAIN_S)
-            if call.is_lost or self.arrivals.is_stopping or trio.current_time() >= until:
+            popped = await self._pop_at_any(receive, brokers)
+            if popped:
+                return popped
+            if receive.maybe_leased:
+                await trio.sleep(SEARCH_S)
+            elif not is_first_round:
+                await trio.sleep(FALSE_WAKE_UP_S)
+            is_first_round = False
+            if call.is_lost or self.arrivals.is_stopping or trio.current_time() >= receive.until:
                 return []
-            names = (
-                [*brokers] if doubted else await self.arrivals.wait(call, brokers, target, until)
-            )
-            if not names or call.is_lost:
+            if receive.maybe_leased:
+                brokers = receive.brokers  # no notification comes for messages that are leased
+            else:
+                brokers = await self.arrivals.wait(call, receive.brokers, target, receive.until)
+            if not brokers or call.is_lost:
                 return []
-            if not sender.may(on_topic(SUB, target.topic), on_group(SUB, target.group)):
+            if not receive.sender.may(on_topic(SUB, target.topic), on_group(SUB, target.group)):
                 raise CallRefused(StatusCode.FORBIDDEN, "the account has lost its right meanwhile")
 
-    async def _reclaim(self, name: str, header: PopMessageRequestHeader) -> None:
-        """Give back what a pop without a response has leased, or its holder keeps it for hours."""
-        context, deadline = self._context, trio.current_time() + GIVE_BACK_S
-        with suppress(CallRefused, RemoteProtocolError):  # a new connection confirms no old lease
-            popped = await context.masters.retry(partial(self._pop, name, header), deadline)
-            handles = [_handle_of(one, is_push=True) for one in popped]
-            await give_back(context, header.consumer_group, header.topic, handles)
+    async def _pop_at_any(self, receive: OpenReceive, brokers: list[str]) -> list[PoppedMessage]:
+        """Pop at one broker after the other, and return the first messages."""
+        for broker in brokers:
+            try:
+                popped = await self._pop(broker, receive.header)
+            except MasterAway as error:
+                if error.is_unknown:
+                    receive.maybe_leased.add(broker)
+                continue
+            receive.maybe_leased.discard(broker)
+            if popped:
+                return popped
+        return []
 
-    async def _pop(self, name: str, header: PopMessageRequestHeader) -> list[PoppedMessage]:
+    async def _pop(self, broker: str, header: PopMessageRequestHeader) -> list[PoppedMessage]:
+        """Pop once, without waiting. Raises `MasterAway`, or `CallRefused`."""
         deadline = trio.current_time() + POP_S
-        response = await self._context.masters.attempt(
-            name, RequestCode.POP_MESSAGE, header, deadline
-        )
+        masters = self._context.masters
+        response = await masters.attempt(broker, RequestCode.POP_MESSAGE, header, deadline)
         if response.code == ResponseCode.POLLING_TIMEOUT:
             return []
         if response.code in NOT_DURABLE:
-            raise MasterAway(name, response.remark or "the pop is not durable", is_unknown=True)
+            raise MasterAway(broker, response.remark or "the pop is not durable", is_unknown=True)
         if response.code:
-            raise refusal_of(name, response)
-        return popped_messages(answered(response, PopMessageResponseHeader), response.body, name)
+            raise refusal_of(broker, response)
+        return popped_messages(answered(response, PopMessageResponseHeader), response.body, broker)
 
-    def _deliver(
-        self,
-        call: GrpcCall,
-        header: PopMessageRequestHeader,
-        popped: list[PoppedMessage],
-        attempts_max: int,
-    ) -> None:
-        handles = [_handle_of(one, is_push=header.holder is not None) for one in popped]
-        responses, size = _fill_responses(header, popped, handles)
-        context, sent = self._context, len(responses)
-        group, topic = header.consumer_group, header.topic
-        back = partial(give_back, context, group, topic)
-        if handles[sent:]:
-            context.tasks.run(back, handles[sent:])
-        context.stats.messages_out += sent
-        status, last = pb.Status(code=StatusCode.OK), pb.ReceiveMessageResponse()
-        set_time(last.delivery_timestamp, self._clock.wall_ms())
-        if sent == 1 and size > LARGE_BODY_BYTES and not call.is_lost:
-            cause = f"a gRPC client did not read a body of {size} bytes: raise its size limit"
-            on_lost = partial(fail_delivery, context, group, topic, handles[0], attempts_max, cause)
-        else:
-            on_lost = partial(back, handles[:sent])
-        call.on_lost = lambda: context.tasks.run(on_lost)
-        call.finish(OK, pb.ReceiveMessageResponse(status=status), *responses, last)
+    async def _reclaim(self, broker: str, header: PopMessageRequestHeader) -> None:
+        """Give back what a pop without a response has leased, or its holder keeps it for hours."""
+        context = self._context
+        deadline = trio.current_time() + GIVE_BACK_S
+        # If this fails too, the leases run out, because a new connection confirms no old lease.
+        with suppress(CallRefused, RemoteProtocolError):
+            popped = await context.masters.retry(partial(self._pop, broker, header), deadline)
+            handles = [make_handle(one, is_push=True) for one in popped]
+            await give_back(context, GroupAndTopic(header.consumer_group, header.topic), handles)
 
 
-def _fill_responses(
-    header: PopMessageRequestHeader, popped: list[PoppedMessage], handles: list[ReceiptHandle]
-) -> tuple[list[Proto], int]:
-    """The first messages, as many as one call may carry, and the size of their bodies."""
-    responses: list[Proto] = []
-    size = 0
-    for one, handle in zip(popped, handles, strict=True):
-        response = pb.ReceiveMessageResponse()
-        body_bytes = to_client(response.message, one.message, header.topic)
-        is_large = body_bytes > LARGE_BODY_BYTES
-        if is_large and responses:
-            break
-        system = response.message.system_properties
-        system.queue_id, system.queue_offset = handle.queue_id, handle.offset
-        system.receipt_handle, system.delivery_attempt = str(handle), handle.attempt
-        set_time(system.invisible_duration, header.invisible_time)
-        responses.append(response)
-        size += body_bytes
-        if is_large or size >= RESPONSE_BYTES:
-            break
-    return responses, size
-
-
-def _handle_of(popped: PoppedMessage, *, is_push: bool) -> ReceiptHandle:
-    at = popped.handle
-    numbers = at.queue_id, at.offset, popped.attempt, at.pop_time
-    return ReceiptHandle(is_push, at.retry, *numbers, at.broker_name)
-
-
-def _invisible_ms(request: Proto) -> int:
+def _read_invisible_ms(request: Proto) -> int:
     if request.auto_renew:
         return HELD_MS
     value_ms = milliseconds(request.invisible_duration)
@@ -248,10 +225,15 @@ def _invisible_ms(request: Proto) -> int:
     return value_ms
 
 
-def _poll_s(call: GrpcCall, request: Proto, client: KnownClient) -> float:
-    """Go's simple consumer names its poll only in its settings, which a new proxy may lack."""
+def _read_poll_s(call: GrpcCall, request: Proto, client: KnownClient) -> float:
+    """How long the call may wait for a message.
+
+    Go's simple consumer names that time only in its settings, which a new proxy may not have.
+    """
     if request.HasField("long_polling_timeout"):
         poll_s = milliseconds(request.long_polling_timeout) / 1_000
+    elif client.poll_s is not None:
+        poll_s = client.poll_s
     else:
-        poll_s = call.timeout_s() - REQUEST_S if client.poll_s is None else client.poll_s
+        poll_s = call.timeout_s() - REQUEST_S
     return min(poll_s, POLL_S_MAX, call.timeout_s(POLL_S_MAX) - BEFORE_DEADLINE_S)

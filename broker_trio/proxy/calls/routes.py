@@ -8,7 +8,7 @@ from typing import Final, final
 
 from broker_trio.model.route import QueueData
 from broker_trio.proxy.calls.access import CallSender
-from broker_trio.proxy.calls.context import CallContext, deadline_of, succeed, topic_of
+from broker_trio.proxy.calls.context import CallContext, deadline_of, read_topic, succeed
 from broker_trio.proxy.calls.messages import TYPE_NUMBERS
 from broker_trio.proxy.cluster.facts import TYPES, KnownTopic
 from broker_trio.proxy.grpc.call import GrpcCall
@@ -18,12 +18,6 @@ from broker_trio.wire.access.rights import to_find_route
 from broker_trio.wire.pop.headers import ANY_QUEUE
 
 ECHOED_BYTES_MAX: Final = 2 << 10  # each queue repeats them
-PERMISSIONS: Final = {
-    (False, False): pb.Permission.NONE,
-    (True, False): pb.Permission.READ,
-    (False, True): pb.Permission.WRITE,
-    (True, True): pb.Permission.READ_WRITE,
-}
 
 
 @final
@@ -34,33 +28,33 @@ class RouteCalls:
         self._context = context
 
     async def query_route(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
-        topic = topic_of(request.topic)
+        topic = read_topic(request.topic)
         self._context.access.require(sender, to_find_route(topic))
         _check_endpoints(request)
         facts = await self._context.facts.topics.get(topic, deadline_of(call))
         response = pb.QueryRouteResponse()
         for data in facts.brokers.values():
             for queue_id in range(max(data.read_queue_nums, data.write_queue_nums)):
-                _fill(response.message_queues.add(), request, facts, data, queue_id)
+                _fill_queue(response.message_queues.add(), request, facts, data, queue_id)
         succeed(call, response)
 
     async def query_assignment(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
         """Every consumer gets all queues: the leases at the broker keep them apart."""
-        key, deadline = (
-            self._context.consumer(sender, request.group, request.topic),
-            deadline_of(call),
-        )
+        context = self._context
+        deadline = deadline_of(call)
+        names = context.authorize_consumer(sender, request.group, request.topic)
         _check_endpoints(request)
-        facts = await self._context.facts.topics.get(key[1], deadline)
-        is_ordered = (await self._context.facts.groups.get(key, deadline)).consume_message_orderly
+        facts = await context.facts.topics.get(names.topic, deadline)
+        config = await context.facts.groups.get(names, deadline)
         # Push consumers ask every 5 s, and send a heartbeat only every 10 s.
-        self._context.clients.seen(sender.user, sender.client_id, call, key[0])
+        context.clients.seen(sender.user, sender.client_id, call, names.group)
         response = pb.QueryAssignmentResponse()
-        for name in facts.readable:
-            data = facts.brokers[name]
-            for queue_id in range(data.read_queue_nums) if is_ordered else (ANY_QUEUE,):
+        for broker in facts.readable:
+            data = facts.brokers[broker]
+            by_queue = config.consume_message_orderly
+            for queue_id in range(data.read_queue_nums) if by_queue else [ANY_QUEUE]:
                 queue = response.assignments.add().message_queue
-                _fill(queue, request, facts, data, queue_id)
+                _fill_queue(queue, request, facts, data, queue_id)
                 queue.permission = pb.Permission.READ_WRITE  # a change would restart its receives
         succeed(call, response)
 
@@ -72,10 +66,20 @@ def _check_endpoints(request: Proto) -> None:
         raise CallRefused(StatusCode.ILLEGAL_ACCESS_POINT, text)
 
 
-def _fill(queue: Proto, request: Proto, facts: KnownTopic, data: QueueData, queue_id: int) -> None:
+def _fill_queue(
+    queue: Proto, request: Proto, facts: KnownTopic, data: QueueData, queue_id: int
+) -> None:
     queue.topic.CopyFrom(request.topic)
-    queue.id, queue.broker.name = queue_id, data.broker_name
+    queue.id = queue_id
+    queue.broker.name = data.broker_name
     queue.broker.endpoints.CopyFrom(request.endpoints)
-    is_read = data.readable and queue_id < data.read_queue_nums
-    queue.permission = PERMISSIONS[is_read, data.writable and queue_id < data.write_queue_nums]
-    queue.accept_message_types.extend(TYPE_NUMBERS[one] for one in TYPES if facts.type in ("", one))
+    queue.permission = _find_permission(data, queue_id)
+    queue.accept_message_types.extend(TYPE_NUMBERS[one] for one in TYPES if facts.accepts(one))
+
+
+def _find_permission(data: QueueData, queue_id: int) -> Proto:
+    is_readable = data.readable and queue_id < data.read_queue_nums
+    is_writable = data.writable and queue_id < data.write_queue_nums
+    if is_readable:
+        return pb.Permission.READ_WRITE if is_writable else pb.Permission.READ
+    return pb.Permission.WRITE if is_writable else pb.Permission.NONE

@@ -46,7 +46,7 @@ log = structlog.get_logger("proxy")
 
 
 class ServedMethod(NamedTuple):
-    """One method, with the classes of its messages."""
+    """One method, with the classes of its messages. It `waits` if its handler is a coroutine."""
 
     name: str
     request: Proto
@@ -70,9 +70,13 @@ class MessagingService:
         self, context: CallContext, clock: Clock, problems: Callable[[], list[str]]
     ) -> None:
         self._problems = problems
-        self._context, self._logged = context, LogLimit()
-        self.telemetry, self._receives = TelemetryCalls(context), ReceiveCalls(context, clock)
-        routes, produce, leases = RouteCalls(context), ProduceCalls(context), LeaseCalls(context)
+        self._context = context
+        self._logged = LogLimit()
+        self.telemetry = TelemetryCalls(context)
+        self._receives = ReceiveCalls(context, clock)
+        routes = RouteCalls(context)
+        produce = ProduceCalls(context)
+        leases = LeaseCalls(context)
         handlers: dict[str, Handler] = {
             "QueryRoute": routes.query_route,
             "QueryAssignment": routes.query_assignment,
@@ -91,9 +95,13 @@ class MessagingService:
         self._methods: dict[str, ServedMethod] = {}
         for one in POOL.FindServiceByName(SERVICE).methods:
             handler = handlers.get(one.name) or _unsupported(NO_PULL)
-            classes = getattr(pb, one.input_type.name), getattr(pb, one.output_type.name)
-            waits = iscoroutinefunction(handler)
-            self._methods[one.name] = ServedMethod(one.name, *classes, handler, waits)
+            self._methods[one.name] = ServedMethod(
+                name=one.name,
+                request=getattr(pb, one.input_type.name),
+                response=getattr(pb, one.output_type.name),
+                handler=handler,
+                waits=iscoroutinefunction(handler),
+            )
         self._paths = {f"/{SERVICE}/{name}".encode(): name for name in self._methods}
         self._paths[HEALTH_PATH] = HEALTH_METHOD
 
@@ -114,19 +122,23 @@ class MessagingService:
         call.sender = self._context.access.sender_of(call)
         call.tenant = call.sender.tenant_at(call.connection.peer_address)
         if name == "Telemetry":
-            call.is_stream, call.bytes_max = True, STREAM_BYTES_MAX
+            call.is_stream = True
+            call.bytes_max = STREAM_BYTES_MAX
         elif name == "SendMessage":
             call.is_timed = True
             call.bytes_max = self._context.facts.body_bytes_max + BESIDE_BODY_BYTES
         else:
-            call.is_timed, call.bytes_max = name != "ReceiveMessage", REQUEST_BYTES_MAX
+            call.is_timed = name != "ReceiveMessage"
+            call.bytes_max = REQUEST_BYTES_MAX
         return True
 
     def request(self, call: GrpcCall, data: bytes) -> None:
         if call.method == HEALTH_METHOD:
             check_health(call, data, self._problems)
             return
-        method, access, request = self._methods[call.method], self._context.access, None
+        method = self._methods[call.method]
+        access = self._context.access
+        request = None
         is_fresh = trio.current_time() - call.began < SIGN_IN_LASTS_S
         sender: CallSender = call.sender if is_fresh else access.sender_of(call)
         try:

@@ -14,7 +14,9 @@ POLL_MS: Final = 20_000
 STEPS_MAX: Final = 1_024
 
 
-def completed(given: Proto, group: SubscriptionGroupConfig | None, body_bytes_max: int) -> Proto:
+def complete_settings(
+    given: Proto, group: SubscriptionGroupConfig | None, body_bytes_max: int
+) -> Proto:
     """The settings to send back. Without `group` a consumer gets those of a new group."""
     settings = pb.Settings()
     settings.CopyFrom(given)
@@ -25,31 +27,36 @@ def completed(given: Proto, group: SubscriptionGroupConfig | None, body_bytes_ma
         settings.publishing.max_body_size = body_bytes_max
         settings.publishing.validate_message_type = True
         policy.max_attempts = SEND_ATTEMPTS
-        _exponential(policy, SEND_BACK_OFF)  # Java does not start with another, and Node dies
+        _set_exponential(policy, SEND_BACK_OFF)  # Java does not start with another, and Node dies
         return settings
     group = group or SubscriptionGroupConfig("")
-    subscription, retry = settings.subscription, group.group_retry_policy
-    subscription.fifo, subscription.receive_batch_size = (
-        group.consume_message_orderly,
-        POP_COUNT_MAX,
-    )
+    subscription = settings.subscription
+    subscription.fifo = group.consume_message_orderly
+    subscription.receive_batch_size = POP_COUNT_MAX
     set_time(subscription.long_polling_timeout, POLL_MS)
+    _set_retries(policy, group, given.user_agent.language)
+    return settings
+
+
+def _set_retries(policy: Proto, group: SubscriptionGroupConfig, language: int) -> None:
+    """Translate the group's limit of retries and their delays."""
     policy.max_attempts = min(max(group.retry_max_times, 0) + 1, (1 << 31) - 1)
+    retry = group.group_retry_policy
     custom = retry.customized_retry_policy
-    steps = min(len((custom and custom.next) or DELAY_LEVELS_S), STEPS_MAX)
-    steps_ms = [retry_delay_ms(retry, attempt + 1) for attempt in range(steps)]
+    delays = custom.next if custom and custom.next else DELAY_LEVELS_S
+    steps = min(len(delays), STEPS_MAX)
+    steps_ms = [retry_delay_ms(retry, attempt) for attempt in range(1, steps + 1)]
     if retry.type == "EXPONENTIAL":
-        _exponential(policy, retry.exponential_retry_policy or ExponentialRetryPolicy())
-    elif given.user_agent.language == pb.Language.NODE_JS:  # it ignores a customized one
-        _exponential(policy, ExponentialRetryPolicy(steps_ms[0], max(steps_ms)))
+        _set_exponential(policy, retry.exponential_retry_policy or ExponentialRetryPolicy())
+    elif language == pb.Language.NODE_JS:  # it ignores a customized one
+        _set_exponential(policy, ExponentialRetryPolicy(steps_ms[0], max(steps_ms)))
     else:
         policy.customized_backoff.Clear()
         for step_ms in steps_ms:
             set_time(policy.customized_backoff.next.add(), min(step_ms, INVISIBLE_MS_MAX))
-    return settings
 
 
-def _exponential(policy: Proto, wanted: ExponentialRetryPolicy) -> None:
+def _set_exponential(policy: Proto, wanted: ExponentialRetryPolicy) -> None:
     back_off = policy.exponential_backoff
     set_time(back_off.initial, min(wanted.initial, INVISIBLE_MS_MAX))
     set_time(back_off.max, min(wanted.max, INVISIBLE_MS_MAX))

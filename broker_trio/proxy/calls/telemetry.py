@@ -8,7 +8,7 @@ default settings and stays unknown, and its next real call says why.
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import count
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 import structlog
 import trio
@@ -20,11 +20,19 @@ from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.message import OUR_SENDER
 from broker_trio.proxy.calls.access import CallSender
-from broker_trio.proxy.calls.context import OK, CallContext, filter_of, group_of, succeed, topic_of
+from broker_trio.proxy.calls.context import (
+    OK,
+    CallContext,
+    read_filter,
+    read_group,
+    read_topic,
+    succeed,
+)
 from broker_trio.proxy.calls.messages import to_client
-from broker_trio.proxy.calls.settings import completed
+from broker_trio.proxy.calls.settings import complete_settings
 from broker_trio.proxy.calls.tokens import TransactionId
 from broker_trio.proxy.cluster.clients import KnownClient
+from broker_trio.proxy.cluster.facts import GroupAndTopic
 from broker_trio.proxy.grpc.call import GrpcCall
 from broker_trio.proxy.grpc.schema import Proto, milliseconds, pb
 from broker_trio.proxy.status import CallRefused, StatusCode
@@ -44,21 +52,37 @@ NOT_FOUND: Final = (StatusCode.TOPIC_NOT_FOUND, StatusCode.CONSUMER_GROUP_NOT_FO
 log = structlog.get_logger("proxy")
 
 
+class SettingsFacts(NamedTuple):
+    """What the cluster adds to a client's settings. They are sent again when this changes."""
+
+    group: SubscriptionGroupConfig | None
+    body_bytes_max: int
+
+
 @final
 class TelemetryStream:
     """One stream, with the latest settings of its client."""
 
     def __init__(self, call: GrpcCall, sender: CallSender) -> None:
-        self.call, self.sender = call, sender
+        self.call = call
+        self.sender = sender
         self.settings: Proto = None
         self.needs: list[Need] = []  # those of its settings that the account has met
         self.client: KnownClient | None = None
-        self.group_key: tuple[str, str] | None = None
-        self.told: object = None  # the facts in the last response; None while one is owed
-        self.is_looking_up = self.has_ended = False
+        self.group_key: GroupAndTopic | None = None
+        self.sent_facts: SettingsFacts | None = None  # None while a response is owed
+        self.is_looking_up = False
+        self.has_ended = False
         self.is_first_settings = True
         self.is_restart = False  # its client may have inherited leases, which are not released yet
         self.sweeps = 0
+
+    def note_need(self, need: Need) -> bool:
+        """Whether the sender has this right. If so, the stream ends once it has lost it."""
+        has_right = self.sender.may(need)
+        if has_right:
+            self.needs.append(need)
+        return has_right
 
 
 @final
@@ -72,7 +96,7 @@ class TelemetryCalls:
 
     def heartbeat(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
         with suppress(CallRefused):  # a producer names no group
-            group = group_of(request.group)
+            group = read_group(request.group)
             if sender.may(on_group(SUB, group)):
                 self._context.clients.seen(sender.user, sender.client_id, call, group)
         succeed(call, pb.HeartbeatResponse())
@@ -85,11 +109,13 @@ class TelemetryCalls:
     def telemetry(self, call: GrpcCall, sender: CallSender, command: Proto) -> None:
         stream = self._streams.get(call)
         if stream is None:
-            stream = self._streams[call] = TelemetryStream(call, sender)
-            call.on_lost = lambda: self._end(self._streams[call])
+            stream = TelemetryStream(call, sender)
+            self._streams[call] = stream
+            call.on_lost = lambda: self._finish_stream(self._streams[call])
         if not command.HasField("settings"):
             return
-        stream.settings, stream.told = command.settings, None
+        stream.settings = command.settings
+        stream.sent_facts = None
         self._take_settings(stream)
 
     def _take_settings(self, stream: TelemetryStream) -> None:
@@ -104,41 +130,54 @@ class TelemetryCalls:
     def end(self, call: GrpcCall) -> None:
         """Forget the stream of a call that the caller finishes."""
         if stream := self._streams.pop(call, None):
-            stream.has_ended, call.on_lost = True, None
+            stream.has_ended = True
+            call.on_lost = None
             self._detach(stream)
 
     def _detach(self, stream: TelemetryStream) -> None:
-        client, stream.client = stream.client, None
+        client = stream.client
+        stream.client = None
         if client is not None:
             self._context.clients.end_stream(client)
 
-    def _end(self, stream: TelemetryStream) -> None:
+    def _finish_stream(self, stream: TelemetryStream) -> None:
         self.end(stream.call)
         if not stream.is_looking_up:  # else it counts until that has ended
             stream.call.finish(OK)
 
     def stop(self) -> None:
         for stream in list(self._streams.values()):
-            self._end(stream)
+            self._finish_stream(stream)
 
     def _register(self, stream: TelemetryStream) -> None:
-        clients, sender, settings = self._context.clients, stream.sender, stream.settings
-        stream.needs, stream.group_key = [], None
+        """Note the client of the stream's latest settings. Raises `CallRefused`."""
+        stream.needs = []
+        stream.group_key = None
         self._detach(stream)
-        if not settings.HasField("subscription"):
-            topics = tuple(self._permitted(stream, settings.publishing.topics))
-            if topics:
-                stream.client = clients.seen(sender.user, sender.client_id, stream.call, None)
-                stream.client.streams += 1
-                clients.publish(stream.client, topics)
+        if stream.settings.HasField("subscription"):
+            self._register_consumer(stream)
+        else:
+            self._register_producer(stream)
+
+    def _register_producer(self, stream: TelemetryStream) -> None:
+        clients = self._context.clients
+        sender = stream.sender
+        topics = tuple(self._find_permitted_topics(stream, stream.settings.publishing.topics))
+        if topics:
+            stream.client = clients.seen(sender.user, sender.client_id, stream.call, None)
+            stream.client.streams += 1
+            clients.publish(stream.client, topics)
+
+    def _register_consumer(self, stream: TelemetryStream) -> None:
+        clients = self._context.clients
+        sender = stream.sender
+        wanted = stream.settings.subscription
+        group = read_group(wanted.group)
+        if not stream.note_need(on_group(SUB, group)):
             return
-        wanted = settings.subscription
-        group = group_of(wanted.group)
-        if not sender.may(need := on_group(SUB, group)):
-            return
-        stream.needs.append(need)
         client = clients.seen(sender.user, sender.client_id, stream.call, group)
-        if stream.is_first_settings and settings.client_type != pb.ClientType.SIMPLE_CONSUMER:
+        is_simple = stream.settings.client_type == pb.ClientType.SIMPLE_CONSUMER
+        if stream.is_first_settings and not is_simple:
             stream.is_restart = client.may_be_new_process
         stream.is_first_settings = False
         stream.client = client
@@ -146,19 +185,22 @@ class TelemetryCalls:
         if wanted.HasField("long_polling_timeout"):
             client.poll_s = milliseconds(wanted.long_polling_timeout) / 1_000
         for entry in wanted.subscriptions:
-            if sender.may(need := on_topic(SUB, topic := topic_of(entry.topic))):
-                stream.needs.append(need)
-                stream.group_key = stream.group_key or (group, topic)
-                clients.subscribe(client, topic, *filter_of(entry.expression))
+            topic = read_topic(entry.topic)
+            if stream.note_need(on_topic(SUB, topic)):
+                stream.group_key = stream.group_key or GroupAndTopic(group, topic)
+                given = read_filter(entry.expression)
+                clients.subscribe(client, topic, given.kind, given.expression)
 
-    def _permitted(self, stream: TelemetryStream, resources: Proto) -> Iterator[str]:
-        for topic in dict.fromkeys(map(topic_of, resources)):
-            if stream.sender.may(need := on_topic(PUB, topic)):
-                stream.needs.append(need)
+    def _find_permitted_topics(self, stream: TelemetryStream, resources: Proto) -> Iterator[str]:
+        for topic in dict.fromkeys(map(read_topic, resources)):
+            if stream.note_need(on_topic(PUB, topic)):
                 yield topic
 
     async def _look_up(self, stream: TelemetryStream) -> None:
-        """A consumer waits while the cluster is away: it would keep a wrong `fifo` for good."""
+        """Load what the settings need from the cluster, and send them.
+
+        While the cluster is away a consumer gets none, because it would keep a wrong `fifo`.
+        """
         if stream.is_restart and stream.client is not None:  # it receives only after our response
             stream.is_restart = False
             await self._context.clients.release_leases(stream.client)
@@ -169,25 +211,28 @@ class TelemetryCalls:
                 await self._context.facts.first_limit()
         except CallRefused as refusal:
             if refusal.code in NOT_FOUND and not stream.has_ended:
-                self._tell(stream, None)
+                self._send_settings_if_changed(stream, None)
         stream.is_looking_up = False
         if stream.has_ended:
             if stream.call.trailers is None:
                 stream.call.finish(OK)
         else:
-            self._follow(stream)
+            self._send_known_settings(stream)
 
-    def _follow(self, stream: TelemetryStream) -> None:
+    def _send_known_settings(self, stream: TelemetryStream) -> None:
         key = stream.group_key
         config = self._context.facts.groups.peek(key) if key else None
         if config or not key:
-            self._tell(stream, config)
+            self._send_settings_if_changed(stream, config)
 
-    def _tell(self, stream: TelemetryStream, config: SubscriptionGroupConfig | None) -> None:
-        facts = (config, self._context.facts.body_bytes_max)
-        if facts != stream.told:
-            stream.told, status = facts, pb.Status(code=StatusCode.OK)
-            settings = completed(stream.settings, *facts)
+    def _send_settings_if_changed(
+        self, stream: TelemetryStream, config: SubscriptionGroupConfig | None
+    ) -> None:
+        facts = SettingsFacts(config, self._context.facts.body_bytes_max)
+        if facts != stream.sent_facts:
+            stream.sent_facts = facts
+            status = pb.Status(code=StatusCode.OK)
+            settings = complete_settings(stream.settings, facts.group, facts.body_bytes_max)
             stream.call.send(pb.TelemetryCommand(status=status, settings=settings))
 
     async def run(self) -> None:
@@ -207,13 +252,13 @@ class TelemetryCalls:
             if stream.settings is not None:
                 self._take_settings(stream)
         elif not stream.sender.may(*stream.needs):
-            self._end(stream)
+            self._finish_stream(stream)
         elif stream.settings is not None:
             stream.sweeps += 1
             is_node = stream.settings.user_agent.language == pb.Language.NODE_JS
             if is_node and stream.sweeps <= REPEATS:
-                stream.told = None
-            self._follow(stream)
+                stream.sent_facts = None
+            self._send_known_settings(stream)
 
     def on_request(self, address: str, command: Command) -> Command | None:
         """Serve a broker's request."""
@@ -241,7 +286,11 @@ class TelemetryCalls:
                 message = pb.TelemetryCommand()
                 check = message.recover_orphaned_transaction_command
                 to_client(check.message, record, record.topic)
-                where = header.tran_state_table_offset, header.commit_log_offset
-                check.transaction_id = str(TransactionId(*where, header.bname or ""))
+                transaction_id = TransactionId(
+                    offset=header.tran_state_table_offset,
+                    position=header.commit_log_offset,
+                    broker_name=header.bname or "",
+                )
+                check.transaction_id = str(transaction_id)
                 stream.call.send(message)
                 return

@@ -15,15 +15,19 @@ import msgspec
 from broker_trio.proxy.status import CallRefused, StatusCode
 
 _HANDLE: Final = re.compile(
-    r"1 ([ps]) ([012]) (\d{1,9}) (\d{1,18}) (\d{1,9}) (\d{1,18}) (.{1,255})", re.ASCII
+    r"1 (?P<kind>[ps]) (?P<retry>[012]) (?P<queue>\d{1,9}) (?P<offset>\d{1,18}) "
+    r"(?P<attempt>\d{1,9}) (?P<pop_time>\d{1,18}) (?P<broker>.{1,255})",
+    re.ASCII,
 )
-_TRANSACTION: Final = re.compile(r"1 (\d{1,18}) (\d{1,18}) (.{1,255})", re.ASCII)
+_TRANSACTION: Final = re.compile(
+    r"1 (?P<offset>\d{1,18}) (?P<position>\d{1,18}) (?P<broker>.{1,255})", re.ASCII
+)
 
 
 class ReceiptHandle(msgspec.Struct, frozen=True, gc=False):
     """One delivery of a message. It never changes and does not expire.
 
-    By `pop_time` a new master knows a handle of an offset that it has given out again.
+    After a failover the offset may be another message's. The new master tells that by `pop_time`.
     """
 
     is_push: bool
@@ -35,8 +39,9 @@ class ReceiptHandle(msgspec.Struct, frozen=True, gc=False):
     broker_name: str
 
     def __str__(self) -> str:
-        is_push, retry, queue, offset, attempt, time, broker = msgspec.structs.astuple(self)
-        return f"1 {'p' if is_push else 's'} {retry} {queue} {offset} {attempt} {time} {broker}"
+        kind = "p" if self.is_push else "s"
+        lease = f"{self.retry} {self.queue_id} {self.offset} {self.attempt} {self.pop_time}"
+        return f"1 {kind} {lease} {self.broker_name}"
 
 
 def read_handle(text: str) -> ReceiptHandle:
@@ -45,9 +50,15 @@ def read_handle(text: str) -> ReceiptHandle:
     if found is None:
         problem = f"{text[:80]!r} is no receipt handle of a broker-trio proxy"
         raise CallRefused(StatusCode.INVALID_RECEIPT_HANDLE, problem)
-    kind, retry, queue_id, offset, attempt, pop_time, broker = found.groups()
-    numbers = int(queue_id), int(offset), int(attempt), int(pop_time)
-    return ReceiptHandle(kind == "p", retry, *numbers, broker)
+    return ReceiptHandle(
+        is_push=found["kind"] == "p",
+        retry=found["retry"],
+        queue_id=int(found["queue"]),
+        offset=int(found["offset"]),
+        attempt=int(found["attempt"]),
+        pop_time=int(found["pop_time"]),
+        broker_name=found["broker"],
+    )
 
 
 class TransactionId(msgspec.Struct, frozen=True, gc=False):
@@ -67,4 +78,4 @@ def read_transaction_id(text: str) -> TransactionId:
     if found is None:
         problem = f"{text[:80]!r} is no transaction id of a broker-trio proxy"
         raise CallRefused(StatusCode.INVALID_TRANSACTION_ID, problem)
-    return TransactionId(int(found[1]), int(found[2]), found[3])
+    return TransactionId(int(found["offset"]), int(found["position"]), found["broker"])

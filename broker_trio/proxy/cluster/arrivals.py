@@ -31,12 +31,20 @@ class PopTarget(NamedTuple):
     is_ordered: bool
 
 
+class WatchedSource(NamedTuple):
+    """The receives that share one notification request."""
+
+    broker_name: str
+    target: PopTarget
+
+
 @final
 class WaitingReceive:
     """`brokers` are those whose masters have woken it."""
 
     def __init__(self, until: float) -> None:
-        self.until, self.woken = until, trio.Event()
+        self.until = until
+        self.woken = trio.Event()
         self.brokers: list[str] = []
 
 
@@ -46,26 +54,28 @@ class MessageArrivals:
 
     def __init__(self, masters: BrokerMasters, tasks: TaskPool) -> None:
         self.is_stopping = False
-        self._masters, self._tasks = masters, tasks
-        self._waiting: dict[tuple[str, PopTarget], dict[WaitingReceive, None]] = {}
+        self._masters = masters
+        self._tasks = tasks
+        self._waiting: dict[WatchedSource, dict[WaitingReceive, None]] = {}
         self._scopes: set[trio.CancelScope] = set()
 
     async def wait(
         self, call: GrpcCall, brokers: Sequence[str], target: PopTarget, until: float
     ) -> list[str]:
         """The broker to pop at; none at `until`, at a stop, or when the call is lost."""
-        waiting, keys = WaitingReceive(until), [(name, target) for name in brokers]
-        for key in keys:
-            if key not in self._waiting:
-                self._waiting[key] = {}
-                self._tasks.run(self._watch, *key)
-            self._waiting[key][waiting] = None
+        waiting = WaitingReceive(until)
+        sources = [WatchedSource(name, target) for name in brokers]
+        for source in sources:
+            if source not in self._waiting:
+                self._waiting[source] = {}
+                self._tasks.run(self._watch, source)
+            self._waiting[source][waiting] = None
         call.on_lost = waiting.woken.set
         with trio.move_on_at(until):
             await waiting.woken.wait()
         call.on_lost = None
-        for key in keys:
-            self._waiting.get(key, {}).pop(waiting, None)
+        for source in sources:
+            self._waiting.get(source, {}).pop(waiting, None)
         return waiting.brokers
 
     def stop(self) -> None:
@@ -77,23 +87,26 @@ class MessageArrivals:
         for scope in self._scopes:
             scope.cancel()
 
-    async def _watch(self, broker_name: str, target: PopTarget) -> None:
-        receives = self._waiting[broker_name, target]
+    async def _watch(self, source: WatchedSource) -> None:
+        """Wake the oldest receive each time that the master has a message, until none waits."""
+        receives = self._waiting[source]
         with trio.CancelScope() as scope:
             self._scopes.add(scope)
             while receives and not self.is_stopping:
-                poll_s = min(max(next(reversed(receives)).until - trio.current_time(), 0), POLL_S)
-                if await self._has_message(broker_name, target, poll_s) and receives:
+                newest = next(reversed(receives))
+                poll_s = min(max(newest.until - trio.current_time(), 0), POLL_S)
+                has_message = await self._poll_master(source.broker_name, source.target, poll_s)
+                if has_message and receives:
                     waiting = next(iter(receives))
                     del receives[waiting]
-                    waiting.brokers.append(broker_name)
+                    waiting.brokers.append(source.broker_name)
                     waiting.woken.set()
                     await trio.sleep(POP_FIRST_S)
         self._scopes.remove(scope)
-        del self._waiting[broker_name, target]
+        del self._waiting[source]
 
-    async def _has_message(self, broker_name: str, target: PopTarget, poll_s: float) -> bool:
-        """True for a refusal as well: the pop then gets it, and passes it on."""
+    async def _poll_master(self, broker_name: str, target: PopTarget, poll_s: float) -> bool:
+        """Whether a pop is worth it. It is after a refusal too: the pop passes that on."""
         header = NotificationRequestHeader(
             consumer_group=target.group,
             topic=target.topic,

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 import trio
 
@@ -43,6 +43,13 @@ LANGUAGES: Final = {
     "GOLANG": LanguageCode.GO,
     "HTTP": LanguageCode.NODE_JS,  # as that client calls itself
 }
+
+
+class ClientKey(NamedTuple):
+    """Identifies a client. `user` is its account, or empty."""
+
+    user: str
+    client_id: str
 
 
 @final
@@ -84,9 +91,15 @@ class KnownClient:
     def keep_for(self, seconds: float) -> None:
         self.named_until = max(self.named_until, trio.current_time() + seconds)
 
-    def described(self) -> ProxyClient:
-        subscriptions, peer = list(self.subscriptions.values()), self.connection.peer_address
-        return ProxyClient(self.id, peer, self.language, self.group, subscriptions, [*self.topics])
+    def describe(self) -> ProxyClient:
+        return ProxyClient(
+            client_id=self.id,
+            address=self.connection.peer_address,
+            language=self.language,
+            group=self.group,
+            subscriptions=list(self.subscriptions.values()),
+            topics=list(self.topics),
+        )
 
 
 @final
@@ -95,24 +108,27 @@ class ClientRoll:
 
     def __init__(self, masters: BrokerMasters) -> None:
         self._masters = masters
-        self._clients: dict[tuple[str, str], KnownClient] = {}
+        self._clients: dict[ClientKey, KnownClient] = {}
         self._entries = Counter[CallCarrier]()  # by connection; counted anew at each change
         self._shares = TenantShares()
         self._is_changed = False
         self._parts = 0  # the most that a master may still have
 
     def get(self, user: str, client_id: str) -> KnownClient | None:
-        return self._clients.get((user, client_id))
+        return self._clients.get(ClientKey(user, client_id))
 
     def seen(self, user: str, client_id: str, call: GrpcCall, group: str | None) -> KnownClient:
         """Note a sign of life. Raises `CallRefused`."""
-        client = self._clients.get((user, client_id))
+        key = ClientKey(user, client_id)
+        client = self._clients.get(key)
         if client is None:
             client = KnownClient(client_id, call)
             self._take_room(client, 1)
-            self._clients[user, client_id] = client
+            self._clients[key] = client
         if client.group != group:
-            client.group, client.subscriptions, self._is_changed = group, {}, True
+            client.group = group
+            client.subscriptions = {}
+            self._is_changed = True
         if not call.is_lost:
             client.connection = call.connection
             client.is_cut = False
@@ -134,26 +150,27 @@ class ClientRoll:
             self.name_soon()
 
     def subscribe(self, client: KnownClient, topic: str, kind: str, expression: str) -> None:
-        """Raises `CallRefused`."""
-        old, shown = client.subscriptions.get(topic), expression[:SHOWN_CHARS_MAX]
+        """Note a consumer's topic and filter. Raises `CallRefused` if there is no room."""
+        old = client.subscriptions.get(topic)
+        shown = expression[:SHOWN_CHARS_MAX]
         if old is None or (old.expression_type, old.sub_string) != (kind, shown):
-            self._take_room(client, old is None)
+            self._take_room(client, 1 if old is None else 0)
             client.subscriptions[topic] = SubscriptionData(topic, shown, expression_type=kind)
 
     def publish(self, client: KnownClient, topics: tuple[str, ...]) -> None:
-        """Raises `CallRefused`."""
+        """Replace a producer's topics. Raises `CallRefused` if there is no room."""
         topics = topics[:PART_ENTRIES_MAX]  # or a broker would refuse its whole part
         if topics != client.topics:
             self._take_room(client, len(topics) - len(client.topics))
             client.topics = topics
 
     def remove(self, user: str, client_id: str) -> None:
-        if self._clients.pop((user, client_id), None):
+        if self._clients.pop(ClientKey(user, client_id), None):
             self._is_changed = True
 
     async def release_leases(self, client: KnownClient) -> None:
         """Tell every master that a new process has this client's id."""
-        body = ProxyClients(part=NO_PART, restarted=[client.described()])
+        body = ProxyClients(part=NO_PART, restarted=[client.describe()])
         deadline = trio.current_time() + RESPONSE_S
 
         async def tell(broker_name: str) -> None:
@@ -196,12 +213,13 @@ class ClientRoll:
             await trio.sleep(TICK_S)
             now = trio.current_time()
             if self._is_changed or now >= due:
-                self._is_changed, due = False, now + NAME_S
+                self._is_changed = False
+                due = now + NAME_S
                 self._drop_gone(now)
-                bodies = self._bodies()
+                bodies = self._split_into_parts()
                 async with trio.open_nursery() as nursery:
                     for name in self._masters.names() if bodies else ():
-                        nursery.start_soon(self._name, name, bodies)
+                        nursery.start_soon(self._send_list, name, bodies)
 
     def _drop_gone(self, now: float) -> None:
         self._entries = Counter()
@@ -213,7 +231,7 @@ class ClientRoll:
                 self._entries[client.connection] += client.entries
                 self._shares.add(client.tenant, client.entries)
 
-    def _bodies(self) -> list[ProxyClients]:
+    def _split_into_parts(self) -> list[ProxyClients]:
         """The list in parts, and an empty one for each part that is no longer needed."""
         parts: list[list[ProxyClient]] = []
         entries = PART_ENTRIES_MAX
@@ -221,16 +239,18 @@ class ClientRoll:
             if entries >= PART_ENTRIES_MAX or len(parts[-1]) == PROXY_CLIENTS_MAX:
                 parts.append([])
                 entries = 0
-            parts[-1].append(client.described())
+            parts[-1].append(client.describe())
             entries += client.entries
-        unneeded, self._parts = self._parts - len(parts), len(parts)
-        parts += [[]] * unneeded
+        unneeded = self._parts - len(parts)
+        self._parts = len(parts)
+        parts.extend([] for _ in range(unneeded))
         return [ProxyClients(clients, number) for number, clients in enumerate(parts)]
 
-    async def _name(self, broker_name: str, parts: list[ProxyClients]) -> None:
+    async def _send_list(self, broker_name: str, parts: list[ProxyClients]) -> None:
         with suppress(MasterAway):  # the next list follows, at once on a new connection
             for part in parts:
-                deadline, body = trio.current_time() + RESPONSE_S, partial(encode_body, part)
+                deadline = trio.current_time() + RESPONSE_S
+                body = partial(encode_body, part)
                 await self._masters.attempt(
                     broker_name, RequestCode.PROXY_CLIENTS, None, deadline, body
                 )

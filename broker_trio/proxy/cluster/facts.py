@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import count
+from operator import attrgetter
 from typing import Final, NamedTuple, final
 
 import trio
@@ -31,6 +32,27 @@ ABSENT_S: Final = 300.0  # a broker that no nameserver knows stays in a route fo
 ASIDE_S: Final = 1.0  # for a request that a load can do without
 
 
+class GroupAndTopic(NamedTuple):
+    """A consumer group, and a topic that it consumes."""
+
+    group: str
+    topic: str
+
+
+class BrokerQueue(NamedTuple):
+    """One queue of a topic."""
+
+    broker_name: str
+    queue_id: int
+
+
+class BrokerResponse(NamedTuple):
+    """A response, and the broker whose master has sent it."""
+
+    broker_name: str
+    command: Command
+
+
 @final
 class KnownTopic:
     """A topic's queues, sorted by broker name. `type` is empty if it accepts all types."""
@@ -42,19 +64,28 @@ class KnownTopic:
         absent: dict[str, float],
         turns: Iterator[int],
     ) -> None:
-        """`absent`: since when no nameserver knows a broker. `turns` counts its sends."""
+        """`absent` says since when no nameserver knows a broker. `turns` counts the sends."""
         self.brokers = {one.broker_name: one for one in sorted(brokers, key=_name_of)}
-        self.type, self.absent = kind, absent
+        self.type = kind
+        self.absent = absent
         self.readable = [
             name for name, one in self.brokers.items() if one.readable and one.read_queue_nums
         ]
         self.write_queues = [
-            (name, queue_id)
+            BrokerQueue(name, queue_id)
             for name, one in self.brokers.items()
-            for queue_id in range(one.write_queue_nums if one.writable else 0)
+            if one.writable
+            for queue_id in range(one.write_queue_nums)
         ]
-        self.in_turns = sorted(self.write_queues, key=lambda queue: queue[::-1])
+        self._in_turns = sorted(self.write_queues, key=attrgetter("queue_id", "broker_name"))
         self.turns = turns
+
+    def accepts(self, message_type: str) -> bool:
+        return self.type in ("", message_type)
+
+    def take_turn(self) -> BrokerQueue:
+        """The queue for the next send. The brokers alternate: 0 of a, 0 of b, 1 of a, and so on."""
+        return self._in_turns[next(self.turns) % len(self._in_turns)]
 
 
 def _name_of(data: QueueData) -> str:
@@ -70,13 +101,15 @@ class BrokerFacts(NamedTuple):
 
 @final
 class ClusterFacts:
-    """`topics` by name; `groups` by group and topic, whose masters are asked."""
+    """Caches `topics` by name, and `groups` by the group and a topic whose masters know it."""
 
     def __init__(self, masters: BrokerMasters, nameservers: Sequence[str], tasks: TaskPool) -> None:
-        self._masters, self._nameservers = masters, Nameservers(masters.calls, nameservers)
+        self._masters = masters
+        self._nameservers = Nameservers(masters.calls, nameservers)
         self.topics = FactCache(self._load_topic, tasks, masters.now)
         self.groups = FactCache(self._load_group, tasks, masters.now)
-        self.body_bytes_max, self._has_limit = BODY_BYTES, False
+        self.body_bytes_max = BODY_BYTES
+        self._has_limit = False
         self._brokers = FactCache(self._load_broker, tasks, masters.now)
 
     def refresh(self) -> None:
@@ -103,12 +136,12 @@ class ClusterFacts:
 
     async def _ask_any(
         self, names: Iterable[str], code: RequestCode, header: Ext, deadline: float
-    ) -> tuple[str, Command]:
+    ) -> BrokerResponse:
         """The response of the first of these brokers that has a master."""
 
-        async def attempt() -> tuple[str, Command]:
+        async def attempt() -> BrokerResponse:
             name = min(names, key=self._masters.is_avoided)
-            return name, await self._masters.attempt(name, code, header, deadline)
+            return BrokerResponse(name, await self._masters.attempt(name, code, header, deadline))
 
         return await self._masters.retry(attempt, deadline)
 
@@ -129,24 +162,28 @@ class ClusterFacts:
             raise CallRefused(code, f"topic {topic} has no queue at a broker {name!r}")
 
     async def _load_topic(self, topic: str, old: KnownTopic | None, deadline: float) -> KnownTopic:
-        brokers, now = await self._route(topic), self._masters.now()
+        brokers = await self._load_route(topic)
+        now = self._masters.now()
         absent: dict[str, float] = {}
-        for name, data in old.brokers.items() if old else ():
-            since = old.absent.get(name, now) if old else now
-            if name not in brokers and now - since < ABSENT_S and await self._may_have(name, topic):
-                brokers[name], absent[name] = data, since
+        if old is not None:
+            for name, data in old.brokers.items():
+                since = old.absent.get(name, now)
+                is_newly_absent = name not in brokers and now - since < ABSENT_S
+                if is_newly_absent and await self._may_have(name, topic):
+                    brokers[name] = data
+                    absent[name] = since
         if not brokers:
             advice = shlex.join(["broker-trio", "topic", "create", topic])
             raise CallRefused(StatusCode.TOPIC_NOT_FOUND, f"topic {topic} does not exist: {advice}")
         try:
-            kind = await self._type_of(topic, brokers, max(deadline, now + ASIDE_S))
+            kind = await self._load_type(topic, brokers, max(deadline, now + ASIDE_S))
         except MasterAway:
             if old is None:
                 raise
             kind = old.type
         return KnownTopic(brokers.values(), kind, absent, old.turns if old else count())
 
-    async def _route(self, topic: str) -> dict[str, QueueData]:
+    async def _load_route(self, topic: str) -> dict[str, QueueData]:
         try:
             route = await self._nameservers.route(topic)
         except NoRoute:
@@ -159,13 +196,14 @@ class ClusterFacts:
 
     async def _may_have(self, name: str, topic: str) -> bool:
         """A broker that restarts leaves the route. Ordered sends must not move meanwhile."""
-        code, deadline = RequestCode.GET_TOPIC_CONFIG, trio.current_time() + ASIDE_S
+        code = RequestCode.GET_TOPIC_CONFIG
+        deadline = trio.current_time() + ASIDE_S
         with suppress(MasterAway):
             response = await self._masters.attempt(name, code, {"topic": topic}, deadline)
             return response.code != ResponseCode.TOPIC_NOT_EXIST
         return True
 
-    async def _type_of(self, topic: str, brokers: Iterable[str], deadline: float) -> str:
+    async def _load_type(self, topic: str, brokers: Iterable[str], deadline: float) -> str:
         code = RequestCode.GET_TOPIC_CONFIG
         name, response = await self._ask_any(sorted(brokers), code, {"topic": topic}, deadline)
         if response.code:
@@ -177,38 +215,53 @@ class ClusterFacts:
     # -- groups -----------------------------------------------------------------------------------
 
     async def _load_group(
-        self, key: tuple[str, str], _old: object, deadline: float
+        self, names: GroupAndTopic, _old: object, deadline: float
     ) -> SubscriptionGroupConfig:
         """Create the group where it is missing: a pop would do that too, but never as ordered."""
-        group, topic = key
-        facts = await self.topics.get(topic, deadline)
-        code, header = RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG, dict[str, str | int](group=group)
-        responses = dict([await self._ask_any(facts.brokers, code, header, deadline)])
-        for name in facts.brokers:
-            if name not in responses:
-                with suppress(MasterAway):
-                    until = trio.current_time() + ASIDE_S
-                    responses[name] = await self._masters.attempt(name, code, header, until)
-        config, lacking = None, []
-        for name, response in responses.items():
+        group = names.group
+        facts = await self.topics.get(names.topic, deadline)
+        found = None
+        lacking = []
+        for name, response in await self._ask_for_group(group, facts, deadline):
             if response.code == ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST:
                 lacking.append(name)
             elif response.code:
                 raise refusal_of(name, response)
-            elif config is None:
-                config = decode_body(response.body, response.serialize, SubscriptionGroupConfig)
-        new = config or SubscriptionGroupConfig(group, consume_message_orderly=facts.type == "FIFO")
-        created = [await self._create(name, new, deadline) for name in lacking]
-        if config is None and not any(created):
+            elif found is None:
+                found = decode_body(response.body, response.serialize, SubscriptionGroupConfig)
+        is_fifo = facts.type == "FIFO"
+        config = found or SubscriptionGroupConfig(group, consume_message_orderly=is_fifo)
+        created = [await self._create_group(name, config, deadline) for name in lacking]
+        if found is None and not any(created):
             advice = shlex.join(["broker-trio", "group", "create", group])
             text = f"group {group} does not exist: {advice}"
             raise CallRefused(StatusCode.CONSUMER_GROUP_NOT_FOUND, text)
-        return new
+        return config
 
-    async def _create(self, name: str, config: SubscriptionGroupConfig, deadline: float) -> bool:
+    async def _ask_for_group(
+        self, group: str, facts: KnownTopic, deadline: float
+    ) -> list[BrokerResponse]:
+        """The responses of one of the topic's brokers, and of all others that respond soon."""
+        code = RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG
+        header: Ext = {"group": group}
+        first = await self._ask_any(facts.brokers, code, header, deadline)
+        responses = [first]
+        for name in facts.brokers:
+            if name != first.broker_name:
+                with suppress(MasterAway):
+                    until = trio.current_time() + ASIDE_S
+                    response = await self._masters.attempt(name, code, header, until)
+                    responses.append(BrokerResponse(name, response))
+        return responses
+
+    async def _create_group(
+        self, name: str, config: SubscriptionGroupConfig, deadline: float
+    ) -> bool:
+        """Create the group at one broker. Returns False if that broker creates no groups."""
         if not (await self._load_broker(name, None, deadline)).creates_groups:
             return False
-        code, body = RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, partial(encode_body, config)
+        code = RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP
+        body = partial(encode_body, config)
         response = await self._masters.ask(name, code, None, deadline, body)
         if response.code:
             raise refusal_of(name, response)

@@ -8,7 +8,7 @@ import trio
 
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.message import OUR_DLQ_CAUSE
-from broker_trio.proxy.calls import receive
+from broker_trio.proxy.calls import delivery
 from broker_trio.proxy.cluster.masters import BrokerMasters
 from broker_trio.proxy.grpc.schema import pb
 from broker_trio.sim.scenarios.proxy import requests
@@ -194,7 +194,7 @@ async def test_pop_whose_response_comes_too_late_is_given_back(rig):
 
 
 async def test_messages_beyond_the_size_of_a_response_come_with_the_next(rig, monkeypatch):
-    monkeypatch.setattr(receive, "RESPONSE_BYTES", 100_000)
+    monkeypatch.setattr(delivery, "RESPONSE_BYTES", 100_000)
     caller = await rig.caller()
     for name in "abc":
         await caller.send(name, bytes(80_000), message_group="ada")

@@ -1,0 +1,110 @@
+"""Responds to a receive with popped messages, and gives back those that its client never reads.
+
+A client may be unable to read a large message, and then drops the whole response. So a large one
+travels alone, and its loss counts as a failed attempt.
+"""
+
+from functools import partial
+from typing import Final, NamedTuple, final
+
+from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.proxy.calls.context import OK, CallContext
+from broker_trio.proxy.calls.leases import fail_delivery, give_back
+from broker_trio.proxy.calls.messages import to_client
+from broker_trio.proxy.calls.tokens import ReceiptHandle
+from broker_trio.proxy.cluster.facts import GroupAndTopic
+from broker_trio.proxy.grpc.call import GrpcCall
+from broker_trio.proxy.grpc.schema import Proto, pb, set_time
+from broker_trio.proxy.status import StatusCode
+from broker_trio.runtime.seams import Clock
+from broker_trio.wire.pop.handles import PoppedMessage
+
+RESPONSE_BYTES: Final = 16 << 20  # unpacked bodies; the messages behind them are given back
+LARGE_BODY_BYTES: Final = 1 << 20  # gRPC's default limit is 4 MiB, and slow links reach less
+
+
+class FilledResponses(NamedTuple):
+    """One gRPC response for each message, and the size of all their bodies."""
+
+    responses: list[Proto]
+    body_bytes: int
+
+
+@final
+class MessageDelivery:
+    """Finishes the receives that have found messages."""
+
+    def __init__(self, context: CallContext, clock: Clock) -> None:
+        self._context = context
+        self._clock = clock
+
+    def respond(
+        self,
+        call: GrpcCall,
+        names: GroupAndTopic,
+        config: SubscriptionGroupConfig,
+        popped: list[PoppedMessage],
+        invisible_ms: int,
+        *,
+        is_push: bool,
+    ) -> None:
+        """Send as many of the messages as one call may carry, and give the others back."""
+        context = self._context
+        handles = [make_handle(one, is_push=is_push) for one in popped]
+        filled = _fill_responses(names.topic, popped, handles, invisible_ms)
+        sent = handles[: len(filled.responses)]
+        unsent = handles[len(sent) :]
+        if unsent:
+            context.tasks.run(give_back, context, names, unsent)
+        context.stats.messages_out += len(sent)
+
+        if len(sent) == 1 and filled.body_bytes > LARGE_BODY_BYTES and not call.is_lost:
+            size = filled.body_bytes
+            cause = f"a gRPC client did not read a body of {size} bytes: raise its size limit"
+            attempts_max = max(config.retry_max_times, 0) + 1
+            on_lost = partial(fail_delivery, context, names, sent[0], attempts_max, cause)
+        else:
+            on_lost = partial(give_back, context, names, sent)
+        call.on_lost = lambda: context.tasks.run(on_lost)
+
+        first = pb.ReceiveMessageResponse(status=pb.Status(code=StatusCode.OK))
+        last = pb.ReceiveMessageResponse()
+        set_time(last.delivery_timestamp, self._clock.wall_ms())
+        call.finish(OK, first, *filled.responses, last)
+
+
+def make_handle(popped: PoppedMessage, *, is_push: bool) -> ReceiptHandle:
+    return ReceiptHandle(
+        is_push=is_push,
+        retry=popped.handle.retry,
+        queue_id=popped.handle.queue_id,
+        offset=popped.handle.offset,
+        attempt=popped.attempt,
+        pop_time=popped.handle.pop_time,
+        broker_name=popped.handle.broker_name,
+    )
+
+
+def _fill_responses(
+    topic: str, popped: list[PoppedMessage], handles: list[ReceiptHandle], invisible_ms: int
+) -> FilledResponses:
+    """Convert the first messages, as many as one call may carry."""
+    responses: list[Proto] = []
+    total_bytes = 0
+    for one, handle in zip(popped, handles, strict=True):
+        response = pb.ReceiveMessageResponse()
+        body_bytes = to_client(response.message, one.message, topic)
+        is_large = body_bytes > LARGE_BODY_BYTES
+        if is_large and responses:
+            break
+        system = response.message.system_properties
+        system.queue_id = handle.queue_id
+        system.queue_offset = handle.offset
+        system.receipt_handle = str(handle)
+        system.delivery_attempt = handle.attempt
+        set_time(system.invisible_duration, invisible_ms)
+        responses.append(response)
+        total_bytes += body_bytes
+        if is_large or total_bytes >= RESPONSE_BYTES:
+            break
+    return FilledResponses(responses, total_bytes)
