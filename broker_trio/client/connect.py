@@ -107,7 +107,8 @@ class Client:
     """
 
     def __init__(self, nameservers: Sequence[str], options: Options) -> None:
-        self.nameservers, self.options = tuple(nameservers), options
+        self.nameservers = tuple(nameservers)
+        self.options = options
         self._session: ClientSession | None = None
         self._transactions: ClientTransactions | None = None
         self._producer: Producer | None = None
@@ -131,7 +132,8 @@ class Client:
             raise ClientClosed("this client is already open; call connect again for another one")
         session = ClientSession(self.nameservers, self.options)
         await session.__aenter__()
-        self._session, self._requester = session, None
+        self._session = session
+        self._requester = None
         if self.options.message_traces:
             from broker_trio.client.trace_writer import TraceWriter  # noqa: PLC0415
 
@@ -147,14 +149,18 @@ class Client:
         trace: TracebackType | None,
     ) -> bool | None:
         """Subscriptions end first: handlers of their messages may still use the client."""
-        session, consumers = self._session, self._consumers
+        session = self._session
+        consumers = self._consumers
         if session is None:
             raise ClientClosed("the client is not open: use async with connect(…) as mq")
         try:
             if consumers is not None:
                 await consumers.end_all(calm=error is None or isinstance(error, Exception))
         finally:
-            self._session = self._producer = self._transactions = self._consumers = None
+            self._session = None
+            self._producer = None
+            self._transactions = None
+            self._consumers = None
             swallowed = await session.__aexit__(kind, error, trace)
         return swallowed
 
@@ -172,7 +178,8 @@ class Client:
 
     async def close(self) -> None:
         """Close a client that `start` opened. Closing it again does nothing."""
-        context, self._context = self._context, None
+        context = self._context
+        self._context = None
         if context is not None:
             await context.leave()
 

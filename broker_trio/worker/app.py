@@ -93,7 +93,8 @@ class Worker:
             )
         if self._run is not None:
             raise InvalidArgument("the worker is running already")
-        run = self._run = _WorkerRun(mq, self.groups.values(), self._lifespan, drain_s)
+        run = _WorkerRun(mq, self.groups.values(), self._lifespan, drain_s)
+        self._run = run
         start_root_task(run.main)
         try:
             await run.started.wait()
@@ -103,7 +104,8 @@ class Worker:
             run.stop()
             with anyio.CancelScope(shield=True):
                 await run.ended.wait()
-            self._run, self.abandoned = None, run.abandoned
+            self._run = None
+            self.abandoned = run.abandoned
             if run.error is not None:
                 raise run.error
 
@@ -143,13 +145,16 @@ class _WorkerRun:
     def __init__(
         self, mq: Client, groups: Iterable[HandlerGroup], lifespan: Lifespan, drain_s: float | None
     ) -> None:
-        self._mq, self._lifespan = mq, lifespan
+        self._mq = mq
+        self._lifespan = lifespan
         self.subscriptions = {group: group.subscribe(mq, drain_s) for group in groups}
         self.problem = "starting"
         self.abandoned = 0
         self.error: BaseException | None = None
-        self.started, self.ended = anyio.Event(), anyio.Event()
-        self._stop, self._scope = anyio.Event(), anyio.CancelScope()
+        self.started = anyio.Event()
+        self.ended = anyio.Event()
+        self._stop = anyio.Event()
+        self._scope = anyio.CancelScope()
         self._is_consuming = False
 
     def stop(self) -> None:
@@ -182,13 +187,13 @@ class _WorkerRun:
             joined = {group: anyio.Event() for group in self.subscriptions}
             for group, subscription in self.subscriptions.items():
                 tasks.start_soon(self._consume, group, subscription, joined[group])
-            tasks.start_soon(self._watch, joined.values())
+            tasks.start_soon(self._watch_cluster, joined.values())
             await self._stop.wait()
-            LOG.info("stopping, with %d messages in handlers", self._in_flight())
+            LOG.info("stopping, with %d messages in handlers", self._count_in_flight())
             async with anyio.create_task_group() as closing:
                 for subscription in self.subscriptions.values():
                     closing.start_soon(subscription.close)
-            self.abandoned = self._in_flight()
+            self.abandoned = self._count_in_flight()
             if self.abandoned:
                 LOG.warning(
                     "%d handlers still ran after the drain time; their messages will be "
@@ -197,7 +202,7 @@ class _WorkerRun:
                 )
             tasks.cancel_scope.cancel()
 
-    def _in_flight(self) -> int:
+    def _count_in_flight(self) -> int:
         return sum(one.in_flight for group in self.subscriptions for one in group.stats)
 
     async def _consume(
@@ -207,7 +212,7 @@ class _WorkerRun:
             joined.set()
             await subscription.each(group.dispatcher(self._mq))
 
-    async def _watch(self, joined: Iterable[anyio.Event]) -> None:
+    async def _watch_cluster(self, joined: Iterable[anyio.Event]) -> None:
         """Keep `problem` current, and log its changes."""
         for event in joined:
             await event.wait()

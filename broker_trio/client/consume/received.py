@@ -29,7 +29,9 @@ class Received:
 
     def __init__(self, record: MessageExt, broker_name: str, *, failed: int = 0) -> None:
         """`failed`: attempts in this process, which the broker does not count."""
-        self.record, self._broker_name, self._failed = record, broker_name, failed
+        self.record = record
+        self._broker_name = broker_name
+        self._failed = failed
         self._body: bytes | None = None
 
     @property

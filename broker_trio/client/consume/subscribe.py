@@ -5,7 +5,8 @@
             rebalance every 20 s, when a broker reports a change of members, on each new route
     leave   stop reading ─▶ wait for handlers ─▶ commit ─▶ unlock ─▶ unregister
 
-In mode pop a member has all queues, `Pollers` read them, and leaving gives messages back.
+`PulledQueues` fetches the messages. In mode pop a member has all queues, `Pollers` fetch the
+messages, and leaving gives them back.
 
 Closing the client ends its subscriptions in the same way, from another task: loops over messages
 end, and a subscription that is just being entered hands out none. After a cancellation a
@@ -13,11 +14,11 @@ subscription does not wait for handlers, and unregisters within the client's `le
 Unsettled messages then go to another member.
 """
 
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
-from typing import Any, Final, Protocol, Self, final
+from typing import Final, Protocol, Self, final
 
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
@@ -36,15 +37,11 @@ from broker_trio.client.consume.queues.delivered import Delivered
 from broker_trio.client.consume.queues.handler_gate import HandlerGate
 from broker_trio.client.consume.queues.handover import QueueHandover
 from broker_trio.client.consume.queues.in_flight import InFlightMessages
-from broker_trio.client.consume.queues.lock_renewal import LockKeeper
 from broker_trio.client.consume.queues.offsets import MemberOffsets
-from broker_trio.client.consume.queues.process_queue import ProcessQueue
-from broker_trio.client.consume.queues.queue_puller import QueuePuller
-from broker_trio.client.consume.rebalance import change
+from broker_trio.client.consume.queues.pulled_queues import BackgroundTask, PulledQueues
 from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.consume.tag_filter import TagFilter
 from broker_trio.client.consume.workers import HandlerWorkers
-from broker_trio.client.consumer_events import LockLost
 from broker_trio.client.errors import (
     AccessRefused,
     BrokerRefused,
@@ -99,21 +96,28 @@ class Subscription:
         self, session: ClientSession, consumers: SubscriptionRegistry, options: ConsumerOptions
     ) -> None:
         self.options = options
-        self._session, self._consumers = session, consumers
+        self._session = session
+        self._consumers = consumers
         self._member = Membership(session, options)
         self._offsets = MemberOffsets(self._member)
         self._handover = QueueHandover(self._member) if options.hands_over else None
         self._assignment = Assignment(self._member, self._handover)
-        self._locks = LockKeeper(self._member, self._lock_lost)
+        self._pulled = PulledQueues(
+            self._member,
+            self._offsets,
+            self._assignment,
+            self._handover,
+            self._start_soon,
+            self.nudge,
+        )
         self._leases: HeldLeases | None = None
         self._pollers: Pollers | None = None
         if options.pops:
             self._leases = HeldLeases(self._member)
             self._pollers = Pollers(self._member, self._leases, self._offsets, self._assignment)
-        self._in_flight = InFlightMessages(self._member, self._poke, self._leases, consumers.gate)
-        self._pullers: dict[MessageQueue, QueuePuller] = {}
-        self._retiring: dict[MessageQueue, ProcessQueue | None] = {}
-        """Queues that are being given up, each with the offset that still has to be committed."""
+        self._in_flight = InFlightMessages(
+            self._member, self._pulled.poke, self._leases, consumers.gate
+        )
         self._assigned: dict[str, tuple[MessageQueue, ...]] = {}
         self._nudged = anyio.Event()
         self._stop_watching: list[Callable[[], None]] = []
@@ -121,7 +125,9 @@ class Subscription:
         self._tasks: TaskGroup | None = None  # background tasks, which any task may end
         self._joining = anyio.CancelScope()
         self._context: BackgroundContext | None = None
-        self._entered = self._stopped = self._left = False
+        self._entered = False
+        self._stopped = False
+        self._left = False
         self.ended = anyio.Event()
         """Set when the subscription has ended, also by closing the client."""
         self._leaving = anyio.Lock()
@@ -136,7 +142,7 @@ class Subscription:
     @property
     def queues(self) -> list[MessageQueue]:
         """The queues that this member reads now."""
-        return sorted(self._pullers if self._pollers is None else self._pollers.queues)
+        return sorted(self._pulled.queues if self._pollers is None else self._pollers.queues)
 
     @property
     def positions(self) -> dict[MessageQueue, int]:
@@ -166,7 +172,8 @@ class Subscription:
         """
         context = BackgroundContext(self)
         await context.enter()
-        self._context, self._in_flight.driven = context, True
+        self._context = context
+        self._in_flight.driven = True
         if self._left:
             await context.leave()
         return self
@@ -189,7 +196,8 @@ class Subscription:
         cannot be asked, `ClientClosed` if the subscription ends.
         """
         aiter(self)
-        member, ends = self._member, dict[MessageQueue, int]()
+        member = self._member
+        ends: dict[MessageQueue, int] = {}
         for topic in self.options.topics:
             with suppress(NoRoute):  # a topic that does not exist has no messages
                 route = await self._session.routes.get_new(topic)
@@ -262,7 +270,7 @@ class Subscription:
             self._consumers.left(self)
             raise
         try:
-            self._tasks = await self._outer.start(self._host)
+            self._tasks = await self._outer.start(self._host_tasks)
             with self._joining:
                 await self._join()
         except BaseException as error:
@@ -271,12 +279,12 @@ class Subscription:
         self._entered = True
         return self
 
-    async def _host(self, *, task_status: TaskStatus[TaskGroup]) -> None:
+    async def _host_tasks(self, *, task_status: TaskStatus[TaskGroup]) -> None:
         async with anyio.create_task_group() as tasks:
             task_status.started(tasks)
             await anyio.sleep_forever()
 
-    def _start_soon(self, task: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    def _start_soon(self, task: BackgroundTask) -> None:
         assert self._tasks is not None, "a subscription works only while it is entered"
         self._tasks.start_soon(task)
 
@@ -286,24 +294,24 @@ class Subscription:
             if isinstance(wanted, TagFilter) and wanted.warning:
                 self._member.log.advise(wanted.warning, anyio.current_time())
         await self._find_topics()
-        self._session.heartbeat.add_consumer(self._registration())
+        self._session.heartbeat.add_consumer(self._describe_registration())
         self._check_admitted(await self._session.heartbeat.beat())
         for topic in self.options.topics:
             stop = self._session.routes.watch(topic, lambda _: self.nudge())
             self._stop_watching.append(stop)
-        self._start_soon(partial(self._keep_balanced, complete=await self._rebalance()))
+        complete = await self._rebalance()
+        self._start_soon(partial(self._keep_balanced, complete=complete))
         self._start_soon(self._assignment.find_missing)
         self._start_soon(self._offsets.keep)
         self._start_soon(self._in_flight.keep)
         if self.options.ordered:
-            self._start_soon(self._locks.keep)
+            self._start_soon(self._pulled.locks.keep)
         if self._handover is not None:
             self._start_soon(self._handover.keep)
         with anyio.move_on_after(LOCK_S if self.options.ordered else BEGIN_S):
-            for puller in list(self._pullers.values()):
-                await puller.begun.wait()
+            await self._pulled.wait_until_begun()
             if self._pollers is not None:
-                await self._pollers.begun()
+                await self._pollers.wait_until_begun()
 
     def _check_admitted(self, failures: list[ClientError]) -> None:
         """Raise the refusal of a heartbeat, unless it names another subscription of this client."""
@@ -336,8 +344,9 @@ class Subscription:
             if isinstance(error, BrokerRefused) and error.code in FILTER_REFUSED:
                 raise
 
-    def _registration(self) -> ConsumerData:
-        options, version = self.options, self._session.wall_ms()
+    def _describe_registration(self) -> ConsumerData:
+        options = self.options
+        version = self._session.wall_ms()
         return ConsumerData(
             options.group,
             consume_type=options.consume_type,
@@ -355,12 +364,12 @@ class Subscription:
     async def _keep_balanced(self, *, complete: bool) -> None:
         failures = 0 if complete else 1
         while True:
-            with anyio.move_on_after(self._pause_s(failures)):
+            with anyio.move_on_after(self._choose_pause_s(failures)):
                 await self._nudged.wait()
             self._nudged = anyio.Event()
             failures = 0 if await self._rebalance() else failures + 1
 
-    def _pause_s(self, failures: int) -> float:
+    def _choose_pause_s(self, failures: int) -> float:
         if not failures:
             return self.options.rebalance_s
         pause_s = min(LOOK_AGAIN_S * 2.0 ** min(failures - 1, 10), LOOK_AGAIN_MAX_S)
@@ -373,7 +382,7 @@ class Subscription:
             self._start_soon(self._handover.release_vanished)
         for topic, mine in found.by_topic.items():
             if self._pollers is None:
-                self._assign(topic, mine)
+                self._pulled.assign(topic, mine)
             else:
                 self._pollers.assign(topic, mine)
             if self._assigned.get(topic) != tuple(mine):
@@ -381,80 +390,16 @@ class Subscription:
                 self._member.emit(Rebalanced(self.group, topic, tuple(mine)))
         return found.complete
 
-    def _assign(self, topic: str, mine: list[MessageQueue]) -> None:
-        moved = change([queue for queue in self._pullers if queue.topic == topic], mine)
-        for queue in moved.dropped:
-            self._give_up(queue)
-        added = [queue for queue in moved.added if queue not in self._retiring]
-        if self._stopped and self._handover is not None:
-            added = []  # their locks would only delay the next member
-        self._member.inbox.parts = len(self._pullers) + len(added)
-        for queue in added:
-            self._take_up(queue)
-
-    def _take_up(self, queue: MessageQueue) -> None:
-        late = self._assignment.is_late(queue)
-        puller = QueuePuller(self._member, self._offsets, queue, late=late, handover=self._handover)
-        self._pullers[queue] = puller
-        self._start_soon(puller.run)
-
-    def _give_up(self, queue: MessageQueue, *, lost: bool = False, to: int | None = None) -> None:
-        """Stop reading a queue at once, and commit and unlock it in a task of its own.
-
-        `to`: an operator reset the queue to this offset. `lost`: another member may have its lock.
-        """
-        self._pullers.pop(queue).scope.cancel()
-        held = self._member.inbox.remove(queue, seal=self._handover is not None and to is None)
-        self._retiring[queue] = ProcessQueue(queue, to) if to is not None else held
-        if lost:
-            self._retiring[queue] = None  # the lock's new owner may have committed more
-        self._member.changed()
-        self._start_soon(partial(self._retire, queue, held, lost=lost))
-
-    async def _retire(self, queue: MessageQueue, held: ProcessQueue | None, *, lost: bool) -> None:
-        """Commit and unlock. An ordered queue stays locked until its handler has ended."""
-        if held is not None and self.options.ordered:
-            await self._member.settled(held, self.options.handle_timeout_s)
-        elif held is not None and held.sealed:
-            with anyio.move_on_after(self.options.drain_s):
-                while held.is_busy:
-                    await self._member.wait()
-            held.drop()
-        reached = self._retiring[queue]
-        if reached is not None:
-            await self._offsets.commit(reached)
-        if not lost:
-            await self._unlock([queue])
-        del self._retiring[queue]
-        self.nudge()
-
-    async def _unlock(self, queues: list[MessageQueue]) -> None:
-        if self._handover is not None:
-            self._handover.forget(queues)
-        if self.options.ordered or self._handover is not None:
-            await self._locks.unlock(queues)
-
-    def _lock_lost(self, queue: MessageQueue, cause: str) -> None:
-        if queue in self._pullers:
-            self._member.emit(LockLost(self.group, queue, cause))
-            self._give_up(queue, lost=True)
-
-    def _poke(self, held: ProcessQueue) -> None:
-        puller = self._pullers.get(held.queue)
-        if puller is not None:
-            puller.poke(held)
-
     # ---- requests of brokers
 
     def reset(self, offsets: Mapping[MessageQueue, int]) -> None:
         """Go on at the offsets to which an operator reset the group; drop fetched messages."""
-        for queue, offset in offsets.items():
-            if queue in self._pullers and offset >= 0:
-                self._give_up(queue, to=offset)
+        self._pulled.reset(offsets)
 
     def running_info(self) -> RunningInfo:
         """The state of this member, for `broker-trio client` and Apache's tools."""
-        options, now = self.options, anyio.current_time()
+        options = self.options
+        now = anyio.current_time()
         queues = {
             held.queue: QueueInfo(
                 commit_offset=held.commit_offset,
@@ -484,21 +429,23 @@ class Subscription:
         trace: TracebackType | None,
     ) -> bool | None:
         """The body's own exception leaves the block as it is; a cancellation reaches its scope."""
-        ours = error is None or isinstance(error, OWN)
+        is_cancellation = error is not None and not isinstance(error, OWN)
         swallowed: bool | None = False
         try:
             await self.end(calm=error is None or isinstance(error, Exception))
         finally:
             self._outer.cancel_scope.cancel()
-            passed = (None, None, None) if ours else (kind, error, trace)
-            swallowed = await self._outer.__aexit__(*passed)
-        return swallowed if not ours else False
+            if is_cancellation:
+                swallowed = await self._outer.__aexit__(kind, error, trace)
+            else:
+                await self._outer.__aexit__(None, None, None)
+        return swallowed
 
     async def end(self, *, calm: bool) -> None:
-        """Hand out no more messages, commit and unregister. `calm`: wait for running handlers
-        first.
+        """Hand out no more messages, commit and unregister.
 
-        Any task may call it. Only the first call has an effect.
+        With `calm` it waits for running handlers first. Any task may call it, and only the first
+        call has an effect.
         """
         self._stop()
         try:
@@ -514,8 +461,7 @@ class Subscription:
         self._joining.cancel()
         for stop in self._stop_watching:
             stop()
-        for puller in self._pullers.values():
-            puller.scope.cancel()
+        self._pulled.stop()
         if self._leases is not None:
             self._leases.close()
         self._in_flight.close()
@@ -539,11 +485,8 @@ class Subscription:
         """Commit before unlocking: a queue's next member begins at the committed offset."""
         if self._leases is not None:
             await self._leases.give_back()
-        for reached in list(self._retiring.values()):  # others may end meanwhile
-            if reached is not None:
-                await self._offsets.commit(reached)
-        await self._offsets.commit_all()
+        await self._pulled.commit_all()
         busy = self._in_flight.busy() if self.options.ordered else set()
-        await self._unlock([one for one in [*self._pullers, *self._retiring] if one not in busy])
+        await self._pulled.unlock_all(but=busy)
         await self._in_flight.report_ends()
         await self._session.heartbeat.remove(self.group)

@@ -60,11 +60,14 @@ class HandlerWorkers:
     def __init__(
         self, member: Membership, messages: AsyncIterator[Delivered], handler: MessageHandler
     ) -> None:
-        self._member, self._messages, self._handler = member, messages, handler
+        self._member = member
+        self._messages = messages
+        self._handler = handler
         self._blocks = not seems_async(handler)
         self._tasks_max = member.options.concurrency + STUCK_MAX
         self._threads = anyio.CapacityLimiter(self._tasks_max)
-        self._active = self._stuck = 0
+        self._active = 0
+        self._stuck = 0
         self._exhausted = False  # whether the subscription hands out no more messages
         self._changed = anyio.Event()
 
@@ -111,8 +114,10 @@ class HandlerWorkers:
             # On asyncio a handler can cancel this task alone, which would cancel the whole group.
             await anyio.lowlevel.checkpoint_if_cancelled()
         finally:
-            self._stuck -= worker.overdue
-            self._active -= not worker.overdue
+            if worker.overdue:
+                self._stuck -= 1
+            else:
+                self._active -= 1
             self._notify()
 
     async def _call(self, message: Delivered) -> None:
@@ -129,7 +134,8 @@ class HandlerWorkers:
     def _give_up(self, worker: _Worker) -> None:
         """A thread cannot be cancelled: its worker waits for it, so that it stays counted."""
         worker.overdue = True
-        self._active, self._stuck = self._active - 1, self._stuck + 1
+        self._active -= 1
+        self._stuck += 1
         if not worker.in_thread:
             worker.scope.cancel()
         self._notify()

@@ -32,12 +32,14 @@ def pieces(
     messages: Sequence[OutgoingMessage], bytes_max: int, count_max: int
 ) -> Iterator[Sequence[OutgoingMessage]]:
     """Cut in order, each piece within both limits. A message above `bytes_max` goes alone."""
-    begin = size = 0
+    begin = 0
+    size = 0
     for at, message in enumerate(messages):
         more = ONE_BYTES + len(message.body) + len(message.properties.encode())
         if at > begin and (size + more > bytes_max or at - begin >= count_max):
             yield messages[begin:at]
-            begin, size = at, 0
+            begin = at
+            size = 0
         size += more
     if begin < len(messages):
         yield messages[begin:]
@@ -78,11 +80,18 @@ def receipts_of(
     ids = first.offset_message_id.split(",")
     if len(ids) != len(piece):  # a broker that stored the piece as one unit
         ids = [first.offset_message_id] * len(piece)
-    status, _, _, topic, broker, queue_id, begin, durability, _, epoch = first
     return [
         Receipt(
-            status, message.message_id, offset_id, topic, broker, queue_id, offset, durability,
-            attempt, epoch,
+            status=first.status,
+            message_id=message.message_id,
+            offset_message_id=ids[index],
+            topic=first.topic,
+            broker_name=first.broker_name,
+            queue_id=first.queue_id,
+            queue_offset=first.queue_offset + index,
+            durability=first.durability,
+            attempts=attempt,
+            epoch=first.epoch,
         )
-        for offset, (message, offset_id) in enumerate(zip(piece, ids, strict=True), begin)
-    ]  # fmt: skip
+        for index, message in enumerate(piece)
+    ]

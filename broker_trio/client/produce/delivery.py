@@ -13,7 +13,7 @@ failures of the other attempts are its notes.
 
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from itertools import count
-from typing import TYPE_CHECKING, Final, TypeVar, final
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, final
 
 import anyio
 import msgspec
@@ -49,11 +49,11 @@ Carry = Callable[[str, MessageQueue, float, int], Awaitable[T]]
 """`carry(address, queue, within_s, attempt)` makes one attempt."""
 
 ERRORS_MAX: Final = 16  # failures of one send that are kept for its exception
-SHARES: Final = 5  # without send_attempts_max an attempt may take a fifth of the time left
-HASTY_S: Final = 0.05  # no attempt begins with less time left: it would fail in any case
+DEFAULT_ATTEMPTS: Final = 5  # without send_attempts_max, each may take a fifth of the time left
+ATTEMPT_MIN_S: Final = 0.05  # no attempt begins with less time left: it would fail in any case
 
 
-class _Target(msgspec.Struct, gc=False):
+class _SendTarget(msgspec.Struct, gc=False):
     """The arguments of a send that decide on its queue."""
 
     topic: str
@@ -61,7 +61,14 @@ class _Target(msgspec.Struct, gc=False):
     queue: MessageQueue | None
 
 
-class _Failed(msgspec.Struct):
+class _RoutedQueue(NamedTuple):
+    """A queue, and the route from which it was chosen."""
+
+    route: KnownRoute
+    queue: MessageQueue
+
+
+class _FailedAttempts(msgspec.Struct):
     """The failed attempts of one send."""
 
     errors: list[ClientError] = []  # the newest, without equal neighbours
@@ -71,7 +78,7 @@ class _Failed(msgspec.Struct):
     route: KnownRoute | None = None  # by which the last attempt chose its queue
 
     def add(self, error: ClientError) -> None:
-        """Keep the failure. Those of unknown outcome go last, because one of them is raised."""
+        """Keep the failure. One of unknown outcome is dropped last, because it is raised."""
         if self.errors and str(self.errors[-1]) == str(error):
             self.errors.pop()
         self.errors.append(error)
@@ -79,7 +86,7 @@ class _Failed(msgspec.Struct):
             known = (index for index, each in enumerate(self.errors) if not each.unknown)
             del self.errors[next(known, 0)]
 
-    def at(self, broker_name: str | None) -> None:
+    def count_at(self, broker_name: str | None) -> None:
         """Count the attempt for its broker; None if it reached no broker."""
         self.count += 1
         self.at_broker = broker_name is not None
@@ -101,7 +108,8 @@ class Deliveries:
     def __init__(self, session: "ClientSession") -> None:
         options = session.options
         self.windows = FaultWindows(options.fault_window_s, options.fault_window_max_s)
-        self._session, self._routes = session, session.routes
+        self._session = session
+        self._routes = session.routes
         self.masters = MasterSearch(session)
         self._now = session.remoting.now
         self._attempts_max = options.send_attempts_max
@@ -123,9 +131,10 @@ class Deliveries:
         Raises a `ClientError` within `timeout_s`. Cancelled: the outcome is unknown.
         """
         now = self._now()
-        deadline, attempts_max = now + timeout_s, self._attempts_max
-        target = _Target(topic, ordering_key, queue)
-        failed = _Failed()
+        deadline = now + timeout_s
+        attempts_max = self._attempts_max
+        target = _SendTarget(topic, ordering_key, queue)
+        failed = _FailedAttempts()
         attempt = 1
         while attempts_max is None or attempt <= attempts_max:
             broker_name = None
@@ -136,14 +145,14 @@ class Deliveries:
                     now = self._now()
                 else:
                     failed.route = routed
-                    chosen = self._choose(target, routed, ())
+                    chosen = self._choose_queue(target, routed, ())
                 broker_name = chosen.broker_name
                 address = routed.masters[broker_name]
                 left_s = deadline - now
                 if left_s <= 0:
                     break
-                more = SHARES if attempts_max is None else attempts_max - attempt + 1
-                within_s = attempt_s(left_s, more)
+                attempts_left = attempts_max - attempt + 1 if attempts_max else DEFAULT_ATTEMPTS
+                within_s = attempt_s(left_s, attempts_left)
                 if self._session.remoting.spoken(address) is None:
                     within_s = await self._reconnect(topic, failed.route, address, within_s)
                 result = await carry(address, chosen, within_s, attempt)
@@ -151,35 +160,34 @@ class Deliveries:
                 failed.add(error)
                 if self._gives_up(topic, failed.route, error, deadline):
                     break
-                await self._learn(topic, broker_name, error, deadline)
-                failed.at(broker_name)
-                if attempts_max == 1 or not self._unknown(topic, error):
+                await self._react_to_failure(topic, broker_name, error, deadline)
+                failed.count_at(broker_name)
+                if attempts_max == 1 or not self._is_topic_unknown(topic, error):
                     attempt += 1
             else:
                 if self.windows.faults and self.windows.succeeded(broker_name):
                     self._session.events.emit(BrokerTrusted(broker_name))
                 return result
-        raise self._outcome(topic, failed.errors, timeout_s)
+        raise self._choose_error(topic, failed.errors, timeout_s)
 
     async def _wait_for_queue(
-        self, target: _Target, failed: _Failed, deadline: float
-    ) -> tuple[KnownRoute, MessageQueue]:
+        self, target: _SendTarget, failed: _FailedAttempts, deadline: float
+    ) -> _RoutedQueue:
         """The next attempt's route and queue, after a pause if that broker failed before."""
         before = failed.route
         if not failed.count or failed.at_broker:
-            routed = failed.route = await self._route(target.topic, deadline)
-            chosen = self._choose(target, routed, failed.brokers)
+            failed.route = await self._find_route(target.topic, deadline)
+            chosen = self._choose_queue(target, failed.route, failed.brokers)
             if chosen.broker_name not in failed.brokers:
-                return routed, chosen
+                return _RoutedQueue(failed.route, chosen)
         left_s = max(deadline - self._now(), 0)
         wait_s = min(pause_s(failed.count, self._session.entropy.random()), left_s / 2)
         with self.masters.until_moved(target.topic, before):
-            await anyio.sleep(wait_s if left_s - wait_s >= HASTY_S else left_s)
+            await anyio.sleep(wait_s if left_s - wait_s >= ATTEMPT_MIN_S else left_s)
         if self._now() >= deadline:
             raise failed.errors[-1]  # no time is left for another attempt
-        routed = failed.route = await self._route(target.topic, deadline)
-        chosen = self._choose(target, routed, failed.brokers)
-        return routed, chosen
+        failed.route = await self._find_route(target.topic, deadline)
+        return _RoutedQueue(failed.route, self._choose_queue(target, failed.route, failed.brokers))
 
     async def _reconnect(
         self, topic: str, routed: KnownRoute | None, address: str, within_s: float
@@ -197,8 +205,11 @@ class Deliveries:
             raise Unreachable(address, "no response before the route had a new master", sent=False)
         return deadline - self._now()
 
-    def _choose(self, target: _Target, routed: KnownRoute, tried: Collection[str]) -> MessageQueue:
-        queues, faults = routed.queues, self.windows.faults
+    def _choose_queue(
+        self, target: _SendTarget, routed: KnownRoute, tried: Collection[str]
+    ) -> MessageQueue:
+        queues = routed.queues
+        faults = self.windows.faults
         now = self._now() if faults else 0.0
         if target.queue is not None:
             chosen = target.queue
@@ -213,20 +224,20 @@ class Deliveries:
         elif target.ordering_key:
             chosen = queue_of_key(queues, target.ordering_key)
         else:
-            turn = next(self._turns.get(target.topic) or self._new_turns(target.topic))
+            turn = next(self._turns.get(target.topic) or self._start_turns(target.topic))
             chosen = next_queue(queues, turn, self.windows, tried, now)
         if faults:
             self.windows.probe(chosen.broker_name, now)
         return chosen
 
-    def _new_turns(self, topic: str) -> Iterator[int]:
+    def _start_turns(self, topic: str) -> Iterator[int]:
         if len(self._turns) >= self._session.options.topics_max:
             del self._turns[next(iter(self._turns))]
         first = self._session.entropy.getrandbits(16)  # clients begin at different queues
-        turns = self._turns[topic] = count(first)
-        return turns
+        self._turns[topic] = count(first)
+        return self._turns[topic]
 
-    async def _route(self, topic: str, deadline: float) -> KnownRoute:
+    async def _find_route(self, topic: str, deadline: float) -> KnownRoute:
         routed = self._routes.kept_for_send(topic)
         if routed is not None and routed.queues:
             return routed
@@ -252,13 +263,15 @@ class Deliveries:
             self._routes.suspect()
         return True
 
-    def _unknown(self, topic: str, error: ClientError) -> bool:
-        """Whether no nameserver knows the topic. Such an attempt does not count, so that the send
-        waits for the topic: after a nameserver's restart its brokers register one by one.
+    def _is_topic_unknown(self, topic: str, error: ClientError) -> bool:
+        """Whether no nameserver knows the topic.
+
+        Such an attempt does not count, so that the send waits for the topic: after a nameserver's
+        restart its brokers register one by one.
         """
         return isinstance(error, NoRoute) and self._routes.kept_for_send(topic) is None
 
-    async def _learn(
+    async def _react_to_failure(
         self, topic: str, broker_name: str | None, error: ClientError, deadline: float
     ) -> None:
         """Avoid the broker for a while, and refresh the route if it may be outdated."""
@@ -273,7 +286,9 @@ class Deliveries:
             with anyio.move_on_after(max(deadline - self._now(), 0) / 2):
                 await self.masters.refresh(topic)
 
-    def _outcome(self, topic: str, failures: list[ClientError], timeout_s: float) -> ClientError:
+    def _choose_error(
+        self, topic: str, failures: list[ClientError], timeout_s: float
+    ) -> ClientError:
         if not failures:
             return NoRoute(topic, f"no attempt fitted into {timeout_s:g} s", certain=False)
         unknown = [error for error in failures if error.unknown]

@@ -46,6 +46,7 @@ if TYPE_CHECKING:
 
 NEW_TOPIC_QUEUES: Final = 4  # of a topic that the send creates
 _SEND: Final = RequestCode.SEND_MESSAGE_V2  # looking up a member of an enum is slow
+_BORN_MS: Final = "g"  # in the header of a send
 _NO_MARKS: Final[Mapping[str, str]] = {}
 
 
@@ -56,7 +57,8 @@ class Producer:
     def __init__(self, session: "ClientSession", recall: Callable[[str], Awaitable[None]]) -> None:
         """Receipts call `recall`, which is the client's and so refuses once that is closed."""
         self._recall = recall
-        self._session, self._options = session, session.options
+        self._session = session
+        self._options = session.options
         self._deliveries = Deliveries(session)
         self._ids = MessageIds(session.entropy, session.options.wall_ms)
         tracing = tracing_of(session.client_id, wanted=session.options.tracing)
@@ -80,39 +82,41 @@ class Producer:
         This is no coroutine and takes its arguments by position, because both save time.
         """
         check_target(topic, queue)
-        later = _NO_MARKS
+        timer_properties = _NO_MARKS
         if delay is not None or at is not None:
-            later = timing(delay, at, ordered=ordering_key is not None)
+            timer_properties = timing(delay, at, ordered=ordering_key is not None)
         message_id = self._ids.next()
         if (span := self._span(topic, message_id)) is not NO_SPAN:
             outgoing = partial(
-                self._outgoing, topic, body, message_id,
+                self._encode_message, topic, body, message_id,
                 tag=tag, keys=keys, properties=properties, ordering_key=ordering_key,
             )  # fmt: skip
-            return self._send_in(span, outgoing, later, timeout_s, ordering_key, queue)
-        message = self._outgoing(
-            topic, body, message_id, later, tag, keys, properties, ordering_key
+            return self._send_in_span(
+                span, outgoing, timer_properties, timeout_s, ordering_key, queue
+            )
+        message = self._encode_message(
+            topic, body, message_id, timer_properties, tag, keys, properties, ordering_key
         )
         carry = partial(self._send_one, message)
         return self._deliveries.deliver(
             topic, carry, timeout_of(timeout_s, self._options.send_timeout_s), ordering_key, queue
         )
 
-    async def _send_in(
+    async def _send_in_span(
         self,
         span: AbstractContextManager[Mapping[str, str]],
         outgoing: Callable[[Mapping[str, str]], OutgoingMessage],
-        later: Mapping[str, str],
+        timer_properties: Mapping[str, str],
         timeout_s: float | None,
         ordering_key: str | None,
         queue: MessageQueue | None,
     ) -> Receipt:
         """The rest of `send` inside a span, whose properties the message carries."""
         with span as carried:
-            message = outgoing({**carried, **later})
+            message = outgoing({**carried, **timer_properties})
             carry = partial(self._send_one, message)
             return await self._deliveries.deliver(
-                message.topic, carry, self._timeout_s(timeout_s), ordering_key, queue
+                message.topic, carry, self._choose_timeout_s(timeout_s), ordering_key, queue
             )
 
     async def _send_one(
@@ -123,7 +127,7 @@ class Producer:
         within_s: float,
         attempt: int,
     ) -> Receipt:
-        header = self._header(queue, message.properties, message.sys_flag)
+        header = self._make_header(queue, message.properties, message.sys_flag)
         answer = await self._session.calls.ask(
             address,
             _SEND,
@@ -136,15 +140,16 @@ class Producer:
             self._deliveries.masters.search(message.topic)
         receipt = receipt_of(answer, message, queue, attempt)
         if self._session.traces is not None:
-            self._session.traces.sent(message, receipt, address, answer, int(header["g"]))
+            self._session.traces.sent(message, receipt, address, answer, int(header[_BORN_MS]))
         if handle := answer.ext.get("recallHandle"):
             return TimerReceipt(*receipt).bound(str(handle), self._recall)
         return receipt
 
     async def recall(self, handle: str, timeout_s: float | None) -> None:
         """Cancel a timer: see `Client.recall`."""
-        calls, group = self._session.calls, self._options.group
-        await recall(self._deliveries, calls, group, handle, self._timeout_s(timeout_s))
+        calls = self._session.calls
+        group = self._options.group
+        await recall(self._deliveries, calls, group, handle, self._choose_timeout_s(timeout_s))
         if self._session.traces is not None:
             self._session.traces.recalled(handle)
 
@@ -161,7 +166,7 @@ class Producer:
         check_target(topic, queue)
         message_id = self._ids.next()
         with self._span(topic, message_id) as carried:
-            message = self._outgoing(topic, body, message_id, carried, **named)
+            message = self._encode_message(topic, body, message_id, carried, **named)
 
             async def carry(
                 address: str, queue: MessageQueue, within_s: float, _attempt: int
@@ -169,7 +174,7 @@ class Producer:
                 await self._session.calls.tell(
                     address,
                     _SEND,
-                    self._header(queue, message.properties, message.sys_flag),
+                    self._make_header(queue, message.properties, message.sys_flag),
                     message.body,
                     within_s=within_s,
                 )
@@ -177,7 +182,7 @@ class Producer:
             await self._deliveries.deliver(
                 topic,
                 carry,
-                timeout_s=self._timeout_s(timeout_s),
+                timeout_s=self._choose_timeout_s(timeout_s),
                 ordering_key=named.get("ordering_key"),
                 queue=queue,
             )
@@ -201,7 +206,7 @@ class Producer:
         check_target(topic, queue)
         with self._span(topic, None) as carried:
             marked = {**carried, PROPERTY_TRAN_MSG: "true", PROPERTY_PGROUP: group}
-            first = self._outgoing(topic, body, self._ids.next(), marked, **named)
+            first = self._encode_message(topic, body, self._ids.next(), marked, **named)
 
             async def carry(
                 address: str, queue: MessageQueue, within_s: float, attempt: int
@@ -215,7 +220,7 @@ class Producer:
             return await self._deliveries.deliver(
                 topic,
                 carry,
-                timeout_s=self._timeout_s(timeout_s),
+                timeout_s=self._choose_timeout_s(timeout_s),
                 ordering_key=named.get("ordering_key"),
                 queue=queue,
             )
@@ -231,17 +236,17 @@ class Producer:
     ) -> list[Receipt]:
         """Store many messages, hundreds in one request: see `Client.send_batch`."""
         check_target(topic, queue)
-        alone = isinstance(messages, str | bytes | bytearray | memoryview | Message)
-        if alone or not isinstance(messages, Iterable):
+        is_one_message = isinstance(messages, str | bytes | bytearray | memoryview | Message)
+        if is_one_message or not isinstance(messages, Iterable):
             raise wrong("messages", messages, "a list of messages, or use send()")
         given = [
             message if isinstance(message, Message) else Message(message) for message in messages
         ]
         receipts: list[Receipt] = []
-        deadline = anyio.current_time() + self._timeout_s(timeout_s)
+        deadline = anyio.current_time() + self._choose_timeout_s(timeout_s)
         with self._span(topic, None, len(given)) as carried:
             outgoing = [
-                self._outgoing(
+                self._encode_message(
                     topic,
                     message.body,
                     self._ids.next(),
@@ -277,7 +282,7 @@ class Producer:
         async def carry(
             address: str, queue: MessageQueue, within_s: float, attempt: int
         ) -> list[Receipt]:
-            header = self._header(queue, "", 0, batch=True)
+            header = self._make_header(queue, "", 0, batch=True)
             answer = await self._session.calls.ask(
                 address,
                 RequestCode.SEND_BATCH_MESSAGE,
@@ -291,7 +296,7 @@ class Producer:
             receipts = receipts_of(answer, piece, queue, attempt)
             if (traces := self._session.traces) is not None:
                 for message, receipt in zip(piece, receipts, strict=True):
-                    traces.sent(message, receipt, address, answer, int(header["g"]))
+                    traces.sent(message, receipt, address, answer, int(header[_BORN_MS]))
             return receipts
 
         return await self._deliveries.deliver(
@@ -313,7 +318,7 @@ class Producer:
         check_target(topic, queue)
         message_id = self._ids.next()
         with self._span(topic, message_id) as carried:
-            message = self._outgoing(topic, body, message_id, {**carried, **marks}, **named)
+            message = self._encode_message(topic, body, message_id, {**carried, **marks}, **named)
 
             async def carry(
                 address: str, queue: MessageQueue, within_s: float, attempt: int
@@ -326,7 +331,7 @@ class Producer:
             return await self._deliveries.deliver(
                 topic,
                 carry,
-                timeout_s=self._timeout_s(timeout_s),
+                timeout_s=self._choose_timeout_s(timeout_s),
                 ordering_key=named.get("ordering_key"),
                 queue=queue,
             )
@@ -340,11 +345,14 @@ class Producer:
         timeout_s: float,
     ) -> bool:
         """Hand a reply to the queue's broker, and return whether it reached the requester."""
-        message = self._outgoing(queue.topic, body, self._ids.next(), marks, properties=properties)
+        message = self._encode_message(
+            queue.topic, body, self._ids.next(), marks, properties=properties
+        )
 
         async def carry(address: str, queue: MessageQueue, within_s: float, _attempt: int) -> bool:
-            header = self._header(queue, message.properties, message.sys_flag)
-            code, calls = RequestCode.SEND_REPLY_MESSAGE_V2, self._session.calls
+            header = self._make_header(queue, message.properties, message.sys_flag)
+            code = RequestCode.SEND_REPLY_MESSAGE_V2
+            calls = self._session.calls
             try:
                 await calls.ask(address, code, header, message.body, within_s=within_s)
             except BrokerRefused as refusal:
@@ -357,7 +365,7 @@ class Producer:
 
     # ---- requests
 
-    def _outgoing(
+    def _encode_message(
         self,
         topic: str,
         body: bytes | str,
@@ -373,25 +381,26 @@ class Producer:
         check_sendable(topic)
         text = checked_properties(message_id, tag, keys, properties, ordering_key, carried)
         options = self._options
-        raw, sys_flag = checked_body(body, options.body_bytes_max), 0
+        raw = checked_body(body, options.body_bytes_max)
+        sys_flag = 0
         # All messages of a batch share its flags, so that none of them is compressed.
         if options.compress_above_bytes is not None and not batched:
             raw, sys_flag = packed(raw, options.compress_above_bytes)
         self._session.heartbeat.add_producer(options.group)
         return OutgoingMessage(topic, message_id, raw, text, sys_flag)
 
-    def _header(
+    def _make_header(
         self, queue: MessageQueue, properties: str, sys_flag: int, *, batch: bool = False
     ) -> Ext:
         """The fields of a `SendMessageV2RequestHeader`, without the cost of converting one."""
         header: Ext = {
-            "a": self._options.group,
+            "a": self._options.group,  # the producer group
             "b": queue.topic,
-            "c": TBW102,
+            "c": TBW102,  # the template of a topic that the send creates
             "d": NEW_TOPIC_QUEUES,
             "e": queue.queue_id,
             "f": sys_flag,
-            "g": self._options.wall_ms(),
+            _BORN_MS: self._options.wall_ms(),
             "h": 0,  # flag
             "i": properties,
             "k": False,  # unit mode
@@ -402,7 +411,7 @@ class Producer:
             del header["i"]
         return header
 
-    def _timeout_s(self, timeout_s: float | None) -> float:
+    def _choose_timeout_s(self, timeout_s: float | None) -> float:
         return timeout_of(timeout_s, self._options.send_timeout_s)
 
 

@@ -37,10 +37,17 @@ POPPED: Final = (ResponseCode.SUCCESS, ResponseCode.POLLING_TIMEOUT, ResponseCod
 
 
 class PopResult(NamedTuple):
-    """`has_more`: another pop would find messages now."""
+    """The popped messages, and whether another pop would find more now."""
 
     leases: list[HeldLease]
     has_more: bool
+
+
+class AckGroup(NamedTuple):
+    """Messages whose handles differ only in the offset share an entry of a batch ack."""
+
+    topic: str
+    handle: PopHandle
 
 
 @final
@@ -48,11 +55,14 @@ class PopCalls:
     """The requests of one member."""
 
     def __init__(self, member: Membership) -> None:
-        self._member, self._calls, self._options = member, member.session.calls, member.options
+        self._member = member
+        self._calls = member.session.calls
+        self._options = member.options
 
     async def pop(self, topic: str, broker_name: str, count: int, wait_s: float) -> PopResult:
-        """HeldLease up to `count` messages of any queue, and wait up to `wait_s` for the first."""
-        options, wanted = self._options, self._options.filters.get(topic, EVERYTHING)
+        """Lease up to `count` messages of any queue, and wait up to `wait_s` for the first."""
+        options = self._options
+        wanted = options.filters.get(topic, EVERYTHING)
         header = PopMessageRequestHeader(
             consumer_group=options.group,
             topic=topic,
@@ -73,40 +83,41 @@ class PopCalls:
         )
         if answer.code != ResponseCode.SUCCESS:
             return PopResult([], has_more=False)
-        found, now = answered(answer, PopMessageResponseHeader), anyio.current_time()
+        found = answered(answer, PopMessageResponseHeader)
+        now = anyio.current_time()
         lapsed = (found.lapsed or "").split(",")
         leases = [
             HeldLease(
-                MessageQueue(topic, broker_name, one.handle.queue_id),
-                HeldMessage(one.message, since=now, is_repeat=str(index) in lapsed),
-                one.handle,
-                one.attempt,
-                now + options.lease_s,
+                queue=MessageQueue(topic, broker_name, one.handle.queue_id),
+                held=HeldMessage(one.message, since=now, is_repeat=str(index) in lapsed),
+                handle=one.handle,
+                attempt=one.attempt,
+                expires=now + options.lease_s,
                 is_apache=answer.serialize is not Serialize.CBOR,
             )
             for index, one in enumerate(popped_messages(found, answer.body, broker_name))
         ]
-        return PopResult(leases, found.rest_num > 0)
+        return PopResult(leases, has_more=found.rest_num > 0)
 
     async def ack(self, address: str, leases: Sequence[HeldLease]) -> None:
         """Acknowledge messages of one broker. What it refuses is gone, so the answer is ignored."""
-        offsets: dict[tuple[str, PopHandle], list[int]] = {}
+        offsets: dict[AckGroup, list[int]] = {}
         for lease in leases:
-            key = (lease.queue.topic, replace(lease.handle, offset=0))
+            key = AckGroup(lease.queue.topic, replace(lease.handle, offset=0))
             offsets.setdefault(key, []).append(lease.handle.offset)
         acks = [
             BatchAck(
-                self._options.group,
-                topic,
-                handle.queue_id,
-                handle.start,
-                ack_bits(handle.start, some),
-                handle.retry,
-                handle.revive_qid,
-                handle.pop_time,
-                handle.invisible_time,
+                consumer_group=self._options.group,
+                topic=key.topic,
+                queue_id=key.handle.queue_id,
+                start_offset=key.handle.start,
+                bits=ack_bits(key.handle.start, some),
+                retry=key.handle.retry,
+                revive_qid=key.handle.revive_qid,
+                pop_time=key.handle.pop_time,
+                invisible_time=key.handle.invisible_time,
             )
-            for (topic, handle), some in offsets.items()
+            for key, some in offsets.items()
         ]
         body = partial(encode_body, BatchAckRequest(leases[0].queue.broker_name, acks))
         await self._calls.ask(address, RequestCode.BATCH_ACK_MESSAGE, body=body)
@@ -114,11 +125,12 @@ class PopCalls:
     async def change(self, address: str, lease: HeldLease, action: LeaseAction) -> None:
         """Set when the message becomes visible again, for a renewal, a retry or a give-back."""
         backs_off = action is LeaseAction.RETRY and lease.delay_s is None
-        seconds = lease.delay_s or 0.0
         if action is LeaseAction.RENEW:
             seconds = self._options.lease_s
         elif backs_off:  # for Apache's broker: the default policy of a group
             seconds = DELAY_LEVELS_S[min(lease.attempt, len(DELAY_LEVELS_S)) - 1]
+        else:
+            seconds = lease.delay_s or 0.0
         header = ChangeInvisibleTimeRequestHeader(
             consumer_group=self._options.group,
             topic=self._stored_topic(lease),

@@ -25,13 +25,15 @@ class HeldLeases:
     """Takes the place of `Inbox` and `Returns` in a subscription that pops."""
 
     def __init__(self, member: Membership) -> None:
-        self._member, self._options = member, member.options
-        self._updates = LeaseUpdates(member, self._ended)
+        self._member = member
+        self._options = member.options
+        self._updates = LeaseUpdates(member, self._forget)
         self._leases: dict[HeldLease, None] = {}
         self._waiting: deque[HeldLease] = deque()
-        self._size = 0
-        self._wanted = self._reserved = 0
-        self._room = anyio.Event()
+        self._size = 0  # the bytes of all held messages
+        self._wanted = 0  # the messages that tasks wait for
+        self._reserved = 0  # those of them that running pops will bring
+        self._demand = anyio.Event()
         self.is_closed = False
 
     def __len__(self) -> int:
@@ -54,22 +56,22 @@ class HeldLeases:
             if self.is_closed:
                 self._member.changed()
 
-    def _room_now(self) -> int:
+    def _count_wanted(self) -> int:
         if self.full:
             return 0
         free = self._options.prefetch.messages - len(self._leases)
         return min(self._wanted - len(self._waiting), free) - self._reserved
 
-    async def room(self) -> int:
+    async def wait_for_demand(self) -> int:
         """Wait until messages are wanted, and return how many; 0 once closed."""
-        while not self.is_closed and self._room_now() <= 0:
-            await self._room.wait()
-        return 0 if self.is_closed else self._room_now()
+        while not self.is_closed and self._count_wanted() <= 0:
+            await self._demand.wait()
+        return 0 if self.is_closed else self._count_wanted()
 
     def _wake_pollers(self) -> None:
-        if self._room.statistics().tasks_waiting:
-            self._room.set()
-            self._room = anyio.Event()
+        if self._demand.statistics().tasks_waiting:
+            self._demand.set()
+            self._demand = anyio.Event()
 
     # ---- as an inbox
 
@@ -82,8 +84,8 @@ class HeldLeases:
         limits = self._options.prefetch
         return len(self._leases) >= limits.messages or self._size >= limits.size
 
-    def arrived(self, lease: HeldLease, *, matches: bool) -> None:
-        """`matches` is False where Apache's broker took another tag with the same hash."""
+    def add(self, lease: HeldLease, *, matches: bool) -> None:
+        """Hold a popped message. It does not match if Apache's broker mistook its tag's hash."""
         self._leases[lease] = None
         self._size += lease.held.message.size
         if not matches:
@@ -120,7 +122,8 @@ class HeldLeases:
         """Pass a handler's outcome on, unless the message was given back at the end."""
         if lease.action is not LeaseAction.RENEW:
             return
-        lease.delay_s, lease.cause = outcome.delay_s, outcome.cause
+        lease.delay_s = outcome.delay_s
+        lease.cause = outcome.cause
         if outcome.verdict is Verdict.ACKNOWLEDGED:
             self._end(lease, LeaseAction.ACK)
         elif outcome.verdict is Verdict.REJECTED:
@@ -138,12 +141,15 @@ class HeldLeases:
         self._end(lease, LeaseAction.DEAD_LETTER if is_spent else LeaseAction.RETRY)
 
     def _end(self, lease: HeldLease, action: LeaseAction) -> None:
-        lease.action, lease.is_interrupted = action, False
+        """Have the broker told. The lease is held until it knows."""
+        lease.action = action
+        lease.is_interrupted = False
         if action is LeaseAction.GIVE_BACK:
-            lease.dropped, lease.delay_s = True, None
+            lease.dropped = True
+            lease.delay_s = None
         self._updates.put(lease)
 
-    def _ended(self, lease: HeldLease) -> None:
+    def _forget(self, lease: HeldLease) -> None:
         was_full = self.full
         del self._leases[lease]
         self._size -= lease.held.message.size
@@ -157,7 +163,8 @@ class HeldLeases:
         lease_s = self._options.lease_s
         while True:
             await anyio.sleep(min(LOOK_S, lease_s / 8))
-            now, waiting = anyio.current_time(), self._waiting
+            now = anyio.current_time()
+            waiting = self._waiting
             while len(waiting) > self._wanted and waiting[0].held.since < now - SURPLUS_S:
                 self._end(waiting.popleft(), LeaseAction.GIVE_BACK)
             for lease in self._leases:

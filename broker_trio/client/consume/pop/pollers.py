@@ -32,9 +32,12 @@ class Pollers:
     """The pollers of one member. Each is named by a queue with the id -1: all of one broker."""
 
     def __init__(
-        self, member: Membership, leases: HeldLeases, offsets: MemberOffsets, found: Assignment
+        self, member: Membership, leases: HeldLeases, offsets: MemberOffsets, assignment: Assignment
     ) -> None:
-        self._member, self._leases, self._offsets, self._found = member, leases, offsets, found
+        self._member = member
+        self._leases = leases
+        self._offsets = offsets
+        self._assignment = assignment
         self._calls = PopCalls(member)
         self._queues: dict[str, Sequence[MessageQueue]] = {}
         self._begun: dict[MessageQueue, anyio.Event] = {}  # for each poller that runs
@@ -52,7 +55,7 @@ class Pollers:
                 self._begun[source] = anyio.Event()
                 self._member.session.start_soon(self._poll, source)
 
-    async def begun(self) -> None:
+    async def wait_until_begun(self) -> None:
         """Wait until the group has an offset in every queue."""
         for event in list(self._begun.values()):
             await event.wait()
@@ -61,15 +64,18 @@ class Pollers:
         return [one for one in self._queues[source.topic] if one.broker_name == source.broker_name]
 
     async def _poll(self, source: MessageQueue) -> None:
-        member, begun = self._member, self._begun[source]
-        backoff, has_backlog = Backoff(member.session, PAUSE_MAX_S), True
+        """Pop at one broker, until the subscription ends or the broker loses the topic."""
+        member = self._member
+        begun = self._begun[source]
+        backoff = Backoff(member.session, PAUSE_MAX_S)
+        has_backlog = True
         while not self._leases.is_closed and (queues := self._queues_of(source)):
             try:
                 if begun.is_set():
                     has_backlog = await self._pop(source, has_backlog=has_backlog)
                 else:
                     for queue in queues:
-                        await self._offsets.begin(queue, late=self._found.is_late(queue))
+                        await self._offsets.begin(queue, late=self._assignment.is_late(queue))
                     begun.set()
             except ClientError as error:
                 if not backoff.failures and not self._leases.is_closed:
@@ -85,11 +91,13 @@ class Pollers:
 
     async def _pop(self, source: MessageQueue, *, has_backlog: bool) -> bool:
         """Pop once; returns whether the broker has more."""
-        leases, options = self._leases, self._member.options
-        count = min(await leases.room(), POP_COUNT_MAX)
+        leases = self._leases
+        options = self._member.options
+        count = min(await leases.wait_for_demand(), POP_COUNT_MAX)
         if not count:
             return False
-        reserved, wait_s = (count, 0.0) if has_backlog else (0, options.hold_s)
+        reserved = count if has_backlog else 0
+        wait_s = 0.0 if has_backlog else options.hold_s
         asked = anyio.current_time()
         leases.reserve(reserved)
         try:
@@ -100,7 +108,7 @@ class Pollers:
         for lease in popped.leases:
             # Our broker compares the tags itself. It repeats what an earlier filter has accepted.
             matches = not lease.is_apache or bool(wanted.only([lease.held.message]))
-            leases.arrived(lease, matches=matches)
+            leases.add(lease, matches=matches)
         if popped.leases:
             self._member.changed()
         elif wait_s and anyio.current_time() - asked < QUICK_S:

@@ -28,7 +28,9 @@ class LeaseUpdates:
     """The leases with a request to send. `ended` is called for each that needs no further one."""
 
     def __init__(self, member: Membership, ended: Callable[[HeldLease], None]) -> None:
-        self._member, self._ended, self._calls = member, ended, PopCalls(member)
+        self._member = member
+        self._ended = ended
+        self._calls = PopCalls(member)
         self._due: dict[str, dict[HeldLease, None]] = {}  # by broker, while it has a task
 
     def __len__(self) -> int:
@@ -36,13 +38,15 @@ class LeaseUpdates:
 
     def put(self, lease: HeldLease) -> None:
         """Send the action that the lease has when its turn comes."""
-        session, broker_name = self._member.session, lease.queue.broker_name
+        session = self._member.session
+        broker_name = lease.queue.broker_name
         if broker_name not in self._due and not session.is_closed:
             session.start_soon(self._send_all, broker_name)
         self._due.setdefault(broker_name, {})[lease] = None
 
     async def _send_all(self, broker_name: str) -> None:
-        member, due = self._member, self._due[broker_name]
+        member = self._member
+        due = self._due[broker_name]
         backoff = Backoff(member.session, PAUSE_MAX_S)
         while due:
             leases = list(islice(due, ROUND_MAX))
@@ -65,8 +69,10 @@ class LeaseUpdates:
 
     async def _send(self, leases: Sequence[HeldLease], errors: list[ClientError]) -> None:
         """Send one request. Its leases stay due if it fails, or if they get a new action."""
-        first, due = leases[0], self._due[leases[0].queue.broker_name]
-        action, is_done = first.action, True
+        first = leases[0]
+        due = self._due[first.queue.broker_name]
+        action = first.action
+        is_done = True
         try:
             address = await self._member.session.broker_address(first.queue.broker_name)
             if action is LeaseAction.ACK:
@@ -83,9 +89,11 @@ class LeaseUpdates:
                 errors.append(error)
         for lease in leases:
             del due[lease]
-            is_lost = not is_done and anyio.current_time() > lease.expires + GIVE_UP_S
-            lease.dropped |= is_lost
-            if lease.action is not action or not (is_done or is_lost):
+            gives_up = not is_done and anyio.current_time() > lease.expires + GIVE_UP_S
+            if gives_up:
+                lease.dropped = True
+            must_repeat = not is_done and not gives_up
+            if must_repeat or lease.action is not action:
                 due[lease] = None  # at the end, so that a refused one holds up no other
             elif action is not LeaseAction.RENEW:
                 self._ended(lease)

@@ -43,8 +43,11 @@ class Verdict(Enum):
 
 
 class Outcome(NamedTuple):
-    """A verdict with its details. `level`: the delay level of a retry, 0 for longer each time.
-    `delay_s` takes its place, except at brokers that know only levels."""
+    """A verdict with its details.
+
+    A retry waits for `delay_s`. Without that, and at brokers that know only delay levels, it waits
+    for `level`. With level 0 the broker waits longer after each attempt.
+    """
 
     verdict: Verdict
     level: int = 0
@@ -117,11 +120,15 @@ class Delivered(Received, HandledInBlock[Outcome]):
     ) -> None:
         """`thread`: the event loop's, the only one that may call `settle`."""
         super().__init__(held.message, source.queue.broker_name, failed=held.failed)
-        self.source, self.held, self._settle = source, held, settle
-        self._span, self._thread = span, thread
+        self.source = source
+        self.held = held
+        self._settle = settle
+        self._span = span
+        self._thread = thread
         self.on_overdue: Callable[[], None] | None = None
         self._around: AbstractContextManager[None] | None = None
-        self._entered = self._left = False
+        self._entered = False
+        self._left = False
         self.chosen: Outcome | None = None
         self.extension_s: float | None = None
         self.schedule: RetrySchedule | None = None  # of its handler, instead of the subscription's
@@ -221,4 +228,4 @@ def _cause_text(given: str, error: BaseException | None) -> str:
             given = f"{type(error).__name__}: {describe_error(error)}"
         except Exception:  # noqa: BLE001 -- its `__str__` is broken, which the log shows
             given = type(error).__name__
-    return given and shorten_cause(given)
+    return shorten_cause(given) if given else ""

@@ -17,7 +17,7 @@ cancellation is logged a moment later, and only if the subscription has outlived
 from collections import deque
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 import anyio
 import anyio.lowlevel
@@ -54,6 +54,13 @@ STILL_RUNS: Final = (
 )
 
 
+class CancelledHandler(NamedTuple):
+    """A cancellation that waits to be logged."""
+
+    text: str
+    error: BaseException
+
+
 @final
 class InFlightMessages:
     """The messages that handlers have. `poke` is called for queues that may have room again."""
@@ -65,8 +72,10 @@ class InFlightMessages:
         leases: HeldLeases | None,
         gate: HandlerGate,
     ) -> None:
-        self._member, self._poke, self._leases = member, poke, leases
-        self._returns = Returns(member, self._resolved)
+        self._member = member
+        self._poke = poke
+        self._leases = leases
+        self._returns = Returns(member, self._resolve_sent_back)
         self._inbox = member.inbox if leases is None else leases
         self._outbox = self._returns if leases is None else leases
         self._gate = gate
@@ -74,14 +83,14 @@ class InFlightMessages:
         self._schedule = read_schedule(member.options.retry_delay)
         session = member.session
         self._tracing = tracing_of(session.client_id, wanted=session.options.tracing)
-        self._span = None if self._tracing is None else self._around
-        self._out: dict[int, Delivered] = {}
+        self._span = None if self._tracing is None else self._open_span
+        self._handed_out: dict[int, Delivered] = {}
         self._traces = session.traces
-        self._traced: dict[int, TraceStep] = {}  # for some of `_out`, under the same keys
-        self._cancelled: deque[tuple[str, BaseException]] = deque(maxlen=CANCELLED_MAX)
-        self._full = False  # whether a task waits because of `concurrency`
+        self._traced: dict[int, TraceStep] = {}  # for some of `_handed_out`, under the same keys
+        self._cancelled: deque[CancelledHandler] = deque(maxlen=CANCELLED_MAX)
+        self._has_waiting_task = False  # whether a task waits because of `concurrency`
         self._closed = False
-        self._handed = 0
+        self._next_calls = 0
         self.paused = False
         self.driven = False  # whether the program keeps messages without entering them
         self._thread = thread_id()
@@ -90,18 +99,19 @@ class InFlightMessages:
 
     async def next(self) -> Delivered:
         """The next message in turn. Raises `StopAsyncIteration` once closed."""
-        self._handed += 1
-        if self._handed % YIELD_EVERY:
+        self._next_calls += 1
+        if self._next_calls % YIELD_EVERY:
             await anyio.lowlevel.checkpoint_if_cancelled()
         else:
             await anyio.lowlevel.checkpoint()
-        member, limit = self._member, self._member.options.concurrency
+        member = self._member
+        limit = member.options.concurrency
         while not self._closed:
             if self.paused:
                 await member.wait()
                 continue
-            if len(self._out) + self._guard.waiting >= limit:
-                await self._wait_for_place()
+            if len(self._handed_out) + self._guard.waiting >= limit:
+                await self._wait_for_free_handler()
                 continue
             taken = self._inbox.take(anyio.current_time())
             if taken is not None:
@@ -124,16 +134,16 @@ class InFlightMessages:
         await anyio.lowlevel.checkpoint()
         member = self._member
         while not self._closed:
-            places_taken = len(self._out) + self._guard.waiting
-            if places_taken >= member.options.concurrency and not self.paused:
-                await self._wait_for_place()
+            busy_count = len(self._handed_out) + self._guard.waiting
+            if busy_count >= member.options.concurrency and not self.paused:
+                await self._wait_for_free_handler()
             elif self.paused:
                 await member.wait()
             elif not self._inbox.waiting:
                 await self._wait_for_messages(size)
             else:
                 await self._gather(size, anyio.current_time() + wait_s)
-                if found := await self._take(size):
+                if found := await self._take_batch(size):
                     return found
         raise StopAsyncIteration
 
@@ -154,7 +164,7 @@ class InFlightMessages:
         finally:
             self._leases.want(-count)
 
-    async def _take(self, size: int) -> list[Delivered]:
+    async def _take_batch(self, size: int) -> list[Delivered]:
         """Take those that are there. A cancelled task has taken none."""
         if self.paused or self._closed:
             return []
@@ -177,71 +187,73 @@ class InFlightMessages:
         return not self._closed and not self.paused
 
     def _discard(self, taken: Taken, outcome: Outcome) -> None:
-        self._settled(Delivered(taken.source, taken.held, self.settle), outcome)
+        self._apply_outcome(Delivered(taken.source, taken.held, self.settle), outcome)
 
     def _hand_out(self, message: Delivered) -> None:
-        self._out[id(message)] = message
+        self._handed_out[id(message)] = message
         if self._traces and (step := self._traces.received(self._member.group, message)):
             self._traced[id(message)] = step
 
-    def _around(self, message: Delivered) -> AbstractContextManager[None]:
+    def _open_span(self, message: Delivered) -> AbstractContextManager[None]:
         """The tracing span of a message's handling, a child of the one in which it was sent."""
         assert self._tracing is not None
         return self._tracing.processing(
             message.topic, message.message_id, message.properties, self._member.group
         )
 
-    async def _wait_for_place(self) -> None:
-        self._full = True
+    async def _wait_for_free_handler(self) -> None:
+        self._has_waiting_task = True
         with anyio.move_on_after(UNENTERED_S) as late:
             await self._member.wait()
         if not late.cancelled_caught or self.driven or self._guard.waiting:
             return
         if not self._is_handling():
             raise ClientError(
-                f"{len(self._out)} messages are in flight (concurrency), and none of them was "
-                "entered: handle each inside `async with message`, or call its ack()"
+                f"{len(self._handed_out)} messages are in flight (concurrency), and none of them "
+                "was entered: handle each inside `async with message`, or call its ack()"
             )
 
     def _is_handling(self) -> bool:
-        return any(self.driven or each.entered for each in self._out.values())
+        return any(self.driven or each.entered for each in self._handed_out.values())
 
     # ---- outcomes
 
     def settle(self, message: Delivered, outcome: Outcome) -> bool:
         """Apply a handler's outcome; returns whether to drop its exception, which is logged."""
-        error, dropped = outcome.error, False
+        error = outcome.error
+        dropped = False
         if error is not None:
             what = f"attempt {message.attempt} of message {message.message_id} of {message.topic}"
             dropped = is_failure(error) and self._member.options.on_error == "retry"
             if dropped:
                 self._member.log.handler_failed(what, error, anyio.current_time())
             elif isinstance(error, anyio.get_cancelled_exc_class()):
-                self._cancelled.append((f"cancelled in {what}", error))
-        if self._out.pop(id(message), None) is not None:  # else it was overdue
-            self._settled(message, outcome)
+                self._cancelled.append(CancelledHandler(f"cancelled in {what}", error))
+        if self._handed_out.pop(id(message), None) is not None:  # else it was overdue
+            self._apply_outcome(message, outcome)
             if message.held.is_repeat:
                 self._guard.end(message.held, error)
             if self._gate.holder is not None:
                 self._gate.notify()
         return dropped
 
-    def _settled(self, message: Delivered, outcome: Outcome) -> None:
+    def _apply_outcome(self, message: Delivered, outcome: Outcome) -> None:
         if self._traces and (step := self._traced.pop(id(message), None)):
             self._traces.settled(step, outcome)
         if outcome.verdict is Verdict.RETRY and not outcome.level:
             outcome = self._apply_schedule(message, outcome)
-        source, offset = message.source, message.queue_offset
+        source = message.source
+        offset = message.queue_offset
         if isinstance(source, HeldLease):
-            self._lease_settled(message, source, outcome)
+            self._settle_lease(message, source, outcome)
             return
         if outcome.verdict is Verdict.ACKNOWLEDGED:
             source.resolve(offset)
         elif source.dropped:
             source.put_back(offset, 0.0)  # unresolved: the queue's new member gets it
         else:
-            self._failed(message, source, outcome)
-        self._moved(source)
+            self._retry_or_send_back(message, source, outcome)
+        self._wake_after_change(source)
 
     def _apply_schedule(self, message: Delivered, outcome: Outcome) -> Outcome:
         schedule = message.schedule or self._schedule
@@ -250,13 +262,13 @@ class InFlightMessages:
         chance = self._member.session.entropy.random()
         return outcome.delayed(schedule.seconds_after(message.attempt, chance))
 
-    def _lease_settled(self, message: Delivered, lease: HeldLease, outcome: Outcome) -> None:
+    def _settle_lease(self, message: Delivered, lease: HeldLease, outcome: Outcome) -> None:
         assert self._leases is not None
         if outcome.verdict is not Verdict.ACKNOWLEDGED:
             self._report_failure(message, outcome)
         self._leases.settle(lease, outcome)
-        if self._full or self._closed:
-            self._full = False
+        if self._has_waiting_task or self._closed:
+            self._has_waiting_task = False
             self._member.changed()
 
     def _report_failure(self, message: Delivered, outcome: Outcome) -> None:
@@ -271,17 +283,23 @@ class InFlightMessages:
             )
         )
 
-    def _failed(self, message: Delivered, source: ProcessQueue, outcome: Outcome) -> None:
-        member, options = self._member, self._member.options
+    def _retry_or_send_back(
+        self, message: Delivered, source: ProcessQueue, outcome: Outcome
+    ) -> None:
+        member = self._member
+        options = member.options
         rejected = outcome.verdict is Verdict.REJECTED
         self._report_failure(message, outcome)
         if options.broadcast:
             member.emit(MessageDropped(member.group, message.topic, message.message_id))
             source.resolve(message.queue_offset)
         elif options.ordered and not rejected and not options.spent(message.attempt):
-            rest_s = DELAY_LEVELS_S[outcome.level - 1] if outcome.level else options.suspend_s
             if outcome.delay_s is not None:
                 rest_s = outcome.delay_s
+            elif outcome.level:
+                rest_s = DELAY_LEVELS_S[outcome.level - 1]
+            else:
+                rest_s = options.suspend_s
             source.put_back(message.queue_offset, anyio.current_time() + rest_s)
         else:
             level = REJECT if rejected or options.ordered else outcome.level
@@ -289,18 +307,24 @@ class InFlightMessages:
             assert held is not None, f"{message} is out and not handed out"
             self._returns.put(Return(source, held, level, outcome.cause, outcome.delay_s))
 
-    def _resolved(self, source: ProcessQueue, offset: int) -> None:
+    def _resolve_sent_back(self, source: ProcessQueue, offset: int) -> None:
         """A broker has stored the failed message."""
         source.resolve(offset)
-        self._moved(source)
+        self._wake_after_change(source)
         self._member.changed()
 
-    def _moved(self, source: ProcessQueue) -> None:
+    def _wake_after_change(self, source: ProcessQueue) -> None:
         if source.ordered:
             self._member.inbox.mark(source)  # its next message was waiting for this one
         self._poke(source)
-        if self._full or self._closed or source.ordered or source.dropped or source.sealed:
-            self._full = False
+        if (
+            self._has_waiting_task
+            or self._closed
+            or source.ordered
+            or source.dropped
+            or source.sealed
+        ):
+            self._has_waiting_task = False
             self._member.changed()
 
     # ---- time
@@ -312,18 +336,20 @@ class InFlightMessages:
             while True:
                 await anyio.sleep(LOOK_S)
                 while self._cancelled and not self._closed:
-                    self._member.log.handler_failed(
-                        *self._cancelled.popleft(), anyio.current_time()
-                    )
+                    cancelled = self._cancelled.popleft()
+                    now = anyio.current_time()
+                    self._member.log.handler_failed(cancelled.text, cancelled.error, now)
                 self._give_up_overdue(anyio.current_time())
 
     def _give_up_overdue(self, now: float) -> None:
         limit_s = self._member.options.handle_timeout_s
-        for message in self._out.values():
+        for message in self._handed_out.values():
             if message.extension_s is not None:  # applied here, since a thread has no clock of ours
-                seconds, message.extension_s = message.extension_s, None
+                seconds = message.extension_s
+                message.extension_s = None
                 message.held.since = max(message.held.since, now + seconds - limit_s)
-        for message in [each for each in self._out.values() if now - each.held.since > limit_s]:
+        overdue = [each for each in self._handed_out.values() if now - each.held.since > limit_s]
+        for message in overdue:
             member = self._member
             event = MessageOverdue(member.group, message.topic, message.message_id, limit_s)
             member.emit(event)
@@ -339,11 +365,11 @@ class InFlightMessages:
     @property
     def count(self) -> int:
         """The number of messages in flight."""
-        return len(self._out)
+        return len(self._handed_out)
 
     def busy(self) -> set[MessageQueue]:
         """The queues of messages that handlers have entered."""
-        return {each.queue for each in self._out.values() if self.driven or each.entered}
+        return {each.queue for each in self._handed_out.values() if self.driven or each.entered}
 
     def close(self) -> None:
         """Hand out no more messages; `async for` loops end."""
@@ -356,11 +382,11 @@ class InFlightMessages:
         await self._guard.end_all()
 
     def join_gate(self) -> None:
-        self._gate.watch(self._out)
+        self._gate.watch(self._handed_out)
 
     def leave_gate(self) -> None:
         """The client's other subscriptions no longer wait for this one's handlers."""
-        self._gate.forget(self._out)
+        self._gate.forget(self._handed_out)
         self._guard.open_gate()
 
     async def drain(self, within_s: float) -> None:
