@@ -64,3 +64,21 @@ def tags_code(tags: str) -> int:
     As in RocketMQ the whole property is hashed as one text, even if it has several tags.
     """
     return _kept_hash(tags) if len(tags) <= TAGS_KEPT_MAX else java_hash(tags)
+
+
+def jump_hash(key: str, queues: int) -> int:
+    """The index of the queue that Apache's proxy chooses for a message group or a lite topic.
+
+    It is a jump hash, as Guava has it, of Java's hash.
+    """
+    state = java_hash(key)
+    index = 0
+    while True:
+        state = (state * 2862933555777941757 + 1) % (1 << 64)
+        draw = (state >> 33) + 1
+        if draw == 1 << 31:  # Guava adds in 32 bits, where this is negative and ends the search
+            return index
+        jump = int((index + 1) / (draw / (1 << 31)))
+        if jump >= queues:
+            return index
+        index = jump

@@ -8,7 +8,7 @@ from typing import Final, final
 from broker_trio.client.routes.calls import number_of
 from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.model.hashes import java_hash
+from broker_trio.model.hashes import jump_hash
 from broker_trio.model.hosts import decode_message_id
 from broker_trio.model.message import SysFlag
 from broker_trio.proxy.calls.access import CallSender
@@ -42,21 +42,6 @@ DECISIONS: Final = {
 }
 _SEND: Final = RequestCode.SEND_MESSAGE_V2
 _OK: Final = StatusCode.OK.value
-
-
-def queue_of_group(message_group: str, queues: int) -> int:
-    """The index that Apache's proxy chooses: a jump hash, as Guava has it, of Java's hash."""
-    state = java_hash(message_group)
-    index = 0
-    while True:
-        state = (state * 2862933555777941757 + 1) % (1 << 64)
-        draw = (state >> 33) + 1
-        if draw == 1 << 31:  # Guava adds in 32 bits, where this is negative and ends the search
-            return index
-        jump = int((index + 1) / (draw / (1 << 31)))
-        if jump >= queues:
-            return index
-        index = jump
 
 
 @final
@@ -160,7 +145,7 @@ class ProduceCalls:
         if not queues:
             raise CallRefused(StatusCode.FORBIDDEN, f"no broker allows writing to topic {topic}")
         if message.group:
-            return queues[queue_of_group(message.group, len(queues))]
+            return queues[jump_hash(message.group, len(queues))]
         queue = facts.take_turn()
         for _ in queues:
             if not self._masters.is_avoided(queue.broker_name):

@@ -6,7 +6,7 @@ import zlib
 import pytest
 import trio
 
-from broker_trio.proxy.calls.produce import queue_of_group
+from broker_trio.model.hashes import jump_hash
 from broker_trio.proxy.grpc.schema import pb
 from broker_trio.proxy.status import StatusCode
 from broker_trio.sim.scenarios.proxy import requests
@@ -20,7 +20,7 @@ def test_status_codes_are_those_of_the_definitions():
 
 
 def test_message_group_gets_the_queue_that_apache_gives_it():
-    assert [queue_of_group(group, 8) for group in ("a", "order-4711", "订单")] == [0, 3, 7]
+    assert [jump_hash(group, 8) for group in ("a", "order-4711", "订单")] == [0, 3, 7]
 
 
 async def test_route_repeats_the_clients_endpoints_and_names_the_type(rig):
