@@ -147,7 +147,10 @@ class ClientSession:
                 if self.calls.credentials is not None:
                     self.start_soon(self.calls.credentials.follow)
                 self._ready.set()
-                await anyio.sleep_forever()
+                try:
+                    await anyio.sleep_forever()
+                finally:
+                    self._shield.cancel()  # a task that fails closes the session too
 
     async def __aexit__(
         self,
