@@ -177,6 +177,7 @@ class RequestCode(IntEnum):
     STARTED_GROUPS = 26_150  # ours: the groups that have started in a topic, asked by brokers
     LIST_RETURNED = 26_151  # ours, as 26_152: see broker/tables/returned_letters.py
     MARK_RETURNED = 26_152
+    GROUP_STARTED = 26_153  # ours: a broker tells the others of a group's start in a topic
     LIST_TIMERS = 26_311  # ours: pending timers, see wire/timers.py
     ACCOUNTS = 26_201  # ours: programs compare and merge their tables of accounts
     ACCESS = 26_202  # ours, as 26_203: see wire/access/reports.py

@@ -178,3 +178,54 @@ async def test_silent_broker_does_not_keep_a_new_group_from_the_others(world):
     await send(cluster, NEW, "T")
     await until(lambda: len(member.bodies) == len(NEW), 10)
     assert len(await committed(cluster, "G", "T")) == 2
+
+
+async def start_at_one_broker_only(world, *, other_is_down=False):
+    cluster = await started(world, brokers=2)
+    await create(cluster, 2, "T")
+    await send(cluster, OLD, "T")
+    await trio.sleep(1)
+    if other_is_down:
+        await cluster.stop("b1")
+    async with client(cluster, "early") as mq:
+        puller = mq.pull("G")
+        for queue in await puller.queues("T"):
+            if queue.broker_name == "b0":
+                offset = await puller.begin_offset(queue)
+                await puller.pull(queue, offset)
+                await puller.commit(queue, offset)
+    await trio.sleep(1)
+    if other_is_down:
+        await cluster.up("b1")
+    await send(cluster, NEW, "T")
+    await trio.sleep(15)
+    return cluster
+
+
+@pytest.mark.parametrize("other_is_down", [False, True])
+@simulated(5)
+async def test_balance_counts_a_broker_that_the_group_never_contacted(world, other_is_down):
+    cluster = await start_at_one_broker_only(world, other_is_down=other_is_down)
+    async with client(cluster, "tool") as mq:
+        balance = (await mq.admin.offsets.lag("G")).balances["T"]
+    assert balance.stored == len(OLD + NEW)
+    assert balance.waiting == len(NEW)
+    assert balance.skipped == {"started_later": len(OLD)}
+
+
+@every_reader
+@simulated(6)
+async def test_tentative_start_survives_restarts_of_all_brokers(world, read):
+    cluster = await start_at_one_broker_only(world)
+    for name in cluster.broker_names:
+        await cluster.stop(name)
+        await cluster.up(name)
+    assert sorted(NEW) == sorted(await read(cluster))
+
+
+@simulated(7)
+async def test_first_consumer_may_choose_an_earlier_start_than_the_tentative_one(world):
+    cluster = await start_at_one_broker_only(world)
+    bodies = await read_as_java(cluster, "CONSUME_FROM_FIRST_OFFSET")
+    assert len(bodies) == len(NEW) + len(OLD) // 2
+    assert cluster.parts("b1").offsets.backwards == 0

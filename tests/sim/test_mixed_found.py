@@ -269,3 +269,37 @@ def test_the_held_pop_of_a_former_member_does_not_undo_a_reset():
         reset billing to the first message
     """
     take_steps(steps, seed=246035294)
+
+
+def test_balance_includes_a_broker_that_a_stopped_group_has_never_contacted():
+    steps = """
+        broker-a is a pair
+        a member joins billing: gRPC simple, filter *
+        send 1 tagged red, plain; handlers succeed
+        kill -9 of the master (broker-a), for 8 s
+        a member joins billing: gRPC simple, filter *
+        the proxies lose the responses of broker-a, for 1 s
+        wait 1 s
+        the slave of broker-a gets an empty disk
+        the clock of a nameserver (broker-a) is off by 120 hours, for 15 s
+        reset billing to the first message
+        add broker-b
+        send 1 tagged blue, in a transaction that a check commits; handlers kill their process
+        reset billing to the end
+        the consumers lose the responses of broker-b, for 8 s
+        the members of billing stop
+        the members of billing stop
+        delete billing with its offsets, and create it again
+        send 1 tagged blue, plain; handlers kill their process
+        a member joins billing: gRPC simple, filter *
+        the clock of the master (broker-b) is off by 1 hours, for 15 s
+        the members of billing stop
+        wait 3 s
+        the clock of the proxies (broker-b) is off by -1 hours, for 15 s
+        wait 1 s
+        the members of billing stop
+        the members of billing stop
+        send 1 tagged blue, in a transaction; handlers succeed
+        the slave of broker-a gets an empty disk
+    """
+    take_steps(steps, seed=9501596)

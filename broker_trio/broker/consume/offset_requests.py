@@ -67,7 +67,7 @@ class OffsetRequests:
         committed offset says `setZeroIfNotFound=false`.
         """
         group = header.consumer_group
-        offset = self._offsets.query(group, header.topic, header.queue_id)
+        offset = self._offsets.query_chosen(group, header.topic, header.queue_id)
         if offset >= 0 and header.find_start:
             pulled = self._offsets.query_last_read(group, header.topic, header.queue_id)
             found = QueryConsumerOffsetResponseHeader(offset=offset, pulled_offset=pulled)
@@ -87,7 +87,7 @@ class OffsetRequests:
         if self._peers.must_ask(group, topic):
             await self._peers.ask(group, topic)
         is_young = not header.find_start and await self._is_young(topic, header.queue_id)
-        committed = self._offsets.query(group, topic, header.queue_id)
+        committed = self._offsets.query_chosen(group, topic, header.queue_id)
         if committed >= 0:
             return _found(committed)  # another member has committed meanwhile
         first = self._store.queues.min_offset(topic, header.queue_id)

@@ -1,18 +1,18 @@
-"""Learns from a topic's other brokers which groups have started in it (STARTED_GROUPS).
+"""Shares among a topic's brokers which groups have started in it.
 
-    a topic is created or changed here   ─▶ ask for all groups ─▶ offsets in the new queues
-    a group without offsets asks for one ─▶ ask for that group ─▶ `TopicStarts` has its start
+    a group starts here                  ─▶ GROUP_STARTED to the others  ─▶ offsets there
+    a topic is new or changed here,
+    or this broker has become the master ─▶ STARTED_GROUPS for all groups ─▶ offsets here
+    a group without offsets asks for one ─▶ STARTED_GROUPS for that group ─▶ `TopicStarts`
 
-The first way makes lag, metrics and retention know a group that is stopped while a broker is added.
-For a new topic it is repeated while clients may have routes without this broker.
-The second covers a broker that was down when the group started, or restarted before it had asked.
-
-A consumer does not wait for a broker that is silent: it then chooses its start as a new group does.
+The first two make lag, metrics and retention know a group at a broker that it has never contacted.
+They run in the background, and are repeated while a broker is silent. The third covers a consumer
+that is faster. It does not wait for a silent broker: it then chooses its start as a new group does.
 """
 
 from dataclasses import dataclass, field
 from math import inf
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
 
 import structlog
 import trio
@@ -27,10 +27,9 @@ from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.names import GROUP_LENGTH_MAX, is_retry, is_system_group
-from broker_trio.model.route import BrokerData
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.client import RemotingClient, Unreachable
-from broker_trio.remoting.dispatch import Request, Response, Route
+from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.remoting.rate_limited_log import LogLimit
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.store import Store
@@ -38,27 +37,39 @@ from broker_trio.wire.access.rights import SERVERS
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.bodies.group import StartedGroup, StartedGroups
 from broker_trio.wire.frames.command import Command
-from broker_trio.wire.headers.base import to_ext
-from broker_trio.wire.headers.offset import StartedGroupsRequestHeader
+from broker_trio.wire.headers.base import Header, to_ext
+from broker_trio.wire.headers.offset import GroupStartedRequestHeader, StartedGroupsRequestHeader
 
 ROUTE_S: Final = 0.9  # this and the next together stay below the 2 s that a first pop may take
 PEER_S: Final = 0.9
 ASKED_S: Final = 5.0  # for so long a group is not asked for again
 ASKED_MAX: Final = 10_000  # pairs of topic and group; the oldest are forgotten first
-AGAIN_S: Final = 10.0  # until a new topic's brokers are asked again, if one was silent
-STALE_ROUTE_S: Final = 35.0  # for so long a group may start without knowing a new topic's broker
-ARRIVAL_S: Final = 5.0  # a group that knows this broker has come here within this time
+AGAIN_S: Final = 10.0  # until a request is repeated, if a broker was silent
+PAUSE_S: Final = 0.01  # between two topics, so that a new master with thousands stays responsive
 
 log = structlog.get_logger()
 
 
 @dataclass(slots=True)
-class PeerReports:
+class PeerResponses:
+    """The successful responses of a topic's other brokers, and the names of the silent ones."""
+
+    successes: list[Command] = field(default_factory=list)
+    silent: list[str] = field(default_factory=list)
+
+
+class PeerReports(NamedTuple):
     """The earliest start of each group by the monotonic clock, and who did not respond."""
 
-    started_at: dict[str, float] = field(default_factory=dict)
-    silent: list[str] = field(default_factory=list)
-    has_peers: bool = False
+    started_at: dict[str, float]
+    silent: list[str]
+
+
+class Exchange(NamedTuple):
+    """A start to announce, or with no group, a topic whose starts must be fetched."""
+
+    topic: str
+    group: str | None = None
 
 
 @final
@@ -92,28 +103,47 @@ class PeerStarts:
         self._clock = clock
         self._broker_name = broker_name
         self._asked_at: dict[tuple[str, str], float] = {}  # by group and topic
-        self._changed_topics: dict[str, None] = {}
-        self._new_topics: dict[str, float] = {}  # with the time at which they had no messages
+        self._due: dict[Exchange, None] = {}  # the newest is made first
+        self._was_master = False
         self._wake = trio.Event()
         self._silent_log = LogLimit()
 
     def routes(self) -> tuple[Route[Any], ...]:
-        note = "ours: brokers tell each other which groups have started in a topic"
         return (
             Route(RequestCode.STARTED_GROUPS, StartedGroupsRequestHeader, self.list_started,
-                  SERVERS, "reads", note=note),
+                  SERVERS, "reads",
+                  note="ours: a broker asks another which groups have started in a topic"),
+            Route(RequestCode.GROUP_STARTED, GroupStartedRequestHeader, self.accept_start,
+                  SERVERS, "local",
+                  note="ours: a broker tells another that a group has started in a topic"),
         )  # fmt: skip
 
     def list_started(self, request: Request, header: StartedGroupsRequestHeader) -> Response:
         """STARTED_GROUPS (26150, ours): the groups with offsets in a topic, or the one named."""
         topic = header.topic
         named = header.consumer_group
-        started = []
-        for group in self._groups.table if named is None else [named]:
-            if f"{topic}@{group}" in self._offsets.table and not _is_tool(group):
-                age_s = self._starts.age_s(group, topic)
-                started.append(StartedGroup(group, None if age_s is None else int(age_s * 1_000)))
+        groups = self._groups.table if named is None else [named]
+        started = [
+            StartedGroup(group, self._starts.age_ms(group, topic))
+            for group in groups
+            if f"{topic}@{group}" in self._offsets.table and not _is_tool(group)
+        ]
         return Response(body=encode_body(StartedGroups(started), request.command.serialize))
+
+    def accept_start(self, _request: Request, header: GroupStartedRequestHeader) -> Later:
+        """GROUP_STARTED (26153, ours): give the group its offsets here, unless it has some."""
+        if not self._role.is_master():
+            raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, "only a master stores a start")
+
+        async def adopt() -> Response:
+            started_at = self._moment_of(header.age_ms)
+            await self._adopt(header.consumer_group, header.topic, started_at)
+            return Response()
+
+        return adopt
+
+    def _moment_of(self, age_ms: int | None) -> float:
+        return -inf if age_ms is None else self._clock.monotonic() - age_ms / 1_000
 
     # -- when a group asks ------------------------------------------------------------------------
 
@@ -155,126 +185,136 @@ class PeerStarts:
         self._starts.note_reported(group, topic, started_at, ends)
 
     async def _collect(self, header: StartedGroupsRequestHeader) -> PeerReports:
-        reports = PeerReports()
-        route = await self._lookup.find(header.topic, ROUTE_S)
+        responses = await self._call_peers(header.topic, RequestCode.STARTED_GROUPS, header)
+        started_at: dict[str, float] = {}
+        for response in responses.successes:
+            try:
+                started = decode_body(response.body, response.serialize, StartedGroups).groups
+            except RemoteProtocolError:
+                responses.silent.append("a broker whose response is unreadable")
+                continue
+            for one in started:
+                moment = self._moment_of(one.age_ms)
+                started_at[one.group] = min(moment, started_at.get(one.group, inf))
+        return PeerReports(started_at, responses.silent)
+
+    async def _call_peers(self, topic: str, code: RequestCode, header: Header) -> PeerResponses:
+        """Send one request to each other broker of the topic."""
+        responses = PeerResponses()
+        route = await self._lookup.find(topic, ROUTE_S)
         if route is None:
-            reports.silent.append("the nameservers")
-            return reports
+            responses.silent.append("the nameservers")
+            return responses
+
+        async def call(name: str, address: str) -> None:
+            try:
+                with trio.fail_after(PEER_S):
+                    response = await self._client.call(address, Command(code, ext=to_ext(header)))
+            except (Unreachable, RemoteProtocolError, trio.TooSlowError):
+                responses.silent.append(name)
+                return
+            # Apache's broker and older releases do not know the request, and never will.
+            if response.code == ResponseCode.SUCCESS:
+                responses.successes.append(response)
+            elif response.code != ResponseCode.REQUEST_CODE_NOT_SUPPORTED:
+                responses.silent.append(name)
+
         async with trio.open_nursery() as nursery:
             for peer in route.broker_datas:
                 if peer.broker_name != self._broker_name and peer.broker_addrs:
-                    reports.has_peers = True
-                    nursery.start_soon(self._ask_peer, peer, header, reports)
-        return reports
+                    address = peer.broker_addrs[min(peer.broker_addrs)]  # the master, or a slave
+                    nursery.start_soon(call, peer.broker_name, address)
+        return responses
 
-    async def _ask_peer(
-        self, peer: BrokerData, header: StartedGroupsRequestHeader, reports: PeerReports
-    ) -> None:
-        address = peer.broker_addrs[min(peer.broker_addrs)]  # the master, or else a slave
-        command = Command(RequestCode.STARTED_GROUPS, ext=to_ext(header))
-        try:
-            with trio.fail_after(PEER_S):
-                response = await self._client.call(address, command)
-            if response.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED:
-                return  # Apache's broker or an older release, which will never know more
-            if response.code != ResponseCode.SUCCESS:
-                reports.silent.append(peer.broker_name)
-                return
-            started = decode_body(response.body, response.serialize, StartedGroups).groups
-        except (Unreachable, RemoteProtocolError, trio.TooSlowError):
-            reports.silent.append(peer.broker_name)
-            return
-        now = self._clock.monotonic()
-        for one in started:
-            started_at = -inf if one.age_ms is None else now - one.age_ms / 1_000
-            reports.started_at[one.group] = min(started_at, reports.started_at.get(one.group, inf))
-
-    # -- when a topic is new ----------------------------------------------------------------------
-
-    def _note_changed(self, configs: list[TopicConfig]) -> None:
-        if not self._lookup.nameservers or not self._role.is_master():
-            return
-        for config in configs:
-            topic = config.topic_name
-            if not is_retry(topic) and not self._topics.is_system(topic):
-                self._changed_topics[topic] = None
-                self._wake.set()
-                queues = self._store.queues.queues_of(topic)
-                if all(queue.min_offset == queue.max_offset for queue in queues):
-                    self._new_topics[topic] = self._clock.monotonic()
+    # -- in the background ------------------------------------------------------------------------
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Give started groups their offsets in the topics that change, until cancelled."""
-        self._topics.on_change.append(self._note_changed)
+        """Announce and fetch starts as they become due, until cancelled."""
+        self._topics.on_change.append(self._note_changed_topics)
+        self._role.on_change.append(self._note_role)
+        self._starts.on_start = self._note_start
+        self._note_role()
         task_status.started()
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._follow_changed_topics)
-            nursery.start_soon(self._follow_new_topics)
-
-    async def _follow_changed_topics(self) -> None:
         while True:
-            with trio.move_on_after(AGAIN_S if self._changed_topics else inf):
+            with trio.move_on_after(AGAIN_S if self._due else inf):
                 await self._wake.wait()
-            self._wake = trio.Event()
             await self._registrar.synced()
-            for topic in list(self._changed_topics):
-                del self._changed_topics[topic]
-                if not await self._adopt_groups(topic):
-                    self._changed_topics[topic] = None
+            unfinished = []
+            while self._due:
+                exchange, _ = self._due.popitem()
+                if not await self._exchange(exchange):
+                    unfinished.append(exchange)
+                await trio.sleep(PAUSE_S)
+            self._due = dict.fromkeys(unfinished) | self._due
+            self._wake = trio.Event()
 
-    async def _adopt_groups(self, topic: str) -> bool:
-        """Store offsets for the topic's groups; return False if that must be tried again."""
-        if self._topics.get(topic) is None or not self._role.is_master():
+    def _note_role(self) -> None:
+        is_master = self._role.is_master()
+        if is_master and not self._was_master:
+            for topic in self._topics.table:
+                self._schedule(Exchange(topic))
+        self._was_master = is_master
+
+    def _note_changed_topics(self, configs: list[TopicConfig]) -> None:
+        for config in configs:
+            self._schedule(Exchange(config.topic_name))
+
+    def _note_start(self, group: str, topic: str) -> None:
+        if not _is_tool(group):
+            self._schedule(Exchange(topic, group))
+
+    def _schedule(self, exchange: Exchange) -> None:
+        topic = exchange.topic
+        if not self._lookup.nameservers or not self._role.is_master():
+            return
+        if not is_retry(topic) and not self._topics.is_system(topic):
+            self._due[exchange] = None
+            self._wake.set()
+
+    async def _exchange(self, exchange: Exchange) -> bool:
+        """Return False if it must be tried again."""
+        if self._topics.get(exchange.topic) is None or not self._role.is_master():
             return True
+        if exchange.group is None:
+            return await self._fetch_starts(exchange.topic)
+        return await self._announce_start(exchange.group, exchange.topic)
+
+    async def _announce_start(self, group: str, topic: str) -> bool:
+        if f"{topic}@{group}" not in self._offsets.table:
+            return True
+        age_ms = self._starts.age_ms(group, topic)
+        header = GroupStartedRequestHeader(topic=topic, consumer_group=group, age_ms=age_ms)
+        responses = await self._call_peers(topic, RequestCode.GROUP_STARTED, header)
+        return not responses.silent
+
+    async def _fetch_starts(self, topic: str) -> bool:
         reports = await self._collect(StartedGroupsRequestHeader(topic=topic))
         for group, started_at in sorted(reports.started_at.items()):
             await trio.lowlevel.checkpoint()
-            await self._adopt(group, topic, started_at)
+            # Deleted offsets must not come back from a broker that deletes them later.
+            if f"{topic}@{group}" not in self._offsets.reset_counts:
+                await self._adopt(group, topic, started_at)
         return not reports.silent
 
     async def _adopt(self, group: str, topic: str, started_at: float) -> None:
-        key = f"{topic}@{group}"
-        if key in self._offsets.table or key in self._offsets.reset_counts:
-            return  # deleted offsets must not come back from a broker that deletes them later
+        if f"{topic}@{group}" in self._offsets.table:
+            return
         try:
             await self._note(group, topic, started_at)
             self._store_offsets(group, topic)
         except (Refused, OSError) as error:
             log.warning("group.not_adopted", group=group, topic=topic, reason=str(error))
 
-    async def _follow_new_topics(self) -> None:
-        """Find the groups that a client with an old route has started at other brokers only."""
-        while True:
-            await trio.sleep(AGAIN_S)
-            for topic, empty_at in list(self._new_topics.items()):
-                is_last = self._clock.monotonic() > empty_at + STALE_ROUTE_S
-                has_peers = await self._adopt_absent_groups(topic)
-                if (is_last or not has_peers) and self._new_topics.get(topic) == empty_at:
-                    del self._new_topics[topic]
-
-    async def _adopt_absent_groups(self, topic: str) -> bool:
-        """They begin at the first message, which is seconds old. False if there is no peer."""
-        if self._topics.get(topic) is None or not self._role.is_master():
-            return False
-        reports = await self._collect(StartedGroupsRequestHeader(topic=topic))
-        for group, started_at in sorted(reports.started_at.items()):
-            await trio.lowlevel.checkpoint()
-            if self._clock.monotonic() - started_at > ARRIVAL_S:
-                await self._adopt(group, topic, -inf)
-        return reports.has_peers
-
     def _store_offsets(self, group: str, topic: str) -> None:
-        """Commit the start of each queue that has no message from before the group's start."""
+        """Store the group's start in each queue in which it has no offset."""
         config = self._topics.get(topic)
         if config is None or not self._role.is_master():
             return
         self._groups.find_or_create(group)
         for queue_id in range(config.read_queue_nums):
-            first = self._store.queues.min_offset(topic, queue_id)
-            has_offset = self._offsets.query(group, topic, queue_id) != NONE
-            if not has_offset and self._starts.start_in_queue(group, topic, queue_id) == first:
-                self._offsets.expect_start(group, topic, queue_id)
-                self._offsets.commit(group, topic, queue_id, first)
+            start = self._starts.start_in_queue(group, topic, queue_id)
+            if start is not None and self._offsets.query(group, topic, queue_id) == NONE:
+                self._offsets.start_tentatively(group, topic, queue_id, start)
 
 
 def _is_tool(group: str) -> bool:

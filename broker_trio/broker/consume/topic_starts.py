@@ -8,6 +8,7 @@ The ends of the queues at that moment are kept in memory only. If they are not k
 restart or a failover, the group goes on at a queue's first message, which skips nothing.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf
 from typing import Final, final
@@ -40,10 +41,11 @@ class TopicStarts:
         self._clock = clock
         self._starts: dict[str, TopicStart] = {}  # by `topic@group`
         self._size = 0
+        self.on_start: Callable[[str, str], None] = lambda _group, _topic: None
         offsets.on_first_offset = self._note_first_offset
 
     def start_in_queue(self, group: str, topic: str, queue_id: int) -> int | None:
-        """Return the offset at which a group goes on in a queue where it has no offset.
+        """Return the offset at which a group goes on in a queue where it has chosen none.
 
         None means that the group has not started in the topic, as far as this broker knows, so its
         first consumer chooses. Otherwise every message from the returned offset on waits for it.
@@ -54,6 +56,8 @@ class TopicStarts:
             return first
         if key not in self._offsets.table and not self._is_reported(key):
             return None
+        if self._offsets.tallies.is_tentative(key, queue_id):
+            return max(first, self._offsets.query(group, topic, queue_id))
         start = self._starts.get(key)
         if start is None:
             return first
@@ -70,12 +74,12 @@ class TopicStarts:
         start = self._starts.get(key)
         return 0 if start is None else start.ends.get(queue_id, 0)
 
-    def age_s(self, group: str, topic: str) -> float | None:
+    def age_ms(self, group: str, topic: str) -> int | None:
         """Return how long ago a group with offsets started in the topic; None if not known."""
         start = self._starts.get(f"{topic}@{group}")
         if start is None or start.started_at == -inf:
             return None
-        return self._clock.monotonic() - start.started_at
+        return int((self._clock.monotonic() - start.started_at) * 1_000)
 
     def note_reported(
         self, group: str, topic: str, started_at: float, ends: dict[int, int]
@@ -95,10 +99,11 @@ class TopicStarts:
             reported = self._starts[key]
             self._remember(key, TopicStart(reported.started_at, reported.ends))
             return
-        topic = key.rpartition("@")[0]
+        topic, _, group = key.rpartition("@")
         queues = self._queues.queues_of(topic)
         ends = {queue.queue_id: queue.max_offset for queue in queues if queue.max_offset}
         self._remember(key, TopicStart(self._clock.monotonic(), ends))
+        self.on_start(group, topic)
 
     def _remember(self, key: str, start: TopicStart) -> None:
         self._forget(key)

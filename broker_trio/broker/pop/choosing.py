@@ -113,7 +113,7 @@ class QueueChooser:
     def _open(self, wish: PopWish, topic: str, queue_id: int) -> QueueLeases:
         key = f"{topic}@{wish.group}"
         offsets = self._offsets
-        cursor = offsets.query(wish.group, topic, queue_id)
+        cursor = offsets.query_chosen(wish.group, topic, queue_id)
         if cursor < 0:
             cursor = self._choose_start(wish, topic, queue_id)
             offsets.expect_start(wish.group, topic, queue_id)

@@ -20,6 +20,9 @@ In a queue that its group pops, the offset is the lowest unacknowledged one (`fo
 that changes it, a reset and a deletion drop the group's cursor and leases there. Only an ack ends a
 pending reset, because the pop that a reset wakes may be that of a member that has left.
 
+A group that has started at another broker gets *tentative* offsets here. They count for its lag
+like any other, but the first consumer that comes may still choose an earlier start.
+
 Every move is reported to the tallies (tallies.py), which the same file keeps.
 """
 
@@ -173,17 +176,24 @@ class ConsumerOffsets:
         queues = self.table.get(f"{topic}@{group}")
         return NONE if queues is None else queues.get(queue_id, NONE)
 
+    def query_chosen(self, group: str, topic: str, queue_id: int) -> int:
+        """The same, but -1 for a tentative offset too."""
+        if self.tallies.is_tentative(f"{topic}@{group}", queue_id):
+            return NONE
+        return self.query(group, topic, queue_id)
+
     def commit(self, group: str, topic: str, queue_id: int, offset: int) -> bool:
         """Store an offset; False if a reset is pending. Raises `Refused` 1 for a full table."""
         key = f"{topic}@{group}"
         if self.tallies.has_pending_reset(key, queue_id):
             return False
+        was_tentative = self.tallies.is_tentative(key, queue_id)
         before = self._advance(key, queue_id, offset)
         if NONE < before < offset:
             self.tallies.note_acknowledged(key)
         if offset != before and self.popped is not None and key in self.popped.groups:
             self.popped.drop(key, queue_id)
-        if offset < before:
+        if offset < before and not was_tentative:
             self._note_backwards(key, queue_id, before, offset)
         return True
 
@@ -246,6 +256,9 @@ class ConsumerOffsets:
 
     def _store(self, key: str, queue_id: int, offset: int) -> int:
         """Store an offset and return the previous one, or -1."""
+        if self.tallies.is_tentative(key, queue_id):
+            self.tallies.set_tentative(key, queue_id, is_tentative=False)
+            self._save_at_once()
         queues = self.table.get(key)
         before = NONE if queues is None else queues.get(queue_id, NONE)
         if offset == before:
@@ -274,6 +287,17 @@ class ConsumerOffsets:
         """Take the group's next pull or offset in the queue as its start, if it has no offset."""
         if self.query(group, topic, queue_id) == NONE:
             self.tallies.expect(f"{topic}@{group}", queue_id)
+
+    def start_tentatively(self, group: str, topic: str, queue_id: int, offset: int) -> None:
+        """Store the first offset of a group that has not come here. Raises like `commit`."""
+        key = f"{topic}@{group}"
+        self.tallies.expect(key, queue_id)
+        reads = self.tallies.find_reads(key, queue_id)
+        if reads is not None:  # a member has chosen already, and has not committed yet
+            offset = min(offset, reads.begin)
+        self._store(key, queue_id, offset)
+        if offset > self.tallies.first_offset(topic, queue_id):  # or else nothing is earlier
+            self.tallies.set_tentative(key, queue_id, is_tentative=True)
 
     def start(self, group: str, topic: str, queue_id: int) -> int:
         """The offset at which the group began; 0 if that is not known."""

@@ -47,6 +47,7 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
     summed: list[tuple[CauseNumber, Offset]] = []  # the counts of the skips before `summed_to`
     summed_to: Offset = 0
     has_pending_reset: bool = False  # no consumer has followed the last reset yet
+    is_tentative: bool = False  # the broker has stored the start, and no consumer has come yet
 
     @property
     def counted_from(self) -> int:

@@ -142,6 +142,13 @@ class GroupTallies:
             tally.lost_at_ms = self._clock.wall_ms()
         return tally
 
+    def is_tentative(self, key: str, queue_id: int) -> bool:
+        tally = self.find(key, queue_id)
+        return tally is not None and tally.is_tentative
+
+    def set_tentative(self, key: str, queue_id: int, *, is_tentative: bool) -> None:
+        self._edit(key, queue_id).is_tentative = is_tentative
+
     # -- reads -----------------------------------------------------------------------------------
 
     def note_read(self, key: str, queue_id: int, begin: int, end: int) -> QueueReads:

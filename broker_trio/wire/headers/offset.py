@@ -40,6 +40,14 @@ class StartedGroupsRequestHeader(Header, frozen=True, kw_only=True):
     consumer_group: str | None = None
 
 
+class GroupStartedRequestHeader(Header, frozen=True, kw_only=True):
+    """GROUP_STARTED (ours): a group's start in a topic, and the time since, if that is known."""
+
+    topic: str
+    consumer_group: str
+    age_ms: int | None = None
+
+
 class ListReturnedRequestHeader(Header, frozen=True, kw_only=True):
     """LIST_RETURNED (ours): the dead letters of a queue that were sent back out of their turn."""
 

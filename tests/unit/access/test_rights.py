@@ -22,7 +22,7 @@ OURS = {
     (26_402, 26_430): "Sub Topic:t, Sub Group:g",
     (26_403,): "Get Topic:t, Get Group:g",
     (402,): "Get Cluster:own",
-    (26_150, 26_401): " the cluster's own programs",
+    (26_150, 26_153, 26_401): " the cluster's own programs",
     (33, 34, 37, 46, 106, 3004, 3009, 26_102, 26_105, 26_202): "",
     (105,): "Pub|Sub|Get Topic:t",
     (29, 30, 31, 32, 26_151, 26_321): "Sub|Get Topic:t",
