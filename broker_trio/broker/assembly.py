@@ -376,6 +376,7 @@ class BrokerParts:
                 self.registrar,
                 self.identity,
                 self.pending,
+                self.role,
             ),
             GroupAdmin(groups, topics, offsets, stats, self.registrar),
             OffsetAdmin(

@@ -161,6 +161,9 @@ class RequestCode(IntEnum):
     AUTH_DELETE_ACL = 3008
     AUTH_GET_ACL = 3009
     AUTH_LIST_ACL = 3010
+    SWITCH_TIMER_ENGINE = 5001
+    DELETE_TOPIC_IN_BROKER_LIST = 5002
+    DELETE_SUBSCRIPTION_GROUP_LIST = 5003
     PAIR_CONFIRM = 26_001  # ours, as all to 26_005: records of pairs, see wire/bodies/pair.py
     PAIR_RECORD = 26_002
     PAIR_STATUS = 26_003

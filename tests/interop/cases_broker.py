@@ -61,6 +61,24 @@ def attributed(side: Side, **attributes: str) -> Any:
     return of(side, Code.GET_SUBSCRIPTIONGROUP_CONFIG, group=group) if not answer.code else answer
 
 
+def delete_topics(side: Side, *topics: str) -> Any:
+    return posted(side, Code.DELETE_TOPIC_IN_BROKER_LIST, {"topicList": topics})
+
+
+def deleted_topics(side: Side) -> Any:
+    """The settings of a topic after a batch has deleted it."""
+    topic = side.made + "-gone"
+    posted(side, Code.UPDATE_AND_CREATE_TOPIC_LIST, {"topicConfigList": [{"topicName": topic}]})
+    assert of(side, Code.GET_TOPIC_CONFIG, topic=topic).code == 0
+    assert delete_topics(side, topic, "no-such").code == 0
+    return of(side, Code.GET_TOPIC_CONFIG, topic=topic)
+
+
+def delete_groups(side: Side, *groups: str) -> Any:
+    body = {"groupNameList": groups, "cleanOffset": True}
+    return posted(side, Code.DELETE_SUBSCRIPTION_GROUP_LIST, body)
+
+
 def subscribed(side: Side) -> Any:
     """Of a group that has a member and has committed nothing."""
     assert heartbeat(side, side.lonely + "-new", side.filled).code == 0
@@ -317,6 +335,11 @@ ADMIN: Final = [
     Case("all topics, members", lambda s: of(s, Code.GET_ALL_TOPIC_CONFIG), "json", members_only),
     Case("system topics", lambda s: of(s, Code.GET_SYSTEM_TOPIC_LIST_FROM_BROKER)),
     Case("delete a topic, unknown", lambda s: of(s, Code.DELETE_TOPIC_IN_BROKER, topic="no-such")),
+    Case("delete topics", deleted_topics),
+    Case("delete topics, none", delete_topics),
+    Case("delete topics, of the system", lambda s: delete_topics(s, "no-such", "TBW102")),
+    Case("delete groups", lambda s: delete_groups(s, s.lonely + "-gone", "no-such")),
+    Case("delete groups, blank", lambda s: delete_groups(s, "no-such", " ")),
     Case("group config", lambda s: group_config(s, s.lonely + "-made")),
     Case("group config, none", lambda s: of(s, Code.GET_SUBSCRIPTIONGROUP_CONFIG, group="no-such")),
     Case("group attributes", lambda s: attributed(s, **{"+priority.factor": "50"})),

@@ -1,4 +1,4 @@
-"""Delays the answer to an administrator's change until the disk and the nameservers have it."""
+"""Checks an administrator's change, and delays its response until disk and nameservers have it."""
 
 from typing import Final
 
@@ -10,6 +10,19 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 
 TOLD_S: Final = 5.0  # longest wait for the nameservers
+DELETIONS_MAX: Final = 1_000  # topics or groups in one request
+
+
+def names_to_delete(kind: str, names: list[str]) -> list[str]:
+    """The topics or groups of a batch deletion, each once. Raises `Refused` 29."""
+    if not names or not all(name.strip() for name in names):
+        raise Refused(ResponseCode.INVALID_PARAMETER, f"the list of {kind} is empty or has a blank")
+    if len(names) > DELETIONS_MAX:
+        raise Refused(
+            ResponseCode.INVALID_PARAMETER,
+            f"{len(names)} {kind} in one request, at most {DELETIONS_MAX} are allowed",
+        )
+    return list(dict.fromkeys(names))
 
 
 async def kept(file: MetadataFile) -> None:

@@ -9,7 +9,7 @@ from typing import Any, final
 import msgspec
 
 from broker_trio.broker.admin.attributes import OF_GROUPS, merged_attributes
-from broker_trio.broker.admin.changes import kept, told
+from broker_trio.broker.admin.changes import DELETIONS_MAX, kept, names_to_delete, told
 from broker_trio.broker.admin.whole import whole
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.registrar import Registrar
@@ -26,6 +26,7 @@ from broker_trio.wire.access.rights import (
     UPDATE,
     create_group,
     create_groups,
+    delete_groups,
     named,
 )
 from broker_trio.wire.bodies.coding.codec import encode_body
@@ -34,6 +35,7 @@ from broker_trio.wire.bodies.group import (
     SubscriptionGroupWrapper,
     decode_group_config,
     decode_group_config_list,
+    decode_group_deletion,
 )
 from broker_trio.wire.headers.admin import (
     DeleteSubscriptionGroupRequestHeader,
@@ -74,6 +76,8 @@ class GroupAdmin:
                   self.get, named(GET, group="group"), "reads"),
             Route(code.DELETE_SUBSCRIPTIONGROUP, DeleteSubscriptionGroupRequestHeader, self.delete,
                   named(DELETE, group="groupName"), "changes"),
+            Route(code.DELETE_SUBSCRIPTION_GROUP_LIST, None, self.delete_list, delete_groups,
+                  "changes", note=f"at most {DELETIONS_MAX:,} groups"),
             Route(code.UPDATE_AND_GET_GROUP_FORBIDDEN, UpdateGroupForbiddenRequestHeader,
                   self.forbidden, named(UPDATE, "topic", "group"), "changes"),
             Route(code.PAUSE_GROUP, PauseGroupRequestHeader, self.pause,
@@ -117,13 +121,23 @@ class GroupAdmin:
 
     def delete(self, _request: Request, header: DeleteSubscriptionGroupRequestHeader) -> Later:
         """DELETE_SUBSCRIPTIONGROUP (207): delete a group and, with `cleanOffset`, its offsets."""
-        self._groups.delete(header.group_name)
-        self._stats.forget_group(header.group_name)
-        if header.clean_offset:
-            self._offsets.delete_group(header.group_name)
-        for topic in self._offsets.topics_of(header.group_name):
-            self._offsets.drop_leases(f"{topic}@{header.group_name}")
+        self._delete(header.group_name, with_offsets=header.clean_offset)
         return self._persisted
+
+    def delete_list(self, request: Request, _header: None) -> Later:
+        """DELETE_SUBSCRIPTION_GROUP_LIST (5003): the same for all of the groups, or for none."""
+        deletion = decode_group_deletion(request.command.body, request.command.serialize)
+        for group in names_to_delete("groups", deletion.group_name_list):
+            self._delete(group, with_offsets=deletion.clean_offset)
+        return self._persisted
+
+    def _delete(self, group: str, *, with_offsets: bool) -> None:
+        self._groups.delete(group)
+        self._stats.forget_group(group)
+        if with_offsets:
+            self._offsets.delete_group(group)
+        for topic in self._offsets.topics_of(group):
+            self._offsets.drop_leases(f"{topic}@{group}")
 
     async def _persisted(self) -> Response:
         await kept(self._groups.file)

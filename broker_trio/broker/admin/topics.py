@@ -10,12 +10,13 @@ from typing import Any, Final, final
 import msgspec
 
 from broker_trio.broker.admin.attributes import OF_TOPICS, merged_attributes, parse_attributes
-from broker_trio.broker.admin.changes import kept, told
+from broker_trio.broker.admin.changes import DELETIONS_MAX, kept, names_to_delete, told
 from broker_trio.broker.admin.whole import whole
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pending.register import PendingWork
 from broker_trio.broker.registrar import BrokerIdentity, Registrar
+from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.topics import BrokerTopics
@@ -26,7 +27,15 @@ from broker_trio.model.route import MessageQueue
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.store.store import Store
-from broker_trio.wire.access.rights import CREATE, DELETE, GET, GET_CLUSTER, create_topics, named
+from broker_trio.wire.access.rights import (
+    CREATE,
+    DELETE,
+    GET,
+    GET_CLUSTER,
+    create_topics,
+    delete_topics,
+    named,
+)
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.group import encode_group_list
 from broker_trio.wire.bodies.route import encode_topic_list
@@ -36,6 +45,7 @@ from broker_trio.wire.bodies.topic_config import (
     TopicOffset,
     TopicStatsTable,
     decode_topic_config_list,
+    decode_topic_deletion,
     encode_topic_config,
 )
 from broker_trio.wire.headers.admin import (
@@ -69,7 +79,9 @@ class TopicAdmin:
         registrar: Registrar,
         identity: BrokerIdentity,
         pending: PendingWork,
+        role: BrokerRole,
     ) -> None:
+        self._role = role
         self._store, self._topics, self._groups = store, topics, groups
         self._offsets, self._sessions, self._stats = offsets, sessions, stats
         self._registrar, self._identity, self._pending = registrar, identity, pending
@@ -82,6 +94,8 @@ class TopicAdmin:
             Route(code.UPDATE_AND_CREATE_TOPIC_LIST, None, self.put_list, create_topics, "changes"),
             Route(code.DELETE_TOPIC_IN_BROKER, DeleteTopicRequestHeader, self.delete,
                   named(DELETE, "topic"), "changes"),
+            Route(code.DELETE_TOPIC_IN_BROKER_LIST, None, self.delete_list, delete_topics,
+                  "changes", note=f"at most {DELETIONS_MAX:,} topics"),
             Route(code.GET_ALL_TOPIC_CONFIG, GetAllTopicConfigRequestHeader, self.get_all,
                   GET_CLUSTER, "reads"),
             Route(code.GET_TOPIC_CONFIG, GetTopicConfigRequestHeader, self.get, named(GET, "topic"),
@@ -162,18 +176,41 @@ class TopicAdmin:
         self._refuse_system(header.topic)
 
         async def later() -> Response:
-            for topic in [header.topic, *self._pop_retry_topics(header.topic)]:
-                had_work = self._pending.cancel(topic)
-                self._topics.delete(topic)
-                self._offsets.delete_topic(topic)
-                self._stats.forget_topic(topic)
-                await self._store.queues.delete_topic(topic, self._store.log.max_offset)
-                if had_work:
-                    await self._store.wait_flushed(self._store.log.max_offset)
-            self._groups.modes.forget(lambda mode: mode.topic == header.topic)
+            await self._delete(header.topic)
             return await self._published()
 
         return later
+
+    def delete_list(self, request: Request, _header: None) -> Later:
+        """DELETE_TOPIC_IN_BROKER_LIST (5002): check all names, then delete the topics in order."""
+        listed = decode_topic_deletion(request.command.body, request.command.serialize)
+        topics = names_to_delete("topics", listed)
+        for topic in topics:
+            self._refuse_system(topic)
+
+        async def later() -> Response:
+            for topic in topics:
+                # Each deletion waits for the disk, so a failover can come between two of them.
+                if not self._role.is_master():
+                    raise Refused(
+                        ResponseCode.NO_PERMISSION,
+                        f"this broker is no longer the master: {topic} and later topics stay",
+                    )
+                await self._delete(topic)
+            return await self._published()
+
+        return later
+
+    async def _delete(self, deleted: str) -> None:
+        for topic in [deleted, *self._pop_retry_topics(deleted)]:
+            had_work = self._pending.cancel(topic)
+            self._topics.delete(topic)
+            self._offsets.delete_topic(topic)
+            self._stats.forget_topic(topic)
+            await self._store.queues.delete_topic(topic, self._store.log.max_offset)
+            if had_work:
+                await self._store.wait_flushed(self._store.log.max_offset)
+        self._groups.modes.forget(lambda mode: mode.topic == deleted)
 
     def _pop_retry_topics(self, topic: str) -> list[str]:
         """The topic's pop retry topics, except names that are also a group's own retry topic."""

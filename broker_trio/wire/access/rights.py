@@ -11,9 +11,13 @@ from typing import Final, NamedTuple
 from broker_trio.model.access.policy import Action, Need
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.names import TBW102, group_of, is_retry, reply_topic
-from broker_trio.wire.bodies.group import decode_group_config, decode_group_config_list
+from broker_trio.wire.bodies.group import (
+    decode_group_config,
+    decode_group_config_list,
+    decode_group_deletion,
+)
 from broker_trio.wire.bodies.lock import decode_lock_request
-from broker_trio.wire.bodies.topic_config import decode_topic_config_list
+from broker_trio.wire.bodies.topic_config import decode_topic_config_list, decode_topic_deletion
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.pop.handles import popped_topic
 
@@ -195,3 +199,15 @@ def create_group(command: Command, _cluster: str) -> list[Need]:
 def create_groups(command: Command, _cluster: str) -> list[Need]:
     configs = decode_group_config_list(command.body, command.serialize)
     return [on_group(CREATE, config.group_name) for config in configs]
+
+
+@rule("`Delete` on the topic")
+def delete_topics(command: Command, _cluster: str) -> list[Need]:
+    topics = decode_topic_deletion(command.body, command.serialize)
+    return [on_topic(DELETE, topic) for topic in topics]
+
+
+@rule("`Delete` on the group")
+def delete_groups(command: Command, _cluster: str) -> list[Need]:
+    groups = decode_group_deletion(command.body, command.serialize).group_name_list
+    return [on_group(DELETE, group) for group in groups]

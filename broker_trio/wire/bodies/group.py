@@ -31,6 +31,13 @@ class SubscriptionGroupList(msgspec.Struct, frozen=True, rename="camel"):
     group_config_list: list[SubscriptionGroupConfig] = []
 
 
+class GroupDeletion(msgspec.Struct, frozen=True, rename="camel"):
+    """Request of DELETE_SUBSCRIPTION_GROUP_LIST."""
+
+    group_name_list: list[str] = []
+    clean_offset: bool = False
+
+
 class GroupForbidden(msgspec.Struct, frozen=True, rename="camel"):
     """Answer to UPDATE_AND_GET_GROUP_FORBIDDEN."""
 
@@ -65,6 +72,10 @@ def decode_group_config(data: bytes, serialize: Serialize) -> SubscriptionGroupC
 def decode_group_config_list(data: bytes, serialize: Serialize) -> list[SubscriptionGroupConfig]:
     sent = decode_request(data, serialize, SubscriptionGroupList).group_config_list
     return [_understood(config) for config in sent]
+
+
+def decode_group_deletion(data: bytes, serialize: Serialize) -> GroupDeletion:
+    return decode_request(data, serialize, GroupDeletion)
 
 
 def _understood(sent: SubscriptionGroupConfig) -> SubscriptionGroupConfig:

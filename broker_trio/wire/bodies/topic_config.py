@@ -34,6 +34,12 @@ class TopicConfigList(msgspec.Struct, frozen=True, rename="camel"):
     topic_config_list: list[TopicConfig] = []
 
 
+class TopicDeletion(msgspec.Struct, frozen=True, rename="camel"):
+    """Request of DELETE_TOPIC_IN_BROKER_LIST."""
+
+    topic_list: list[str] = []
+
+
 class TopicConfigAndQueueMapping(TopicConfig, frozen=True, rename="camel"):
     """Answer to GET_TOPIC_CONFIG: the topic's members, and the mapping of a static topic."""
 
@@ -74,6 +80,10 @@ def decode_topic_config_list(data: bytes, serialize: Serialize) -> list[TopicCon
         )
         for sent in decode_request(data, serialize, TopicConfigList).topic_config_list
     ]
+
+
+def decode_topic_deletion(data: bytes, serialize: Serialize) -> list[str]:
+    return decode_request(data, serialize, TopicDeletion).topic_list
 
 
 def encode_data_version(version: DataVersion, serialize: Serialize) -> bytes:

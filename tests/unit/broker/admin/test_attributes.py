@@ -39,7 +39,7 @@ def test_signs_that_were_stored_once_go():
     [
         "message.type=FIFO", "+message.type", "+color=red", "+message.type=LOUD", "+reserve.time=x",
         "+reserve.time=-2", "+queue.type=BatchCQ", "+cleanup.policy=COMPACTION",
-        "+message.type=FIFO,+message.type=FIFO",
+        "+message.type=FIFO,+message.type=FIFO", "+lite.topic.expiration=43201",
     ],
 )  # fmt: skip
 def test_attributes_that_no_topic_here_can_have_are_refused(text):
@@ -69,7 +69,15 @@ async def test_a_group_s_attributes_are_kept_without_their_sign(autojump_clock, 
 
 @pytest.mark.parametrize(
     "attributes",
-    [{"+no.such": "1"}, {"no.such": "1"}, {"+priority.factor": "101"}, {"+priority.factor": "x"}],
+    [
+        {"+no.such": "1"},
+        {"no.such": "1"},
+        {"+priority.factor": "101"},
+        {"+priority.factor": "x"},
+        {"+lite.bind.topic": "a b"},
+        {"+lite.sub.model": "shared"},
+        {"+lite.sub.wildcard": "yes"},
+    ],
 )
 async def test_attributes_that_no_group_has_are_refused(autojump_clock, attributes, broker):
     """With 1, and the group stays as it was."""

@@ -107,6 +107,42 @@ async def test_deleting_a_topic_takes_its_messages_and_offsets(autojump_clock, b
     assert broker.put().queue_offset == 1
 
 
+async def test_batch_deletion_takes_each_topic_with_its_messages(autojump_clock, broker):
+    for name in ("T", "U", "kept"):
+        await broker.ask_later(17, topic(name))
+    broker.put()
+    body = json.dumps({"topicList": ["T", "U", "T", "unknown"]}).encode()
+    assert (await broker.ask_later(5002, body=body)).code == 0
+    assert [name for name in ("T", "U", "kept") if broker.parts.topics.get(name)] == ["kept"]
+    assert broker.messages() == []
+
+
+@pytest.mark.parametrize("names", [[], ["T", " "], ["T", "TBW102"], ["T"] * 1_001])
+async def test_batch_with_a_bad_name_deletes_no_topic(autojump_clock, broker, names):
+    await broker.ask_later(17, topic())
+    body = json.dumps({"topicList": names}).encode()
+    assert (await broker.ask_later(5002, body=body)).code == 29
+    assert broker.parts.topics.get("T") is not None
+
+
+@pytest.mark.parametrize(("clean", "offset"), [(True, -1), (False, 1)])
+async def test_batch_deletion_of_groups_heeds_clean_offset(autojump_clock, broker, clean, offset):
+    await broker.ask_later(17, topic())
+    broker.put()
+    for group in ("G", "H"):
+        await broker.ask_later(200, body=json.dumps({"groupName": group}).encode())
+        broker.parts.offsets.commit(group, "T", 0, 1)
+    blank = json.dumps({"groupNameList": ["G", ""]}).encode()
+    assert (await broker.ask_later(5003, body=blank)).code == 29
+    assert broker.parts.groups.get("G") is not None
+
+    body = json.dumps({"groupNameList": ["G", "H"], "cleanOffset": clean}).encode()
+    assert (await broker.ask_later(5003, body=body)).code == 0
+    for group in ("G", "H"):
+        assert broker.parts.groups.get(group) is None
+        assert offset == broker.parts.offsets.query(group, "T", 0)
+
+
 async def test_statistics_of_a_topic(autojump_clock, broker):
     """202: every queue's bounds and its last message's time; unknown topics are 17."""
     await broker.ask_later(17, topic(readQueueNums="2", writeQueueNums="1"))
