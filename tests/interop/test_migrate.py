@@ -7,8 +7,6 @@ The steps are those of docs/operating/migrate-from-apache.md. A Java producer an
 run through all of it and are told nothing.
 """
 
-import json
-import subprocess
 import sys
 import time
 from collections.abc import Iterator
@@ -20,83 +18,18 @@ import pytest
 from broker_trio.model.codes import RequestCode as Code
 from tests.interop import cache, raw
 from tests.interop.clusters import (
-    Cluster,
-    Place,
     Program,
-    start_broker,
-    start_nameserver,
 )
 from tests.interop.driver import Driver
+from tests.interop.migration import PATIENCE_S, SEGMENT, Migration
 from tests.interop.waiting import wait_for
-from tests.ports import take_port
 
 pytestmark = pytest.mark.slow
-SEGMENT = 1 << 20  # small: the log rolls many times
-OURS = {
-    "BROKER_TRIO__STORE__COMMIT_LOG_SEGMENT_BYTES": str(SEGMENT),
-    "BROKER_TRIO__STORE__MESSAGE_SIZE_MAX": str(256 << 10),
-}
-APACHE = (f"mappedFileSizeCommitLog={SEGMENT}",)
-PATIENCE_S = 120.0  # seconds for processes that are slow to start or to notice
-
-
-class Migration:
-    """A nameserver of Apache's, and brokers of both makes under one broker name."""
-
-    def __init__(self, folder: Path) -> None:
-        self.folder, self.script = folder, cache.apache()
-        self.programs: list[Program] = []
-        self.nameserver = start_nameserver("apache", folder / "nameserver", self.script)
-        self.programs.append(self.nameserver)
-
-    def broker(self, kind: str, name: str, *apache: str, **classic: str) -> Program:
-        """`classic`: settings of ours; `apache`: of Apache's."""
-        port, folder = take_port(), self.folder / name
-        settings = {f"BROKER_TRIO__CLASSIC__{key.upper()}": value for key, value in classic.items()}
-        place = Place(port, folder / "store", OURS | settings, (*APACHE, *apache))
-        program = start_broker(kind, folder, self.nameserver.address, self.script, place=place)
-        self.programs.append(program)
-        return program
-
-    def cluster(self, broker: Program) -> Cluster:
-        return Cluster("mixed", self.nameserver.address, broker.address, "broker-a")
-
-    def close(self) -> None:
-        for program in reversed(self.programs):
-            program.stop(kill=True)
-
-    def command(self, *words: str) -> tuple[int, Any]:
-        """A command of ours: its exit code and its document."""
-        done = subprocess.run(
-            [sys.executable, "-m", "broker_trio", *words, "--json", "-n", self.nameserver.address],
-            capture_output=True, timeout=60, check=False,
-        )  # fmt: skip
-        assert done.stdout, done.stderr.decode()
-        return done.returncode, json.loads(done.stdout)
-
-    def status(self) -> dict[str, Any]:
-        """What our slave says of itself."""
-        code, told = self.command("pair", "status", "broker-a")
-        assert code == 0
-        (found,) = told["classic"].values()
-        assert isinstance(found, dict)
-        return found
-
-    def wait_level(self) -> dict[str, Any]:
-        """Until our slave has all that the master has, and its log stands still."""
-
-        def read_status_in_sync() -> dict[str, Any]:
-            status = self.status()
-            following = status["classic"]
-            lacks = following["master_end"] - status["log_end"]
-            return status if lacks <= 0 and following["still_ms"] > 1_500 else {}
-
-        return wait_for(read_status_in_sync, self.status, PATIENCE_S, pause_s=0.2)
 
 
 @pytest.fixture
 def migration(tmp_path: Path) -> Iterator[Migration]:
-    made = Migration(tmp_path)
+    made = Migration(tmp_path, cache.apache())
     yield made
     made.close()
 
