@@ -121,6 +121,7 @@ GROUPS: Final = (
     Group("secured", 180, MONITORED, ("tests/interop/secured/",), workers=2),
     Group("from-apache", 450, CLIENTS, _files("interop", "mixed migrate migrate_comparison files"),
           workers=2),
+    Group("apache-5.4", 50, CLIENTS, _files("interop", "apache_5_4")),
     Group("interop-rest", 370, (*NETWORKS, Need.MICROMAMBA), ("tests/interop/",), workers=2),
     Group("sim-slow", 600, NATIVE, ("tests/sim/",), workers=2),
     Group("bench", 900, (*CLIENTS, Need.RIVALS), ("tests/bench/",)),

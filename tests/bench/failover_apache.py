@@ -137,7 +137,7 @@ class ApachePair:
         return BROKER
 
     def _begin(self, name: str, unit: str, *words: str) -> None:
-        command = " ".join([f"{TOOL}/peers", *words])
+        command = " ".join([f"{TOOL}/{PEERS.name}", *words])
         text = UNIT.format(jars=JARS, heap=HEAP, jdk=JDK, command=command)
         begin = f"cat > /run/systemd/system/{unit}; systemctl daemon-reload; systemctl start {unit}"
         self.lab.execute(name, "sh", "-e", "-c", begin, text=text)

@@ -22,7 +22,7 @@ from pathlib import Path
 from tests.ports import take_port
 
 ROOT = Path(__file__).parents[2]
-PEERS = ROOT / "tests" / "peers" / "peers"
+PEERS = ROOT / "tests" / "peers" / "peers-5.4.0"
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
 HOME = Path(os.environ.get("PEERS_HOME", CACHE / "broker-trio-peers")).absolute()
 BYTECODE = Path(tempfile.gettempdir()) / f"broker-trio-bytecode-{sys.version_info[1]}"

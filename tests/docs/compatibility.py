@@ -89,7 +89,7 @@ Clients export no metrics to the proxy, and it ignores their namespaces, as Apac
 
 ## Request codes
 
-- **full**: as in Apache RocketMQ 5.4.0, except for the note.
+- **full**: as in Apache RocketMQ 5.5.1, except for the note.
 - **partial**: the note says what is refused.
 - **refused**: code 3, `request type … not supported`, with no other effect.
 """
@@ -97,7 +97,7 @@ Clients export no metrics to the proxy, and it ignores their namespaces, as Apac
 CHOICES_HEAD: Final = """
 ## Deliberate differences from Apache RocketMQ
 
-| when | Apache RocketMQ 5.4.0 | here, and why |
+| when | Apache RocketMQ 5.5.1 | here, and why |
 |---|---|---|"""
 CHOICES: Final = (
     (

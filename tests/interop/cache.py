@@ -26,6 +26,7 @@ import pytest
 
 HERE: Final = Path(__file__).parent
 PEERS: Final = HERE.parent / "peers" / "peers"
+PEERS_5_4: Final = PEERS.with_name("peers-5.4.0")
 BUILD_SECONDS: Final = 300.0
 
 
@@ -43,11 +44,11 @@ def require(*programs: str) -> None:
         give_up(f"not installed: {', '.join(missing)}")
 
 
-def apache() -> Path:
+def apache(script: Path = PEERS) -> Path:
     """The script that runs Apache's nameserver and broker; its jars are fetched by now."""
     require("java", "javac", "mvn")
-    run([str(PEERS), "setup"])
-    return PEERS
+    run([str(script), "setup"])
+    return script
 
 
 def fetch_for(command: str) -> None:

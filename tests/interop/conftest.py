@@ -46,7 +46,7 @@ def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.fixture(scope="module")
 def apache(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Apache 5.4.0: one nameserver, one broker."""
+    """Apache 5.5.1: one nameserver, one broker."""
     script, folder = cache.apache(), tmp_path_factory.mktemp("apache")
     nameserver = start_nameserver("apache", folder / "nameserver", script)
     try:

@@ -54,15 +54,15 @@ EXPECTED = {
         *[rf"^{{topic}} +{{name}} +{queue} +2 +2 +0 +0 +{DAY}" for queue in range(4)],
         r"Consume Diff Total: 0",
     ],
-    "consumerProgress": [r"^{group} +1 +V5_4_0 +PUSH +CLUSTERING +\d+ +0"],
+    "consumerProgress": [r"^{group} +1 +V5_5_1 +PUSH +CLUSTERING +\d+ +0"],
     "consumerConnection": [
-        r"127\.0\.0\.1:\d+ +JAVA +V5_4_0",
+        r"127\.0\.0\.1:\d+ +JAVA +V5_5_1",
         r"{topic} +\*",
         r"ConsumeType: CONSUME_PASSIVELY",
         r"ConsumeFromWhere: CONSUME_FROM_FIRST_OFFSET",
     ],
     "consumerStatus": [r"Same subscription in the same group", r"Rebalance OK"],
-    "producerConnection": [r"127\.0\.0\.1:\d+ +JAVA +V5_4_0"],
+    "producerConnection": [r"127\.0\.0\.1:\d+ +JAVA +V5_5_1"],
     "brokerStatus": [
         r"^brokerVersionDesc +: V5_",
         r"^commitLogMaxOffset +: [1-9]\d*",

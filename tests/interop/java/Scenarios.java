@@ -507,8 +507,7 @@ public class Scenarios {
     }
 
     static void say(Object value) {
-        String line = "@" + com.alibaba.fastjson.JSON.toJSONString(value,
-            com.alibaba.fastjson.serializer.SerializerFeature.DisableCircularReferenceDetect);
+        String line = "@" + com.alibaba.fastjson2.JSON.toJSONString(value);
         synchronized (OUT) {
             OUT.println(line);
             OUT.flush();

@@ -5,7 +5,7 @@
   <groupId>broker-trio</groupId>
   <artifactId>interop</artifactId>
   <version>1</version>
-  <properties><rocketmq.version>5.4.0</rocketmq.version></properties>
+  <properties><rocketmq.version>5.5.1</rocketmq.version></properties>
   <dependencies>
     <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-client</artifactId><version>${rocketmq.version}</version></dependency>
     <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-tools</artifactId><version>${rocketmq.version}</version></dependency>

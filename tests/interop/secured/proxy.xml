@@ -6,6 +6,6 @@
   <artifactId>proxy</artifactId>
   <version>1</version>
   <dependencies>
-    <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-proxy</artifactId><version>5.4.0</version></dependency>
+    <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-proxy</artifactId><version>5.5.1</version></dependency>
   </dependencies>
 </project>
