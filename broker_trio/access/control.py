@@ -120,11 +120,10 @@ class AccessControl:
             await self.file.save()
             await trio.sleep(TIDY_S)
 
-    def guarded(self, routes: Iterable[Route[Any]]) -> Iterable[Route[Any]]:
-        """The program's routes and those about access, all behind the gate."""
+    def routes(self) -> tuple[Route[Any], ...]:
+        """Return the routes of the requests about accounts and access."""
         asked = partial(answer_question, self.table, self._mode)
         routes = (
-            *routes,
             Route(RequestCode.ACCESS, None, asked, OWN_ACCOUNT, "reads",
                   note="ours: `whoami`, `account test`"),
             Route(RequestCode.ACCESS_REPORT, None, self._report, ADMINISTRATORS, "reads",
@@ -133,7 +132,7 @@ class AccessControl:
         if self.gate is None:
             return routes
         users = UserRequests(self.file, self._spreading, self._clock)
-        return map(self.gate.guarded, (*routes, *users.routes(), *self._spreading.routes()))
+        return (*routes, *users.routes(), *self._spreading.routes())
 
     def admits(self, user: str, secret: str, peer_address: str, is_tls: bool) -> bool:
         """Whether HTTP may show metrics to this reader; `user` is empty if it named none."""

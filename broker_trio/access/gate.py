@@ -3,13 +3,12 @@
     request ─▶ signed in? ─▶ rights by header and body? ─▶ handler ─▶ rights by the stored record?
                    └─ no ───────────┴─ no ─▶ a gap: served under `permissive`, else refused ◀─ no ─┘
 
-Whoever is not signed in is told "not allowed" and nothing else, after a second. The routes of
-a program without accounts have no check.
+Whoever is not signed in is told "not allowed" and nothing else, after a second. A server
+without accounts has no gate.
 """
 
 import shlex
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from functools import partial
 from hmac import compare_digest
 from typing import Any, Final, final
@@ -145,50 +144,43 @@ class AccessGate:
         self.judge, self.is_enforcing = judge, is_enforcing
         self._file, self._audit, self._cluster = file, audit, cluster
         self._trusts_plaintext = trusts_plaintext
-        self._rules: dict[int, rights.Needs] = {}  # by request code
         self._failures: dict[int, int] = {}  # by connection
         self._changing: dict[int, dict[Request, partial[None]]] = {}  # not yet in the audit log
 
-    def guarded(self, route: Route[Any]) -> Route[Any]:
-        """The route with its check. A stranger does not hear of mistakes in the header."""
-        rule = self._rules[route.code] = route.rights.needs
+    def check_request(
+        self, request: Request, route: Route[Any]
+    ) -> Response | Parked | Later | None:
+        """Return None to let the request in, and else what takes the place of its handler."""
+        command = request.command
+        session = request.session
+        if self._failures and self._failures.get(session.id, 0) >= FAILURES_MAX:
+            return self._ignore(session)
         is_enforced = self.is_enforcing or route.code in ALWAYS_ENFORCED
-        is_audited = route.effect in AUDITED
+        sender = self._sign_in(command, session)
+        sender.is_enforced = is_enforced
+        request.caller = sender
+        # Anybody could put an unsigned request between two guesses.
+        if sender.account is not None and sender.claimed:
+            self._failures.pop(session.id, None)
+        if self._file.met_day is None and is_enforced and sender.claimed != INNER:
+            raise Refused(ResponseCode.SYSTEM_BUSY, NOT_ALLOWED)
+        if sender.account is None and is_enforced:
+            return self._turn_away(request, sender, route.rights.needs)
+        sender.needs = route.rights.needs(command, self._cluster)
+        self.admit(sender, 1)
+        if route.effect in AUDITED:
+            self._log_outcome(request, sender)
+        return None
 
-        def check(request: Request) -> Response | Parked | Later | None:
-            command, session = request.command, request.session
-            if self._failures and self._failures.get(session.id, 0) >= FAILURES_MAX:
-                return self._ignore(session)
-            sender = request.caller = self._sign_in(command, session)
-            sender.is_enforced = is_enforced
-            # Anybody could put an unsigned request between two guesses.
-            if sender.account is not None and sender.claimed:
-                self._failures.pop(session.id, None)
-            if self._file.met_day is None and is_enforced and sender.claimed != INNER:
-                raise Refused(ResponseCode.SYSTEM_BUSY, NOT_ALLOWED)
-            if sender.account is None and is_enforced:
-                return self._turn_away(request, sender, rule)
-            sender.needs = rule(command, self._cluster)
-            self.admit(sender, 1)
-            if is_audited:
-                self._log_outcome(request, sender)
-            return None
-
-        return replace(route, check=check)
-
-    def passed_on(self, route: Route[Any]) -> Route[Any]:
-        """The route for requests that the other replica has let in.
+    def identify_forwarded(self, request: Request) -> None:
+        """Give its caller to a request that the other replica has let in.
 
         Only the stored record is left to judge, by the client's own account and address.
         """
-
-        def check(request: Request) -> None:
-            if request.caller is None:
-                sender = request.caller = self._claimant(request.command, request.session)
-                active = self.judge.active(sender.claimed or ANONYMOUS)
-                sender.account = active.account if active else None
-
-        return replace(route, check=check)
+        sender = self._claimant(request.command, request.session)
+        active = self.judge.active(sender.claimed or ANONYMOUS)
+        sender.account = active.account if active else None
+        request.caller = sender
 
     def is_stranger(self, session: Session) -> bool:
         """Whether the connection's frames must be handled singly, and teach no form."""
@@ -208,7 +200,7 @@ class AccessGate:
 
         command = cut.form.command
         sender = self._find_sender(command, session, secret_of)
-        sender.needs = self._rules[command.code](command, self._cluster)
+        sender.needs = rights.send_message.needs(command, self._cluster)
         if sender.claimed and sender.secret is None:
             return None
         if self.is_enforcing and not self.allows(sender, sender.needs):
@@ -276,7 +268,7 @@ class AccessGate:
     def _sign_in(self, command: Command, session: Session) -> RequestSender:
         """Check the signature, and take it out of the request, which may be relayed to a client.
 
-        The account's name stays only if it is proven, because `passed_on` believes it.
+        The account's name stays only if it is proven, because `identify_forwarded` believes it.
         """
         ext = command.ext
 

@@ -7,14 +7,12 @@ topic" asks again only after 30 s. The message is stored already, so a nameserve
 the answer by a second at most, and one that is known to fail does not delay it.
 """
 
-from dataclasses import replace
-from typing import Any, Final, final
+from typing import Final, final
 
 import trio
 
 from broker_trio.broker.registrar import Registrar
-from broker_trio.broker.tables.topics import BrokerTopics
-from broker_trio.remoting.dispatch import Hold, Later, Parked, Request, Response, Route
+from broker_trio.remoting.dispatch import Hold, Request
 
 RELEASED_A_STEP: Final = 64
 HOLD_S: Final = 1.0
@@ -22,33 +20,16 @@ HOLD_S: Final = 1.0
 
 @final
 class Announcer:
-    """Holds and releases answers; `watched` wraps the route of each request code."""
+    """Holds and releases the responses of one broker."""
 
-    def __init__(self, topics: BrokerTopics, registrar: Registrar) -> None:
-        self._topics, self._registrar = topics, registrar
+    def __init__(self, registrar: Registrar) -> None:
+        self._registrar = registrar
         self._held: list[Hold] = []  # at most one for each new topic, for HOLD_S
         self._stopped = False
         self._wake = trio.Event()
 
-    def watched(self, route: Route[Any]) -> Route[Any]:
-        """Wrap a route so that its answer is held back if the handler changes the topic table.
-
-        Pulls are exempt: their answers may carry megabytes, and consumers send a heartbeat first.
-        """
-        if route.effect == "pulls":
-            return route
-        handle, topics = route.handle, self._topics
-
-        def watching(request: Request, header: object) -> Response | Parked | Later:
-            before = topics.data_version
-            result = handle(request, header)
-            if topics.data_version is not before:
-                self._hold(request)
-            return result
-
-        return replace(route, handle=watching)
-
-    def _hold(self, request: Request) -> None:
+    def hold_response(self, request: Request) -> None:
+        """Keep back the response to a request whose handler has changed the topic table."""
         if not (self._stopped or request.answered or self._registrar.is_synced):
             self._held.append(request.hold())
             self._wake.set()

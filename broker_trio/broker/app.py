@@ -42,7 +42,6 @@ from broker_trio.model.hosts import encode_host
 from broker_trio.native import WHY_MISSING
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.remoting.outgoing import BatchHooks
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime import host
@@ -238,6 +237,8 @@ class BrokerApp:
             parts.join_classic(classic)
         if self._config.classic.serve:
             parts.ha.serving = serving(store, self._network, self._config)
+        parts.dispatcher()  # From here on the store reports its progress to the pipeline.
+        if parts.ha.serving is not None:
             await nursery.start(parts.ha.serving.run)
         self._not_ready = "opening the listeners"
         return parts
@@ -264,8 +265,7 @@ class BrokerApp:
             schedule=parts.schedule,
             stats=parts.stats,
         )
-        parts.join(pairing)
-        parts.pass_on(self._clock, self.access.client, self._entropy, self.pair_keys)
+        parts.join_pair(pairing, self._clock, self.access.client, self._entropy, self.pair_keys)
 
     async def _listen(
         self,
@@ -275,14 +275,10 @@ class BrokerApp:
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Serve on the broker's port and, unless the system chose that port, on the VIP port."""
-        store = parts.store
-        server = self._server = RemotingServer(
-            self._network,
-            parts.dispatcher(),
-            self._config.remoting,
-            batch=BatchHooks(store.has_unwritten, store.write_log, store.dispatch_written),
-            on_close=parts.closed,
+        server = RemotingServer(
+            self._network, parts.dispatcher(), self._config.remoting, on_close=parts.closed
         )
+        self._server = server
         self.access.connections = server.connections
         self.access.client_id_of = parts.sessions.client_id_of
         async with trio.open_nursery() as listeners:

@@ -4,15 +4,17 @@
     tables      settings, topics, groups, consumer offsets
     services    delayed messages, sessions, queue locks, held pulls, registrar
     requests    send, pull, pop, queries, administration
+    pipeline    the steps of a loop iteration, which call all of these
 
 Each row uses those above it. A part gets the parts that it needs, never the whole `BrokerParts`.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import partial
 from typing import Any, Protocol, final
 
 from broker_trio.access.control import AccessControl
+from broker_trio.access.gate import AccessGate
 from broker_trio.broker.admin.assignments import AssignmentRequests
 from broker_trio.broker.admin.connections import ConnectionAdmin
 from broker_trio.broker.admin.facts import FactsAdmin
@@ -52,8 +54,10 @@ from broker_trio.broker.passing.lingering import Lingering
 from broker_trio.broker.passing.link import PassLink
 from broker_trio.broker.passing.receiver import PassReceiver
 from broker_trio.broker.passing.replay import SendReplay
+from broker_trio.broker.passing.router import RoleRouter
 from broker_trio.broker.pending.delayed import DelayedWork
 from broker_trio.broker.pending.register import PendingWork
+from broker_trio.broker.pipeline import Pipeline
 from broker_trio.broker.pop.service import BrokerPop
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.produce.admission import Admission
@@ -83,7 +87,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import decode_host
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.remoting.dispatch import Dispatcher, Effect, Route, Session
+from broker_trio.remoting.dispatch import Effect, Route, Session
 from broker_trio.runtime.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.runtime.supervise import Service
@@ -122,6 +126,7 @@ class BrokerParts:
         self.forwarder: ConsumerForwarder | None = None
         self.lingering: Lingering | None = None
         self._bursts: Bursts | None = None
+        self._pipeline: Pipeline | None = None
         self._passing: tuple[Service, ...] = ()
         self.stats = BrokerStats(clock)
         self.stats.put_times = store.stats.put_times
@@ -192,8 +197,6 @@ class BrokerParts:
         self.groups.on_resume.append(self.held.wake_paused)
         self.offsets.on_reset = self.held.wake_queue
         self.topics.on_delete.append(self.held.wake_topic)
-        self.store.arrivals.append(self.held.arrived)
-        self.store.tell_of_batches(self.held.has_filter)
         self.sql = SqlFilters(self.store.reader)
         self._reader = ConsumerReader(
             self.store.reader, self.sql, self.topics, self.groups, self.settings
@@ -211,7 +214,7 @@ class BrokerParts:
             config.nameservers,
             interval_s=config.register_interval_s,
         )
-        self.announcer = Announcer(self.topics, self.registrar)
+        self.announcer = Announcer(self.registrar)
         tables = (self.topics, self.groups, self.offsets, self.schedule, self.returned)
         self.persister = Persister([table.file for table in (*tables, self.groups.modes)])
 
@@ -436,51 +439,75 @@ class BrokerParts:
 
     def join_classic(self, classic: Classic) -> None:
         """Make this broker the slave of an Apache master, before its services start."""
-        self.classic = self.ha.classic = classic
-        self.role.attach(classic.service, classic.check_role)
+        self.classic = classic
+        self.ha.classic = classic
+        self.role.attach_apache(classic.service, classic)
         self.requests += (classic,)
         classic.slave.on_source.append(self.held.wake_all)
         classic.pending = self.pending.counts
 
-    def join(self, pairing: Pairing) -> None:
-        """Make this broker a replica of a pair, before its services start and it listens."""
-        self.pairing = self.ha.pairing = pairing
+    def join_pair(
+        self,
+        pairing: Pairing,
+        clock: Clock,
+        new_client: Callable[[], RemotingClient],
+        entropy: Entropy,
+        keys: PairKeys,
+    ) -> None:
+        """Make this broker a replica of a pair, before its services start and it listens.
+
+        Every pair forwards the requests of consumers. Sends are forwarded under automatic failover.
+        """
+        self.pairing = pairing
+        self.ha.pairing = pairing
         self.requests += (pairing,)
+        replica = pairing.replica
+        autopilot = pairing.autopilot
+        acks = pairing.replication.acks
         pairing.join(self.role, self.registrar, self.held)
         pairing.requests.pending = self.pending.counts
-        self.pop.state.is_switchover = lambda: pairing.replica.machine.current.handover
+        self.pop.state.is_switchover = lambda: replica.machine.current.handover
 
-    def pass_on(
-        self, clock: Clock, client: Callable[[], RemotingClient], entropy: Entropy, keys: PairKeys
-    ) -> None:
-        """After `join`: forward consumers' requests, and sends too under automatic failover."""
-        assert self.pairing is not None
-        pairing, name = self.pairing, self.identity.broker_name
-        replica, acks, autopilot = pairing.replica, pairing.replication.acks, pairing.autopilot
-
-        def receive(code: RequestCode, is_open: Callable[[], bool], *effects: Effect) -> SendReplay:
-            routes: Iterable[Route[Any]] = [one for one in self._routes() if one.effect in effects]
-            if self.access is not None and self.access.gate is not None:
-                routes = map(self.access.gate.passed_on, routes)
-            replay = SendReplay(Dispatcher(routes), self.send, self.store)
-            self.requests += (PassReceiver(code, replay, is_open, keys, name, entropy),)
-            self._passing += (replay.run,)
-            return replay
-
-        peer, code = replica.settings.peer, RequestCode.PAIR_PASS_CONSUMERS
-        link = PassLink(client(), peer, keys, name, code, HOLD_S)
-        forwarder = self.forwarder = ConsumerForwarder(
+        peer = replica.settings.peer
+        name = self.identity.broker_name
+        code = RequestCode.PAIR_PASS_CONSUMERS
+        link = PassLink(new_client(), peer, keys, name, code, HOLD_S)
+        self.forwarder = ConsumerForwarder(
             replica, pairing.service, self.offsets, self.locks, link, clock
         )
-        replay = receive(code, lambda: replica.machine.leads, "commits", "coordinates")
-        self._passing += (partial(forwarder.run, replay),)
-        if autopilot is None:
-            return
-        links = PassLink(client(), peer, keys, name), PassLink(client(), peer, keys, name)
-        detour = self.detour = Detour(replica, acks, self.role, autopilot.memory, links, clock)
-        replay = receive(RequestCode.PAIR_PASS, detour.stores_directly, "sends", "repairs")
-        self.lingering = Lingering(detour, forwarder, autopilot, self.stats, clock)
-        self._passing += (partial(detour.run, replay), self.lingering.run)
+        if autopilot is not None:
+            self.detour = Detour(
+                replica,
+                acks,
+                autopilot.memory,
+                clock,
+                send_link=PassLink(new_client(), peer, keys, name),
+                reading_link=PassLink(new_client(), peer, keys, name),
+            )
+            self.lingering = Lingering(self.detour, self.forwarder, autopilot, self.stats, clock)
+        self.role.attach_pair(pairing.service, acks, self.detour)
+
+        replay = self._build_replay("commits", "coordinates")
+        receiver = PassReceiver(code, replay, lambda: replica.machine.leads, keys, name, entropy)
+        self.requests += (receiver,)
+        self._passing += (replay.run, partial(self.forwarder.run, replay))
+        if self.detour is not None and self.lingering is not None:
+            replay = self._build_replay("sends", "repairs")
+            is_open = self.detour.stores_directly
+            receiver = PassReceiver(RequestCode.PAIR_PASS, replay, is_open, keys, name, entropy)
+            self.requests += (receiver,)
+            self._passing += (replay.run, partial(self.detour.run, replay), self.lingering.run)
+
+    def _build_replay(self, *effects: Effect) -> SendReplay:
+        """Create the dispatcher for queued and forwarded requests with these effects."""
+        return SendReplay(
+            [route for route in self._collect_routes() if route.effect in effects],
+            self._gate,
+            router=RoleRouter(self.role, self.detour, self.forwarder),
+            role=self.role,
+            send=self.send,
+            store=self.store,
+        )
 
     def services(self) -> tuple[Service, ...]:
         """The background tasks, except the registrar, which starts once the broker listens."""
@@ -514,29 +541,44 @@ class BrokerParts:
         self.send.session_closed(session)
         self.sessions.closed(session)
         if self._bursts is not None:
-            self._bursts.closed(session)
+            self._bursts.session_closed(session)
         if self.access is not None:
             self.access.closed(session)
 
-    def dispatcher(self) -> Dispatcher:
-        """All routes of the broker."""
-        routes: Iterable[Route[Any]] = map(self.announcer.watched, self._routes())
-        gate = None
-        if self.access is not None:
-            routes, gate = self.access.guarded(routes), self.access.gate
-        self._bursts = Bursts(self.send, gate, self._limits)
-        return Dispatcher(routes, {RequestCode.SEND_MESSAGE_V2: self._bursts.take})
+    def dispatcher(self) -> Pipeline:
+        """Return the pipeline. The first call builds it, after which no part may be added."""
+        if self._pipeline is None:
+            self._pipeline = self._build_pipeline()
+        return self._pipeline
 
-    def _routes(self) -> Iterable[Route[Any]]:
-        routes: Iterable[Route[Any]] = (route for one in self.requests for route in one.routes())
-        replica = self.pairing or self.classic
-        if replica is not None:
-            routes = map(replica.service.guarded, routes)
-        if self.detour is not None:
-            routes = map(self.detour.guarded, routes)
-        if self.forwarder is not None:
-            routes = map(self.forwarder.guarded, routes)
-        return routes
+    def _build_pipeline(self) -> Pipeline:
+        routes = self._collect_routes()
+        if self.access is not None:
+            routes += self.access.routes()
+        self._bursts = Bursts(self.send, self._gate, self._limits)
+        return Pipeline(
+            routes,
+            self._gate,
+            store=self.store,
+            role=self.role,
+            topics=self.topics,
+            announcer=self.announcer,
+            send=self.send,
+            bursts=self._bursts,
+            pull=self.pull,
+            held_pulls=self.held,
+            router=RoleRouter(self.role, self.detour, self.forwarder),
+            consumer_forwarder=self.forwarder,
+            replication=None if self.pairing is None else self.pairing.replication,
+            apache_stream=self.ha.serving if self.classic is None else self.classic.slave,
+        )
+
+    def _collect_routes(self) -> list[Route[Any]]:
+        return [route for service in self.requests for route in service.routes()]
+
+    @property
+    def _gate(self) -> AccessGate | None:
+        return None if self.access is None else self.access.gate
 
 
 def _queue_count(queues: list[ConsumeQueue]) -> int:

@@ -113,6 +113,7 @@ class Pairing:
             store, role, tables, schedule, clock, disk, network, entropy, streaming=streaming,
             who=who, keys=keys, peers=peers,
             flush_timeout_s=config.store.flush_timeout_ms / 1_000,
+            forwards_sends=pair.takeover == "auto",
             listen=pair.listen or neighbour(config.listen, HA_OFFSET),
         )  # fmt: skip
         role.make_durable = replication.make_durable
@@ -141,8 +142,7 @@ class Pairing:
         return cls(role, replication, service, requests, clock, autopilot)
 
     def join(self, role: BrokerRole, registrar: Registrar, held: HeldPulls) -> None:
-        """Make sends wait for copies, and make pulls and registrations follow the role."""
-        role.attach(self.service, self.replication.acks.check, self.replication.acks)
+        """Make the broker's features, its held pulls and its registration follow the role."""
         self.replica.on_change.append(lambda: role.changed(leads=self.replica.machine.leads))
         role.before_pause.append(self.replication.master.hurry_tables)
         self.replica.before_pause = role.before_pause

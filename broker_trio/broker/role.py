@@ -1,46 +1,80 @@
 """Tells the broker's features whether it is the master, and when their writes are confirmed.
 
-A single broker is always the master. One that is configured as a replica, of a pair or of an Apache
-master, is a slave and refuses writes until `attach` has given it the state of its replication.
+A single broker is always the master. A broker that is configured as a replica, of a pair or of an
+Apache master, refuses writes until its replication is attached. That happens once, before the
+broker listens. It cannot happen in the constructor, because replication needs the tables, and
+some of them need the role.
 """
 
 from collections.abc import Callable, Sequence
-from typing import final
+from typing import Protocol, final
 
 import trio
 
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.pair.acks import AckOutcome, Acks, Done, RunDone
+from broker_trio.broker.pair.acks import AckOutcome, Acks, Done, MustForward, RunDone
 from broker_trio.broker.pair.slave_reads import SlaveService
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
+from broker_trio.remoting.dispatch import Parked, Request, Response
 from broker_trio.store.store import Store
 
-WriteCheck = Callable[[int, int], None]
+
+class SendForwarding(Protocol):
+    """Queues the sends that this replica may not store. See broker/passing/detour.py."""
+
+    is_queueing: bool
+
+    def describe_refusal(self) -> Refused: ...
+
+    def queue_request(self, request: Request) -> Response | Parked: ...
+
+
+class ApacheFollowing(Protocol):
+    """Refuses writes while this broker follows an Apache master. See broker/apache/follower.py."""
+
+    def check_role(self, count: int, refusals: int, /) -> None: ...
 
 
 @final
 class BrokerRole:
-    """Built before all features, which get it through their constructors."""
+    """It is built before all features, which get it through their constructors."""
 
     def __init__(self, store: Store, config: BrokerConfig) -> None:
-        self._store, self._flush_timeout_s = store, config.store.flush_timeout_ms / 1_000
+        self._store = store
+        self._flush_timeout_s = config.store.flush_timeout_ms / 1_000
         self._is_single = not (config.replication.is_on or config.classic.follow)
         self.replica: SlaveService | None = None
-        self.acks: Acks | None = None  # in a pair
-        self.checks: list[WriteCheck] = [] if self._is_single else [_refuse_unattached]
-        self.on_change: list[Callable[[], None]] = []  # called in a pair
-        self.before_pause: list[Callable[[], None]] = []  # may still write, before a switchover
+        self.acks: Acks | None = None  # Only a pair has them.
+        self._forwarding: SendForwarding | None = None
+        self._apache: ApacheFollowing | None = None
+        self.on_change: list[Callable[[], None]] = []  # These are called only in a pair.
+        self.before_pause: list[Callable[[], None]] = []  # These may write before a switchover.
         self.leads = False
-        """In a pair: no other broker changes the log, even if this one may not write just now."""
+        """In a pair, no other broker changes the log, even if this one may not write just now."""
 
-    def attach(self, replica: SlaveService, check: WriteCheck, acks: Acks | None = None) -> None:
-        self.replica, self.checks, self.acks = replica, [check], acks
+    def attach_pair(
+        self, replica: SlaveService, acks: Acks, forwarding: SendForwarding | None
+    ) -> None:
+        """Follow the role in a pair. `forwarding` exists under automatic failover."""
+        assert self.replica is None, "a role is attached once"
+        self.replica = replica
+        self.acks = acks
+        self._forwarding = forwarding
+
+    def attach_apache(self, replica: SlaveService, apache: ApacheFollowing) -> None:
+        """Be the slave of an Apache master, until this broker is promoted."""
+        assert self.replica is None, "a role is attached once"
+        self.replica = replica
+        self._apache = apache
 
     def changed(self, *, leads: bool) -> None:
+        """Tell the features that the role in the pair may have changed."""
         self.leads = leads
         for hook in self.on_change:
             hook()
+
+    # -- before a write ---------------------------------------------------------------------------
 
     def is_master(self) -> bool:
         return self._is_single if self.replica is None else self.replica.owns
@@ -49,41 +83,58 @@ class BrokerRole:
         """Raise `Refused` on a slave, and on a master that is fenced, paused or has no lease."""
         if self.replica is None:
             self.check_write(0, 0)
-        elif (refusal := self.replica.refusal()) is not None:
+            return
+        refusal = self.replica.refusal()
+        if refusal is not None:
             raise Refused(refusal.code, refusal.remark)
 
     def check_write(self, count: int, refusals: int) -> None:
-        """Raise `Refused` on a slave, and on a master that is fenced, paused or lacks its slave."""
-        for check in self.checks:
-            check(count, refusals)
+        """Raise `Refused` on a slave, and on a master that is fenced, paused or lacks its slave.
+
+        `count` messages are to be written, and a refusal counts as `refusals` refused messages.
+        Under automatic failover the refusal may be a `MustForward`.
+        """
+        if self.acks is not None:
+            forwarding = self._forwarding
+            if forwarding is not None and forwarding.is_queueing:
+                raise MustForward(forwarding.describe_refusal())  # No send overtakes a queued one.
+            self.acks.check(count, refusals)
+        elif self._apache is not None:
+            self._apache.check_role(count, refusals)
+        elif not self._is_single:
+            remark = "this replica does not know its role yet"
+            raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, remark)
+
+    def queue_for_forwarding(self, request: Request) -> Response | Parked:
+        """Queue a request for which `check_write` raised `MustForward`."""
+        assert self._forwarding is not None, "only automatic failover forwards sends"
+        return self._forwarding.queue_request(request)
+
+    # -- after a write ----------------------------------------------------------------------------
 
     def when_confirmed(self, end: int, done: Done) -> None:
         """Call `done`, now or later, when the log up to `end` is as durable as a send, or late."""
-        self.when_each_confirmed((end,), lambda outcome, _: done(outcome))
+        self.when_each_confirmed((end,), lambda outcome, _count: done(outcome))
 
     def when_each_confirmed(self, ends: Sequence[int], done: RunDone) -> None:
-        """The same for messages that were appended together; see `Acks.wait_run`."""
-        count = len(ends)
+        """Do the same for messages that were appended together. See `Acks.wait_run`."""
         if self.acks is not None:
             self.acks.wait_run(ends, done)
         elif self._store.is_sync:
-            self._store.when_durable(
-                ends[-1],
-                lambda durable: done(AckOutcome.OK if durable else AckOutcome.NOT_FLUSHED, count),
-                count,
-            )
+            self._when_flushed(ends, done)
         else:
-            done(AckOutcome.OK, count)
+            done(AckOutcome.OK, len(ends))
 
-    @property
-    def durability(self) -> str:
-        """The durability that SEND_OK stands for now."""
-        if self.acks is not None:
-            return self.acks.durability
-        return "disk" if self._store.is_sync else "memory"
+    def _when_flushed(self, ends: Sequence[int], done: RunDone) -> None:
+        count = len(ends)
+
+        def report(is_durable: bool) -> None:
+            done(AckOutcome.OK if is_durable else AckOutcome.NOT_FLUSHED, count)
+
+        self._store.when_durable(ends[-1], report, count)
 
     async def confirmed(self, end: int) -> AckOutcome:
-        """The same for a task. Raises `StoreFailed`."""
+        """Wait in a task for what `when_confirmed` reports. Raises `StoreFailed`."""
         if self.acks is not None:
             return await self.acks.confirmed(end)
         with trio.move_on_after(self._flush_timeout_s):
@@ -92,6 +143,9 @@ class BrokerRole:
             return AckOutcome.OK
         return AckOutcome.NOT_FLUSHED
 
-
-def _refuse_unattached(_count: int, _refusals: int) -> None:
-    raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, "this replica does not know its role yet")
+    @property
+    def durability(self) -> str:
+        """The durability that SEND_OK stands for now."""
+        if self.acks is not None:
+            return self.acks.durability
+        return "disk" if self._store.is_sync else "memory"

@@ -93,9 +93,9 @@ class NameserverApp:
         self.witnessing = Witnessing(clock, disk, config.witness)
         self.witnessing.on_owner.append(self.table.fence)
         self.table.owner_of = self._owner_of
-        asked = (brokers, routes, admin, facts, proxies, self.witnessing)
+        asked = (brokers, routes, admin, facts, proxies, self.witnessing, self.access)
         self.dispatcher = Dispatcher(
-            self.access.guarded(route for each in asked for route in each.routes())
+            [route for each in asked for route in each.routes()], self.access.gate
         )
         self.server = RemotingServer(
             self.tls, self.dispatcher, config.remoting, on_close=self._connection_closed

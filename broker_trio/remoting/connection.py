@@ -1,25 +1,27 @@
-"""Reads requests from one accepted connection, and sends the answers.
+"""Reads requests from one accepted connection, and sends the responses.
 
-    receive ─▶ feed (parse, dispatch, answer: no await) ─▶ outbox ─▶ `Outgoing` sends it
-    later answers: held pulls, flushed sends, finished tasks ──┘
+    receive ─▶ _handle_frames (parse, dispatch: no await) ─▶ outbox ─▶ `Outgoing` sends it
+    later responses: held pulls, confirmed sends, tasks ──────┘
 
-A read brings tens of frames from clients that pipeline. `feed` handles all of them without
-awaiting, and one send carries all answers of a loop iteration (`outgoing.py`). Only what the kernel
-does not take at once needs a task. Meanwhile the reader waits, and TCP slows the peer down.
+One read brings tens of frames from a client that pipelines. `_handle_frames` handles them without
+awaiting, and one send carries all responses of a loop iteration (`outgoing.py`). A task is needed
+only for what the kernel does not take at once. Reading pauses meanwhile, so TCP slows the peer.
 
-`feed` stops early in two cases. At `outbound_bytes_max` of answers it goes on after they were
-sent, because small requests may ask for gigabytes. After `REQUESTS_AT_ONCE` requests, or one that
-may take long, it lets other connections go first. A later answer, such as that of a held pull,
-cannot wait: past the limit it becomes "busy" without a body, and the client asks again.
+`_handle_frames` stops early in two cases. Once the outbox holds `outbound_bytes_max`, it waits
+until that is sent, because small requests may ask for gigabytes. After `REQUESTS_AT_ONCE` requests,
+or after a slow one, it lets other connections go first. A later response, such as that of a held
+pull, cannot wait. Past the limit it is replaced by "busy", and the client asks again.
 
-The server checks deadlines once a second, by plain attributes of each connection; a timeout for
+The server checks deadlines once a second, by plain attributes of each connection. A timeout for
 each read would cost more than the read.
 """
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Final, final
 
+import msgspec
 import structlog
 import trio
 
@@ -33,7 +35,6 @@ from broker_trio.remoting.dispatch import (
     Parked,
     Request,
     Response,
-    Take,
     settle,
 )
 from broker_trio.remoting.limits import RemotingLimits
@@ -45,18 +46,33 @@ from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode_parts
 
 log = structlog.get_logger("remoting")
-REMARK_CHARS_MAX: Final = 1_024  # remarks may repeat text of the peer
-CHUNK_BYTES: Final = 1 << 20  # a peer must accept so many within `write_stall_s`
-SHARED_READ_MAX: Final = 4 << 10  # a longer read, such as a batch, waits for no other connection
-SHARED_BYTES_MAX: Final = 16 << 10  # nor does a longer outbox
-REQUESTS_AT_ONCE: Final = 64  # or bursts, before other connections get their turn
-DELAYED_MAX: Final = 256  # refusals that are kept back; then no further request is read
+REMARK_CHARS_MAX: Final = 1_024  # A remark may repeat text of the peer.
+CHUNK_BYTES: Final = 1 << 20  # A peer must accept so many bytes within `write_stall_s`.
+SHARED_READ_MAX: Final = 4 << 10  # A longer read, such as a batch, waits for no other connection.
+SHARED_BYTES_MAX: Final = 16 << 10  # Nor does a longer outbox.
+REQUESTS_AT_ONCE: Final = 64  # A burst counts as one request.
+DELAYED_MAX: Final = 256  # With so many delayed refusals, no further request is read.
 AT_ONCE: Final = range(REQUESTS_AT_ONCE)
-SUCCESS: Final = int(ResponseCode.SUCCESS)  # Python 3.11 looks up the members of an enum slowly
+OPAQUE_MAX: Final = 0x7FFFFFFF
 PEER_LEFT: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
-"""Caught inside a connection's nursery: an error that reaches it leaves a reference cycle."""
+"""These are caught inside a connection's nursery, where they would leave a reference cycle."""
 
 ReadFirst = Callable[["Connection", trio.abc.Stream], Awaitable[bytes]]
+
+
+class EncodedResponse(msgspec.Struct, gc=False):
+    """The frame of a response, and the code that it carries."""
+
+    code: int
+    parts: list[bytes]
+
+
+@dataclass(slots=True)
+class _CallToPeer:
+    """A request of this server that waits for the peer's response."""
+
+    ended: trio.Event = field(default_factory=trio.Event)
+    response: Command | None = None  # It stays None if the peer disconnects.
 
 
 @final
@@ -78,43 +94,60 @@ class Connection:
         self.id = session_id
         self.peer_address = peer_address
         self.is_tls = False
-        self.is_balanced = False  # it came through a load balancer
+        self.is_balanced = False  # It came through a load balancer.
         self.user = ""
-        self._now = trio.lowlevel.current_clock().current_time  # a third of the usual cost
-        self.opened = self.last_active = self._now()
-        self.frame_began: float | None = None  # when the unfinished frame began
-        self.send_began: float | None = None
-        self.frames_seen = 0
         self.scope = trio.CancelScope()
+        self.outgoing = outgoing
         self._stream = stream
         self._send_nowait: Callable[[bytes], int] | None = getattr(stream, "send_nowait", None)
-        self._dispatcher, self._limits, self._stats = dispatcher, limits, stats
-        self.outgoing, self._relieve = outgoing, relieve
+        self._dispatcher = dispatcher
+        self._limits = limits
+        self._stats = stats
+        self._relieve = relieve
+        self._nursery: trio.Nursery | None = None
+        self._closed = False
+
+        # The server checks its deadlines and limits by these.
+        self._now = trio.lowlevel.current_clock().current_time  # `trio.current_time` is slower.
+        self.opened = self._now()
+        self.last_active = self.opened
+        self.frame_began: float | None = None  # The unfinished frame began then.
+        self.send_began: float | None = None
+        self.frames_seen = 0
+        self.buffered = 0  # The bytes of an unfinished frame.
+        self.unsent = 0  # The bytes of the outbox, and of what is being sent.
+
         self._frames = FrameBuffer(limits.frame_bytes_max, limits.header_bytes_max)
-        self._take: Take | None = None
-        self._is_one_by_one = False  # for the rest of a read with an unusual request
+        self._is_handling_frames = False
+        self._expects_burst = False  # A request is most likely of the same kind as the last one.
+        self._is_one_by_one = False  # This lasts for the rest of a read with an unusual request.
+        self._parked = 0
+        self._tasks = 0
+        self._delayed = 0
+
         self._outbox: list[bytes] = []
         self._outbox_bytes = 0
-        self.buffered = 0  # bytes of an unfinished frame
-        self.unsent = 0  # bytes of the outbox and of what is being sent
-        self._sending = False  # a task waits for the peer to accept answers
-        self._feeding = False
-        self._room = trio.Event()
-        self._closed = False
-        self._parked = 0
-        self._tasks = self._delayed = 0
-        self._nursery: trio.Nursery | None = None
-        self._calls: dict[int, tuple[trio.Event, list[Command]]] = {}
-        self._next_opaque = 0
+        self._is_sending = False  # A task waits for the peer to accept responses.
+        self._may_read = trio.Event()
+
+        self._calls: dict[int, _CallToPeer] = {}  # The key is the opaque.
+        self._last_opaque = 0
 
     @property
     def closed(self) -> bool:
         return self._closed
 
+    @property
+    def parked_full(self) -> bool:
+        """Whether the limit of parked requests is reached. Handlers check it before they park."""
+        return self._parked >= self._limits.parked_max
+
     def secured(self, stream: TlsStream) -> None:
-        """Use this stream from now on: its handshake is complete."""
-        self._stream, self._send_nowait = stream, stream.send_nowait
-        self.is_tls, self.frame_began = True, None
+        """Use this stream from now on, because its handshake is complete."""
+        self._stream = stream
+        self._send_nowait = stream.send_nowait
+        self.is_tls = True
+        self.frame_began = None
 
     async def run(self, read_first: ReadFirst | None = None) -> None:
         """Serve until the peer disconnects or breaks the protocol, or `scope` is cancelled."""
@@ -123,143 +156,161 @@ class Connection:
                 self._nursery = nursery
                 try:
                     with suppress(*PEER_LEFT):
-                        await self._read(read_first)
+                        await self._read_requests(read_first)
                 finally:
                     self._close()
                 nursery.cancel_scope.cancel()
 
-    async def _read(self, read_first: ReadFirst | None) -> None:
-        plain, size = self._stream, self._limits.read_bytes
-        data = await (read_first(self, plain) if read_first else plain.receive_some(size))
+    def give_up(self) -> None:
+        """Close the connection without further responses, and free its buffers at once."""
+        self._close()
+        self._frames = FrameBuffer(self._limits.frame_bytes_max, self._limits.header_bytes_max)
+        self._outbox = []
+        self._outbox_bytes = 0
+        self.scope.cancel()
+
+    def _close(self) -> None:
+        self._closed = True
+        self._stats.buffered_bytes -= self.buffered
+        self._stats.outbound_bytes -= self.unsent
+        self._stats.parked -= self._parked
+        self.buffered = 0
+        self.unsent = 0
+        self._parked = 0
+        for call in self._calls.values():
+            call.ended.set()
+
+    # -- reading requests -------------------------------------------------------------------------
+
+    async def _read_requests(self, read_first: ReadFirst | None) -> None:
+        read_bytes = self._limits.read_bytes
+        if read_first is None:
+            data = await self._stream.receive_some(read_bytes)
+        else:
+            data = await read_first(self, self._stream)
         try:
             while data:
                 self._stats.bytes_in += len(data)
                 self._frames.receive_data(data)
                 self._is_one_by_one = False
-                is_large = self.outgoing.is_flush_coming = len(data) > SHARED_READ_MAX
-                while self._feed():
-                    await self._drain()
+                is_large_read = len(data) > SHARED_READ_MAX
+                self.outgoing.is_flush_coming = is_large_read
+                while self._handle_frames():
+                    await self._drain_outbox()
                     await trio.lowlevel.checkpoint()
-                is_large = is_large or self._outbox_bytes > SHARED_BYTES_MAX
-                if is_large or (self._sending and self._outbox):
-                    await self._drain()
-                data = await self._stream.receive_some(size)
+                if (
+                    is_large_read
+                    or self._outbox_bytes > SHARED_BYTES_MAX
+                    or (self._is_sending and self._outbox)
+                ):
+                    await self._drain_outbox()
+                data = await self._stream.receive_some(read_bytes)
         except RemoteProtocolError as error:
             self._stats.protocol_error(error)
             log.info("connection.protocol_error", peer=self.peer_address, error=str(error))
-        await self._drain()
+        await self._drain_outbox()
 
-    def _feed(self) -> bool:
-        """Handle complete frames; answers wait in the outbox. True: there may be more frames."""
-        now = self.last_active = self._now()
-        frames, dispatcher = self._frames, self._dispatcher
-        self._feeding = True
-        count = 0
+    def _handle_frames(self) -> bool:
+        """Handle the complete frames, and return True if it stopped early, so some may be left."""
+        now = self._now()
+        self.last_active = now
+        self._is_handling_frames = True
+        frames = self._frames
+        frame_count = 0
         try:
             for _ in AT_ONCE:
                 if not frames.buffered:
                     return False
-                taken = None
-                if self._take and not self._is_one_by_one:
-                    taken = self._take(self, frames.data, frames.at)
-                if taken is ONE_BY_ONE:
-                    self._is_one_by_one = True
-                elif taken is not None:
-                    frames.skip(taken.size)
-                    count += taken.frames
-                    self._took(taken, now)
-                elif (command := frames.next_command()) is None:
-                    return False
-                else:
-                    count += 1
-                    self._handle(command, now)
-                    if command.code in dispatcher.long or self._delayed >= DELAYED_MAX:
+                burst = None
+                if self._expects_burst and not self._is_one_by_one:
+                    burst = self._dispatcher.take_burst(self, frames.data, frames.at)
+                if burst is None:
+                    command = frames.next_command()
+                    if command is None:
+                        return False
+                    frame_count += 1
+                    self._handle_command(command, now)
+                    if command.code in self._dispatcher.slow_codes or self._delayed >= DELAYED_MAX:
                         break
+                elif burst is ONE_BY_ONE:
+                    self._is_one_by_one = True
+                else:
+                    frames.skip(burst.size)
+                    frame_count += burst.frames
+                    self._park_burst(burst, now)
                 if self._outbox_bytes > self._limits.outbound_bytes_max:
                     break
             return True
         finally:
-            self.outgoing.handled()
-            self._feeding = False
-            self._note_frames(count, now)
+            self.outgoing.wake_if_unwritten()
+            self._is_handling_frames = False
+            self._count_frames(frame_count, now)
 
-    def _took(self, burst: Burst, now: float) -> None:
-        """Queue the answers of frames that were handled together, now or as they come."""
+    def _count_frames(self, frame_count: int, now: float) -> None:
+        """Update the attributes for deadlines, and the process-wide size of unfinished frames."""
+        stats = self._stats
+        self.frames_seen += frame_count
+        stats.frames_in += frame_count
+        if self._closed:
+            return  # Its last response passed a limit, which closed it.
+        buffered = self._frames.buffered
+        buffered_before = self.buffered
+        if not buffered and not buffered_before:
+            self.frame_began = None
+            return
+        self.buffered = buffered
+        stats.buffered_bytes += buffered - buffered_before
+        if not buffered:
+            self.frame_began = None
+        elif frame_count or self.frame_began is None:
+            self.frame_began = now
+        if stats.buffered_bytes > self._limits.buffered_bytes_max and buffered > buffered_before:
+            self._relieve()
+
+    def _handle_command(self, command: Command, now: float) -> None:
+        if command.flag & RESPONSE:
+            self._end_call(command)
+            return
+        dispatcher = self._dispatcher
+        self._expects_burst = command.code in dispatcher.burst_codes
+        request = Request(self, command, now, self._queue_response)
+        result = dispatcher.dispatch(request)
+        if isinstance(result, Parked):
+            self._park_request(request)
+        elif not isinstance(result, Response):
+            self._start_task(request, result)
+        elif result.delay_s:
+            self._delay_response(request, result)
+        else:
+            request.answer(result)
+
+    def _park_request(self, request: Request) -> None:
+        if not request.answered:  # The handler may have answered before it returned PARKED.
+            request.parked = True
+            self._parked += 1
+            self._stats.parked += 1
+
+    def _park_burst(self, burst: Burst, now: float) -> None:
+        """Queue the responses that a burst has already, and count its other frames as parked."""
         burst.received = now
-        burst.deliver_to(self._answer_burst)
+        burst.deliver_to(self._queue_burst_responses)
         if burst.waiting:
             burst.parked = True
             self._parked += burst.waiting
             self._stats.parked += burst.waiting
 
-    def _answer_burst(self, burst: Burst, code: int, answers: list[bytes]) -> None:
-        """Count and queue the answers of several frames, as `_answer` does for one."""
-        count, stats = len(answers), self._stats
-        if burst.parked and not self._closed:
-            self._parked -= count
-            stats.parked -= count
-        seconds = self._now() - burst.received
-        stats.answered(burst.code, code, seconds, parked=burst.parked, count=count)
-        if not self._closed:
-            self._queue(answers)
+    def _delay_response(self, request: Request, response: Response) -> None:
+        assert self._nursery is not None
+        self._delayed += 1
+        request.command.ext = {}  # A waiting request must not keep its sender's data in memory.
+        request.command.body = b""
+        self._nursery.start_soon(self._respond_after_delay, request, response)
 
-    def _note_frames(self, count: int, now: float) -> None:
-        """Update the attributes for deadlines, and the process-wide size of unfinished frames."""
-        buffered, before, stats = self._frames.buffered, self.buffered, self._stats
-        self.frames_seen += count
-        stats.frames_in += count
-        if self._closed:
-            return  # its last answer passed a limit that closed it
-        if not buffered and not before:
-            self.frame_began = None
-            return
-        self.buffered = buffered
-        stats.buffered_bytes += buffered - before
-        if not buffered:
-            self.frame_began = None
-        elif count or self.frame_began is None:
-            self.frame_began = now
-        if stats.buffered_bytes > self._limits.buffered_bytes_max and buffered > before:
-            self._relieve()
-
-    def give_up(self) -> None:
-        """Close it without further answers; frees its buffers at once."""
-        self._close()
-        self._frames = FrameBuffer(self._limits.frame_bytes_max, self._limits.header_bytes_max)
-        self._outbox, self._outbox_bytes = [], 0
-        self.scope.cancel()
-
-    def _handle(self, command: Command, now: float) -> None:
-        if command.flag & RESPONSE:
-            self._answered(command)
-            return
-        dispatcher = self._dispatcher
-        self._take = dispatcher.take_after.get(command.code)
-        request = Request(self, command, now, self._answer)
-        result = dispatcher.dispatch(request)
-        if isinstance(result, Parked):
-            self._park(request)
-        elif not isinstance(result, Response):
-            self._start_task(request, result)
-        elif result.delay_s:
-            assert self._nursery is not None
-            self._delayed += 1
-            command.ext, command.body = {}, b""
-            self._nursery.start_soon(self._answer_late, request, result)
-        else:
-            request.answer(result)
-
-    async def _answer_late(self, request: Request, response: Response) -> None:
+    async def _respond_after_delay(self, request: Request, response: Response) -> None:
         await trio.sleep(response.delay_s)
         self._delayed -= 1
         request.answer(response)
         self._wake_reader()
-
-    def _park(self, request: Request) -> None:
-        if not request.answered:  # a flush may have come before we got here
-            request.parked = True
-            self._parked += 1
-            self._stats.parked += 1
 
     def _start_task(self, request: Request, later: Later) -> None:
         limit = self._limits.tasks_max
@@ -273,49 +324,58 @@ class Connection:
         assert self._nursery is not None
         self._tasks += 1
         self._stats.wait(self._dispatcher.processor_of(request.command.code), 1)
-        self._nursery.start_soon(self._run_later, request, later)
+        self._nursery.start_soon(self._run_task, request, later)
 
-    async def _run_later(self, request: Request, later: Later) -> None:
+    async def _run_task(self, request: Request, later: Later) -> None:
         try:
             result = await settle(later)
         finally:
             self._tasks -= 1
             self._stats.wait(self._dispatcher.processor_of(request.command.code), -1)
         if isinstance(result, Parked):
-            self._park(request)
+            self._park_request(request)
         else:
             request.answer(result)
-        self.outgoing.handled()
+        self.outgoing.wake_if_unwritten()
 
-    @property
-    def parked_full(self) -> bool:
-        """Whether the limit of parked requests is reached; handlers check it before they park."""
-        return self._parked >= self._limits.parked_max
+    # -- sending responses ------------------------------------------------------------------------
 
-    def _answer(self, request: Request, response: Response) -> None:
-        """Encode, count and queue an answer; drops that of a one-way request.
-
-        The counted code is the one that is sent, which may differ from the handler's.
-        """
-        command, stats, code = request.command, self._stats, response.code
+    def _queue_response(self, request: Request, response: Response) -> None:
+        """Encode, count and queue a response. That of a one-way request is only counted."""
+        command = request.command
         if request.parked and not self._closed:
             self._parked -= 1
-            stats.parked -= 1
-        parts: list[bytes] | None = None
+            self._stats.parked -= 1
+        sent_code = response.code
         if command.flag & ONEWAY or self._closed:
-            pass
+            parts = None
         elif response.frame is not None:
             parts = response.frame(command)
         else:
-            if not self._feeding and response.body:  # a feed stops by itself
-                response = self._unless_too_much(response)
-            code, parts = encode_answer(command, response)
+            # `_handle_frames` keeps to the limit by itself, because it can stop.
+            if response.body and not self._is_handling_frames:
+                response = self._refuse_if_backlogged(response)
+            encoded = encode_response(command, response)
+            sent_code = encoded.code
+            parts = encoded.parts
         seconds = self._now() - request.received
-        stats.answered(command.code, code, seconds, parked=request.parked)
+        self._stats.answered(command.code, sent_code, seconds, parked=request.parked)
         if parts is not None:
-            self._queue(parts)
+            self._add_to_outbox(parts)
 
-    def _unless_too_much(self, response: Response) -> Response:
+    def _queue_burst_responses(self, burst: Burst, code: int, frames: list[bytes]) -> None:
+        """Count and queue the responses to several requests of a burst."""
+        count = len(frames)
+        if burst.parked and not self._closed:
+            self._parked -= count
+            self._stats.parked -= count
+        seconds = self._now() - burst.received
+        self._stats.answered(burst.code, code, seconds, parked=burst.parked, count=count)
+        if not self._closed:
+            self._add_to_outbox(frames)
+
+    def _refuse_if_backlogged(self, response: Response) -> Response:
+        """Return the response, or a short refusal if too many bytes wait for this peer."""
         if self.unsent <= self._limits.outbound_bytes_max:
             return response
         remark = (
@@ -324,9 +384,9 @@ class Connection:
         )
         return Response(ResponseCode.SYSTEM_BUSY, remark)
 
-    def _queue(self, parts: list[bytes]) -> None:
-        if not self._outbox and not self._sending:
-            self.outgoing.add(self._send_now)
+    def _add_to_outbox(self, parts: list[bytes]) -> None:
+        if not self._outbox and not self._is_sending:
+            self.outgoing.add_sender(self._send_outbox)
         size = sum(map(len, parts))
         self._outbox += parts
         self._outbox_bytes += size
@@ -335,9 +395,9 @@ class Connection:
         if self._stats.outbound_bytes > self._limits.outbound_total_bytes_max:
             self._relieve()
 
-    def _send_now(self) -> None:
-        """Send the answers that the kernel takes without waiting, and leave the rest to a task."""
-        if self._closed or self._sending:
+    def _send_outbox(self) -> None:
+        """Send what the kernel takes without waiting, and leave the rest to a task."""
+        if self._closed or self._is_sending:
             return
         data = b"".join(self._outbox)
         try:
@@ -345,11 +405,13 @@ class Connection:
         except PEER_LEFT:
             self.give_up()
             return
-        self._outbox, self._outbox_bytes = [], 0
+        self._outbox = []
+        self._outbox_bytes = 0
         self._count_sent(sent)
         if sent < len(data):
             assert self._nursery is not None
-            self._sending, self.send_began = True, self._now()
+            self._is_sending = True
+            self.send_began = self._now()
             self._nursery.start_soon(self._send_rest, memoryview(data)[sent:])
 
     def _count_sent(self, size: int) -> None:
@@ -361,50 +423,43 @@ class Connection:
 
     async def _send_rest(self, data: memoryview) -> None:
         try:
-            for at in range(0, len(data), CHUNK_BYTES):
-                await self._stream.send_all(chunk := data[at : at + CHUNK_BYTES])
+            for begin in range(0, len(data), CHUNK_BYTES):
+                chunk = data[begin : begin + CHUNK_BYTES]
+                await self._stream.send_all(chunk)
                 self._count_sent(len(chunk))
                 self.send_began = self.last_active
         except PEER_LEFT:
             self.give_up()
-        self._sending, self.send_began = False, None
+        self._is_sending = False
+        self.send_began = None
         if self._outbox:
-            self.outgoing.add(self._send_now)
+            self.outgoing.add_sender(self._send_outbox)
         self._wake_reader()
 
     def _wake_reader(self) -> None:
-        self._room.set()
-        self._room = trio.Event()
+        self._may_read.set()
+        self._may_read = trio.Event()
 
-    async def _drain(self) -> None:
-        """Wait until the peer has accepted all queued answers, and not too many are delayed."""
+    async def _drain_outbox(self) -> None:
+        """Wait until the peer has accepted all queued responses, and not too many are delayed."""
         self.outgoing.flush()
-        while self._sending or self._delayed >= DELAYED_MAX:
-            await self._room.wait()
+        while self._is_sending or self._delayed >= DELAYED_MAX:
+            await self._may_read.wait()
             self.outgoing.flush()
 
-    def _answered(self, command: Command) -> None:
-        waiting = self._calls.pop(command.opaque, None)
-        if waiting is None:
-            return  # the caller was cancelled
-        event, box = waiting
-        box.append(command)
-        event.set()
-
-    def _take_opaque(self) -> int:
-        self._next_opaque = (self._next_opaque + 1) & 0x7FFFFFFF
-        return self._next_opaque
+    # -- requests to the peer ---------------------------------------------------------------------
 
     def send_oneway(self, command: Command) -> bool:
-        """See `Session`. Does not wait: returns False if the outbox is full."""
+        """Queue a one-way request. Return False if the connection is closed or its outbox full."""
         if self._closed or self._outbox_bytes > self._limits.outbound_bytes_max:
             return False
-        command.opaque, command.flag = self._take_opaque(), ONEWAY
-        self._queue(encode_parts(command, command.body))
+        command.opaque = self._next_opaque()
+        command.flag = ONEWAY
+        self._add_to_outbox(encode_parts(command, command.body))
         return True
 
     async def call(self, command: Command) -> Command:
-        """See `Session`. Cancelled: the answer is dropped when it comes."""
+        """See `Session.call`. If the caller is cancelled, the response is dropped when it comes."""
         if self._closed:
             raise trio.ClosedResourceError("the peer has gone")
         if len(self._calls) >= self._limits.calls_max:
@@ -413,49 +468,54 @@ class Connection:
                 f"{len(self._calls)} requests to {self.peer_address} wait, "
                 f"limit {self._limits.calls_max} (remoting.calls_max)",
             )
-        opaque = command.opaque = self._take_opaque()
+        opaque = self._next_opaque()
+        command.opaque = opaque
         command.flag = 0
-        event, box = self._calls[opaque] = (trio.Event(), [])
+        call = _CallToPeer()
+        self._calls[opaque] = call
         try:
-            self._queue(encode_parts(command, command.body))
-            await event.wait()
+            self._add_to_outbox(encode_parts(command, command.body))
+            await call.ended.wait()
         finally:
             self._calls.pop(opaque, None)
-        if not box:
+        if call.response is None:
             raise trio.ClosedResourceError("the peer disconnected before it responded")
-        return box[0]
+        return call.response
 
-    def _close(self) -> None:
-        self._closed = True
-        stats = self._stats
-        stats.buffered_bytes -= self.buffered
-        stats.outbound_bytes -= self.unsent
-        stats.parked -= self._parked
-        self.buffered = self.unsent = self._parked = 0
-        for event, _ in self._calls.values():
-            event.set()
+    def _end_call(self, response: Command) -> None:
+        call = self._calls.pop(response.opaque, None)
+        if call is None:
+            return  # The caller was cancelled.
+        call.response = response
+        call.ended.set()
+
+    def _next_opaque(self) -> int:
+        self._last_opaque = (self._last_opaque + 1) & OPAQUE_MAX
+        return self._last_opaque
 
 
-def encode_answer(command: Command, response: Response) -> tuple[int, list[bytes]]:
-    """The code and frame of an answer without `frame`, or of the error of encoding it."""
+def encode_response(command: Command, response: Response) -> EncodedResponse:
+    """Encode a response that has no `frame`, or an error if it cannot be encoded."""
     reply = Command(
         response.code,
         command.opaque,
         RESPONSE,
         response.ext if response.ext is not None else {},
         b"",
-        response.remark and shortened(response.remark),
+        response.remark and shorten_remark(response.remark),
         serialize=command.serialize,
     )
     try:
-        return reply.code, encode_parts(reply, response.body)
-    except LocalProtocolError as error:  # too large for a frame, or text that is no UTF-8
-        reply.code, reply.remark, reply.ext = ResponseCode.SYSTEM_ERROR, repr(str(error)), {}
-        return reply.code, encode_parts(reply, b"")
+        return EncodedResponse(reply.code, encode_parts(reply, response.body))
+    except LocalProtocolError as error:  # It is too large for a frame, or its text is no UTF-8.
+        reply.code = ResponseCode.SYSTEM_ERROR
+        reply.remark = repr(str(error))
+        reply.ext = {}
+        return EncodedResponse(reply.code, encode_parts(reply, b""))
 
 
-def shortened(remark: str | None) -> str | None:
-    """The remark, cut to a length that every peer accepts."""
-    if remark is None or len(remark) <= REMARK_CHARS_MAX:
+def shorten_remark(remark: str) -> str:
+    """Cut a remark to a length that every peer accepts."""
+    if len(remark) <= REMARK_CHARS_MAX:
         return remark
     return remark[:REMARK_CHARS_MAX] + "…"

@@ -1,18 +1,19 @@
-"""Finds the handler of each request by its code, and defines the results that a handler may return.
+"""Finds the handler of each request by its code, and defines what a handler may return.
 
-A handler is a plain function. Handlers run on the event loop in the order in which requests
-arrived, so that each one is atomic. It returns one of
+A handler is a plain function. Handlers run on the event loop in the order in which the requests
+arrived, so each one is atomic. A handler raises `Refused`, or returns one of these:
 
-    Response   the answer, now
-    PARKED     the answer comes later, by `request.answer(response)`, and no task waits for it:
-               a held pull, or a send that waits for its fsync
-    Later      an async function that runs as a task and returns a Response or PARKED: a cold read
+    Response   The response is sent now.
+    PARKED     The handler will call `request.answer(response)` later, and no task waits for that.
+               Examples are a held pull, and a send that waits for its fsync.
+    Later      This async function runs as a task and returns a Response or PARKED. An example is
+               a pull that must read from the disk.
 
-or raises `Refused`. A handler never sees the connection. One-way requests have the same handlers;
-the connection drops their answers.
+A handler sees the connection only as a `Session`. One-way requests have the same handlers, and the
+connection drops their responses.
 """
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Final, Generic, Literal, Protocol, TypeVar, final
 
@@ -22,16 +23,17 @@ import structlog
 from broker_trio.model.access.policy import Need
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.remoting.outgoing import Outgoing
 from broker_trio.wire.access.rights import Rule
 from broker_trio.wire.frames.command import Command, Ext
 from broker_trio.wire.headers.base import from_ext
 
 
 class Response(msgspec.Struct, gc=False):
-    """An answer without its opaque. `body` may be several buffers, which are sent without joining.
+    """A response without the opaque of its request.
 
-    `frame`, if given, encodes the whole frame from the request: a faster way for the most frequent
-    answers.
+    `body` may be several buffers, which are sent without being joined. If `frame` is given, it
+    encodes the whole frame for the request, which is faster for the most frequent responses.
     """
 
     code: int = ResponseCode.SUCCESS
@@ -39,16 +41,16 @@ class Response(msgspec.Struct, gc=False):
     ext: Ext | None = None
     body: bytes | list[bytes] = b""
     frame: Callable[[Command], list[bytes]] | None = None
-    delay_s: float = 0.0  # for which the connection keeps it back
+    delay_s: float = 0.0  # The connection waits so long before it sends the response.
 
 
 class Session(Protocol):
     """A connection as handlers see it: its id and address, and requests to the peer."""
 
-    id: int  # higher for a connection that was accepted later
+    id: int  # A connection that was accepted later has a higher id.
     peer_address: str
     is_tls: bool
-    user: str  # the account of its last valid signature; empty for a stranger
+    user: str  # The account of its last valid signature, or empty if it is not authenticated.
 
     @property
     def closed(self) -> bool: ...
@@ -59,11 +61,11 @@ class Session(Protocol):
         ...
 
     def send_oneway(self, command: Command) -> bool:
-        """Queue a one-way request to the peer; False if the connection is closed or full."""
+        """Queue a one-way request to the peer. Return False if it is closed or too slow."""
         ...
 
     async def call(self, command: Command) -> Command:
-        """Send a request to the peer and return its answer. Raises `trio.ClosedResourceError`.
+        """Send a request to the peer and return its response. Raises `trio.ClosedResourceError`.
 
         It has no timeout.
         """
@@ -102,75 +104,79 @@ class Request(msgspec.Struct, eq=False):
     session: Session
     command: Command
     received: float
-    _answer: "Callable[[Request, Response], None] | None"
-    caller: Caller | None = None  # None while accounts are disabled
-    parked: bool = False  # counted against the connection's limit of waiting requests
+    _deliver: "Callable[[Request, Response], None] | None"
+    caller: Caller | None = None  # It is None while accounts are disabled.
+    parked: bool = False  # It counts against the connection's limit of waiting requests.
 
     @property
     def answered(self) -> bool:
-        return self._answer is None
+        return self._deliver is None
 
     def answer(self, response: Response) -> None:
-        """Encode and queue the answer; does nothing if the connection is closed."""
-        answer, self._answer = self._answer, None
-        assert answer is not None, f"request {self.command.code} answered twice"
-        answer(self, response)
+        """Encode and queue the response, unless the connection is closed.
+
+        For a request from a socket, this calls `Connection._queue_response`.
+        """
+        deliver = self._deliver
+        assert deliver is not None, f"request {self.command.code} answered twice"
+        self._deliver = None
+        deliver(self, response)
 
     def require(self, *needs: Need) -> None:
-        """Raise `Refused` if the sender lacks a right; without any, those that let it in."""
+        """Raise `Refused` if the sender lacks one of these rights.
+
+        Without arguments, check again the rights with which the request was let in.
+        """
         if self.caller is not None:
             self.caller.require(*needs)
 
-    def watch(self, seen: Callable[[Response], None]) -> None:
-        """Call `seen` with the answer, before it is sent."""
-        deliver = self._answer
+    def watch(self, observe: Callable[[Response], None]) -> None:
+        """Call `observe` with the response, before it is sent."""
+        deliver = self._deliver
         assert deliver is not None, f"request {self.command.code} is answered already"
 
-        def answer(request: Request, response: Response) -> None:
-            seen(response)
+        def observe_and_deliver(request: Request, response: Response) -> None:
+            observe(response)
             deliver(request, response)
 
-        self._answer = answer
+        self._deliver = observe_and_deliver
 
     def hold(self) -> "Hold":
-        """Keep the answer back until `release` of the returned object is called."""
-        assert self._answer is not None, f"request {self.command.code} is answered already"
-        hold = self._answer = Hold(self._answer)
+        """Keep the response back until `release` of the returned object is called."""
+        assert self._deliver is not None, f"request {self.command.code} is answered already"
+        hold = Hold(self._deliver)
+        self._deliver = hold.deliver
         return hold
 
 
 class Hold:
-    """Keeps the answer of one request back until it is released."""
+    """Keeps the response to one request back until it is released."""
 
-    __slots__ = ("_answer", "_deliver", "_released")
+    __slots__ = ("_deliver", "_is_released", "_request", "_response")
 
     def __init__(self, deliver: Callable[[Request, Response], None]) -> None:
-        self._deliver, self._released = deliver, False
-        self._answer: tuple[Request, Response] | None = None
+        self._deliver = deliver
+        self._is_released = False
+        self._request: Request | None = None
+        self._response: Response | None = None
 
-    def __call__(self, request: Request, response: Response) -> None:
-        if self._released:
+    def deliver(self, request: Request, response: Response) -> None:
+        """Send the response if the hold is released, and else keep it."""
+        if self._is_released:
             self._deliver(request, response)
         else:
-            self._answer = (request, response)
+            self._request = request
+            self._response = response
 
     def release(self) -> None:
-        """Send the answer, now or as soon as the handler gives it."""
-        self._released = True
-        if self._answer is not None:
-            self._deliver(*self._answer)
+        """Send the response, now or as soon as the handler gives it."""
+        self._is_released = True
+        if self._request is not None and self._response is not None:
+            self._deliver(self._request, self._response)
 
 
 class Parked:
     """The type of `PARKED`."""
-
-
-class Diverted(Refused):
-    """A refusal instead of which the dispatcher lets `take` handle the request."""
-
-    def __init__(self, refusal: Refused, take: Callable[[Request], Response | Parked]) -> None:
-        super().__init__(refusal.code, refusal.remark)
-        self.take = take
 
 
 class Throttled(Refused):
@@ -203,10 +209,9 @@ AUDITED: Final[tuple[Effect, ...]] = ("repairs", "changes", "configures")
 class Route(Generic[H]):
     """A request code with the struct of its header, its handler, its rights and its effect.
 
-    `header` None: the handler reads `request.command` itself, and gets None. `support` ("full",
-    "partial" or "refused") and `note` fill a row of docs/compatibility.md. `processor` names the
-    family of requests in metrics and limits: send, pull, admin … `check` runs before the header is
-    read; a result other than None takes the place of the handler's.
+    If `header` is None, the handler gets None and reads `request.command` itself. `support`
+    ("full", "partial" or "refused") and `note` fill a row of docs/compatibility.md. `processor`
+    names the family of requests in metrics and limits, such as send, pull or admin.
     """
 
     code: RequestCode
@@ -217,93 +222,141 @@ class Route(Generic[H]):
     support: str = "full"
     note: str = ""
     processor: str = "admin"
-    check: Callable[[Request], "Response | Parked | Later | None"] | None = None
+
+
+class BurstResponses(msgspec.Struct, gc=False):
+    """Whole response frames for neighbouring requests of a burst, all with the same code."""
+
+    code: int
+    frames: list[bytes]
 
 
 @final
 class Burst:
-    """Frames that were handled together. Their answers come in the same order, at once or later.
+    """Frames that were handled together. Their responses come in the same order, now or later.
 
-    The handler calls `answer` until each frame has an answer; the connection sends them.
+    The handler calls `answer` until each frame has a response, and the connection sends them.
     """
 
     __slots__ = ("_deliver", "_early", "code", "frames", "parked", "received", "size", "waiting")
 
     def __init__(self, code: int, frames: int, size: int) -> None:
-        """`size` counts the bytes of all frames."""
+        """`frames` is the number of frames, and `size` counts the bytes of all of them."""
         self.code = code
-        self.frames, self.size, self.waiting = frames, size, frames
-        self.received, self.parked = 0.0, False
-        self._early: list[tuple[int, list[bytes]]] = []
+        self.frames = frames
+        self.size = size
+        self.waiting = frames  # So many frames have no response yet.
+        self.received = 0.0
+        self.parked = False
+        self._early: list[BurstResponses] = []  # These were given before `deliver_to`.
         self._deliver: Callable[[Burst, int, list[bytes]], None] | None = None
 
-    def answer(self, code: int, answers: list[bytes]) -> None:
-        """Give the next answers: whole frames with this code, one for each request."""
-        self.waiting -= len(answers)
+    def answer(self, code: int, frames: list[bytes]) -> None:
+        """Give the responses to the next requests, as whole frames with this code.
+
+        This calls `Connection._queue_burst_responses`.
+        """
+        self.waiting -= len(frames)
         assert self.waiting >= 0, "a burst answered twice"
         if self._deliver is None:
-            self._early.append((code, answers))
+            self._early.append(BurstResponses(code, frames))
         else:
-            self._deliver(self, code, answers)
+            self._deliver(self, code, frames)
 
     def deliver_to(self, deliver: "Callable[[Burst, int, list[bytes]], None]") -> None:
-        """Call `deliver` with the answers so far, and from now on with each further one."""
+        """Call `deliver` with the responses so far, and from now on with each further one."""
         self._deliver = deliver
-        for code, answers in self._early:
-            deliver(self, code, answers)
+        for responses in self._early:
+            deliver(self, responses.code, responses.frames)
         self._early.clear()
 
 
 ONE_BY_ONE: Final = Burst(0, 0, 0)
-"""Instead of a burst: some frames are unusual or refused, so that each must go to its route."""
+"""Returned instead of a burst if some frames are unusual or refused, so each needs its handler."""
 
-Take = Callable[[Session, bytes | bytearray, int], Burst | None]
+REQUEST_ERRORS: Final = (Refused, msgspec.ValidationError, RemoteProtocolError)
+"""These errors concern one request, and `answer_to` turns them into its response."""
+
+
+class RequestGate(Protocol):
+    """Checks the signature and the rights of requests. access/gate.py implements it."""
+
+    def check_request(
+        self, request: Request, route: Route[Any]
+    ) -> Response | Parked | Later | None:
+        """Return None to let the request in, and else what takes the place of its handler."""
+        ...
 
 
 class Dispatcher:
-    """All routes of one program. Two routes for one code fail an assertion at start.
+    """Handles each request of a server by its route. No two routes may have the same code.
 
-    A `Take` is called before each frame with the session, the bytes of the read and the frame's
-    position in them. It handles that frame, perhaps together with following ones; or it returns
-    None if the frame must go to its route, and `ONE_BY_ONE` if all frames of the read must.
-
-    A request is most likely of the same kind as the one before. So the code of a connection's last
-    routed request chooses its next `Take`, if `take_after` has one.
+    A nameserver uses this class as it is. A broker's dispatcher is the subclass `Pipeline` in
+    broker/pipeline.py, which adds bursts, forwarding and the writing of the commit log.
     """
 
-    def __init__(self, routes: Iterable[Route[Any]], take_after: Mapping[int, Take] = {}) -> None:
-        self.take_after = take_after
+    def __init__(self, routes: Iterable[Route[Any]], gate: RequestGate | None = None) -> None:
+        """`gate` is None while accounts are disabled."""
         self.routes: dict[int, Route[Any]] = {}
         for route in routes:
             assert route.code not in self.routes, f"two handlers for {route.code.name}"
             self.routes[route.code] = route
-        self.long = frozenset(code for code, one in self.routes.items() if one.processor == "admin")
-        """Codes whose handlers may walk a whole table: a connection gets one at a time."""
+        self._gate = gate
+        self.slow_codes = frozenset(
+            code for code, route in self.routes.items() if route.processor == "admin"
+        )
+        """Their handlers may walk a whole table, so other connections get a turn after each."""
+        self.burst_codes: frozenset[int] = frozenset()
+        """After a request with such a code, a connection offers its frames to `take_burst`."""
 
     def processor_of(self, code: int) -> str:
-        """The family of a code that has a route."""
+        """Return the family of a code that has a route."""
         return self.routes[code].processor
 
     def dispatch(self, request: Request) -> Response | Parked | Later:
-        """Call the request's handler. No bytes of a peer make it raise: an exception is a bug."""
+        """Check a request and call its handler. If this raises, it is a bug of the server."""
         command = request.command
         route = self.routes.get(command.code)
         if route is None:
             remark = f" request type {command.code} not supported"
             return Response(ResponseCode.REQUEST_CODE_NOT_SUPPORTED, remark)
         try:
-            if route.check is not None and (instead := route.check(request)) is not None:
-                return instead
+            # The gate comes first, so an unauthenticated client learns nothing about its header.
+            if self._gate is not None:
+                rejection = self._gate.check_request(request, route)
+                if rejection is not None:
+                    return rejection
             header = None if route.header is None else from_ext(command.ext, route.header)
-            return route.handle(request, header)
-        except Diverted as diverted:
-            return diverted.take(request)
-        except (Refused, msgspec.ValidationError, RemoteProtocolError) as error:
+            return self.handle_request(request, route, header)
+        except REQUEST_ERRORS as error:
             return answer_to(error)
+
+    def handle_request(
+        self, request: Request, route: Route[Any], header: Any
+    ) -> Response | Parked | Later:
+        """Handle a request that was let in. A broker does so in `Pipeline.handle_request`."""
+        return route.handle(request, header)
+
+    def take_burst(self, session: Session, data: bytes | bytearray, at: int) -> Burst | None:
+        """Handle the frame at `data[at]`, together with those behind it that are like it.
+
+        Return None if this frame must go through `dispatch`, and `ONE_BY_ONE` if all remaining
+        frames of the socket read must.
+        """
+        del session, data, at
+        return None
+
+    def has_unwritten(self) -> bool:
+        """Return whether requests have left data that must be written before responses leave."""
+        return False
+
+    def finish_iteration(self, outgoing: Outgoing) -> None:
+        """Write what the requests of this loop iteration have left, and send the responses."""
+        outgoing.send_responses()
 
 
 def answer_to(error: Refused | msgspec.ValidationError | RemoteProtocolError) -> Response:
-    """The answer for a refusal or a malformed request."""
+    """Return the response to a refused or malformed request."""
     if isinstance(error, Throttled):
         return Response(error.code, error.remark, delay_s=error.delay_s)
     if isinstance(error, Refused):
@@ -312,10 +365,10 @@ def answer_to(error: Refused | msgspec.ValidationError | RemoteProtocolError) ->
 
 
 async def settle(later: Later) -> Response | Parked:
-    """Await a `Later`, and turn its errors into answers, so that no request ends the process.
+    """Await a `Later`, and turn its errors into responses, so that no request ends the process.
 
-    After an `OSError` the disk could not read the requested data; other requests are served as
-    before.
+    An `OSError` means that the disk could not read the requested data. Other requests are still
+    served.
     """
     try:
         return await later()

@@ -1,65 +1,73 @@
-"""Ends each iteration of the event loop for all connections of a listener together.
+"""Sends the responses of all connections of a listener at the end of a loop iteration.
 
-    connection 1: requests ─┐
-    connection 2: requests ─┼─▶ batch_done ─▶ one send for each connection ─▶ batch_sent
-    a flush, an ack: answers ┘   (one write)                                   (dispatch)
+    connection 1: requests ──┐
+    connection 2: requests ──┼─▶ flush ─▶ finish_iteration: one write of the log, and then
+    fsync or ack: responses ─┘                              one send for each connection
 
-No answer leaves before `batch_done` has run, so that a stored message is in the page cache first.
-`batch_sent` does the work that no answer depends on. It may give further answers, to held pulls.
+No response leaves while the server has unwritten data, so an acknowledged message is at least in
+the page cache. The broker's `finish_iteration` is in broker/pipeline.py.
 """
 
 from collections.abc import Callable
-from typing import NamedTuple, final
+from typing import Protocol, final
 
 import trio
 
 
-class BatchHooks(NamedTuple):
-    """What a server does once for all requests of a loop iteration."""
+class IterationSteps(Protocol):
+    """The part of a `Dispatcher` that runs once for all requests of a loop iteration."""
 
-    is_due: Callable[[], bool] = lambda: False  # whether requests have left work for the others
-    done: Callable[[], None] = lambda: None
-    sent: Callable[[], None] = lambda: None
+    def has_unwritten(self) -> bool: ...
+
+    def finish_iteration(self, outgoing: "Outgoing") -> None: ...
 
 
 @final
 class Outgoing:
-    """The connections that have answers to send. One task sends for all, and never waits."""
+    """Knows which connections have responses to send. One task sends for all, and never waits."""
 
-    def __init__(self, batch: BatchHooks) -> None:
-        self._batch = batch
+    def __init__(self, steps: IterationSteps) -> None:
+        self._steps = steps
         self._senders: list[Callable[[], None]] = []
-        self._wanted = trio.Event()
+        self._flush_wanted = trio.Event()
         self.is_flush_coming = False
-        """Set by a caller that calls `flush` before it awaits; the task then sleeps on."""
+        """A caller that will call `flush` before it awaits sets this, so the task is not woken."""
 
-    def add(self, send: Callable[[], None]) -> None:
+    def add_sender(self, send: Callable[[], None]) -> None:
         """Call `send` once, in the next loop iteration at the latest."""
         self._senders.append(send)
         if not self.is_flush_coming:
-            self._wanted.set()
+            self._flush_wanted.set()
 
-    def handled(self) -> None:
-        """Note that requests were handled, whether they have answers yet or not."""
-        if not self.is_flush_coming and self._batch.is_due():
-            self._wanted.set()
+    def wake_if_unwritten(self) -> None:
+        """Wake the task if requests have left data to write, even if none has a response yet."""
+        if not self.is_flush_coming and self._steps.has_unwritten():
+            self._flush_wanted.set()
 
     def flush(self) -> None:
-        """Finish the batch and send all answers now."""
-        batch = self._batch
-        while (is_due := batch.is_due()) or self._senders:
-            if is_due:
-                batch.done()
-            senders, self._senders = self._senders, []
-            for send in senders:
-                send()
-            if is_due:
-                batch.sent()
+        """Finish the iteration and send all responses now.
+
+        Finishing may produce further responses, such as those of held pulls, so this is a loop.
+        """
+        while True:
+            if self._steps.has_unwritten():
+                self._steps.finish_iteration(self)
+            elif self._senders:
+                self.send_responses()
+            else:
+                break
         self.is_flush_coming = False
+
+    def send_responses(self) -> None:
+        """Send the queued responses, with one system call for each connection."""
+        senders = self._senders
+        self._senders = []
+        for send in senders:
+            send()
 
     async def run(self) -> None:
         """Flush whenever there is work, until cancelled."""
         while True:
-            await self._wanted.wait()
+            await self._flush_wanted.wait()
             self.flush()
-            self._wanted = trio.Event()
+            self._flush_wanted = trio.Event()

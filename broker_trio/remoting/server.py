@@ -1,7 +1,7 @@
 """Accepts connections, closes those that pass a deadline or limit, and stops them in order.
 
 Once a second a sweep closes the connections that are idle, do not complete a frame in time, or do
-not accept their answers. An error of a connection ends that connection; any other exception ends
+not accept their responses. An error of a connection ends that connection; any other exception ends
 the process.
 """
 
@@ -16,7 +16,7 @@ from broker_trio.model.addresses import host_of
 from broker_trio.remoting.connection import Connection
 from broker_trio.remoting.dispatch import Dispatcher
 from broker_trio.remoting.limits import RemotingLimits
-from broker_trio.remoting.outgoing import BatchHooks, Outgoing
+from broker_trio.remoting.outgoing import Outgoing
 from broker_trio.remoting.refusals import ConnectionRefusals
 from broker_trio.remoting.stats import RemotingStats
 from broker_trio.remoting.tls.network import TlsNetwork
@@ -28,7 +28,6 @@ log = structlog.get_logger("remoting")
 SWEEP_S: Final = 1.0
 CHECKED_A_SLICE: Final = 1_000
 CLOSED_A_SLICE: Final = 16
-NO_HOOKS: Final = BatchHooks()
 
 
 class ClientReader(Protocol):
@@ -43,9 +42,8 @@ class ClientReader(Protocol):
 class RemotingServer:
     """Serves the routes of a dispatcher on any number of addresses.
 
-    `batch` is done once for all requests of a loop iteration (`outgoing.py`). `on_close` is called
-    with each connection that has ended.
-    With a `TlsNetwork`, connections speak TLS as its settings say.
+    `on_close` is called with each connection that has ended. With a `TlsNetwork`, connections speak
+    TLS as its settings say.
     """
 
     def __init__(
@@ -54,20 +52,20 @@ class RemotingServer:
         dispatcher: Dispatcher,
         limits: RemotingLimits,
         *,
-        batch: BatchHooks = NO_HOOKS,
         on_close: Callable[[Connection], None] | None = None,
     ) -> None:
         self.stats = RemotingStats()
         self.connections: dict[int, Connection] = {}
         self.dispatcher = dispatcher
-        self._network, self._limits = network, limits
-        self._batch, self._on_close = batch, on_close
+        self._network = network
+        self._limits = limits
+        self._on_close = on_close
         self._opening = PortOpening(network) if isinstance(network, TlsNetwork) else None
         self._read_first = self._opening.open if self._opening else None
         self._refusals = ConnectionRefusals(limits, self._read_first)
-        self._next_id = 0
-        self._per_host: dict[str, int] = {}
-        self._doors: list[trio.CancelScope] = []
+        self._last_id = 0
+        self._count_by_host: dict[str, int] = {}
+        self._listener_scopes: list[trio.CancelScope] = []
 
     async def serve(
         self,
@@ -82,103 +80,106 @@ class RemotingServer:
         `OSError` if the address cannot be bound. `balancer` is for a load balancer's listener.
         """
         listener = await self._network.listen(where) if isinstance(where, str) else where
-        outgoing = Outgoing(self._batch)
+        outgoing = Outgoing(self.dispatcher)
 
         async with trio.open_nursery() as sending:
             sending.start_soon(outgoing.run)
             async with trio.open_nursery() as connections:
-                async with trio.open_nursery() as doors:
-                    self._doors.append(doors.cancel_scope)
-                    if len(self._doors) == 1:  # one sweep covers the connections of all listeners
-                        doors.start_soon(self._sweep)
+                async with trio.open_nursery() as accepting:
+                    self._listener_scopes.append(accepting.cancel_scope)
+                    # One sweep covers the connections of all listeners.
+                    if len(self._listener_scopes) == 1:
+                        accepting.start_soon(self._sweep_connections)
                     task_status.started(listener.address)
-                    serve_one = partial(self._serve_one, outgoing, balancer)
-                    await trio.serve_listeners(serve_one, [listener], handler_nursery=connections)
+                    serve = partial(self._serve_connection, outgoing, balancer)
+                    await trio.serve_listeners(serve, [listener], handler_nursery=connections)
                 connections.cancel_scope.deadline = trio.current_time() + self._limits.stop_grace_s
                 await in_slices(for_each(self.connections.values(), _close_if_idle, CLOSED_A_SLICE))
             outgoing.flush()
             sending.cancel_scope.cancel()
 
     def stop(self) -> None:
-        """Accept no further connection; open ones have `stop_grace_s` to receive their answers."""
-        for scope in self._doors:
+        """Accept no further connection; open ones have `stop_grace_s` to get their responses."""
+        for scope in self._listener_scopes:
             scope.cancel()
 
-    async def _serve_one(
+    async def _serve_connection(
         self, outgoing: Outgoing, balancer: ClientReader | None, stream: trio.abc.Stream
     ) -> None:
         peer: str = getattr(stream, "peer_address", "unknown")
         if balancer is not None:
             client = await balancer.read_client(stream, peer)
             if client is None:
-                return  # `serve_listeners` closes the stream
+                return  # `serve_listeners` closes the stream.
             peer = client
-            cast("Peer", stream).peer_address = client  # for the log of a failed TLS handshake
-        if reason := self._limit_reached(host_of(peer)):
+            cast("Peer", stream).peer_address = client  # A failed TLS handshake logs it.
+        reason = self._find_reached_limit(host_of(peer))
+        if reason is not None:
             self.stats.refuse(reason)
             try:
                 await self._refusals.refuse(stream, peer, f"{reason}_max", outgoing)
             finally:
                 await trio.aclose_forcefully(stream)
             return
-        connection = self._add(stream, peer, outgoing)
+        connection = self._add_connection(stream, peer, outgoing)
         connection.is_balanced = balancer is not None
         try:
             await connection.run(self._read_first)
         finally:
-            self._forget(connection, host_of(peer))
+            self._forget_connection(connection, host_of(peer))
             await trio.aclose_forcefully(stream)
 
-    def _add(self, stream: trio.abc.Stream, peer: str, outgoing: Outgoing) -> Connection:
+    def _add_connection(self, stream: trio.abc.Stream, peer: str, outgoing: Outgoing) -> Connection:
         host = host_of(peer)
-        self._next_id += 1
+        self._last_id += 1
         connection = Connection(
-            self._next_id,
+            self._last_id,
             stream,
             peer,
             self.dispatcher,
             self._limits,
             self.stats,
             outgoing,
-            self._relieve,
+            self._close_largest_buffers,
         )
         self.connections[connection.id] = connection
-        self._per_host[host] = self._per_host.get(host, 0) + 1
+        self._count_by_host[host] = self._count_by_host.get(host, 0) + 1
         self.stats.connections += 1
         self.stats.accepted += 1
         return connection
 
-    def _limit_reached(self, host: str) -> str | None:
+    def _find_reached_limit(self, host: str) -> str | None:
         if len(self.connections) >= self._limits.connections_max:
             return "connections"
-        if self._per_host.get(host, 0) >= self._limits.connections_per_address_max:
+        if self._count_by_host.get(host, 0) >= self._limits.connections_per_address_max:
             return "connections_per_address"
         return None
 
-    def _forget(self, connection: Connection, host: str) -> None:
-        connection.give_up()  # a waiting request may still refer to it
+    def _forget_connection(self, connection: Connection, host: str) -> None:
+        connection.give_up()  # A waiting request may still refer to it, so free its buffers.
         del self.connections[connection.id]
         self.stats.connections -= 1
-        left = self._per_host[host] - 1
+        left = self._count_by_host[host] - 1
         if left:
-            self._per_host[host] = left
+            self._count_by_host[host] = left
         else:
-            del self._per_host[host]
+            del self._count_by_host[host]
         if self._on_close is not None:
             self._on_close(connection)
 
-    def _relieve(self) -> None:
+    def _close_largest_buffers(self) -> None:
         """Close the connections with the largest buffers until the limits of all are kept."""
         limits, stats = self._limits, self.stats
         while stats.buffered_bytes > limits.buffered_bytes_max:
             holders = (one for one in self.connections.values() if one.buffered)
-            largest = max(holders, key=lambda one: (not one.user, one.buffered))  # strangers first
-            self._give_up(largest, "too_large", "buffered_bytes_max", largest.buffered)
+            # Unauthenticated clients are closed first.
+            largest = max(holders, key=lambda one: (not one.user, one.buffered))
+            self._close_at_limit(largest, "too_large", "buffered_bytes_max", largest.buffered)
         while stats.outbound_bytes > limits.outbound_total_bytes_max:
             largest = max(self.connections.values(), key=lambda one: one.unsent)
-            self._give_up(largest, "stalled", "outbound_total_bytes_max", largest.unsent)
+            self._close_at_limit(largest, "stalled", "outbound_total_bytes_max", largest.unsent)
 
-    def _give_up(self, connection: Connection, cause: str, setting: str, held: int) -> None:
+    def _close_at_limit(self, connection: Connection, cause: str, setting: str, held: int) -> None:
         assert held, f"remoting.{setting} is passed without any buffer"
         self.stats.count_error(cause)
         log.warning(
@@ -190,7 +191,7 @@ class RemotingServer:
         )
         connection.give_up()
 
-    async def _sweep(self) -> None:
+    async def _sweep_connections(self) -> None:
         while True:
             await trio.sleep(SWEEP_S)
             await in_slices(self._close_overdue(trio.current_time()))
@@ -216,14 +217,14 @@ def _close_if_idle(connection: Connection) -> None:
 
 
 def overdue(connection: Connection, now: float, limits: RemotingLimits) -> str | None:
-    """The deadline that it passed: "first_frame", "slow_frame", "stalled", "idle", or None."""
+    """Return the deadline that it passed, if any: first_frame, slow_frame, stalled or idle."""
     if connection.send_began is not None and now - connection.send_began > limits.write_stall_s:
         return "stalled"
     if connection.frame_began is not None:
-        first = connection.frames_seen == 0
-        allowed = limits.first_frame_s if first else limits.frame_s
-        if now - connection.frame_began > allowed:
-            return "first_frame" if first else "slow_frame"
+        is_first = connection.frames_seen == 0
+        allowed_s = limits.first_frame_s if is_first else limits.frame_s
+        if now - connection.frame_began > allowed_s:
+            return "first_frame" if is_first else "slow_frame"
     if now - connection.last_active > limits.idle_s:
         return "idle"
     return None

@@ -99,7 +99,7 @@ class Store:
         self.when_durable = self._flusher.when_durable
         self.wait_flushed = self._flusher.wait_flushed
         # In a pair, readers see no record that ends after `bound`, and `on_progress` is called
-        # after each write or flush.
+        # after each write or flush. It is `Pipeline.advance_replication` in a broker.
         self.bound = NO_BOUND
         self.on_progress: Callable[[], None] | None = None
         self.reader.visible_end = lambda: min(self.log.max_offset, self.bound)
@@ -127,14 +127,17 @@ class Store:
         This must happen before their sends are answered. Raises `StoreFailed`.
         """
         self.write_log()
+        self.request_fsync()
         self.dispatch_written()
+        if self.on_progress is not None:
+            self.on_progress()
 
     def has_unwritten(self) -> bool:
         """Whether records were appended since the last `write_log`."""
         return self.stats.appended_count != self._put_count
 
     def write_log(self) -> None:
-        """Write, as answers require. The caller calls `dispatch_written` before it awaits."""
+        """Write the appended records. The caller does the rest of `write_out` before it awaits."""
         count = self.stats.appended_count - self._put_count
         if count:
             begun = self._clock.monotonic()
@@ -143,6 +146,9 @@ class Store:
             self._put_count += count
         else:
             self.log.write_out()
+
+    def request_fsync(self) -> None:
+        """Wake the flusher for what was written, if sends wait for the disk."""
         if self._sync:
             self._flusher.kick()
 
@@ -151,8 +157,6 @@ class Store:
         if not self._sync:
             self._dispatcher.dispatch(min(self.log.written_offset, self.bound))
             self._flusher.kick_if_half()
-        if self.on_progress is not None:
-            self.on_progress()
 
     def dispatch(self) -> None:
         """Dispatch all confirmed records to the consume queues and the index."""

@@ -35,6 +35,7 @@ from broker_trio.runtime.seams import Clock, Network
 from broker_trio.store.batches import PackedBatch
 from broker_trio.store.config import KIB, MIB, StoreConfig
 from broker_trio.store.entry import Appended
+from broker_trio.store.log.appender import AppendedRun
 from broker_trio.store.store import Draft, Store
 from broker_trio.wire.records.burst_records import MessageRun
 from broker_trio.wire.records.record import decode_record
@@ -340,7 +341,7 @@ class Duplicates:
                 append_batch(draft)
             return append_batch(draft)
 
-        def append_burst_twice(run: MessageRun) -> tuple[Sequence[int], Sequence[int]]:
+        def append_burst_twice(run: MessageRun) -> AppendedRun:
             if count := min(self.left, len(run.bodies)):
                 self.left -= count
                 fields = msgspec.structs.astuple(run)

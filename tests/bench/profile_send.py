@@ -3,7 +3,7 @@
     uv run python -m tests.bench.profile_send [--batch 32] [--mode pair] [--codec CBOR] [--alone]
 
 A real broker (store on a real disk) is fed frames as clients send them, 40 a read, through the very
-`feed` that a connection uses. Run plainly for the totals, and once under cProfile for the shares of
+code that a connection uses. Run plainly for the totals, and once under cProfile for the shares of
 functions. Times are processor time of the process, the best of several stretches, so that others
 on the machine hardly count.
 
@@ -34,7 +34,7 @@ from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.connection import Connection
 from broker_trio.remoting.limits import RemotingLimits
-from broker_trio.remoting.outgoing import BatchHooks, Outgoing
+from broker_trio.remoting.outgoing import Outgoing
 from broker_trio.remoting.stats import RemotingStats
 from broker_trio.runtime.ambient import fresh_entropy
 from broker_trio.runtime.clock import RealClock
@@ -131,8 +131,7 @@ def paired(parts, store):
     acks = Acks(store, role, followers, clock, slave_timeout_s=60.0, flush_timeout_s=60.0)
     follower = Follower(PARTNER, 2, "b:1", role.epoch, clock.monotonic())
     followers.table[PARTNER] = follower
-    parts.role.checks, parts.role.acks = [acks.check], acks
-    store.on_progress = acks.release
+    parts.role.acks = acks
     acks.role_changed()
 
     def ack():
@@ -146,8 +145,8 @@ def paired(parts, store):
 async def drive(parts, store, options, serialize):
     dispatcher = parts.dispatcher()
     if options.alone:
-        dispatcher.take_after = {}
-    outgoing, sink = Outgoing(BatchHooks(store.has_unwritten, store.write_out)), Sink()
+        dispatcher.burst_codes = frozenset()
+    outgoing, sink = Outgoing(dispatcher), Sink()
     connection = Connection(
         1, sink, Sink.peer_address, dispatcher, RemotingLimits(), RemotingStats(),
         outgoing, lambda: None,
@@ -156,7 +155,7 @@ async def drive(parts, store, options, serialize):
 
     def feed(data):
         connection._frames.receive_data(data)
-        connection._feed()
+        connection._handle_frames()
         outgoing.flush()
         ack()
         outgoing.flush()

@@ -45,12 +45,13 @@ async def test_a_mutated_frame_is_served_only_with_its_signature_and_right(world
     await line.ask(AS_APP(send()))
     gate, (session,) = secured.access("b0").gate, secured.access("b0").connections.values()
     success = Response()
-    dispatcher = Dispatcher(
-        gate.guarded(replace(route, header=None, handle=lambda *_: success))
+    routes = [
+        replace(route, header=None, handle=lambda *_: success)
         for part in secured.cluster.parts("b0").requests
         for route in part.routes()
         if route.code in {11, 310}
-    )
+    ]
+    dispatcher = Dispatcher(routes, gate)
     frames = [encode(AS_APP(send(serialize=kind))) for kind in Serialize]
     frames += [encode(AS_APP(one)) for one in (pull(), send("u"))]
     forms = [learn_form(frame, 0) for frame in frames[:3]]

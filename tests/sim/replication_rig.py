@@ -21,6 +21,7 @@ from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pair.stream.limits import Streaming
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pair.stream.table_sync import Tables
+from broker_trio.broker.pipeline import advance_pair
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.delays import Schedule
 from broker_trio.broker.produce.quotas import Quotas
@@ -217,7 +218,8 @@ class Program:
                 peers=peers, listen=f"0.0.0.0:{PORT}", flush_timeout_s=5.0,
             )  # fmt: skip
             await self.replication.open()
-            self.broker_role.checks = [self.replication.acks.check]
+            self.broker_role.acks = self.replication.acks
+            store.on_progress = partial(advance_pair, self.replication)
             for service in (*self.replication.services(), self.schedule.run):
                 await nursery.start(service)
             rig.programs[node.name] = self

@@ -52,7 +52,7 @@ def drops_a_wake_up(app: BrokerApp) -> None:
         if next(calls) % 5:
             woken(entries)
 
-    parts.store.arrivals[parts.store.arrivals.index(woken)] = arrived
+    parts.held.arrived = arrived
 
 
 def at_each_tenth(app: BrokerApp, instead: Callable[[Any, Any], Any]) -> None:

@@ -120,7 +120,6 @@ class Classic:
             return
         schedule.set_active(active=False)
         registrar.become(section.broker_id, "")
-        store.on_progress = self.slave.progressed
 
     @property
     def owns(self) -> bool:
@@ -273,7 +272,6 @@ class Classic:
         self._tables.offsets.clamp(queues.max_offset)
         await self._save(FollowerState(followed=True, promoted_ms=max(1, self._clock.wall_ms())))
         log.warning("classic.promoted", end=store.log.max_offset, lost=lost)
-        store.on_progress = None
         topics = self._tables.topics
         topics.create_system_topics(self._config.cluster_name, self._config.broker_name)
         topics.restore(queues.held_topics(topics.table))  # created after the last copy
@@ -313,6 +311,4 @@ def _age_ms(then: float, now: float) -> int:
 
 def serving(store: Store, network: TlsNetwork, config: BrokerConfig) -> ClassicMaster:
     """Create the server through which Apache slaves follow a lone master."""
-    master = ClassicMaster(store, network, neighbour(config.listen, HA_OFFSET))
-    store.on_progress = master.progressed
-    return master
+    return ClassicMaster(store, network, neighbour(config.listen, HA_OFFSET))

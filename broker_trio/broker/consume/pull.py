@@ -59,6 +59,8 @@ from broker_trio.wire.access.rights import SUB, named
 from broker_trio.wire.frames.command import Ext
 from broker_trio.wire.headers.pull import PullMessageRequestHeader
 
+LITE_PULL: Final = int(RequestCode.LITE_PULL_MESSAGE)
+PULL_CODES: Final = frozenset({int(RequestCode.PULL_MESSAGE), LITE_PULL})
 COMMIT_OFFSET: Final = 1
 SUSPEND: Final = 2
 SUBSCRIPTION: Final = 4
@@ -115,28 +117,21 @@ class PullRequests:
         self._role, self._lag, self._cold_now = role, lag, 0
 
     def routes(self) -> tuple[Route[PullMessageRequestHeader], ...]:
-        handlers = (
-            (RequestCode.PULL_MESSAGE, self._handle, "pull"),
-            (RequestCode.LITE_PULL_MESSAGE, self._handle_lite, "lite_pull"),
-        )
         rights = named(SUB, "topic", "consumerGroup")
+        processors = {RequestCode.PULL_MESSAGE: "pull", RequestCode.LITE_PULL_MESSAGE: "lite_pull"}
         return tuple(
-            Route(code, PullMessageRequestHeader, handle, rights, "pulls", processor=processor)
-            for code, handle, processor in handlers
+            Route(code, PullMessageRequestHeader, self.handle_pull, rights, "pulls", processor=name)
+            for code, name in processors.items()
         )
 
-    def _handle_lite(
+    def handle_pull(
         self, request: Request, header: PullMessageRequestHeader
     ) -> Response | Parked | Later:
-        if not self._config.lite_pull_enable:
+        """Check a pull, commit its offset, and respond with messages or hold it."""
+        if not self._config.lite_pull_enable and request.command.code == LITE_PULL:
             raise forbidden(
                 BROKER, "lite pull is switched off on this broker (pull.lite_pull_enable)"
             )
-        return self._handle(request, header)
-
-    def _handle(
-        self, request: Request, header: PullMessageRequestHeader
-    ) -> Response | Parked | Later:
         group, topic, queue_id = header.consumer_group, header.topic, header.queue_id
         config = self._reader.check(group, topic, queue_id, create=True)
         wanted = wanted_by(self._subscription(header, broadcast=config.consume_broadcast_enable))
@@ -244,7 +239,7 @@ class PullRequests:
             bname=None,
         )
         revision = self._sessions.revision(header.consumer_group)
-        rerun = partial(self._resume, request, header, wanted, revision)
+        rerun = partial(self._resume_pull, request, header, wanted, revision)
         command = request.command  # a held pull keeps no field that a client can make large
         command.ext, command.body, command.remark = {}, b"", None
         place = (header.topic, header.queue_id, header.queue_offset)
@@ -258,7 +253,7 @@ class PullRequests:
             held.hold(HeldPull(request, *place, wanted, deadline, rerun))
         return PARKED
 
-    def _resume(
+    def _resume_pull(
         self, request: Request, header: PullMessageRequestHeader, wanted: Wanted, revision: int
     ) -> Response | Parked | Later:
         """Run a held pull once more. Its permissions and its filter may have changed."""

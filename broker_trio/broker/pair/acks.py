@@ -29,7 +29,6 @@ from broker_trio.broker.pair.stream.followers import Followers
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.histogram import PUT_SECONDS, Histogram
-from broker_trio.remoting.dispatch import Diverted, Parked, Request, Response
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.replica import NO_BOUND
@@ -58,6 +57,17 @@ REMARKS: Final = {
         "this broker lost the right to acknowledge with one copy"
     ),
 }
+
+
+class MustForward(Refused):
+    """Says that this replica may not write now, and that the request may wait for a master.
+
+    Whoever handles a request passes it to `BrokerRole.queue_for_forwarding`. For the broker's own
+    writes, it is a refusal like any other.
+    """
+
+    def __init__(self, refusal: Refused) -> None:
+        super().__init__(refusal.code, refusal.remark)
 
 
 class Copy(Protocol):
@@ -108,7 +118,9 @@ class Acks:
         *,
         slave_timeout_s: float,
         flush_timeout_s: float,
+        forwards_sends: bool = False,
     ) -> None:
+        """With `forwards_sends`, a send that rule 5 forbids raises `MustForward`."""
         self._store, self._role, self._followers, self._clock = store, role, followers, clock
         self._slave_timeout_s, self._flush_timeout_s = slave_timeout_s, flush_timeout_s
         self._waiters: deque[AckWaiter] = deque()
@@ -118,8 +130,7 @@ class Acks:
         self._some = trio.Event()
         self._led = False
         self.expects_degrade = False  # a send that waits makes this master go on alone
-        self.divert: Callable[[Request], Response | Parked] | None = None
-        """Takes the sends that rule 5 forbids, under automatic takeover."""
+        self._forwards_sends = forwards_sends
         self.outcomes = dict.fromkeys(AckOutcome, 0)
         self.refused_no_slave = self.refused_role = self.refused_busy = 0
         self.waits_s = Histogram(PUT_SECONDS)  # how long sends waited for a second copy
@@ -135,8 +146,8 @@ class Acks:
         now = self._clock.monotonic()
         refusal = self._role.may_write(now)
         if refusal is not None:
-            if self.divert is not None:
-                raise Diverted(refusal, self.divert)
+            if self._forwards_sends:
+                raise MustForward(refusal)
             self.refused_role += refusals
             raise Refused(refusal.code, refusal.remark)
         if self._role.min_copies > 1:

@@ -24,14 +24,13 @@ id. A group whose `whichBrokerWhenConsumeSlowly` is 0 stays at the master.
 """
 
 from collections.abc import Callable
-from dataclasses import replace
-from typing import Any, Final, Protocol, final
+from typing import Final, Protocol, final
 
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.route import MASTER_ID
-from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Route
+from broker_trio.remoting.dispatch import Request, Response
 
 REDIRECT_MS: Final = 500  # how long a slave holds a pull before it redirects it to the master
 LOADED_SHARE: Final = 16  # a loaded master redirects consumers that lag by `far` / 16
@@ -107,24 +106,21 @@ class SlaveService:
             return "SLAVE"
         return "SYNC_MASTER" if self._mode == "sync" else "ASYNC_MASTER"
 
-    def guarded(self, route: Route[Any]) -> Route[Any]:
-        """Wrap a route that changes topics, groups or offsets, so that a slave refuses it."""
-        if route.effect != "changes":
-            return route
+    def intercept_change(self, request: Request) -> Response | None:
+        """Return None if this broker may change topics, groups or offsets, as a master may.
 
-        def handle(request: Request, header: Any) -> Response | Parked | Later:
-            if self._is_left_to_master(request):
-                return Response()
-            if not self._role.owns:
-                why = self._refuse()
-                text = why.remark if why is not None else "this broker is not the master"
-                name = RequestCode(route.code).name
-                raise Refused(
-                    ResponseCode.NO_PERMISSION, f"{name} is only served by the master: {text}"
-                )
-            return route.handle(request, header)
-
-        return replace(route, handle=handle)
+        A slave raises `Refused`, or returns its response to a change that its master makes.
+        """
+        if self._is_left_to_master(request):
+            return Response()
+        if not self._role.owns:
+            why = self._refuse()
+            text = why.remark if why is not None else "this broker is not the master"
+            name = RequestCode(request.command.code).name
+            raise Refused(
+                ResponseCode.NO_PERMISSION, f"{name} is only served by the master: {text}"
+            )
+        return None
 
     def _is_left_to_master(self, request: Request) -> bool:
         """Return whether this is the slave's share of a deletion that the master gets too.

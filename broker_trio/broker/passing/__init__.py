@@ -1,8 +1,12 @@
-"""Holds the sends that a replica may not store now, then stores them or passes them on (T10).
+"""Queues the requests that a replica may not handle now, then handles or forwards them (T10).
 
-detour.py       decides about each such send; held.py: their queue, with its limits
-link.py         passes sends on to the master; receiver.py: receives them there
-replay.py       runs the ordinary handlers for sends that were held or passed on
+router.py       decides by the role whether a request is handled, refused or forwarded
+detour.py       queues sends, then stores, forwards or refuses them
 consumers.py    forwards the offset commits and queue locks of consumers, in every pair
+held.py         is the queue of both, with its limits
+link.py         carries rounds of requests to the master
+receiver.py     receives them there
+distant.py      is the session of a client whose request was forwarded
+replay.py       calls the ordinary handlers for requests that were queued or forwarded
 lingering.py    delays a clean stop while clients still use this replica as their master
 """

@@ -7,12 +7,11 @@
 The former master brings its offsets and locks when it attaches (`table_sync.contribution`). So no
 queue is locked twice, and a member that gets a queue begins where the previous one stopped.
 
-A slave answers by itself if it has no master, or one of a release that lacks PAIR_PASS_CONSUMERS.
-If it cannot reach an attached master, it answers all requests but those for a lock.
+A slave responds by itself if it has no master, or one of a release that lacks PAIR_PASS_CONSUMERS.
+If it cannot reach an attached master, it responds to all requests but those for a lock.
 """
 
-from dataclasses import replace
-from typing import Any, Final, final
+from typing import Final, NamedTuple, final
 
 import structlog
 import trio
@@ -21,30 +20,45 @@ from broker_trio.broker.consume.pull import COMMIT_OFFSET
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.broker.pair.slave_reads import SlaveService
-from broker_trio.broker.passing.held import HeldSends
+from broker_trio.broker.passing.held import HeldSends, Replay
 from broker_trio.broker.passing.link import PassLink, RoundFailure
-from broker_trio.broker.passing.replay import SendReplay
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.queue_locks import Locks
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.remoting.dispatch import PARKED, Later, Parked, Request, Response, Route
+from broker_trio.remoting.dispatch import PARKED, Parked, Request, Response
 from broker_trio.runtime.seams import Clock
 from broker_trio.wire.frames.command import ONEWAY, Command
 from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.headers.offset import UpdateConsumerOffsetRequestHeader
+from broker_trio.wire.headers.pull import PullMessageRequestHeader
 from broker_trio.wire.sends.passed import ROUND_SENDS_MAX, encode_send
 
-HANDOVER_S: Final = 2.0  # the time that a former master has to attach to the new one
+HANDOVER_S: Final = 2.0  # A former master has so long to attach to the new one.
 POLL_S: Final = 0.01
-BACK_OFF_S: Final = 1.0  # after a failed round
+BACK_OFF_S: Final = 1.0  # Nothing is forwarded for so long after a failed round.
 
 log = structlog.get_logger()
 
 
+class _GroupQueue(NamedTuple):
+    """A queue as one group consumes it."""
+
+    group: str
+    topic: str
+    queue_id: int
+
+
+class _CommitToForward(NamedTuple):
+    """The newest offset that was committed for a queue, and the address of its consumer."""
+
+    offset: int
+    sender: str
+
+
 @final
 class ConsumerForwarder:
-    """Wraps the routes of consumers. `used_at` is when one of Apache's clients last needed it."""
+    """Forwards for one replica. `used_at` is when one of Apache's clients last needed that."""
 
     def __init__(
         self,
@@ -55,135 +69,165 @@ class ConsumerForwarder:
         link: PassLink,
         clock: Clock,
     ) -> None:
-        self._replica, self._slave, self._offsets, self._locks = replica, slave, offsets, locks
-        self._link, self._clock = link, clock
-        self._held = HeldSends()
-        self._commits: dict[tuple[str, str, int], tuple[int, str]] = {}  # offset, client's address
-        self._leads, self._round_count = replica.machine.leads, 0
-        self.used_at = self._handover_until = self._back_off_until = NEVER
-        self._some = trio.Event()
-        replica.on_change.append(self._role_changed)
+        self._replica = replica
+        self._slave = slave
+        self._offsets = offsets
+        self._locks = locks
+        self._link = link
+        self._clock = clock
+        self._queued = HeldSends()
+        self._commits: dict[_GroupQueue, _CommitToForward] = {}
+        self._in_flight_count = 0
+        self._leads = replica.machine.leads
+        self.used_at = NEVER
+        self._switchover_until = NEVER
+        self._back_off_until = NEVER
+        self._has_work = trio.Event()
+        replica.on_change.append(self._follow_role)
 
     @property
     def waiting_count(self) -> int:
-        """Return how many requests and commits are held, or on their way to the master."""
-        return len(self._held) + len(self._commits) + self._round_count
+        """Return how many requests and commits are queued, or on their way to the master."""
+        return len(self._queued) + len(self._commits) + self._in_flight_count
 
-    def _role_changed(self) -> None:
+    def _follow_role(self) -> None:
         machine = self._replica.machine
-        if machine.leads != self._leads:
-            self._leads = machine.leads
-            is_handover = machine.current.handover if self._leads else machine.has_handed_over
-            self._handover_until = self._clock.monotonic() + HANDOVER_S if is_handover else NEVER
-            self._back_off_until = NEVER
-            self._locks.expect_handover(expected=self._leads and is_handover)
-            self._some.set()
+        if machine.leads == self._leads:
+            return
+        self._leads = machine.leads
+        is_switchover = machine.current.handover if self._leads else machine.has_handed_over
+        self._switchover_until = self._clock.monotonic() + HANDOVER_S if is_switchover else NEVER
+        self._back_off_until = NEVER
+        self._locks.expect_handover(expected=self._leads and is_switchover)
+        self._has_work.set()
 
-    @property
     def _has_master(self) -> bool:
+        """Return whether this is a slave whose master is attached, or is about to be."""
         if self._leads:
             return False
-        return self._slave.redirects or self._clock.monotonic() < self._handover_until
+        return self._slave.redirects or self._clock.monotonic() < self._switchover_until
 
-    @property
-    def _forwards(self) -> bool:
-        return self._has_master and self._clock.monotonic() >= self._back_off_until
+    def _may_forward(self) -> bool:
+        return self._has_master() and self._clock.monotonic() >= self._back_off_until
 
-    # -- arriving ---------------------------------------------------------------------------------
+    # -- entering the queue -----------------------------------------------------------------------
 
-    def guarded(self, route: Route[Any]) -> Route[Any]:
-        """Wrap a route that reads or changes a consumer's offsets or locks."""
+    def must_queue(self) -> bool:
+        """Return whether a request for a lock or an offset has to wait, or go to the master."""
+        if self._queued or self._in_flight_count or self._locks.awaits_handover:
+            return True
+        return self._may_forward()
 
-        def ask(request: Request, header: object) -> Response | Parked | Later:
-            if self._held or self._round_count or self._locks.awaits_handover or self._forwards:
-                self._held.add(request, trio.current_time())
-                self._note_use(request)
-                return PARKED
-            is_lock = route.code == RequestCode.LOCK_BATCH_MQ
-            if is_lock and self._has_master and self._link.is_supported:
-                text = f"only the master locks queues, and it is not reached: {self._link.problem}"
-                raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, text)
-            return route.handle(request, header)
+    def queue_request(self, request: Request) -> Parked:
+        """Queue a request for a lock or an offset. Raises `Refused` at a limit."""
+        self._queued.add(request, trio.current_time())
+        self._wake_for(request)
+        return PARKED
 
-        def commit(request: Request, header: Any) -> Response | Parked | Later:
-            result = route.handle(request, header)
-            if self._has_master and (route.effect == "commits" or header.sys_flag & COMMIT_OFFSET):
-                queue = header.consumer_group, header.topic, header.queue_id
-                if (offset := self._offsets.query(*queue)) >= 0:
-                    self._commits[queue] = offset, request.session.peer_address
-                    self._note_use(request)
-            return result
+    def check_local_handling(self, request: Request) -> None:
+        """Raise `Refused` for a request that only the master may handle, which is not reached."""
+        is_lock = request.command.code == RequestCode.LOCK_BATCH_MQ
+        if is_lock and self._has_master() and self._link.is_supported:
+            text = f"only the master locks queues, and it is not reached: {self._link.problem}"
+            raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, text)
 
-        if route.effect == "coordinates":
-            return replace(route, handle=ask)
-        return replace(route, handle=commit) if route.effect in {"pulls", "commits"} else route
+    def forward_commit_of_pull(self, request: Request, header: PullMessageRequestHeader) -> None:
+        """Forward the offset that a pull has just committed here, if it brought one."""
+        if not self._leads and header.sys_flag & COMMIT_OFFSET:
+            self.forward_commit(request, header)
 
-    def _note_use(self, request: Request) -> None:
-        """Our client needs no replica to stay, because it asks for a route when one has gone."""
+    def forward_commit(
+        self, request: Request, header: UpdateConsumerOffsetRequestHeader | PullMessageRequestHeader
+    ) -> None:
+        """Forward the offset that has just been committed here, if this is a slave."""
+        if not self._has_master():
+            return
+        queue = _GroupQueue(header.consumer_group, header.topic, header.queue_id)
+        offset = self._offsets.query(queue.group, queue.topic, queue.queue_id)
+        if offset >= 0:
+            self._commits[queue] = _CommitToForward(offset, request.session.peer_address)
+            self._wake_for(request)
+
+    def _wake_for(self, request: Request) -> None:
+        # Our client needs no replica to stay, because it asks for a route when one has gone.
         if request.command.language != LanguageCode.PYTHON:
             self.used_at = self._clock.monotonic()
-        self._some.set()
+        self._has_work.set()
 
-    # -- leaving ----------------------------------------------------------------------------------
+    # -- leaving the queue ------------------------------------------------------------------------
 
     async def run(
-        self, replay: SendReplay, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+        self, replay: Replay, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
-        """Forward or handle the held requests until cancelled."""
+        """Forward or handle the queued requests until cancelled."""
         async with self._link.client:
             task_status.started()
             while True:
-                await self._some.wait()
-                while self._locks.awaits_handover or self._held or self._commits:
-                    await self._move(replay)
-                self._some = trio.Event()
+                await self._has_work.wait()
+                while self._locks.awaits_handover or self._queued or self._commits:
+                    await self._handle_or_forward(replay)
+                self._has_work = trio.Event()
 
-    async def _move(self, replay: SendReplay) -> None:
+    async def _handle_or_forward(self, replay: Replay) -> None:
         if self._locks.awaits_handover:
             has_attached = self._replica.followers.counted() is not None
-            if has_attached or self._clock.monotonic() >= self._handover_until:
+            if has_attached or self._clock.monotonic() >= self._switchover_until:
                 self._locks.expect_handover(expected=False)
             else:
                 await trio.sleep(POLL_S)
-        elif self._forwards:
-            await self._forward_round()
+        elif self._may_forward():
+            await self._forward_queued()
         else:
-            self._commits.clear()  # they are stored here, and consumers repeat them every 5 s
-            replay.handle([one.request for one in self._held.take_until(trio.current_time())])
+            self._commits.clear()  # They are stored here, and consumers repeat them every 5 s.
+            queued = self._queued.take_until(trio.current_time())
+            replay.replay_requests([each.request for each in queued])
 
-    async def _forward_round(self) -> None:
-        commits, self._commits = list(self._commits.items()), {}
-        held = self._held.take_round()
-        self._round_count = len(commits) + len(held)
-        answers: list[Command] | None = []
-        while commits and answers is not None:
-            part, commits = commits[:ROUND_SENDS_MAX], commits[ROUND_SENDS_MAX:]
-            answers = await self._carry([_commit_frame(*queue, *how) for queue, how in part])
-        if held and answers is not None:
-            answers = await self._carry([one.frame for one in held])
-        self._round_count = 0
-        if answers is None:
-            self._held.put_back(held)  # each of these requests may be repeated
-        elif held:
-            for one, answer in zip(held, answers, strict=True):
-                one.request.answer(Response(answer.code, answer.remark, answer.ext, answer.body))
+    async def _forward_queued(self) -> None:
+        """Forward all commits, and behind them a round of requests, which may depend on them."""
+        commits = list(self._commits.items())
+        self._commits = {}
+        queued = self._queued.take_round()
+        self._in_flight_count = len(commits) + len(queued)
+        responses = None
+        if await self._forward_commits(commits) and queued:
+            responses = await self._send_round([each.frame for each in queued])
+        self._in_flight_count = 0
+        if responses is None:
+            self._queued.put_back(queued)  # Each of these requests may safely be repeated.
+            return
+        for each, response in zip(queued, responses, strict=True):
+            relayed = Response(response.code, response.remark, response.ext, response.body)
+            each.request.answer(relayed)
 
-    async def _carry(self, frames: list[bytes]) -> list[Command] | None:
-        before = self._link.problem
-        answers = await self._link.carry(frames)
-        if answers is RoundFailure.NOT_STORED:  # the first refusal brings the challenge
-            answers = await self._link.carry(frames)
-        if not isinstance(answers, RoundFailure):
-            return answers
+    async def _forward_commits(self, commits: list[tuple[_GroupQueue, _CommitToForward]]) -> bool:
+        """Return whether the master got all of them."""
+        for begin in range(0, len(commits), ROUND_SENDS_MAX):
+            part = commits[begin : begin + ROUND_SENDS_MAX]
+            frames = [_encode_commit(queue, commit) for queue, commit in part]
+            if await self._send_round(frames) is None:
+                return False
+        return True
+
+    async def _send_round(self, frames: list[bytes]) -> list[Command] | None:
+        """Return the master's responses. After a failure, back off and return None."""
+        problem_before = self._link.problem
+        responses = await self._link.send_round(frames)
+        if responses is RoundFailure.NOT_STORED:  # The first refusal brings the challenge.
+            responses = await self._link.send_round(frames)
+        if not isinstance(responses, RoundFailure):
+            return responses
         self._back_off_until = self._clock.monotonic() + BACK_OFF_S
-        if self._link.problem != before:
+        if self._link.problem != problem_before:
             log.warning("pair.consumers_not_forwarded", problem=self._link.problem)
         return None
 
 
-def _commit_frame(group: str, topic: str, queue_id: int, offset: int, sender: str) -> bytes:
+def _encode_commit(queue: _GroupQueue, commit: _CommitToForward) -> bytes:
     header = UpdateConsumerOffsetRequestHeader(
-        consumer_group=group, topic=topic, queue_id=queue_id, commit_offset=offset
+        consumer_group=queue.group,
+        topic=queue.topic,
+        queue_id=queue.queue_id,
+        commit_offset=commit.offset,
     )
     command = Command(RequestCode.UPDATE_CONSUMER_OFFSET, flag=ONEWAY, ext=to_ext(header))
-    return encode_send(command, sender)
+    return encode_send(command, commit.sender)

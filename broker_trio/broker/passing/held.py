@@ -1,7 +1,8 @@
-"""Keeps sends in their order of arrival, within limits of time, count and bytes. Does no I/O."""
+"""Queues requests in their order of arrival, within limits of count and bytes. Does no I/O."""
 
 from collections import deque
-from typing import Final, NamedTuple, final
+from collections.abc import Iterable
+from typing import Final, NamedTuple, Protocol, final
 
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import LocalProtocolError, Refused
@@ -9,15 +10,21 @@ from broker_trio.remoting.dispatch import Request
 from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX
 from broker_trio.wire.sends.passed import ROUND_SENDS_MAX, encode_send
 
-HOLD_S: Final = 2.5  # clients wait 3 s, and a refusal lets them try another broker
+HOLD_S: Final = 2.5  # Clients wait 3 s, and a refusal before that lets them try another broker.
 HELD_SENDS_MAX: Final = 10_000
 HELD_BYTES_MAX: Final = 32 << 20
-ROUND_BYTES: Final = 1 << 20  # a larger send makes a round of its own
-SEND_BYTES_MAX: Final = FRAME_SIZE_MAX - 1_024  # leaves room for the header of its round
+ROUND_BYTES: Final = 1 << 20  # A larger send makes a round of its own.
+SEND_BYTES_MAX: Final = FRAME_SIZE_MAX - 1_024  # This leaves room for the header of its round.
+
+
+class Replay(Protocol):
+    """Handles queued requests at this replica. `SendReplay` in replay.py implements it."""
+
+    def replay_requests(self, requests: Iterable[Request]) -> None: ...
 
 
 class HeldSend(NamedTuple):
-    """Holds a request, the frame in which it would be passed on, and the start of its hold."""
+    """A queued request, the frame in which it would be forwarded, and when its wait began."""
 
     request: Request
     frame: bytes
@@ -43,7 +50,7 @@ class HeldSends:
     def add(self, request: Request, now: float) -> None:
         """Queue a send. Raises `Refused` at a limit.
 
-        No client waits for a one-way request, so the time that it has waited elsewhere is free.
+        No client waits for a one-way request, so the time that it waited elsewhere does not count.
         """
         try:
             frame = encode_send(request.command, request.session.peer_address)
@@ -70,21 +77,22 @@ class HeldSends:
             room -= len(self._sends[0].frame)
             if taken and room < 0:
                 break
-            taken.append(self._take())
+            taken.append(self._take_oldest())
         return taken
 
     def put_back(self, sends: list[HeldSend]) -> None:
         """Return a round that was not stored to the front."""
         self._sends.extendleft(reversed(sends))
-        self._bytes += sum(len(one.frame) for one in sends)
+        self._bytes += sum(len(send.frame) for send in sends)
 
     def take_until(self, since: float) -> list[HeldSend]:
-        """Remove the sends whose hold began at or before this time."""
+        """Remove the sends whose wait began at or before this time."""
         taken = []
         while self._sends and self._sends[0].since <= since:
-            taken.append(self._take())
+            taken.append(self._take_oldest())
         return taken
 
-    def _take(self) -> HeldSend:
-        self._bytes -= len(self._sends[0].frame)
-        return self._sends.popleft()
+    def _take_oldest(self) -> HeldSend:
+        send = self._sends.popleft()
+        self._bytes -= len(send.frame)
+        return send

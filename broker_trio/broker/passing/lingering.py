@@ -8,14 +8,14 @@ import trio
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.passing.consumers import ConsumerForwarder
-from broker_trio.broker.passing.detour import LOOK_S, Detour
+from broker_trio.broker.passing.detour import POLL_S, Detour
 from broker_trio.broker.passing.held import HOLD_S
 from broker_trio.broker.takeover.autopilot import Autopilot
 from broker_trio.runtime.seams import Clock
 
 QUIET_S: Final = 5.0
-LINGER_S_MAX: Final = 33.0  # a Java client asks for its routes every 30 s
-LEAVE_S_MAX: Final = 40.0  # with the handover before it, and the last held sends after it
+LINGER_S_MAX: Final = 33.0  # A Java client asks for its routes every 30 s.
+LEAVE_S_MAX: Final = 40.0  # This includes the switchover before, and the last queued sends after.
 SAMPLE_S: Final = 1.0
 
 log = structlog.get_logger()
@@ -33,9 +33,13 @@ class Lingering:
         stats: BrokerStats,
         clock: Clock,
     ) -> None:
-        self._detour, self._autopilot, self._stats, self._clock = detour, autopilot, stats, clock
+        self._detour = detour
         self._consumers = consumers
-        self._puts, self._put_at = 0, NEVER
+        self._autopilot = autopilot
+        self._stats = stats
+        self._clock = clock
+        self._puts = 0
+        self._put_at = NEVER
         autopilot.is_passing = self._is_needed
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -43,25 +47,27 @@ class Lingering:
         task_status.started()
         while True:
             await trio.sleep(SAMPLE_S)
-            self._sample()
+            self._sample_puts()
 
-    def _sample(self) -> None:
+    def _sample_puts(self) -> None:
         if self._puts != self._stats.totals.puts:
-            self._puts, self._put_at = self._stats.totals.puts, self._clock.monotonic()
+            self._puts = self._stats.totals.puts
+            self._put_at = self._clock.monotonic()
 
     def _is_needed(self) -> bool:
         now = self._clock.monotonic()
         found = self._autopilot.situation(now)
         has_master = not found.leads and not found.peer_refuses and found.owner_lost_s < HOLD_S
-        is_used = now - max(self._put_at, self._detour.used_at, self._consumers.used_at) < QUIET_S
+        used_at = max(self._put_at, self._detour.used_at, self._consumers.used_at)
+        is_used = now - used_at < QUIET_S
         return found.peer_is_auto and has_master and is_used
 
     async def wait(self) -> None:
         """Return when no client needs it, no master is left, or every route has been renewed."""
-        self._sample()
+        self._sample_puts()
         if self._is_needed():
             log.info("pair.passing_on", until_quiet_s=QUIET_S, at_most_s=LINGER_S_MAX)
         with trio.move_on_after(LINGER_S_MAX):
             while self._is_needed():  # noqa: ASYNC110 -- it ends by the absence of events
-                await trio.sleep(LOOK_S)
+                await trio.sleep(POLL_S)
         await self._detour.close()

@@ -1,4 +1,4 @@
-"""Passes rounds of sends on to the master, one round at a time, which keeps their order."""
+"""Forwards rounds of requests to the master, one round at a time, which keeps their order."""
 
 from enum import Enum, auto
 from typing import Final, final
@@ -13,9 +13,9 @@ from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.sends.passed import CHALLENGE, PROOF, decode_round, proof_of
 
-TRUST_S: Final = 1.0  # for so long after an answer, the next round needs no question before it
-ROUND_S: Final = 10.0  # a master answers sooner, by its own timeouts for disk and slave
-DEPOSED_S: Final = 0.5  # how long a former master's answer may hold up the sends of the new one
+TRUST_S: Final = 1.0  # For so long after a response, the next round needs no probe before it.
+ROUND_S: Final = 10.0  # A master responds sooner, by its own timeouts for disk and slave.
+DEPOSED_S: Final = 0.5  # A former master's response may hold up the new master's sends so long.
 NOTHING_STORED: Final = frozenset(
     {
         ResponseCode.NO_PERMISSION,
@@ -26,7 +26,7 @@ NOTHING_STORED: Final = frozenset(
 
 
 class RoundFailure(Enum):
-    """Says what became of a round that brought no answers."""
+    """Says what became of a round that brought no responses."""
 
     NOT_STORED = auto()
     UNKNOWN = auto()
@@ -45,38 +45,47 @@ class PassLink:
         code: RequestCode = RequestCode.PAIR_PASS,
         round_s: float = ROUND_S,
     ) -> None:
-        """`client` must be its own: a lease that times out drops the connection that it uses."""
-        self.client, self._peer, self._keys, self._name = client, peer, keys, broker_name
-        self._code, self._round_s = code, round_s
+        """`client` must be its own, because a lease that times out drops its connection."""
+        self.client = client
+        self._peer = peer
+        self._keys = keys
+        self._broker_name = broker_name
+        self._code = code
+        self._round_s = round_s
         self.problem = ""
-        self.is_supported = True  # by the peer's release, as far as its last answer shows
+        self.is_supported = True  # The peer's release knows the code, judging by its last response.
         self._challenge = ""
         self._trusted_until = float("-inf")
         self._scope = trio.CancelScope()
         self._grace_s = 0.0
 
     async def is_open(self) -> bool:
-        """Return whether the peer accepts sends. Asking first risks no send on a dead line."""
-        return trio.current_time() < self._trusted_until or await self.carry([]) == []
+        """Return whether the peer accepts sends. An empty round probes that without a risk."""
+        if trio.current_time() < self._trusted_until:
+            return True
+        return not isinstance(await self.send_round([]), RoundFailure)
 
     def cut_short(self) -> None:
         """End the current round soon, because this replica has become the master."""
         self._scope.deadline = min(self._scope.deadline, trio.current_time() + self._grace_s)
 
-    async def carry(self, frames: list[bytes]) -> list[Command] | RoundFailure:
-        """Return the master's answer to each frame."""
-        within_s, self._grace_s = (self._round_s, DEPOSED_S) if frames else (HOLD_S, 0.0)
+    async def send_round(self, frames: list[bytes]) -> list[Command] | RoundFailure:
+        """Return the master's response to each frame."""
+        is_probe = not frames
+        within_s = HOLD_S if is_probe else self._round_s
+        self._grace_s = 0.0 if is_probe else DEPOSED_S
         self._trusted_until = float("-inf")
         command = Command(
             self._code,
-            ext={PROOF: proof_of(self._keys.in_use, self._name, self._challenge)},
+            ext={PROOF: proof_of(self._keys.in_use, self._broker_name, self._challenge)},
             body=b"".join(frames),
             serialize=Serialize.CBOR,
         )
         self._scope = trio.move_on_at(trio.current_time() + within_s)
         try:
             with self._scope:
-                return self._read(await self.client.call(self._peer, command), len(frames))
+                response = await self.client.call(self._peer, command)
+                return self._unpack_round(response, len(frames))
         except Unreachable as error:
             self.problem = str(error)
             return RoundFailure.UNKNOWN if error.sent else RoundFailure.NOT_STORED
@@ -87,16 +96,17 @@ class PassLink:
         await self.client.drop(self._peer)
         return RoundFailure.UNKNOWN
 
-    def _read(self, answer: Command, count: int) -> list[Command] | RoundFailure:
-        self.is_supported = answer.code != ResponseCode.REQUEST_CODE_NOT_SUPPORTED
-        if CHALLENGE in answer.ext:
-            self._challenge = str(answer.ext[CHALLENGE])
-        if answer.code != ResponseCode.SUCCESS:
-            self.problem = f"{self._peer}: {answer.remark}"
-            is_known = answer.code in NOTHING_STORED
+    def _unpack_round(self, response: Command, count: int) -> list[Command] | RoundFailure:
+        self.is_supported = response.code != ResponseCode.REQUEST_CODE_NOT_SUPPORTED
+        if CHALLENGE in response.ext:
+            self._challenge = str(response.ext[CHALLENGE])
+        if response.code != ResponseCode.SUCCESS:
+            self.problem = f"{self._peer}: {response.remark}"
+            is_known = response.code in NOTHING_STORED
             return RoundFailure.NOT_STORED if is_known else RoundFailure.UNKNOWN
-        answers = decode_round(answer.body)
-        if len(answers) != count:
-            raise RemoteProtocolError(f"{len(answers)} responses to {count} sends")
-        self.problem, self._trusted_until = "", trio.current_time() + TRUST_S
-        return answers
+        responses = decode_round(response.body)
+        if len(responses) != count:
+            raise RemoteProtocolError(f"{len(responses)} responses to {count} sends")
+        self.problem = ""
+        self._trusted_until = trio.current_time() + TRUST_S
+        return responses

@@ -2,21 +2,19 @@
 
 A round is handled as a whole or refused as a whole, so that no send overtakes a refused one. Its
 sender names the clients' addresses, and must therefore prove that it has the pair's key.
-The round's answer does not wait for its one-way requests.
+The response to a round does not wait for its one-way requests.
 """
 
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, final
 
-import trio
-
 from broker_trio.broker.pair.stream.keys import PairKeys
+from broker_trio.broker.passing.distant import DistantSession
 from broker_trio.broker.passing.replay import SendReplay
 from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.model.errors import LocalProtocolError, Refused, RemoteProtocolError
-from broker_trio.model.hosts import encode_host
-from broker_trio.remoting.connection import encode_answer
+from broker_trio.model.errors import Refused
+from broker_trio.remoting.connection import encode_response
 from broker_trio.remoting.dispatch import PARKED, Parked, Request, Response, Route
 from broker_trio.runtime.seams import Entropy
 from broker_trio.wire.access.rights import SERVERS
@@ -31,32 +29,29 @@ FORWARDED: Final = {
 
 
 @final
-class DistantSession:
-    """Implements `Session` for a client of the other replica, to which no connection leads."""
+class _RoundResponses:
+    """Collects the responses to the requests of one round, and sends them together."""
 
-    id = 0  # connections count from 1
-    closed = True
-    parked_full = False
-    is_tls = False
-    user = ""
+    def __init__(self, round_request: Request, commands: list[Command]) -> None:
+        self._round_request = round_request
+        self._commands = commands
+        self._frames: dict[int, list[bytes]] = {}  # The key is the request's index in the round.
 
-    def __init__(self, peer_address: str) -> None:
-        """Raises `RemoteProtocolError` for an address that no record can hold."""
-        try:
-            encode_host(peer_address)
-        except LocalProtocolError as error:
-            raise RemoteProtocolError(str(error)) from error
-        self.peer_address = peer_address
+    def deliver(self, index: int, _request: Request, response: Response) -> None:
+        """Take a handler's response, as a connection does for its own requests."""
+        self.add(index, response)
 
-    def send_oneway(self, command: Command) -> bool:
-        del command
-        return False
-
-    async def call(self, command: Command) -> Command:
-        raise trio.ClosedResourceError(f"request {command.code} cannot reach {self.peer_address}")
-
-    def give_up(self) -> None:
-        """Do nothing, because it counts as closed already."""
+    def add(self, index: int, response: Response) -> None:
+        if index in self._frames:
+            return  # This one-way request got its placeholder before its handler was done.
+        command = self._commands[index]
+        if response.frame is not None:
+            self._frames[index] = response.frame(command)
+        else:
+            self._frames[index] = encode_response(command, response).parts
+        if len(self._frames) == len(self._commands):
+            body = [part for each in sorted(self._frames) for part in self._frames[each]]
+            self._round_request.answer(Response(body=body))
 
 
 @final
@@ -72,40 +67,42 @@ class PassReceiver:
         broker_name: str,
         entropy: Entropy,
     ) -> None:
-        self._replay, self._is_open, self._keys, self._name = replay, is_open, keys, broker_name
         self._code = code
+        self._replay = replay
+        self._is_open = is_open
+        self._keys = keys
+        self._name = broker_name
         self._nonce = f"{entropy.getrandbits(128):032x}"
 
     def routes(self) -> tuple[Route[Any], ...]:
-        code, note = self._code, FORWARDED[self._code]
-        return (Route(code, None, self._handle, SERVERS, "local", note=note, processor="pair"),)
+        route: Route[None] = Route(
+            self._code,
+            None,
+            self._handle_round,
+            SERVERS,
+            "local",
+            note=FORWARDED[self._code],
+            processor="pair",
+        )
+        return (route,)
 
-    def _handle(self, request: Request, _header: object) -> Response | Parked:
+    def _handle_round(self, request: Request, _header: object) -> Response | Parked:
         self._check_proof(request)
         if not self._is_open():
             raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, "it stores no sends now")
-        sends = decode_round(request.command.body)
-        if not sends:
+        commands = decode_round(request.command.body)
+        if not commands:
             return Response()
-        senders = [DistantSession(send.remark or "") for send in sends]
-        answers: dict[int, list[bytes]] = {}
-
-        def answered(index: int, _send: object, response: Response) -> None:
-            if index in answers:
-                return
-            frame, command = response.frame, sends[index]
-            answers[index] = frame(command) if frame else encode_answer(command, response)[1]
-            if len(answers) == len(sends):
-                body = [part for place in sorted(answers) for part in answers[place]]
-                request.answer(Response(body=body))
-
-        self._replay.handle(
-            Request(senders[index], send, request.received, partial(answered, index))
-            for index, send in enumerate(sends)
-        )
-        for index, send in enumerate(sends):
-            if send.is_oneway:
-                answered(index, send, Response())
+        responses = _RoundResponses(request, commands)
+        requests = []
+        for index, command in enumerate(commands):
+            session = DistantSession(command.remark or "")  # The remark has the client's address.
+            deliver = partial(responses.deliver, index)
+            requests.append(Request(session, command, request.received, deliver))
+        self._replay.replay_requests(requests)
+        for index, command in enumerate(commands):
+            if command.is_oneway:
+                responses.add(index, Response())
         return PARKED
 
     def _check_proof(self, request: Request) -> None:

@@ -1,22 +1,48 @@
-"""Runs the ordinary handlers for sends that do not come straight from a socket read."""
+"""Handles the requests that were queued here or forwarded by the other replica."""
 
 from collections.abc import Iterable
-from typing import final
+from typing import Any, final
 
 import trio
 
+from broker_trio.access.gate import AccessGate
+from broker_trio.broker.pair.acks import MustForward
+from broker_trio.broker.passing.router import RoleRouter
 from broker_trio.broker.produce.send import Send
-from broker_trio.remoting.dispatch import Dispatcher, Later, Parked, Request, Response, settle
+from broker_trio.broker.role import BrokerRole
+from broker_trio.remoting.dispatch import (
+    Dispatcher,
+    Later,
+    Parked,
+    Request,
+    Response,
+    Route,
+    settle,
+)
 from broker_trio.store.store import Store
 
 
 @final
-class SendReplay:
-    """Does for such sends what a connection does for those that it reads."""
+class SendReplay(Dispatcher):
+    """Does for such requests what a connection and the pipeline do for those from a socket."""
 
-    def __init__(self, dispatcher: Dispatcher, send: Send, store: Store) -> None:
-        """`dispatcher` has only the routes of the requests that may be forwarded."""
-        self._dispatcher, self._send, self._store = dispatcher, send, store
+    def __init__(
+        self,
+        routes: Iterable[Route[Any]],
+        gate: AccessGate | None,
+        *,
+        router: RoleRouter,
+        role: BrokerRole,
+        send: Send,
+        store: Store,
+    ) -> None:
+        """`routes` are only those of the requests that may be forwarded."""
+        super().__init__(routes)  # Each request has passed a gate, here or at the other replica.
+        self._access_gate = gate
+        self._router = router
+        self._role = role
+        self._send = send
+        self._store = store
         self._nursery: trio.Nursery
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -25,19 +51,29 @@ class SendReplay:
             task_status.started()
             await trio.sleep_forever()
 
-    def handle(self, requests: Iterable[Request]) -> None:
-        """Handle the sends in their order. Raises `StoreFailed`."""
+    def replay_requests(self, requests: Iterable[Request]) -> None:
+        """Handle the requests in their order, and write the log. Raises `StoreFailed`."""
         for request in requests:
-            result = self._dispatcher.dispatch(request)
-            self._send.session_closed(request.session)  # else its address may stay cached
+            result = self.dispatch(request)
+            self._send.session_closed(request.session)  # Its address must not stay cached.
             if isinstance(result, Response):
                 request.answer(result)
             elif not isinstance(result, Parked):
-                self._nursery.start_soon(_finish, request, result)
+                self._nursery.start_soon(_respond_later, request, result)
         self._store.write_out()
 
+    def handle_request(
+        self, request: Request, route: Route[Any], header: Any
+    ) -> Response | Parked | Later:
+        if self._access_gate is not None and request.caller is None:
+            self._access_gate.identify_forwarded(request)
+        try:
+            return self._router.call_handler(request, route, header)
+        except MustForward:
+            return self._role.queue_for_forwarding(request)
 
-async def _finish(request: Request, later: Later) -> None:
+
+async def _respond_later(request: Request, later: Later) -> None:
     result = await settle(later)
     if isinstance(result, Response):
         request.answer(result)

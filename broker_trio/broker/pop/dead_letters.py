@@ -54,7 +54,7 @@ class PopDeadLetters:
         }
         try:
             appender = self._admission.admit(None, 1, len(record), 0)
-        except Refused as refusal:  # never `Diverted`: the other replica has another table
+        except Refused as refusal:  # never `MustForward`: the other replica has another table
             raise Refused(refusal.code, refusal.remark) from None
         draft = copy_of(message, self._topics.ensure_dlq(queue.group).topic_name, 0, properties)
         if len(draft.properties) > names.PROPERTIES_SIZE_MAX:

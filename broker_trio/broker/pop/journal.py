@@ -135,7 +135,7 @@ class LeaseJournal:
         try:
             with self._store.retention.reserve(self._follower.base_position):
                 self._admission.admit(None, 1, 0, 0)
-        except Refused as refusal:  # never `Diverted`: the other replica has another table
+        except Refused as refusal:  # never `MustForward`: the other replica has another table
             raise Refused(refusal.code, refusal.remark) from None
 
     def _append(self, draft: RecordDraft, base: int | None) -> None:

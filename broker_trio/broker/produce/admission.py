@@ -25,7 +25,7 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.store.log.appender import Appender
 from broker_trio.store.store import Store
 
-SMALL_BYTES: Final = int(MESSAGE_BYTES[0])  # records up to this size need no counter of their own
+SMALL_BYTES: Final = int(MESSAGE_BYTES[0])  # Records up to this size need no histogram update.
 
 
 @final
@@ -37,7 +37,8 @@ class SendTarget:
     )  # fmt: skip
 
     def __init__(self, config: TopicConfig, stats: TopicStats) -> None:
-        self.config, self.stats = config, stats
+        self.config = config
+        self.stats = stats
         self.write_queues = config.write_queue_nums
         self.queue_id_max = max(config.write_queue_nums, config.read_queue_nums)
         self.is_ordered = config.order
@@ -59,9 +60,13 @@ class Admission:
         quotas: Quotas,
     ) -> None:
         """`size_max` limits the bytes of one body and of a whole batch, as in RocketMQ."""
-        self._appender, self._check_log = store.appender, store.log.check_writable
-        self._settings, self._stats, self._size_max = settings, stats, size_max
-        self._role, self.quotas = role, quotas
+        self._appender = store.appender
+        self._log = store.log
+        self._role = role
+        self._settings = settings
+        self._stats = stats
+        self._size_max = size_max
+        self.quotas = quotas
         self._retention = store.retention
 
     def admit(
@@ -79,7 +84,8 @@ class Admission:
         self._role.check_write(count, refusals)
         limit = self._size_max
         fits = size <= limit
-        self._check_log(count * (size if fits else limit), refusals)  # too large must not be "busy"
+        # A body that is too large must be refused as such below, and not here as "busy".
+        self._log.check_writable(count * (size if fits else limit), refusals)
         if target is not None:
             if self._retention.kept_for is not None and not target.is_retry:
                 raise self._retention.refuse_for_unread(refusals)
@@ -95,17 +101,20 @@ class Admission:
                 self.quotas.check(account, target.config.topic_name, count, size, refusals)
         return self._appender
 
-    def stored(self, target: SendTarget, account: str, sizes: Sequence[int]) -> None:
-        """Count the records of admitted sends, each of a batch too, and charge them to quotas."""
-        count, size, stats, totals = len(sizes), sum(sizes), target.stats, self._stats.totals
+    def count_stored(self, target: SendTarget, account: str, sizes: Sequence[int]) -> None:
+        """Count the records of admitted sends by their sizes, and charge them to the quotas."""
+        count = len(sizes)
+        size = sum(sizes)
+        stats = target.stats
         stats.puts += count
         stats.put_bytes += size
+        totals = self._stats.totals
         totals.puts += count
         totals.put_bytes += size
         if max(sizes) > SMALL_BYTES:
-            for one in sizes:
-                if one > SMALL_BYTES:
-                    stats.note_large(1, one)
+            for record_size in sizes:
+                if record_size > SMALL_BYTES:
+                    stats.note_large(1, record_size)
         if self.quotas.active:
             self.quotas.charge(account, target.config.topic_name, count, size)
 

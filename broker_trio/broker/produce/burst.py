@@ -1,21 +1,25 @@
-"""Learns the forms (`wire/sends/burst.py`) of each connection's sends, and stores bursts by them.
+"""Learns the header templates of each connection's sends, and appends bursts by them.
 
-    frames ─▶ of a known form? ─▶ signed and allowed? ─▶ plain and admitted? ─▶ one append
+    frames ─▶ a known template? ─▶ signed and allowed? ─▶ plain and admitted? ─▶ one append
                    └─ no ──────────────┴─ no ─────────────────┴─ no ─▶ `Send`, one by one
 
-The checks of `send.py` that depend on the fields of the form run once, when it is learnt. Queues,
-signatures, rights and properties are checked each time. A burst only ever succeeds. If a send is
-unusual or refused, nothing has changed, and its route finds the reason again. Only a refusal for
-lack of space in the log is then counted twice. The last frame of a read begins no burst.
+wire/sends/burst.py defines the templates. The checks of `send.py` that depend only on a template's
+fields run once, when it is learnt. Queues, signatures, rights and properties are checked each time.
 
-Learning a form takes as long as several requests. So a connection tries it at the `PATIENCE_MIN`th
-frame that fits none of its forms, and then after twice as many each time, up to `PATIENCE_MAX`.
+A burst only ever succeeds. If a send is unusual or refused, nothing has changed, and
+`Send.handle_send` finds the reason again. Only a refusal for lack of space in the log is then
+counted twice. The last frame of a read begins no burst.
+
+Learning a template takes as long as several requests. So a connection tries it at the
+`PATIENCE_MIN`th frame that fits none of its templates, and then after twice as many frames each
+time, up to `PATIENCE_MAX`.
 """
 
+from dataclasses import dataclass
 from typing import Final, final
 
 from broker_trio.access.gate import AccessGate
-from broker_trio.broker.produce.send import Plain, Send
+from broker_trio.broker.produce.send import BurstHeader, Send
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import ONE_BY_ONE, Burst, Session
@@ -29,95 +33,127 @@ from broker_trio.wire.sends.burst import (
     learn_form,
 )
 
-FORMS_A_CONNECTION_MAX: Final = 8
-FORMS_MAX: Final = 1_024  # learnt by all connections; then all begin again
-PATIENCE_MIN, PATIENCE_MAX = 4, 512
-MISSES_MAX: Final = 16  # times in a row that a form did not serve; then it is dropped
+LENGTH_BYTES: Final = 4  # Each frame begins with the length of its rest.
+TEMPLATES_PER_CONNECTION_MAX: Final = 8
+TEMPLATES_MAX: Final = 1_024  # When all connections have learnt so many, all templates are dropped.
+PATIENCE_MIN: Final = 4
+PATIENCE_MAX: Final = 512
+MISSES_MAX: Final = 16  # A template is dropped when more bursts than this fail in a row.
+
+
+@dataclass(slots=True)
+class _TemplateUse:
+    """What is known about the sends that fit one template."""
+
+    header: BurstHeader
+    misses: int = 0  # So many of its bursts have failed in a row.
 
 
 @final
-class ConnectionForms:
-    """The forms of one connection, newest first."""
+class ConnectionTemplates:
+    """The header templates of one connection."""
 
-    __slots__ = ("forms", "misses", "patience", "plain", "unknown_count")
+    __slots__ = ("newest_first", "patience", "unknown_frames", "uses")
 
     def __init__(self) -> None:
-        self.forms: list[SendForm] = []
-        self.plain: dict[SendForm, Plain] = {}
-        self.misses: dict[SendForm, int] = {}
-        self.patience, self.unknown_count = PATIENCE_MIN, 0
+        self.newest_first: list[SendForm] = []
+        self.uses: dict[SendForm, _TemplateUse] = {}
+        self.patience = PATIENCE_MIN
+        self.unknown_frames = 0
 
-    def add(self, form: SendForm, plain: Plain) -> None:
-        if len(self.forms) >= FORMS_A_CONNECTION_MAX:
-            self.drop(self.forms[-1])
-        self.forms.insert(0, form)
-        self.plain[form], self.misses[form] = plain, 0
+    def add(self, template: SendForm, header: BurstHeader) -> None:
+        if len(self.newest_first) >= TEMPLATES_PER_CONNECTION_MAX:
+            self.drop(self.newest_first[-1])
+        self.newest_first.insert(0, template)
+        self.uses[template] = _TemplateUse(header)
 
-    def drop(self, form: SendForm) -> None:
-        self.forms.remove(form)
-        del self.plain[form], self.misses[form]
+    def drop(self, template: SendForm) -> None:
+        self.newest_first.remove(template)
+        del self.uses[template]
+
+    def drop_all(self) -> None:
+        self.newest_first = []
+        self.uses = {}
 
 
 @final
 class Bursts:
-    """Stores the sends of one form and one socket read together."""
+    """Appends the sends of one template and one socket read together."""
 
     def __init__(self, send: Send, gate: AccessGate | None, limits: RemotingLimits) -> None:
-        self._send, self._gate = send, gate
-        self._connections: dict[int, ConnectionForms] = {}
-        self._learnt = 0
-        # These frames do not pass the connection's limits, so they must be within them.
-        self._size_max = min(limits.frame_bytes_max, FRAME_MAX)
-        self._learns = limits.header_bytes_max >= HEADER_MAX
-        send.on_forget.append(self._connections.clear)
+        self._send = send
+        self._gate = gate
+        self._connections: dict[int, ConnectionTemplates] = {}  # The key is the session's id.
+        self._learnt_count = 0
+        # The connection does not check these frames, so they must be within its limits.
+        self._frame_bytes_max = min(limits.frame_bytes_max, FRAME_MAX)
+        self._may_learn = limits.header_bytes_max >= HEADER_MAX
+        send.on_targets_dropped.append(self._connections.clear)
 
     def take(self, session: Session, data: bytes | bytearray, at: int) -> Burst | None:
-        """See `Dispatcher`."""
-        is_last = len(data) <= at + 4 + int.from_bytes(data[at : at + 4])
-        if is_last or (self._gate is not None and self._gate.is_stranger(session)):
+        """Append the burst that begins at `data[at]`, if any. See `Dispatcher.take_burst`."""
+        frame_end = at + LENGTH_BYTES + int.from_bytes(data[at : at + LENGTH_BYTES])
+        if frame_end >= len(data):
             return None
-        own = self._connections.get(session.id)
-        if own is None:
-            own = self._connections[session.id] = ConnectionForms()
-        cut = cut_frames(self._size_max, own.forms, data, at) or self._learn(own, data, at)
-        if cut is None:
+        if self._gate is not None and self._gate.is_stranger(session):
             return None
+        templates = self._connections.get(session.id)
+        if templates is None:
+            templates = ConnectionTemplates()
+            self._connections[session.id] = templates
+        frames = cut_frames(self._frame_bytes_max, templates.newest_first, data, at)
+        if frames is None:
+            frames = self._learn_template(templates, data, at)
+        if frames is None:
+            return None
+        use = templates.uses[frames.form]
         try:
-            burst = self._serve(session, own.plain[cut.form], cut)
+            burst = self._append_if_allowed(session, use.header, frames)
         except Refused:
-            burst = None
-        own.misses[cut.form] = 0 if burst else own.misses[cut.form] + 1
-        if own.misses[cut.form] > MISSES_MAX:
-            own.drop(cut.form)
-        return burst or ONE_BY_ONE  # a new attempt at each frame would take quadratic time
+            burst = None  # Each send will get its own refusal.
+        if burst is not None:
+            use.misses = 0
+            return burst
+        use.misses += 1
+        if use.misses > MISSES_MAX:
+            templates.drop(frames.form)
+        return ONE_BY_ONE  # A new attempt at each frame would take quadratic time.
 
-    def _serve(self, session: Session, plain: Plain, cut: Cut) -> Burst | None:
+    def _append_if_allowed(
+        self, session: Session, header: BurstHeader, frames: Cut
+    ) -> Burst | None:
         if self._gate is None:
-            return self._send.append_burst(session, "", plain, cut)
-        sender = self._gate.sender_of_burst(session, cut)
-        burst = sender and self._send.append_burst(session, sender.name, plain, cut)
-        if sender and burst:
+            return self._send.append_burst(session, "", header, frames)
+        sender = self._gate.sender_of_burst(session, frames)
+        if sender is None:
+            return None
+        burst = self._send.append_burst(session, sender.name, header, frames)
+        if burst is not None:
             self._gate.admit(sender, burst.frames)
         return burst
 
-    def _learn(self, own: ConnectionForms, data: bytes | bytearray, at: int) -> Cut | None:
-        """Count a frame of no known form, and learn its form if that is due."""
-        own.unknown_count += 1
-        if own.unknown_count < own.patience or not self._learns:
+    def _learn_template(
+        self, templates: ConnectionTemplates, data: bytes | bytearray, at: int
+    ) -> Cut | None:
+        """Count a frame that fits no template. If it is time, learn one, and return its frames."""
+        templates.unknown_frames += 1
+        if templates.unknown_frames < templates.patience or not self._may_learn:
             return None
-        own.unknown_count, own.patience = 0, min(2 * own.patience, PATIENCE_MAX)
-        form = learn_form(data, at)
-        if form is None or form.command.code != RequestCode.SEND_MESSAGE_V2:
+        templates.unknown_frames = 0
+        templates.patience = min(2 * templates.patience, PATIENCE_MAX)
+        template = learn_form(data, at)
+        if template is None or template.command.code != RequestCode.SEND_MESSAGE_V2:
             return None
-        plain, cut = self._send.plain_of(form.command), cut_frames(self._size_max, [form], data, at)
-        if plain is None or cut is None:
+        header = self._send.read_burst_header(template.command)
+        frames = cut_frames(self._frame_bytes_max, [template], data, at)
+        if header is None or frames is None:
             return None
-        self._learnt += 1
-        if self._learnt % FORMS_MAX == 0:
+        self._learnt_count += 1
+        if self._learnt_count % TEMPLATES_MAX == 0:
             for other in self._connections.values():
-                other.forms, other.plain, other.misses = [], {}, {}
-        own.add(form, plain)
-        return cut
+                other.drop_all()
+        templates.add(template, header)
+        return frames
 
-    def closed(self, session: Session) -> None:
+    def session_closed(self, session: Session) -> None:
         self._connections.pop(session.id, None)

@@ -106,13 +106,16 @@ class _Step(NamedTuple):
     offset: int
 
 
-def to_schedule(draft: Draft, level: int, levels_s: Sequence[int]) -> Draft:
-    """Rewrite a message to wait in a delay level, at most the highest; drop its timer properties.
+def to_schedule(
+    draft: Draft, level: int, levels_s: Sequence[int], parsed: dict[str, str] | None = None
+) -> Draft:
+    """Return a copy of a message that waits in a delay level, or in the highest that exists.
 
-    Raises `Refused` with MESSAGE_ILLEGAL (13) if the properties become too long.
+    The copy has no timer properties. A caller that has parsed the draft's properties passes them.
+    Raises `Refused` with MESSAGE_ILLEGAL (13) if they become too long.
     """
     level = min(level, len(levels_s))
-    properties = parse_properties(draft.properties)
+    properties = parse_properties(draft.properties) if parsed is None else dict(parsed)
     for name in TIMER_PROPERTIES:
         properties.pop(name, None)
     properties[PROPERTY_DELAY] = str(level)

@@ -2,12 +2,15 @@
 
     name 0x01 value 0x02 name 0x01 value 0x02 …      (the last 0x02 may be missing)
 
-Most properties are *plain* (`wire/sends/plain.py`): they are stored unchanged, with the broker's
-additions. The others of one producer often differ only in UNIQ_KEY, so the rest is cached with its
-result as a *shape*.
+There are three ways, from the fastest to the slowest:
 
-Properties are parsed into a dict if they are malformed, or hold a name that the broker acts on
-(DELAY, timers, TRAN_MSG), must not store (POP_CK, transient ones) or refuses (inner batches).
+1. Most properties are *plain* (`wire/sends/plain.py`). They are stored unchanged, followed by those
+   that the broker adds.
+2. The other properties of one producer often differ only in UNIQ_KEY. So the bytes around that key
+   are cached with their result, as a *shape*.
+3. Properties are parsed into a dict if they are malformed, or hold a name that the broker acts on
+   (DELAY, timers, TRAN_MSG), must not store (POP_CK, transient ones) or refuses (inner batches).
+
 As in RocketMQ, pairs without a name or a value are dropped, and the last of equal names wins.
 """
 
@@ -21,7 +24,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.message import DELAY_LEVELS_MAX, OUR_PREFER_TIMER, PROPERTIES_SIZE_MAX
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.runtime.seams import Entropy
-from broker_trio.wire.records.properties import tags_code_of
+from broker_trio.wire.records.properties import parse_properties, tags_code_of
 from broker_trio.wire.sends.plain import PlainProperties, is_plain_batch, plain_properties
 
 TRANSIENT_PREFIX: Final = "__RMQ.TRANSIENT."
@@ -35,25 +38,25 @@ NOTICED: Final = (
     b"DELAY\x01", b"TIMER_DEL", b"TRAN_MSG\x01", b"POP_CK\x01", b"INNER_", b"MSG_REGION\x01",
     b"TRACE_ON\x01", b"CLUSTER\x01", TRANSIENT_PREFIX.encode(), b"__CRC32#",
 )  # fmt: skip
-"""Properties with a pair that begins so are parsed."""
+"""Properties are not plain if one of their pairs begins like this."""
 _KEYS: Final = b"\x02KEYS\x01"
 _KEY_NAME: Final = b"UNIQ_KEY\x01"
-SHAPE_BYTES_MAX: Final = 1_024  # larger shapes are not cached
-SHAPES_MAX: Final = 1_024  # messages that each have their own KEYS gain nothing from the cache
+SHAPE_BYTES_MAX: Final = 1_024  # Larger shapes are not cached.
+SHAPES_MAX: Final = 1_024  # Messages that each have their own KEYS gain nothing from the cache.
 
 
 class Scanned(msgspec.Struct, gc=False):
-    """The result of a scan. A `special` message is rewritten before it is stored."""
+    """The properties of one message as they are stored, and what they ask of the broker."""
 
     stored: bytes = b""
     tags_code: int = 0
     uniq_key: bytes = b""
     has_keys: bool = False
-    diverted_to: str = ""  # the system topic in which a half message or a timer waits
+    diverted_to: str = ""  # A half message or a timer waits in this system topic.
     wait: bool = True
     delay_level: int = 0
-    special: bool = False
     refusal: Refused | None = None
+    pairs: dict[str, str] | None = None  # These are the sender's pairs, if the scan parsed them.
 
 
 class _Shape(msgspec.Struct, gc=False):
@@ -74,52 +77,58 @@ class Scanner:
         self._entropy = entropy
         added = zip(ADDED_NAMES, (region, trace_on, cluster), strict=True)
         self._suffix = "".join(f"{name}\x01{value}\x02" for name, value in added).encode()
-        self._shapes: dict[bytes, _Shape] = {}
+        self._added_pairs = parse_properties(self._suffix)
+        self._shapes: dict[bytes, _Shape] = {}  # The key is the properties without the UNIQ_KEY.
 
     def scan(self, raw: bytes) -> Scanned:
         """Scan one message's properties. A refusal is returned in the result, not raised."""
-        if (plain := plain_properties((raw,), NOTICED, self._suffix)) is not None:
-            (stored,), (tags_code,), (key,) = plain
-            return Scanned(stored, tags_code, key, _KEYS in b"\x02" + raw)
-        key, rest = _without_key(raw)
-        shape = self._shapes.get(rest)
+        plain = plain_properties((raw,), NOTICED, self._suffix)
+        if plain is not None:
+            has_keys = _KEYS in b"\x02" + raw
+            return Scanned(plain.stored[0], plain.tags_codes[0], plain.uniq_keys[0], has_keys)
+        key_begin = raw.find(_KEY_NAME) + len(_KEY_NAME)
+        key_end = raw.find(b"\x02", key_begin)
+        key = raw[key_begin:key_end]
+        without_key = raw[:key_begin] + raw[key_end:]
+        shape = self._shapes.get(without_key)
         if shape is not None and key.isalnum():
             stored = shape.before + key + shape.after
             return Scanned(stored, shape.tags_code, key, shape.has_keys, shape.diverted_to)
-        found = self._slow(raw)
-        if found.uniq_key == key and found.wait and not found.special and key.isalnum():
-            self._remember(rest, found)
-        return found
+        scanned = self._scan_by_parsing(raw)
+        if scanned.uniq_key == key and scanned.wait and not scanned.delay_level and key.isalnum():
+            self._cache_shape(without_key, scanned)
+        return scanned
 
     def scan_run(self, raws: Sequence[bytes]) -> PlainProperties | None:
-        """Scan the properties of a burst; None unless all are plain."""
+        """Scan the properties of a burst. Return None unless all of them are plain."""
         return plain_properties(raws, NOTICED, self._suffix)
 
     def added_to_batch(self, body: bytes) -> bytes | None:
-        """What is stored behind the properties of each item, if they are all plain."""
+        """Return what is stored behind the properties of each item, if all items are plain."""
         return self._suffix if is_plain_batch(body, NOTICED, self._suffix) else None
 
-    def _remember(self, rest: bytes, found: Scanned) -> None:
-        if len(rest) > SHAPE_BYTES_MAX:
+    def parse_stored(self, scanned: Scanned) -> dict[str, str]:
+        """Return the stored properties as a new dict. They are parsed unless the scan did that."""
+        if scanned.pairs is None:
+            return parse_properties(scanned.stored)
+        return scanned.pairs | self._added_pairs
+
+    def _cache_shape(self, without_key: bytes, scanned: Scanned) -> None:
+        if len(without_key) > SHAPE_BYTES_MAX:
             return
-        before, key, after = found.stored.partition(found.uniq_key)
-        if not key or key in after or found.refusal is not None:
+        before, key, after = scanned.stored.partition(scanned.uniq_key)
+        if not key or key in after or scanned.refusal is not None:
             return
         if len(self._shapes) >= SHAPES_MAX:
             self._shapes.clear()
-        self._shapes[rest] = _Shape(
-            before, after, found.tags_code, found.has_keys, found.diverted_to
+        self._shapes[without_key] = _Shape(
+            before, after, scanned.tags_code, scanned.has_keys, scanned.diverted_to
         )
 
-    def _slow(self, raw: bytes) -> Scanned:
-        """Scan by parsing the properties into a dict."""
-        found = Scanned()
-        pairs: dict[str, str] = {}
-        for piece in raw.decode("utf-8", "replace").split("\x02"):
-            name, _, value = piece.partition("\x01")
-            if name and value:
-                pairs[name] = value
-        found.wait = pairs.get("WAIT", "true").lower() != "false"
+    def _scan_by_parsing(self, raw: bytes) -> Scanned:
+        pairs = parse_properties(raw)
+        scanned = Scanned(pairs=pairs)
+        scanned.wait = pairs.get("WAIT", "true").lower() != "false"
         if OUR_PREFER_TIMER in pairs:
             pairs.pop("DELAY", None)
         for name in list(pairs):
@@ -127,22 +136,15 @@ class Scanner:
                 del pairs[name]
         if not pairs.get("UNIQ_KEY"):
             pairs["UNIQ_KEY"] = f"{self._entropy.getrandbits(128):032X}"
-        _judge(found, pairs)
-        found.uniq_key = pairs["UNIQ_KEY"].encode()
-        found.has_keys = "KEYS" in pairs
+        _choose_destination(scanned, pairs)
+        scanned.uniq_key = pairs["UNIQ_KEY"].encode()
+        scanned.has_keys = "KEYS" in pairs
         tags = pairs.get("TAGS")
         if tags is not None:
-            found.tags_code = tags_code_of(tags.encode())
+            scanned.tags_code = tags_code_of(tags.encode())
         text = "".join(f"{name}\x01{value}\x02" for name, value in pairs.items())
-        found.stored = text.encode() + self._suffix
-        return found
-
-
-def _without_key(raw: bytes) -> tuple[bytes, bytes]:
-    """The value of the first UNIQ_KEY, and the bytes around it."""
-    at = raw.find(_KEY_NAME) + len(_KEY_NAME)
-    end = raw.find(b"\x02", at)
-    return raw[at:end], raw[:at] + raw[end:]
+        scanned.stored = text.encode() + self._suffix
+        return scanned
 
 
 def checked(stored: bytes) -> bytes:
@@ -158,30 +160,30 @@ def checked(stored: bytes) -> bytes:
     return stored
 
 
-def _judge(found: Scanned, pairs: dict[str, str]) -> None:
-    """Set the delay level and the system topic in `found`, or its refusal."""
+def _choose_destination(scanned: Scanned, pairs: dict[str, str]) -> None:
+    """Set the delay level and the system topic in `scanned`, or its refusal."""
     if "INNER_NUM" in pairs or "INNER_MULTI_DISPATCH" in pairs:
-        found.refusal = Refused(
+        scanned.refusal = Refused(
             ResponseCode.MESSAGE_ILLEGAL, "inner batches and light queues are not supported"
         )
     elif "DELAY" in pairs:
-        _delay(found, pairs)
+        _read_delay_level(scanned, pairs)
     if TIMER_NAMES & pairs.keys():
-        found.diverted_to = TIMER_TOPIC
+        scanned.diverted_to = TIMER_TOPIC
     if pairs.get("TRAN_MSG", "").lower() == "true":
-        if found.diverted_to:
-            found.refusal = Refused(ResponseCode.MESSAGE_ILLEGAL, NO_DELAYED_HALF)
-        found.diverted_to = TRANS_HALF_TOPIC
-        pairs.pop("TRANSACTION_CHECK_TIMES", None)  # it would count as this transaction's checks
+        if scanned.diverted_to:
+            scanned.refusal = Refused(ResponseCode.MESSAGE_ILLEGAL, NO_DELAYED_HALF)
+        scanned.diverted_to = TRANS_HALF_TOPIC
+        pairs.pop("TRANSACTION_CHECK_TIMES", None)  # It would count as this transaction's checks.
 
 
-def _delay(found: Scanned, pairs: dict[str, str]) -> None:
-    """Read DELAY, which overrides timer properties as in RocketMQ; 0 or garbage means no delay."""
+def _read_delay_level(scanned: Scanned, pairs: dict[str, str]) -> None:
+    """Read DELAY, which overrides timer properties as in RocketMQ. 0 or garbage means no delay."""
     try:
         level = int(pairs["DELAY"])
     except ValueError:
         level = 0
-    found.delay_level = min(max(level, 0), DELAY_LEVELS_MAX)
-    found.special = found.delay_level > 0
-    for name in TIMER_NAMES & pairs.keys() if found.special else ():
-        del pairs[name]
+    scanned.delay_level = min(max(level, 0), DELAY_LEVELS_MAX)
+    if scanned.delay_level:
+        for name in TIMER_NAMES:
+            pairs.pop(name, None)

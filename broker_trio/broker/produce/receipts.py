@@ -1,18 +1,20 @@
-"""Answers stored sends once they are as durable as the broker's mode asks, and states how durable.
+"""Responds to stored sends once they are as durable as the broker's mode asks.
 
-    broker                 SEND_OK waits for      durability
+    broker                 SEND_OK waits for      the response states the durability
     single, ASYNC_FLUSH    nothing                memory
     single, SYNC_FLUSH     the fsync              disk
-    of a pair              the copies             by its epoch record
+    of a pair              the copies             that its epoch record requires
 
-A message with WAIT=false never waits. A reply is built when the wait ends, because the record, and
-so the meaning of SEND_OK, may have changed meanwhile. In a pair each reply carries the counter of
-its epoch, by which a client can order the replies of different masters.
+A message with WAIT=false never waits. A response is built when the wait ends, because the epoch
+record, and with it the meaning of SEND_OK, may have changed meanwhile. In a pair each response
+carries the counter of its epoch, by which a client can order the responses of different masters.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import lru_cache, partial
 from typing import Final, final
+
+import msgspec
 
 from broker_trio.broker.metrics.counters import Receipts
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome
@@ -30,76 +32,110 @@ from broker_trio.wire.sends.reply import (
     reply_form,
 )
 
-OK: Final = AckOutcome.OK  # Python 3.11 looks up the members of an enum slowly
-Answer = Callable[[AckOutcome, SendSuffix, slice], None]
-"""Answers these of the sends that were stored together."""
+OK: Final = AckOutcome.OK  # Python 3.11 looks up the members of an enum slowly.
+
+
+class StoredSend(msgspec.Struct, gc=False):
+    """A single send or a batch that has been appended, and has no response yet."""
+
+    reply: ReplyValues
+    sizes: Sequence[int]  # Each record of it has a size.
+    log_end: int  # Its last record ends at this offset of the commit log.
+    wait: bool  # It is False if the sender has set WAIT=false.
+
+
+class StoredBurst(msgspec.Struct, gc=False):
+    """The sends of an appended burst. Each sequence has one item for each send."""
+
+    burst: Burst
+    serialize: Serialize
+    opaques: Sequence[int]
+    log_offsets: Sequence[int]
+    log_ends: Sequence[int]
+    queue_ids: Sequence[int]
+    queue_offsets: Sequence[int]
+    uniq_keys: Sequence[bytes]
+    responded: int = 0  # So many sends have their responses.
+
+    def reply_columns(self, begin: int, end: int) -> Columns:
+        """Return the fields of these sends in the order in which the encoders expect them."""
+        return (
+            self.opaques[begin:end],
+            self.log_offsets[begin:end],
+            self.queue_ids[begin:end],
+            self.queue_offsets[begin:end],
+            self.uniq_keys[begin:end],
+        )
 
 
 @final
 class SendReceipts:
-    """Answers the sends of one broker."""
+    """Responds to the sends of one broker."""
 
     def __init__(
         self, role: BrokerRole, store: Store, counts: Receipts, region: str, trace: str
     ) -> None:
-        self._role, self._store, self._counts = role, store, counts
+        self._role = role
+        self._store = store
+        self._counts = counts
         self._id_prefix = store.store_host.hex().upper().encode()
-        self._suffix_of = lru_cache(8)(partial(SendSuffix, region, trace))
+        self._cached_suffix = lru_cache(8)(partial(SendSuffix, region, trace))
 
-    def answer(
-        self, request: Request, values: ReplyValues, end: int, *, wait: bool
-    ) -> Response | Parked:
-        """Answer a single send or a batch, which ends at `end` in the commit log."""
-        if not wait or (self._role.acks is None and not self._store.is_sync):
+    def respond_when_confirmed(self, request: Request, stored: StoredSend) -> Response | Parked:
+        """Return the response to a single send or a batch, or park it until it is confirmed."""
+        if not stored.wait or (self._role.acks is None and not self._store.is_sync):
             self._counts.memory += 1
-            return Response(frame=SendReply(self._suffix("memory"), values))
-
-        def answer(outcome: AckOutcome, suffix: SendSuffix, _: slice) -> None:
-            reply = SendReply(suffix, values)
-            if outcome is OK:
-                request.answer(Response(frame=reply))
-            else:
-                request.answer(Response(outcome, REMARKS[outcome], reply.ext()))
-
-        request.command.body = b""  # the commit log has the body, so free it during the wait
-        self._when_known((end,), answer)
+            return Response(frame=SendReply(self._build_suffix("memory"), stored.reply))
+        request.command.body = b""  # The commit log has the body, so it is freed for the wait.
+        respond = partial(self._respond_to_send, request, stored)
+        self._role.when_each_confirmed((stored.log_end,), respond)
         return PARKED
 
-    def answer_burst(
-        self, burst: Burst, serialize: Serialize, columns: Columns, ends: Sequence[int]
+    def _respond_to_send(
+        self, request: Request, stored: StoredSend, outcome: AckOutcome, _count: int
     ) -> None:
-        """Answer each send of a burst as `answer` does."""
+        """`Acks` calls this in a pair, and the flusher on a single broker."""
+        if outcome is OK:
+            reply = SendReply(self._count_confirmed(1), stored.reply)
+            request.answer(Response(frame=reply))
+        else:
+            self._counts.fail(outcome, 1)
+            reply = SendReply(self._build_late_suffix(stored.log_end), stored.reply)
+            request.answer(Response(outcome, REMARKS[outcome], reply.ext()))
 
-        def answer(outcome: AckOutcome, suffix: SendSuffix, part: slice) -> None:
-            some = tuple([column[part] for column in columns])
-            if outcome is OK:
-                frames = encode_replies(reply_form(serialize, suffix), self._id_prefix, some)
-            else:
-                sample = Command(outcome, remark=REMARKS[outcome], serialize=serialize)
-                frames = encode_doubts(sample, suffix, self._id_prefix, some)
-            burst.answer(outcome, frames)
+    def respond_to_burst_when_confirmed(self, stored: StoredBurst) -> None:
+        """Respond to each send of a burst as soon as it is confirmed, which may be now."""
+        self._role.when_each_confirmed(stored.log_ends, partial(self._respond_to_burst, stored))
 
-        self._when_known(ends, answer)
+    def _respond_to_burst(self, stored: StoredBurst, outcome: AckOutcome, count: int) -> None:
+        """Respond to the next `count` sends of a burst, which have the same outcome."""
+        begin = stored.responded
+        end = begin + count
+        stored.responded = end
+        if outcome is OK:
+            template = reply_form(stored.serialize, self._count_confirmed(count))
+            frames = encode_replies(template, self._id_prefix, stored.reply_columns(begin, end))
+            stored.burst.answer(outcome, frames)
+            return
+        self._counts.fail(outcome, count)
+        for index in range(begin, end):  # Some of them may be on this disk, and others not.
+            sample = Command(outcome, remark=REMARKS[outcome], serialize=stored.serialize)
+            suffix = self._build_late_suffix(stored.log_ends[index])
+            columns = stored.reply_columns(index, index + 1)
+            stored.burst.answer(outcome, encode_doubts(sample, suffix, self._id_prefix, columns))
 
-    def _when_known(self, ends: Sequence[int], answer: Answer) -> None:
-        """Call `answer`, in their order, for the sends that end at `ends`."""
-        store, answered = self._store, 0
+    def _count_confirmed(self, count: int) -> SendSuffix:
+        """Count confirmed sends, and return the fields that state their durability."""
+        durability = self._role.durability
+        self._counts.add(durability, count)
+        return self._build_suffix(durability)
 
-        def done(outcome: AckOutcome, count: int) -> None:
-            nonlocal answered
-            first, answered = answered, answered + count
-            if outcome is OK:
-                durability = self._role.durability
-                self._counts.add(durability, count)
-                answer(outcome, self._suffix(durability), slice(first, answered))
-                return
-            self._counts.fail(outcome, count)
-            for n in range(first, answered):
-                durability = "disk" if store.is_sync and store.own_end >= ends[n] else "memory"
-                answer(outcome, self._suffix(durability), slice(n, n + 1))
+    def _build_late_suffix(self, log_end: int) -> SendSuffix:
+        """Return the fields for a send that timed out, which state what this copy has of it."""
+        is_on_disk = self._store.is_sync and self._store.own_end >= log_end
+        return self._build_suffix("disk" if is_on_disk else "memory")
 
-        self._role.when_each_confirmed(ends, done)
-
-    def _suffix(self, durability: str) -> SendSuffix:
+    def _build_suffix(self, durability: str) -> SendSuffix:
         acks = self._role.acks
-        return self._suffix_of(durability, "" if acks is None else str(acks.epoch_counter))
+        epoch = "" if acks is None else str(acks.epoch_counter)
+        return self._cached_suffix(durability, epoch)

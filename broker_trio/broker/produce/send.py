@@ -1,15 +1,14 @@
-"""Checks, stores and answers SEND_MESSAGE (10), SEND_MESSAGE_V2 (310), SEND_BATCH_MESSAGE (320).
+"""Checks and appends SEND_MESSAGE (10), SEND_MESSAGE_V2 (310) and SEND_BATCH_MESSAGE (320).
 
 The order of the checks decides which refusal a client gets. Facts about the topic are cached in a
 `SendTarget`, so a send to a known topic costs one dict look-up. A *plain* message has no property
-that the broker acts on, and is stored as sent. The others are rewritten (delay, retry) or diverted
-to a system topic (timers, transactions).
+that the broker acts on, and is stored as it was sent. The others are rewritten (delays, retries),
+or diverted to a system topic (timers, transactions).
 
-A single send, a batch and a burst (`burst.py`) share `Admission` and `SendReceipts`.
+Single sends, batches and bursts (`burst.py`) share `Admission` and `SendReceipts`.
 """
 
-from collections.abc import Callable, Sequence
-from functools import partial
+from collections.abc import Callable
 from operator import sub
 from typing import Final, NamedTuple, final
 
@@ -21,7 +20,7 @@ from broker_trio.broker.produce.admission import Admission, SendTarget
 from broker_trio.broker.produce.delays import to_schedule
 from broker_trio.broker.produce.diversion import Diversion
 from broker_trio.broker.produce.properties import NO_DELAYED_HALF, Scanned, Scanner, checked
-from broker_trio.broker.produce.receipts import SendReceipts
+from broker_trio.broker.produce.receipts import SendReceipts, StoredBurst, StoredSend
 from broker_trio.broker.produce.send_back import Retry
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.topics import BrokerTopics
@@ -49,24 +48,41 @@ from broker_trio.wire.headers.base import from_ext
 from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
 from broker_trio.wire.records.batch import BatchItem, decode_batch, encode_batch
 from broker_trio.wire.records.burst_records import MessageRun
-from broker_trio.wire.records.properties import parse_properties
 from broker_trio.wire.sends.burst import Cut
 from broker_trio.wire.sends.reply import ReplyValues
 
+SEND_HEADERS: Final[dict[RequestCode, type[SendMessageRequestHeader]]] = {
+    RequestCode.SEND_MESSAGE: SendMessageRequestHeader,
+    RequestCode.SEND_MESSAGE_V2: SendMessageV2RequestHeader,
+    RequestCode.SEND_BATCH_MESSAGE: SendMessageV2RequestHeader,
+}
+SEND_CODES: Final = frozenset(map(int, SEND_HEADERS))
 BATCH_TOPIC_BYTES_MAX: Final = 127
+IPV6_HOST_BYTES: Final = 20
 KEPT_FLAGS: Final = 0x70F & ~0xC
-"""The bits of a sender's sysFlag that are kept: compression and multi-tags, not the IPv6 bits."""
-
-Stored = tuple[ReplyValues, Sequence[int], int, bool]
-"""Of a send: its reply, the sizes of its records, their end in the log, and whether it waits."""
+"""These bits of a sender's sysFlag are kept: compression and multi-tags, but not the IPv6 bits."""
 
 
-class Plain(NamedTuple):
-    """The fields that all messages of one form (`burst.py`) share."""
+class BornHost(msgspec.Struct, frozen=True, gc=False):
+    """The address of a sender, as a record holds it."""
+
+    address: bytes
+    sys_flag: int  # It has the IPv6 bit of sysFlag, or is 0.
+
+
+class BurstHeader(NamedTuple):
+    """The fields that all sends of one header template (`burst.py`) share."""
 
     target: SendTarget
     flag: int
-    sys_flag: int  # as stored, except for the IPv6 bits
+    sys_flag: int  # It is stored like this, except for the IPv6 bits.
+
+
+class RewrittenBatch(NamedTuple):
+    """The body of a batch whose items have their properties as they are stored."""
+
+    body: bytes
+    wait: bool  # It is False if any item has WAIT=false.
 
 
 @final
@@ -84,43 +100,56 @@ class Send:
         config: BrokerConfig,
         role: BrokerRole,
     ) -> None:
-        self._store, self._admission, self._topics = store, admission, topics
-        self._retry, self._stats, self._entropy = retry, stats, entropy
-        self._targets: dict[str, SendTarget] = {}
-        self.on_forget: list[Callable[[], None]] = []
-        self.diversions: dict[str, Diversion] = {}  # by system topic
-        self._hosts: dict[int, tuple[bytes, int]] = {}
-        self.id_prefix = store.store_host.hex().upper()
-        self._id_bytes = self.id_prefix.encode()
+        self._store = store
+        self._admission = admission
+        self._topics = topics
+        self._retry = retry
+        self._stats = stats
+        self._entropy = entropy
+        self._targets: dict[str, SendTarget] = {}  # The key is the topic.
+        self._born_hosts: dict[int, BornHost] = {}  # The key is the session's id.
+        self.on_targets_dropped: list[Callable[[], None]] = []
+        self.diversions: dict[str, Diversion] = {}  # The key is the system topic.
+        self._id_prefix = store.store_host.hex().upper()
+        self._id_prefix_bytes = self._id_prefix.encode()
         trace = "true" if config.trace_on else "false"
         self._receipts = SendReceipts(role, store, stats.receipts, config.region_id, trace)
         self._scanner = Scanner(entropy, config.region_id, trace, config.cluster_name)
-        topics.on_change.append(self._forget)
+        topics.on_change.append(self._drop_targets)
 
     def routes(self) -> tuple[Route[SendMessageRequestHeader], ...]:
-        note = "inner batches 13"
-        kinds: dict[RequestCode, type[SendMessageRequestHeader]] = {
-            RequestCode.SEND_MESSAGE: SendMessageRequestHeader,
-            RequestCode.SEND_MESSAGE_V2: SendMessageV2RequestHeader,
-            RequestCode.SEND_BATCH_MESSAGE: SendMessageV2RequestHeader,
-        }
-        route = partial(Route, support="partial", note=note, processor="send")
-        return tuple(route(*kind, self._handle, send_message, "sends") for kind in kinds.items())
+        return tuple(
+            Route(
+                code,
+                header,
+                self.handle_send,
+                send_message,
+                "sends",
+                support="partial",
+                note="inner batches 13",
+                processor="send",
+            )
+            for code, header in SEND_HEADERS.items()
+        )
 
     def session_closed(self, session: Session) -> None:
         """Forget what was cached for this connection."""
-        self._hosts.pop(session.id, None)
+        self._born_hosts.pop(session.id, None)
 
-    def _forget(self, changed: list[TopicConfig]) -> None:
+    def _drop_targets(self, changed: list[TopicConfig]) -> None:
         for config in changed:
             self._targets.pop(config.topic_name, None)
-        for forget in self.on_forget:
-            forget()
+        for hook in self.on_targets_dropped:
+            hook()
 
-    def _handle(self, request: Request, header: SendMessageRequestHeader) -> Response | Parked:
+    # -- a single send or a batch -----------------------------------------------------------------
+
+    def handle_send(self, request: Request, header: SendMessageRequestHeader) -> Response | Parked:
+        """Check a send, append it, and respond now or when it is confirmed. Raises `Refused`."""
         body = request.command.body
+        session = request.session
         topic = header.topic
-        target = self._targets.get(topic) or self._resolve(topic, header)
+        target = self._targets.get(topic) or self._resolve_target(topic, header)
         account = "" if request.caller is None else request.caller.name
         appender = self._admission.admit(target, 1, len(body), 1, account)
         queue_id = header.queue_id
@@ -132,41 +161,31 @@ class Send:
             )
         if queue_id < 0:
             queue_id = self._entropy.randrange(max(1, target.write_queues))
-        host = self.host_of(request.session)
+        born_host = self._born_hosts.get(session.id) or self._cache_born_host(session)
         draft = Draft(
-            topic,
-            queue_id,
-            body,
-            b"",
-            header.flag,
-            header.sys_flag & KEPT_FLAGS | host[1],
-            header.born_timestamp,
-            host[0],
-            0,
+            topic=topic,
+            queue_id=queue_id,
+            body=body,
+            properties=b"",
+            flag=header.flag,
+            sys_flag=header.sys_flag & KEPT_FLAGS | born_host.sys_flag,
+            born_timestamp_ms=header.born_timestamp,
+            born_host=born_host.address,
+            tags_code=0,
             reconsume_times=header.reconsume_times or 0,
         )
         if header.sys_flag & SysFlag.TRANSACTION_MASK:
-            self._check_half(header)
+            self._require_half_message(header)
         if header.batch:
             stored = self._append_batch(target, draft, appender)
         else:
-            stored = self._append_one(request, target, draft, header, appender)
-        values, sizes, end, wait = stored
-        self._admission.stored(target, account, sizes)
-        return self._receipts.answer(request, values, end, wait=wait)
+            stored = self._append_message(request, target, draft, header, appender)
+        self._admission.count_stored(target, account, stored.sizes)
+        return self._receipts.respond_when_confirmed(request, stored)
 
-    def _check_half(self, header: SendMessageRequestHeader) -> None:
-        """Refuse transaction bits on anything but a half message, since it would be delivered."""
-        scanned = self._scanner.scan((header.properties or "").encode())
-        if header.batch or scanned.diverted_to != TRANS_HALF_TOPIC:
-            raise self._admission.forbidden(
-                f"sysFlag {header.sys_flag} marks a transaction, which needs a single message "
-                "with TRAN_MSG=true"
-            )
-
-    def _resolve(self, topic: str, header: SendMessageRequestHeader) -> SendTarget:
-        """Check and cache a topic at the first send since it changed; create it if allowed."""
-        self._admission.admit(None, 1, 0)  # a replica that may not write makes no topic either
+    def _resolve_target(self, topic: str, header: SendMessageRequestHeader) -> SendTarget:
+        """Check and cache a topic at the first send since it changed. Create it if allowed."""
+        self._admission.admit(None, 1, 0)  # A replica that may not write creates no topic either.
         try:
             check_topic(topic)
         except ValueError as error:
@@ -182,113 +201,28 @@ class Send:
         elif config is None:
             queues = header.default_topic_queue_nums
             config = self._topics.create_for_send(topic, header.default_topic, queues)
-        target = self._targets[topic] = SendTarget(config, self._stats.topic(topic))
+        target = SendTarget(config, self._stats.topic(topic))
+        self._targets[topic] = target
         return target
 
-    def host_of(self, session: Session) -> tuple[bytes, int]:
-        """The sender's address in stored form, and its IPv6 bit for sysFlag."""
-        return self._hosts.get(session.id) or self._remember(session)
+    def _cache_born_host(self, session: Session) -> BornHost:
+        address = encode_host(session.peer_address)
+        sys_flag = SysFlag.BORNHOST_V6 if len(address) == IPV6_HOST_BYTES else 0
+        born_host = BornHost(address, sys_flag)
+        self._born_hosts[session.id] = born_host
+        return born_host
 
-    def _remember(self, session: Session) -> tuple[bytes, int]:
-        host = encode_host(session.peer_address)
-        pair = self._hosts[session.id] = (host, SysFlag.BORNHOST_V6 if len(host) == 20 else 0)
-        return pair
-
-    # -- bursts -----------------------------------------------------------------------------------
-
-    def plain_of(self, command: Command) -> Plain | None:
-        """The fields that all sends like this one share; None if it is special or refused."""
-        try:
-            header = from_ext(command.ext, SendMessageV2RequestHeader)
-        except msgspec.ValidationError:
-            return None
-        target = self._targets.get(header.topic)
-        if (
-            target is None  # only a request without a form looks up or creates a topic
-            or target.is_retry
-            or target.needs_keys
-            or header.batch
-            or header.reconsume_times
-            or header.sys_flag & SysFlag.TRANSACTION_MASK
-            or self._scanner.scan_run([(header.properties or "").encode()]) is None
-        ):
-            return None
-        return Plain(target, header.flag, header.sys_flag & KEPT_FLAGS)
-
-    def append_burst(self, session: Session, account: str, plain: Plain, cut: Cut) -> Burst | None:
-        """Store a burst. Changes nothing if it raises `Refused`, or gives None for an unusual send.
-
-        The refusal is not counted, because each send is then handled and counted singly.
-        """
-        target, count = plain.target, len(cut.bodies)
-        scanned = self._scanner.scan_run(cut.properties)
-        if scanned is None or max(cut.queue_ids) >= target.queue_id_max:
-            return None
-        stored, tags_codes, uniq_keys = scanned
-        host, host_flag = self.host_of(session)
-        run = MessageRun(
-            target.config.topic_name, cut.queue_ids, (plain.flag,) * count,
-            plain.sys_flag | host_flag, cut.born_timestamps_ms, host, cut.bodies, stored,
-            tags_codes,
-        )  # fmt: skip
-        appender = self._admission.admit(target, count, max(map(len, cut.bodies)), 0, account)
-        bounds, queue_offsets = appender.append_run(run)
-        begins, ends = bounds[:-1], bounds[1:]
-        self._admission.stored(target, account, list(map(sub, ends, begins)))
-        burst, command = Burst(RequestCode.SEND_MESSAGE_V2, count, cut.size), cut.form.command
-        columns = cut.opaques, begins, cut.queue_ids, queue_offsets, uniq_keys
-        self._receipts.answer_burst(burst, command.serialize, columns, ends)
-        return burst
-
-    # -- one request ------------------------------------------------------------------------------
-
-    def _append_one(
-        self,
-        request: Request,
-        target: SendTarget,
-        draft: Draft,
-        header: SendMessageRequestHeader,
-        appender: Appender,
-    ) -> Stored:
-        if not draft.body:  # clients would hand their users a null
-            raise Refused(ResponseCode.MESSAGE_ILLEGAL, "the message has no body")
-        scanned = self._scan(target, (header.properties or "").encode())
-        draft.properties, draft.tags_code = scanned.stored, scanned.tags_code
-        asked = draft.queue_id  # the answer names this queue even for a delayed message
-        if target.is_retry:
-            draft = self._retry.with_full_topic(request, draft)
-        if scanned.special or target.is_retry:
-            draft = self._special(draft, scanned, header)
-        handle = b""
-        if scanned.diverted_to:
-            diversion = self.diversions[scanned.diverted_to]
-            appended, handle = diversion.append(appender, draft, scanned.uniq_key)
-        else:
-            appended = appender.append(draft)
-        position, queue_offset, size, _, end = appended
-        if scanned.delay_level:
-            target.stats.note_delayed(size)
-        key = scanned.uniq_key.decode("utf-8", "replace")
-        values: ReplyValues = f"{self.id_prefix}{position:016X}", asked, queue_offset, key
-        return (*values, handle.decode()) if handle else values, (size,), end, scanned.wait
-
-    def _special(self, draft: Draft, scanned: Scanned, header: SendMessageRequestHeader) -> Draft:
-        """Rewrite a delayed message, or one that is sent to a retry topic."""
-        if scanned.diverted_to and not (draft.reconsume_times or is_retry(draft.topic)):
-            raise Refused(ResponseCode.MESSAGE_ILLEGAL, NO_DELAYED_HALF)
-        if is_retry(draft.topic):
-            draft = self._retry.redirect(
-                draft, parse_properties(draft.properties), header.max_reconsume_times
+    def _require_half_message(self, header: SendMessageRequestHeader) -> None:
+        """Refuse transaction bits on anything but a half message, since it would be delivered."""
+        scanned = self._scanner.scan((header.properties or "").encode())
+        if header.batch or scanned.diverted_to != TRANS_HALF_TOPIC:
+            raise self._admission.forbidden(
+                f"sysFlag {header.sys_flag} marks a transaction, which needs a single message "
+                "with TRAN_MSG=true"
             )
-        if scanned.diverted_to == TRANS_HALF_TOPIC or is_dlq(draft.topic):
-            scanned.diverted_to = ""  # a retry still has the properties of its first send
-        level = scanned.delay_level if not is_dlq(draft.topic) else 0
-        return (
-            to_schedule(draft, level, self._store.queues.delay_levels.seconds) if level else draft
-        )
 
-    def _scan(self, target: SendTarget, raw: bytes) -> Scanned:
-        """Scan the properties. Raises `Refused` if they cannot be stored."""
+    def _scan_properties(self, target: SendTarget, raw: bytes) -> Scanned:
+        """Scan the properties of one message. Raises `Refused` if they cannot be stored."""
         scanned = self._scanner.scan(raw)
         if scanned.refusal is not None:
             raise scanned.refusal
@@ -299,38 +233,184 @@ class Send:
             )
         return scanned
 
-    def _append_batch(self, target: SendTarget, draft: Draft, appender: Appender) -> Stored:
+    # -- a single message -------------------------------------------------------------------------
+
+    def _append_message(
+        self,
+        request: Request,
+        target: SendTarget,
+        draft: Draft,
+        header: SendMessageRequestHeader,
+        appender: Appender,
+    ) -> StoredSend:
+        if not draft.body:  # Clients would hand their users a null.
+            raise Refused(ResponseCode.MESSAGE_ILLEGAL, "the message has no body")
+        scanned = self._scan_properties(target, (header.properties or "").encode())
+        draft.properties = scanned.stored
+        draft.tags_code = scanned.tags_code
+        queue_id = draft.queue_id  # The response names this queue even for a delayed message.
+        if target.is_retry:
+            draft = self._rewrite_retry(request, draft, scanned, header.max_reconsume_times)
+        elif scanned.delay_level:
+            draft = self._rewrite_delayed(draft, scanned)
+        recall_handle = b""
+        if scanned.diverted_to:
+            diversion = self.diversions[scanned.diverted_to]
+            appended, recall_handle = diversion.append(appender, draft, scanned.uniq_key)
+        else:
+            appended = appender.append(draft)
+        if scanned.delay_level:
+            target.stats.note_delayed(appended.size)
+        message_id = f"{self._id_prefix}{appended.physical_offset:016X}"
+        uniq_key = scanned.uniq_key.decode("utf-8", "replace")
+        reply: ReplyValues = (message_id, queue_id, appended.queue_offset, uniq_key)
+        if recall_handle:
+            reply += (recall_handle.decode(),)
+        return StoredSend(
+            reply=reply,
+            sizes=(appended.size,),
+            log_end=appended.next_physical_offset,
+            wait=scanned.wait,
+        )
+
+    def _rewrite_retry(
+        self, request: Request, draft: Draft, scanned: Scanned, reconsume_max: int | None
+    ) -> Draft:
+        """Rewrite a message for a retry topic, which may become a dead letter or be delayed."""
+        properties = self._scanner.parse_stored(scanned)
+        draft = self._retry.qualify_retry_topic(request, draft, properties)
+        draft = self._retry.redirect(draft, properties, reconsume_max)
+        return self._apply_delay_level(draft, scanned, properties)
+
+    def _rewrite_delayed(self, draft: Draft, scanned: Scanned) -> Draft:
+        """Rewrite a message that has a delay level, and is not for a retry topic."""
+        if scanned.diverted_to and not draft.reconsume_times:
+            raise Refused(ResponseCode.MESSAGE_ILLEGAL, NO_DELAYED_HALF)
+        return self._apply_delay_level(draft, scanned, self._scanner.parse_stored(scanned))
+
+    def _apply_delay_level(
+        self, draft: Draft, scanned: Scanned, properties: dict[str, str]
+    ) -> Draft:
+        """Address the draft to its delay level, if it has one and is no dead letter.
+
+        A retry still has the properties of its first send. They must not make it a half message
+        again, nor a dead letter a timer, so this also corrects `scanned.diverted_to`.
+        """
+        is_dead_letter = is_dlq(draft.topic)
+        if is_dead_letter or scanned.diverted_to == TRANS_HALF_TOPIC:
+            scanned.diverted_to = ""
+        if is_dead_letter or not scanned.delay_level:
+            return draft
+        levels_s = self._store.queues.delay_levels.seconds
+        return to_schedule(draft, scanned.delay_level, levels_s, properties)
+
+    # -- a batch ----------------------------------------------------------------------------------
+
+    def _append_batch(self, target: SendTarget, draft: Draft, appender: Appender) -> StoredSend:
         """Append all messages of a batch at consecutive offsets of one queue, or none of them."""
-        if remark := _bars_batches(target):
-            raise Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
+        _check_takes_batches(target)
         added = None if target.needs_keys else self._scanner.added_to_batch(draft.body)
-        wait = True
         if added is None:
-            draft.body, wait = self._rewritten(target, draft.body)
+            rewritten = self._rewrite_batch(target, draft.body)
+            draft.body = rewritten.body
+            wait = rewritten.wait
         else:
             draft.properties = added
+            wait = True
         batch = appender.append_batch(draft)
-        values = message_ids(self._id_bytes, batch.units), draft.queue_id, batch.head.queue_offset
-        return values, batch.sizes(), batch.end, wait
+        ids = message_ids(self._id_prefix_bytes, batch.units)
+        return StoredSend(
+            reply=(ids, draft.queue_id, batch.head.queue_offset),
+            sizes=batch.sizes(),
+            log_end=batch.end,
+            wait=wait,
+        )
 
-    def _rewritten(self, target: SendTarget, body: bytes) -> tuple[bytes, bool]:
-        """A batch with its properties as they are stored, and whether its answer waits."""
-        items, wait = [], True
+    def _rewrite_batch(self, target: SendTarget, body: bytes) -> RewrittenBatch:
+        """Scan each item of a batch whose items are not all plain. Raises `Refused`."""
+        items = []
+        wait = True
         for item in decode_batch(body):
-            one = self._scan(target, item.properties)
-            if one.special or one.diverted_to:
+            scanned = self._scan_properties(target, item.properties)
+            if scanned.delay_level or scanned.diverted_to:
                 remark = "a batch takes no delayed messages and no transactions"
                 raise Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
-            items.append(BatchItem(item.flag, item.body, one.stored))
-            wait = wait and one.wait
+            items.append(BatchItem(item.flag, item.body, scanned.stored))
+            wait = wait and scanned.wait
         if not items:
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, "the batch is empty")
-        return encode_batch(items), wait
+        return RewrittenBatch(encode_batch(items), wait)
+
+    # -- a burst ----------------------------------------------------------------------------------
+
+    def read_burst_header(self, command: Command) -> BurstHeader | None:
+        """Return what all sends like this one share, or None if they cannot be in a burst."""
+        try:
+            header = from_ext(command.ext, SendMessageV2RequestHeader)
+        except msgspec.ValidationError:
+            return None
+        target = self._targets.get(header.topic)
+        if (
+            target is None  # Only `handle_send` looks up or creates a topic.
+            or target.is_retry
+            or target.needs_keys
+            or header.batch
+            or header.reconsume_times
+            or header.sys_flag & SysFlag.TRANSACTION_MASK
+            or self._scanner.scan_run([(header.properties or "").encode()]) is None
+        ):
+            return None
+        return BurstHeader(target, header.flag, header.sys_flag & KEPT_FLAGS)
+
+    def append_burst(
+        self, session: Session, account: str, header: BurstHeader, frames: Cut
+    ) -> Burst | None:
+        """Append the sends of a burst. Return None if one is unusual. Raises `Refused`.
+
+        In both of these cases nothing has changed. The refusal is not counted, because each send
+        is then handled and counted on its own.
+        """
+        target = header.target
+        count = len(frames.bodies)
+        properties = self._scanner.scan_run(frames.properties)
+        if properties is None or max(frames.queue_ids) >= target.queue_id_max:
+            return None
+        born_host = self._born_hosts.get(session.id) or self._cache_born_host(session)
+        messages = MessageRun(
+            topic=target.config.topic_name,
+            queue_ids=frames.queue_ids,
+            flags=(header.flag,) * count,
+            sys_flag=header.sys_flag | born_host.sys_flag,
+            born_timestamps_ms=frames.born_timestamps_ms,
+            born_host=born_host.address,
+            bodies=frames.bodies,
+            properties=properties.stored,
+            tags_codes=properties.tags_codes,
+        )
+        largest_body = max(map(len, frames.bodies))
+        appender = self._admission.admit(target, count, largest_body, 0, account)
+        appended = appender.append_run(messages)
+        log_offsets = appended.bounds[:-1]
+        log_ends = appended.bounds[1:]
+        self._admission.count_stored(target, account, list(map(sub, log_ends, log_offsets)))
+        burst = Burst(RequestCode.SEND_MESSAGE_V2, count, frames.size)
+        stored = StoredBurst(
+            burst=burst,
+            serialize=frames.form.command.serialize,
+            opaques=frames.opaques,
+            log_offsets=log_offsets,
+            log_ends=log_ends,
+            queue_ids=frames.queue_ids,
+            queue_offsets=appended.queue_offsets,
+            uniq_keys=properties.uniq_keys,
+        )
+        self._receipts.respond_to_burst_when_confirmed(stored)
+        return burst
 
 
-def _bars_batches(target: SendTarget) -> str:
-    """Why the topic takes no batches; empty if it does."""
-    if len(topic := target.config.topic_name) > BATCH_TOPIC_BYTES_MAX or target.is_retry:
-        return f"no batches to topic {topic}"
-    is_inner = target.config.attributes.get("queue.type") == "BatchCQ"
-    return "inner batches (BatchCQ) are not supported" if is_inner else ""
+def _check_takes_batches(target: SendTarget) -> None:
+    topic = target.config.topic_name
+    if len(topic) > BATCH_TOPIC_BYTES_MAX or target.is_retry:
+        raise Refused(ResponseCode.MESSAGE_ILLEGAL, f"no batches to topic {topic}")
+    if target.config.attributes.get("queue.type") == "BatchCQ":
+        raise Refused(ResponseCode.MESSAGE_ILLEGAL, "inner batches (BatchCQ) are not supported")

@@ -55,27 +55,27 @@ from broker_trio.store.entry import Appended
 from broker_trio.store.store import Draft, Store
 from broker_trio.wire.access.rights import STORED_TOPIC, SUB, named, on_topic
 from broker_trio.wire.headers.send import ConsumerSendMsgBackRequestHeader
-from broker_trio.wire.records.properties import format_properties, parse_properties
+from broker_trio.wire.records.properties import format_properties
 from broker_trio.wire.records.record import decode_record
 
 log = structlog.get_logger()
 
-RECONSUME_TIMES_MAX: Final = 2**31 - 1  # the limit of the record's field, which a client may send
-FIRST_RETRY_LEVEL: Final = 3  # 10 s; each further attempt waits one level longer
-DELAY_OF_RETURNED: Final = "0"  # RocketMQ's DELAY in dead letters from CONSUMER_SEND_MSG_BACK
-DELAY_OF_SENT: Final = "-1"  # its DELAY in dead letters from a send to the retry topic
+RECONSUME_TIMES_MAX: Final = 2**31 - 1  # A client may send this limit of the record's field.
+FIRST_RETRY_LEVEL: Final = 3  # It is 10 s. Each further attempt waits one level longer.
+DELAY_OF_RETURNED: Final = "0"  # RocketMQ puts this DELAY into a dead letter that was sent back.
+DELAY_OF_SENT: Final = "-1"  # It puts this one into a dead letter sent to the retry topic.
 CAUSE_CHARS_MAX: Final = 200
 TIMER_TRACES: Final = (*TIMER_PROPERTIES, "TIMER_OUT_MS", "TIMER_ROLL_TIMES")
-MAX_TIMES_SINCE_VERSION: Final = 121  # V3_4_9; the maxReconsumeTimes of older clients is ignored
+MAX_TIMES_SINCE_VERSION: Final = 121  # Before this V3_4_9, maxReconsumeTimes is ignored.
 
 
 def retry_level(reconsume_times: int, wanted: int) -> int:
-    """The delay level of the next attempt: the one that the client wants, or longer each time."""
+    """Return the delay level that the client wants, or else one that grows with each attempt."""
     return wanted if wanted > 0 else FIRST_RETRY_LEVEL + reconsume_times
 
 
 def is_dead(reconsume_times: int, reconsume_max: int, wanted_level: int) -> bool:
-    """Whether a message that is sent back has used up its attempts, or its client gave up."""
+    """Return whether a message that is sent back has no attempts left, or its client gave up."""
     return wanted_level < 0 or reconsume_times >= reconsume_max
 
 
@@ -96,18 +96,29 @@ class Retry:
         entropy: Entropy,
         role: BrokerRole,
     ) -> None:
-        self._store, self._admission, self._topics = store, admission, topics
-        self._groups, self._locks, self._stats, self._entropy = groups, locks, stats, entropy
-        self._sessions, self._offsets, self._role = sessions, offsets, role
-        self.timers: Diversion | None = None  # they are built later
+        self._store = store
+        self._admission = admission
+        self._topics = topics
+        self._groups = groups
+        self._sessions = sessions
+        self._offsets = offsets
+        self._locks = locks
+        self._stats = stats
+        self._entropy = entropy
+        self._role = role
+        self.timers: Diversion | None = None  # The timers are built later.
         self.on_dead_letter: Callable[[str, MessageExt], None] = lambda _group, _message: None
 
     def routes(self) -> tuple[Route[Any], ...]:
-        return (
-            Route(RequestCode.CONSUMER_SEND_MSG_BACK, ConsumerSendMsgBackRequestHeader,
-                  self.send_back, named(SUB, group="group").then(STORED_TOPIC), "sends",
-                  processor="send"),
-        )  # fmt: skip
+        route = Route(
+            RequestCode.CONSUMER_SEND_MSG_BACK,
+            ConsumerSendMsgBackRequestHeader,
+            self.send_back,
+            named(SUB, group="group").then(STORED_TOPIC),
+            "sends",
+            processor="send",
+        )
+        return (route,)
 
     # -- a plain send to a retry topic -----------------------------------------------------------
 
@@ -123,22 +134,25 @@ class Retry:
             return self._topics.ensure_retry(group, config.retry_queue_nums)
         return self._topics.ensure_dlq(group)
 
-    def with_full_topic(self, request: Request, draft: Draft) -> Draft:
+    def qualify_retry_topic(
+        self, request: Request, draft: Draft, properties: dict[str, str]
+    ) -> Draft:
         """Return a message for a retry topic with the namespace in its RETRY_TOPIC.
 
-        Consumers and tools take it for a message of that topic. So this raises `Refused` unless
-        the sender may consume the topic.
+        `properties` are the draft's, parsed, and are changed in the same way. Consumers and tools
+        take the message for one of that topic, so this raises `Refused` unless the sender may
+        consume it.
         """
-        properties = parse_properties(draft.properties)
-        if (named := properties.get(PROPERTY_RETRY_TOPIC)) is None:
+        named_topic = properties.get(PROPERTY_RETRY_TOPIC)
+        if named_topic is None:
             return draft
         group = draft.topic.removeprefix(names.RETRY_PREFIX)
-        topic = names.full_topic(named, group, partial(self._consumes, group))
+        topic = names.full_topic(named_topic, group, partial(self._consumes, group))
         request.require(on_topic(SUB, topic))
-        if topic == named:
+        if topic == named_topic:
             return draft
-        kept = checked(format_properties({**properties, PROPERTY_RETRY_TOPIC: topic}))
-        return msgspec.structs.replace(draft, properties=kept)
+        properties[PROPERTY_RETRY_TOPIC] = topic
+        return msgspec.structs.replace(draft, properties=checked(format_properties(properties)))
 
     def _consumes(self, group: str, topic: str) -> bool:
         return bool(self._sessions.subscription(group, topic) or self._offsets.queues(group, topic))
@@ -148,8 +162,8 @@ class Retry:
     ) -> Draft:
         """Return a message for a retry topic unchanged, or as a dead letter without a delay.
 
-        `properties` are the draft's, decoded. Raises `Refused` 26 where the group is unknown, 13
-        where the dead letter's properties are too long.
+        `properties` are the draft's, parsed. Raises `Refused` with code 26 if the group is unknown,
+        and with 13 if the dead letter's properties are too long.
         """
         group = draft.topic.removeprefix(names.RETRY_PREFIX)
         config = self._groups.require(group)
@@ -160,9 +174,10 @@ class Retry:
             return draft
         dlq = self._topics.ensure_dlq(group)
         kept = checked(format_properties({**properties, PROPERTY_DELAY: DELAY_OF_SENT}))
-        first = properties.get(PROPERTY_RETRY_TOPIC, "")
-        counted = first if self._consumes(group, first) else draft.topic  # senders invent no label
-        self._stats.group_topic(group, counted).dead_letters += 1
+        # The topic becomes a label of a metric, so a sender must not be able to invent one.
+        first_topic = properties.get(PROPERTY_RETRY_TOPIC, "")
+        counted_topic = first_topic if self._consumes(group, first_topic) else draft.topic
+        self._stats.group_topic(group, counted_topic).dead_letters += 1
         return msgspec.structs.replace(draft, topic=dlq.topic_name, queue_id=0, properties=kept)
 
     # -- a message that is sent back -------------------------------------------------------------
@@ -170,7 +185,7 @@ class Retry:
     def send_back(
         self, request: Request, header: ConsumerSendMsgBackRequestHeader
     ) -> Response | Later:
-        """CONSUMER_SEND_MSG_BACK (36): check now; a task reads the original, maybe from disk."""
+        """Check the request now. A task then reads the original, which may be on the disk."""
         config = self._groups.require(header.group)
         self._admission.check_permission()
         if config.retry_queue_nums <= 0:
@@ -181,9 +196,9 @@ class Retry:
             and header.max_reconsume_times is not None
         ):
             reconsume_max = header.max_reconsume_times
-        return partial(self._send_back, request, header, config, reconsume_max)
+        return partial(self._store_copy, request, header, config, reconsume_max)
 
-    async def _send_back(
+    async def _store_copy(
         self,
         request: Request,
         header: ConsumerSendMsgBackRequestHeader,
@@ -201,16 +216,19 @@ class Retry:
         except RemoteProtocolError as error:
             raise Refused(ResponseCode.SYSTEM_ERROR, str(error)) from error
         dead = is_dead(message.reconsume_times, reconsume_max, header.delay_level)
-        draft = self._copy(message, self._target(config, dead=dead), header.cause)
+        target = self._ensure_target(config, dead=dead)
+        properties = _properties_of_copy(message, header.cause)
+        draft = self._copy_message(message, target, properties)
         if dead:
             appended = self._admission.admit(None, 1, _size_of(draft)).append(draft)
         else:
             level = retry_level(message.reconsume_times, header.delay_level)
-            appended = self._append_retry(draft, level, header.delay_ms)
+            appended = self._append_retry(draft, properties, level, header.delay_ms)
         self._store.write_out()
         stats = self._stats.group_topic(config.group_name, message.first_topic)
         stats.send_backs += 1
-        stats.dead_letters += dead
+        if dead:
+            stats.dead_letters += 1
         outcome = await self._role.confirmed(appended.next_physical_offset)
         if outcome is not AckOutcome.OK:
             raise Refused(ResponseCode.SYSTEM_ERROR, REMARKS[outcome])
@@ -218,19 +236,26 @@ class Retry:
             self.on_dead_letter(config.group_name, message)
         return Response()
 
-    def _append_retry(self, draft: Draft, level: int, delay_ms: int | None) -> Appended:
+    def _append_retry(
+        self, draft: Draft, properties: dict[str, str], level: int, delay_ms: int | None
+    ) -> Appended:
+        """Append a retry that waits in a delay level, or as a timer if no level has its delay."""
         appender = self._admission.admit(None, 1, _size_of(draft))
         levels_s = self._store.queues.delay_levels.seconds
         if delay_ms is not None and delay_ms / 1_000 in levels_s:
             level = levels_s.index(delay_ms // 1_000) + 1
         elif delay_ms is not None and self.timers is not None:
             try:
-                return self.timers.append(appender, _with_timer(draft, delay_ms), b"")[0]
-            except Refused as refusal:  # a limit of timers must not stall the consumer's queue
+                timer = _copy_with_timer(draft, properties, delay_ms)
+                appended, _recall_handle = self.timers.append(appender, timer, b"")
+            except Refused as refusal:  # A limit of timers must not stall the consumer's queue.
                 log.debug("retry.waits_in_level", delay_level=level, reason=refusal.remark)
-        return appender.append(to_schedule(draft, level, levels_s))
+            else:
+                return appended
+        return appender.append(to_schedule(draft, level, levels_s, properties))
 
-    def _target(self, config: SubscriptionGroupConfig, *, dead: bool) -> TopicConfig:
+    def _ensure_target(self, config: SubscriptionGroupConfig, *, dead: bool) -> TopicConfig:
+        """Return the group's dead-letter topic or its retry topic, and create it if needed."""
         if dead:
             return self._topics.ensure_dlq(config.group_name)
         topic = self._topics.ensure_retry(config.group_name, config.retry_queue_nums)
@@ -238,14 +263,9 @@ class Retry:
             raise self._admission.forbidden(f"the topic [{topic.topic_name}] is not writable")
         return topic
 
-    def _copy(self, message: MessageExt, target: TopicConfig, cause: str | None) -> Draft:
-        properties = dict(message.properties)
-        properties[PROPERTY_RETRY_TOPIC] = message.first_topic
-        properties.setdefault(PROPERTY_ORIGIN_MESSAGE_ID, message.offset_message_id)
-        properties[PROPERTY_DELAY] = DELAY_OF_RETURNED  # `to_schedule` sets the level of a retry
-        properties[PROPERTY_WAIT] = "false"
-        if cause:
-            properties[OUR_DLQ_CAUSE] = one_line(cause)
+    def _copy_message(
+        self, message: MessageExt, target: TopicConfig, properties: dict[str, str]
+    ) -> Draft:
         queue_id = self._entropy.randrange(max(1, target.write_queue_nums))
         draft = copy_of(message, target.topic_name, queue_id, properties)
         checked(draft.properties)
@@ -253,8 +273,19 @@ class Retry:
         return draft
 
 
+def _properties_of_copy(message: MessageExt, cause: str | None) -> dict[str, str]:
+    properties = dict(message.properties)
+    properties[PROPERTY_RETRY_TOPIC] = message.first_topic
+    properties.setdefault(PROPERTY_ORIGIN_MESSAGE_ID, message.offset_message_id)
+    properties[PROPERTY_DELAY] = DELAY_OF_RETURNED  # `to_schedule` sets the level of a retry.
+    properties[PROPERTY_WAIT] = "false"
+    if cause:
+        properties[OUR_DLQ_CAUSE] = one_line(cause)
+    return properties
+
+
 def _is_returned_letter(draft: Draft, properties: dict[str, str]) -> bool:
-    """Whether it comes from `dlq send-back`. A consumer that gives a message up sets a delay."""
+    """Return whether it comes from `dlq send-back`. A consumer's own retry would have a delay."""
     is_untried = draft.reconsume_times == 0 and PROPERTY_DELAY not in properties
     return is_untried and PROPERTY_RETRY_TOPIC in properties
 
@@ -263,9 +294,8 @@ def _size_of(draft: Draft) -> int:
     return len(draft.body) + len(draft.properties)
 
 
-def _with_timer(draft: Draft, delay_ms: int) -> Draft:
-    """A copy that asks for a timer, without what an earlier timer has left in its properties."""
-    properties = parse_properties(draft.properties)
+def _copy_with_timer(draft: Draft, properties: dict[str, str], delay_ms: int) -> Draft:
+    """Return a copy that asks for a timer, without the properties that an earlier timer left."""
     kept = {name: text for name, text in properties.items() if name not in TIMER_TRACES}
     kept[PROPERTY_TIMER_DELAY_MS] = str(delay_ms)
     return msgspec.structs.replace(draft, properties=checked(format_properties(kept)))

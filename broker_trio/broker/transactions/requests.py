@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple, final
 
 import trio
 
-from broker_trio.broker.pair.acks import REMARKS
+from broker_trio.broker.pair.acks import REMARKS, MustForward
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.transactions import records
 from broker_trio.broker.transactions.history import TransactionFate, TransactionHistory
@@ -27,7 +27,6 @@ from broker_trio.model.hosts import decode_message_id
 from broker_trio.model.message import PROPERTY_REAL_TOPIC, MessageExt, SysFlag
 from broker_trio.remoting.dispatch import (
     PARKED,
-    Diverted,
     Parked,
     Request,
     Response,
@@ -153,7 +152,7 @@ class TransactionRequests:
         try:
             self._role.check_write(1, 0)
         except Refused as refusal:
-            if isinstance(refusal, Diverted) or refusal.code != ResponseCode.NO_PERMISSION:
+            if isinstance(refusal, MustForward) or refusal.code != ResponseCode.NO_PERMISSION:
                 raise
             raise Refused(ResponseCode.SLAVE_NOT_AVAILABLE, refusal.remark) from refusal
 
@@ -333,8 +332,8 @@ class TransactionRequests:
         waiting.request.require(on_topic(action, half.properties[PROPERTY_REAL_TOPIC]))
         try:
             await waiting.work(half)
-        except Diverted as diverted:
-            return diverted.take(waiting.request)
+        except MustForward:
+            return self._role.queue_for_forwarding(waiting.request)
         return self._answer(waiting.request)
 
     def _finish(self, result: Response | Parked) -> None:
@@ -350,9 +349,9 @@ class TransactionRequests:
         """Pass on or refuse the waiting requests, unless this broker may write again."""
         try:
             self._check_role()
-        except Diverted as diverted:
+        except MustForward:
             while self._waiting:
-                self._finish(diverted.take(self._waiting[0].request))
+                self._finish(self._role.queue_for_forwarding(self._waiting[0].request))
         except Refused as refusal:
             while self._waiting:
                 self._finish(answer_to(refusal))

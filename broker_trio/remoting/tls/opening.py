@@ -12,7 +12,7 @@ import trio
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.remoting.client import TLS_ONLY
-from broker_trio.remoting.connection import Connection, encode_answer
+from broker_trio.remoting.connection import Connection, encode_response
 from broker_trio.remoting.dispatch import Response
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.tls.seam import HELLO
@@ -84,7 +84,7 @@ async def _read_header(stream: trio.abc.Stream, data: bytes) -> Command | None:
 
 async def _refuse(stream: trio.abc.Stream, request: Command | None, remark: str) -> None:
     if request is not None and not request.is_oneway:
-        _, parts = encode_answer(request, Response(ResponseCode.NO_PERMISSION, remark))
+        parts = encode_response(request, Response(ResponseCode.NO_PERMISSION, remark)).parts
         await stream.send_all(b"".join(parts))
         await _linger(stream)
 

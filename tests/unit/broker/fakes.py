@@ -21,7 +21,7 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.connection import Connection
 from broker_trio.remoting.dispatch import Dispatcher, Parked, Request, Response
 from broker_trio.remoting.limits import RemotingLimits
-from broker_trio.remoting.outgoing import BatchHooks, Outgoing
+from broker_trio.remoting.outgoing import Outgoing
 from broker_trio.remoting.stats import RemotingStats
 from broker_trio.sim.clock import ManualClock, SimClock
 from broker_trio.sim.disk import SimDisk
@@ -205,18 +205,18 @@ class Producer:
         self._store = broker.store
         self.attempts = []  # the result of each attempt to take a burst
         dispatcher = broker.dispatcher
+        take_burst = dispatcher.take_burst
 
-        def recorded(take):
-            def attempt(*asked):
-                self.attempts.append(take(*asked))
-                return self.attempts[-1]
+        def record_attempt(*arguments):
+            self.attempts.append(take_burst(*arguments))
+            return self.attempts[-1]
 
-            return attempt if bursts else None
-
-        dispatcher.take_after = {code: recorded(one) for code, one in dispatcher.take_after.items()}
+        dispatcher.take_burst = record_attempt
+        if not bursts:
+            dispatcher.burst_codes = frozenset()
         self._connection = Connection(
             1, trio.testing.MemorySendStream(), "10.9.9.9:4000", broker.dispatcher,
-            RemotingLimits(), self.stats, Outgoing(BatchHooks()), lambda: None,
+            RemotingLimits(), self.stats, Outgoing(Dispatcher(())), lambda: None,
         )  # fmt: skip
 
     def send(self, data: bytes) -> None:
@@ -224,7 +224,7 @@ class Producer:
         self._connection._frames.receive_data(data)
         self._connection._is_one_by_one = False
         try:
-            while self._connection._feed():
+            while self._connection._handle_frames():
                 pass
         finally:
             self._store.write_out()

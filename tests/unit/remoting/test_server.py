@@ -13,7 +13,6 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import PARKED, Dispatcher, Response, Route
 from broker_trio.remoting.limits import RemotingLimits
-from broker_trio.remoting.outgoing import BatchHooks
 from broker_trio.remoting.server import RemotingServer
 from broker_trio.wire.access.rights import ANY_ACCOUNT
 from broker_trio.wire.frames.command import ONEWAY, RESPONSE, Command, Serialize
@@ -58,14 +57,15 @@ class EchoHeader(Header, frozen=True, kw_only=True):
     n: I32
 
 
-class Program:
+class Program(Dispatcher):
     """Handlers of every kind, and a record of what happened in which order."""
 
     def __init__(self):
+        super().__init__(self.list_routes())
         self.log = []
         self.parked = []
 
-    def routes(self):
+    def list_routes(self):
         kinds = (
             (RequestCode.SEND_MESSAGE, EchoHeader, self.echo),
             (RequestCode.PULL_MESSAGE, None, self.park),
@@ -101,11 +101,12 @@ class Program:
     def refuse(self, request, header):
         raise Refused(ResponseCode.NO_PERMISSION, "no", {"why": "test"})
 
-    def is_batch_due(self):
+    def has_unwritten(self):
         return bool(self.log) and self.log[-1] != "batch"
 
-    def batch_done(self):
+    def finish_iteration(self, outgoing):
         self.log.append("batch")
+        outgoing.send_responses()
 
 
 class Bench:
@@ -116,9 +117,8 @@ class Bench:
         self.closed = []
         self.server = RemotingServer(
             self.network,
-            Dispatcher(self.program.routes()),
+            self.program,
             limits or RemotingLimits(),
-            batch=BatchHooks(self.program.is_batch_due, self.program.batch_done),
             on_close=lambda session: self.closed.append(session.id),
         )
 
@@ -146,7 +146,7 @@ def ask(n, opaque=None, **more):
 
 
 async def test_frames_of_one_read_are_one_batch_in_order(peer, bench):
-    """Three pipelined requests are handled in order, then batch_done, then one send answers."""
+    """Three pipelined requests are handled in order, then written, then one send answers."""
     await peer.send(ask(1), ask(2), ask(3))
     answers = [await peer.next() for _ in range(3)]
     assert bench.program.log == [1, 2, 3, "batch"]

@@ -76,7 +76,7 @@ class Master:
 
     # -- events of this broker --------------------------------------------------------------------
 
-    def progressed(self) -> None:
+    def wake_streams(self) -> None:
         """Wake the sending tasks if something was written."""
         written = self._store.log.written_offset
         if written != self._written:
@@ -252,7 +252,7 @@ class Master:
                 self._scopes[follower.store_id] = (follower.epoch, scope)
                 await line.send(wire.encode(attached))
                 await first_of(
-                    lambda: self._send(line, follower, outbox),
+                    lambda: self._stream_log(line, follower, outbox),
                     lambda: self._receive(line, follower),
                     lambda: line.watch(self._streaming.silence_s),
                 )
@@ -277,7 +277,9 @@ class Master:
 
     # -- sending ----------------------------------------------------------------------------------
 
-    async def _send(self, line: ReplicationConnection, follower: Follower, outbox: Outbox) -> None:
+    async def _stream_log(
+        self, line: ReplicationConnection, follower: Follower, outbox: Outbox
+    ) -> None:
         collect_at, sent_confirm, speak_at = 0.0, -1, 0.0
         while True:
             if self._news.is_set():
@@ -342,14 +344,14 @@ class Master:
             if message is None:
                 return
             if isinstance(message, Ack):
-                self._acked(message, follower)
+                self._apply_ack(message, follower)
             elif isinstance(message, Metadata):
                 self._merge(message)
                 await trio.lowlevel.checkpoint()  # many parts may have come in one read
             else:
                 raise RemoteProtocolError(f"{type(message).__name__} from a slave")
 
-    def _acked(self, ack: Ack, follower: Follower) -> None:
+    def _apply_ack(self, ack: Ack, follower: Follower) -> None:
         if why := follower.problem(ack, follower.sent_offset):
             raise RefusedPeerError("ack", why)
         now, sync = self._clock.monotonic(), self._store.is_sync

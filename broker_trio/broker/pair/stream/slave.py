@@ -96,7 +96,7 @@ class Slave:
 
     # -- events of this broker --------------------------------------------------------------------
 
-    def progressed(self) -> None:
+    def wake_acks(self) -> None:
         """Wake the acking task if something was flushed, or written where that suffices."""
         if self.source is not None and (
             self._flushed != self._store.log.flushed_offset or not self._store.is_sync
@@ -225,7 +225,7 @@ class Slave:
         try:
             await first_of(
                 lambda: self._receive(line, source, attached, inbox),
-                lambda: self._ack(line, source, own),
+                lambda: self._send_acks(line, source, own),
                 lambda: line.watch(self._streaming.silence_s),
             )
         finally:
@@ -327,7 +327,7 @@ class Slave:
             if message is None:
                 return
             if isinstance(message, Chunk):
-                await self._chunk(message, source, splitter, lines)
+                await self._append_chunk(message, source, splitter, lines)
             elif isinstance(message, Metadata):
                 inbox.take(message)
                 await trio.lowlevel.checkpoint()  # many parts may have come in one read
@@ -359,7 +359,7 @@ class Slave:
         lines = [EpochStart(Epoch(counter, by), start) for counter, by, start in attached.epochs]
         return [line for line in lines if last is None or line.epoch > last]
 
-    async def _chunk(
+    async def _append_chunk(
         self, chunk: Chunk, source: FollowedMaster, splitter: Splitter, lines: list[EpochStart]
     ) -> None:
         store = self._store
@@ -396,7 +396,7 @@ class Slave:
         if self._store.log.max_offset >= chunk.end:
             source.level_at = self._clock.monotonic()
 
-    async def _ack(
+    async def _send_acks(
         self, line: ReplicationConnection, source: FollowedMaster, own: Iterator[bytes]
     ) -> None:
         """Send an ack whenever this log advances, and for each heartbeat of the master."""

@@ -1,10 +1,10 @@
 """Connects acks and both sides of the replication stream to a broker's store and role.
 
     role.on_change ─▶ acks, master, slave, delay levels       who writes, who follows, who delivers
-    store progress ─▶ acks, master, slave                     answers, chunks, acks
     admission      ─▶ acks.check                              nothing is appended without the right
 
-The confirm offset survives a restart (`confirmed.py`).
+broker/pipeline.py tells acks, master and slave when the log was written or fsynced. The confirm
+offset survives a restart (`confirmed.py`).
 """
 
 from collections.abc import Sequence
@@ -64,6 +64,7 @@ class Replication:
         peers: Sequence[str],
         listen: str,
         flush_timeout_s: float,
+        forwards_sends: bool = False,
     ) -> None:
         """`peers` are the replication addresses of the other replicas, `listen` is this one's."""
         self._store, self._network = store, network
@@ -85,6 +86,7 @@ class Replication:
             clock,
             slave_timeout_s=streaming.slave_timeout_s,
             flush_timeout_s=flush_timeout_s,
+            forwards_sends=forwards_sends,
         )
         shared = Shared(clock, entropy, who, keys, network, streaming, self.refusals, self.stats)
         self._who = who
@@ -103,7 +105,6 @@ class Replication:
             await self.confirmed.save()  # the log may be shorter than the saved offset
             log.info("replication.opened", confirmed=known, hidden=hidden)
         self._hold_offsets()
-        self._store.on_progress = self._progressed
         self.role.on_change.append(self._role_changed)
         self._role_changed()
 
@@ -132,11 +133,6 @@ class Replication:
         assert log_.flushed_offset == log_.max_offset, "something was appended to a log held still"
 
     # -- events -----------------------------------------------------------------------------------
-
-    def _progressed(self) -> None:
-        self.acks.release()
-        self.master.progressed()
-        self.slave.progressed()
 
     def _know_topics(self) -> None:
         """Restore missing topics, so that a master has one for each message in its log."""

@@ -9,7 +9,7 @@ from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.topic import TopicConfig
-from broker_trio.remoting.dispatch import Dispatcher, Parked, Request
+from broker_trio.remoting.dispatch import Parked, Request
 from broker_trio.wire.frames.command import Command
 from tests.unit.broker.consume.test_pull import pull_fields
 from tests.unit.broker.fakes import FakeSession, running
@@ -170,17 +170,16 @@ async def test_topics_and_groups_are_changed_at_the_master(autojump_clock):
     async with running() as broker:
         slave_of(broker)
         routes = [route for part in broker.parts.requests for route in part.routes()]
-        for route in map(broker.service.guarded, routes):
+        for route in routes:
             if route.effect == "changes":
                 change = Request(FakeSession(), Command(route.code), 0.0, lambda *_: None)
                 with pytest.raises(Refused) as caught:
-                    route.handle(change, None)
+                    broker.dispatcher.handle_request(change, route, None)
                 assert caught.value.code == 16
                 assert WHY in caught.value.remark
                 assert RequestCode(route.code).name in caught.value.remark
         assert any(route.effect == "changes" for route in routes)
         slave_of(broker, owns=True)
-        table = {route.code: broker.service.guarded(route) for route in routes}
         body = b'{"groupName":"new"}'
         asked = Request(
             FakeSession(),
@@ -188,7 +187,7 @@ async def test_topics_and_groups_are_changed_at_the_master(autojump_clock):
             0.0,
             lambda _request, _response: None,
         )
-        table[RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP].handle(asked, None)
+        broker.dispatcher.dispatch(asked)
         assert broker.parts.groups.get("new") is not None
 
 
@@ -217,5 +216,5 @@ async def test_a_slave_leaves_mqadmins_deletion_of_a_topic_to_its_master(
         command = Command(route.code, ext={"topic": "T"})
         command.language = language
         request = Request(FakeSession(), command, 0.0, lambda *_: None)
-        assert code == Dispatcher([broker.service.guarded(route)]).dispatch(request).code
+        assert code == broker.dispatcher.dispatch(request).code
         assert broker.parts.topics.get("T") is not None

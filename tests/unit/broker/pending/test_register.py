@@ -252,7 +252,7 @@ async def test_a_topic_stays_if_its_work_cannot_be_cancelled(autojump_clock, kin
         await work.delete("U")
         assert not work.broker.store.queues.next_offset(CANCELLED_TOPIC, 0)
         await work.add(kind, b"kept")
-        parts.role.checks = [refuse]
+        parts.role.check_write = refuse
         refused = await work.delete()
         assert re.search("cannot be cancelled now.*no slave", refused.remark)
         assert parts.topics.get("T") is not None

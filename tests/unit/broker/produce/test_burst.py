@@ -305,6 +305,8 @@ async def test_forms_are_bounded_and_end_with_their_connection(autojump_clock, m
         producer, kept = Producer(broker), broker.parts._bursts._connections
         for number in range(20):
             producer.send(learnt(a=f"group{number}"))
-        assert [len(one.forms) for one in kept.values()] == [burst.FORMS_A_CONNECTION_MAX]
+        assert [len(one.newest_first) for one in kept.values()] == [
+            burst.TEMPLATES_PER_CONNECTION_MAX
+        ]
         broker.parts.closed(producer._connection)
         assert not kept

@@ -88,7 +88,6 @@ class Rig:
         )  # fmt: skip
         self.follower = Follower(THEIRS, 2, "b:1", self.role.epoch, clock.monotonic())
         self.followers.table[THEIRS] = self.follower
-        self.broker.parts.role.checks = [self.acks.check]
         store.on_progress = self.acks.release
         self.broker.parts.role.acks = self.acks
         self.role.on_change.append(self.acks.role_changed)

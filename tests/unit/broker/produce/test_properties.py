@@ -6,6 +6,7 @@ import random
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from broker_trio.broker.produce.properties import Scanner
 from broker_trio.model.codes import ResponseCode
@@ -31,7 +32,7 @@ def test_a_plain_message_is_stored_as_it_came():
         "UNIQ_KEY": "U1", "WAIT": "true", "TAGS": "TagA", "KEYS": "k1 k2", **ADDED
     }  # fmt: skip
     assert (found.tags_code, found.uniq_key, found.has_keys) == (2598919, b"U1", True)
-    assert (found.wait, found.special, found.refusal) == (True, False, None)
+    assert (found.wait, found.delay_level, found.refusal) == (True, 0, None)
 
 
 def test_wait_false_is_noticed_and_kept():
@@ -76,7 +77,7 @@ def test_the_last_of_equal_names_wins_and_empty_ones_are_dropped():
 def test_a_delay_level_is_capped_and_garbage_means_none(value, level):
     """Levels are 1 to 256, of which the setting has some; whatever else is no delay."""
     found = scanned(UNIQ_KEY="U1", DELAY=value)
-    assert (found.delay_level, found.special) == (level, level > 0)
+    assert found.delay_level == level
 
 
 @pytest.mark.parametrize(
@@ -117,7 +118,7 @@ def test_lookalike_property_names_are_ordinary(name):
     """A user's property is stored and never acted on, whatever it contains."""
     found = scanned(UNIQ_KEY="U1", **{name: "DELAY WAIT"})
     assert stored(found) == {"UNIQ_KEY": "U1", name: "DELAY WAIT", **ADDED}
-    assert (found.special, found.tags_code, found.wait, found.uniq_key) == (False, 0, True, b"U1")
+    assert (found.delay_level, found.tags_code, found.wait, found.uniq_key) == (0, 0, True, b"U1")
 
 
 @given(
@@ -129,7 +130,9 @@ def test_the_quick_way_and_the_slow_way_agree(pairs):
     """Whatever a message holds, both ways store the same pairs and find the same things."""
     pairs = {"UNIQ_KEY": "U1", **pairs}
     raw = "".join(f"{name}\x01{value}\x02" for name, value in pairs.items()).encode()
-    assert SCANNER.scan(raw) == SCANNER._slow(raw)
+    assert replace(SCANNER.scan(raw), pairs=None) == replace(
+        SCANNER._scan_by_parsing(raw), pairs=None
+    )
 
 
 @given(
@@ -148,7 +151,8 @@ def test_cached_property_layout_matches_parsing(pairs):
     for key in (b"0" * 32, b"F" * 32, b"-" * 32):
         one = raw.replace(b"UNIQ_KEY\x01" + b"7F" * 16, b"UNIQ_KEY\x01" + key, 1)
         fresh = Scanner(random.Random(1), "r", "true", "c")
-        quick, slow = remembering.scan(one), fresh._slow(one)
+        quick, slow = remembering.scan(one), fresh._scan_by_parsing(one)
+        assert list(fresh.parse_stored(slow).items()) == list(stored(slow).items())
         run = remembering.scan_run([one])
         if run is not None:
             assert [*zip(*run, strict=True)] == [(quick.stored, quick.tags_code, quick.uniq_key)]

@@ -69,7 +69,7 @@ async def test_burst_stops_at_the_quota_and_reading_stops_at_many_refusals(autoj
         producer.send(b"".join(frame(n) for n in range(30)))
         connection._frames.receive_data(b"".join(frame(n) for n in range(1_000)))
         while connection._delayed < DELAYED_MAX:
-            assert connection._feed()
+            assert connection._handle_frames()
         assert connection.frames_seen == 50 + DELAYED_MAX
         assert [one.code for one in decode_round(producer.answers())] == [0] * 50
         await trio.sleep(1)

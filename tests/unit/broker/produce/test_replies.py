@@ -50,7 +50,7 @@ async def test_a_reply_that_is_not_stored_is_still_delivered(autojump_clock, bro
     register(broker, FakeSession(reply=Command(0)))
     answers = [await reply(broker, topic=name) for name in ("SCHEDULE_TOPIC_XXXX", "../x")]
     answers.append(await reply(broker, body=b""))
-    broker.parts.role.checks = [refuse]
+    broker.parts.role.check_write = refuse
     answers.append(await reply(broker))
     assert [(each.code, each.ext["msgId"]) for each in answers] == [(0, "0")] * 4
     assert broker.store.log.max_offset == 0

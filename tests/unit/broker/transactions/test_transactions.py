@@ -333,7 +333,7 @@ async def test_a_slave_answers_11(autojump_clock):
         half, parts = await shop.half(), shop.broker.parts
         await trio.sleep(2.5)
         waiting = shop.start(37, ending(half, COMMIT))
-        parts.role.checks, parts.role.is_master = [refuse], lambda: False
+        parts.role.check_write, parts.role.is_master = refuse, lambda: False
         parts.role.changed(leads=False)
         await trio.sleep(5)
         assert (waiting[0].code, await shop.end(half, COMMIT), shop.session.codes()) == (

@@ -1,0 +1,38 @@
+"""Defines the session of a client whose request the other replica has forwarded."""
+
+from typing import final
+
+import trio
+
+from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
+from broker_trio.model.hosts import encode_host
+from broker_trio.wire.frames.command import Command
+
+
+@final
+class DistantSession:
+    """Implements `Session` for a client of the other replica, to which no connection leads."""
+
+    id = 0  # The ids of connections begin at 1.
+    closed = True
+    parked_full = False
+    is_tls = False
+    user = ""
+
+    def __init__(self, peer_address: str) -> None:
+        """Raises `RemoteProtocolError` for an address that no record can hold."""
+        try:
+            encode_host(peer_address)
+        except LocalProtocolError as error:
+            raise RemoteProtocolError(str(error)) from error
+        self.peer_address = peer_address
+
+    def send_oneway(self, command: Command) -> bool:
+        del command
+        return False
+
+    async def call(self, command: Command) -> Command:
+        raise trio.ClosedResourceError(f"request {command.code} cannot reach {self.peer_address}")
+
+    def give_up(self) -> None:
+        """Do nothing, because it counts as closed already."""

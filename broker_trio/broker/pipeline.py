@@ -1,0 +1,186 @@
+"""Takes a send from the socket to its response, and a pull to its messages.
+
+The methods of `Pipeline` are the steps of a loop iteration, in their order. The layers below call
+up into the broker only here: a connection calls the methods of `Dispatcher`, and the store calls
+`advance_replication` and `wake_pulls`. Everything else is a call of a named collaborator.
+
+    step        here                  the work is done by
+    read        (the connection)      Connection._handle_frames, Dispatcher.dispatch
+    append      take_burst            Bursts.take, Send.append_burst
+                handle_request        Send.handle_send, Appender.append
+    write       finish_iteration      Store.write_log
+    replicate   advance_replication   Master._stream_log, then Slave._append_chunk
+    fsync       (the flusher's task)  Flusher.flush, on the master and on the slave
+    acknowledge advance_replication   Slave._send_acks, then Master._apply_ack
+    confirm     advance_replication   Acks.release, which `Master._apply_ack` calls too
+    wake pulls  wake_pulls            HeldPulls.arrived, PullRequests._resume_pull
+    respond     (the outgoing task)   SendReceipts._respond_to_send, Outgoing.send_responses
+
+No step awaits. A send that must wait is an entry in a table, and each "Wakes" in this module marks
+a task that takes it further. docs/architecture.md draws the steps and the tasks.
+"""
+
+from collections.abc import Iterable
+from typing import Any, Final, final
+
+from broker_trio.access.gate import AccessGate
+from broker_trio.broker.announcer import Announcer
+from broker_trio.broker.apache.master import ClassicMaster
+from broker_trio.broker.apache.slave import ClassicSlave
+from broker_trio.broker.consume.held_pulls import HeldPulls
+from broker_trio.broker.consume.pull import PULL_CODES, PullRequests
+from broker_trio.broker.pair.acks import MustForward
+from broker_trio.broker.pair.stream.streams import Replication
+from broker_trio.broker.passing.consumers import ConsumerForwarder
+from broker_trio.broker.passing.router import RoleRouter
+from broker_trio.broker.produce.burst import Bursts
+from broker_trio.broker.produce.send import SEND_CODES, Send
+from broker_trio.broker.role import BrokerRole
+from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.model.codes import RequestCode
+from broker_trio.remoting.dispatch import (
+    Burst,
+    Dispatcher,
+    Later,
+    Parked,
+    Request,
+    Response,
+    Route,
+    Session,
+)
+from broker_trio.remoting.outgoing import Outgoing
+from broker_trio.store.entry import Entry
+from broker_trio.store.store import Store
+from broker_trio.wire.headers.pull import PullMessageRequestHeader
+
+BURST_CODES: Final = frozenset({RequestCode.SEND_MESSAGE_V2})
+
+
+@final
+class Pipeline(Dispatcher):
+    """The dispatcher of a broker. It is built last, when all its collaborators exist."""
+
+    def __init__(
+        self,
+        routes: Iterable[Route[Any]],
+        gate: AccessGate | None,
+        *,
+        store: Store,
+        role: BrokerRole,
+        topics: BrokerTopics,
+        announcer: Announcer,
+        send: Send,
+        bursts: Bursts,
+        pull: PullRequests,
+        held_pulls: HeldPulls,
+        router: RoleRouter,
+        consumer_forwarder: ConsumerForwarder | None,
+        replication: Replication | None,
+        apache_stream: ClassicMaster | ClassicSlave | None,
+    ) -> None:
+        """`consumer_forwarder` and `replication` exist only in a pair.
+
+        `apache_stream` exists while this broker replicates to or from Apache's broker.
+        """
+        super().__init__(routes, gate)
+        self.burst_codes = BURST_CODES
+        self._store = store
+        self._role = role
+        self._topics = topics
+        self._announcer = announcer
+        self._send = send
+        self._bursts = bursts
+        self._pull = pull
+        self._held_pulls = held_pulls
+        self._router = router
+        self._consumer_forwarder = consumer_forwarder
+        self._replication = replication
+        self._apache_stream = apache_stream
+        store.on_progress = self.advance_replication
+        store.arrivals.append(self.wake_pulls)
+        store.tell_of_batches(held_pulls.has_filter)
+
+    # -- for each request -------------------------------------------------------------------------
+
+    def take_burst(self, session: Session, data: bytes | bytearray, at: int) -> Burst | None:
+        """Append the plain sends of one socket read together, if they share a header template."""
+        return self._bursts.take(session, data, at)
+
+    def handle_request(
+        self, request: Request, route: Route[Any], header: Any
+    ) -> Response | Parked | Later:
+        """Handle a request that has passed the gate. A send is appended, but not yet written."""
+        code = request.command.code
+        if code in PULL_CODES:
+            return self.serve_pull(request, header)
+        topics_version = self._topics.data_version
+        result: Response | Parked | Later
+        try:
+            if code in SEND_CODES:
+                result = self._send.handle_send(request, header)
+            else:
+                result = self._router.call_handler(request, route, header)
+        except MustForward:
+            # This replica may not write now. Wakes the forwarding task, `Detour._run_lane`.
+            return self._role.queue_for_forwarding(request)
+        if self._topics.data_version is not topics_version:
+            # The client will ask for the new topic's route, so the nameservers must have it first.
+            self._announcer.hold_response(request)
+        return result
+
+    def serve_pull(
+        self, request: Request, header: PullMessageRequestHeader
+    ) -> Response | Parked | Later:
+        """Respond with messages, or hold the pull until `wake_pulls` finds one for it."""
+        result = self._pull.handle_pull(request, header)
+        if self._consumer_forwarder is not None:
+            self._consumer_forwarder.forward_commit_of_pull(request, header)
+        return result
+
+    # -- once for all requests of a loop iteration ------------------------------------------------
+
+    def has_unwritten(self) -> bool:
+        """Return whether records were appended. If so, the connection wakes `Outgoing.run`."""
+        return self._store.has_unwritten()
+
+    def finish_iteration(self, outgoing: Outgoing) -> None:
+        """Write the appended records with one system call, and start what depends on that.
+
+        The responses that wait for nothing more leave before the work that they do not need.
+        Raises `StoreFailed`.
+        """
+        store = self._store
+        store.write_log()
+        store.request_fsync()  # Wakes `Flusher.run` under SYNC_FLUSH.
+        outgoing.send_responses()
+        store.dispatch_written()  # This calls `wake_pulls` under ASYNC_FLUSH.
+        self.advance_replication()
+
+    # -- when the log has been written or fsynced -------------------------------------------------
+
+    def advance_replication(self) -> None:
+        """Confirm, stream and acknowledge as much of the log as is now written or fsynced.
+
+        The store calls this too: after each fsync, and after a write that a task has asked for,
+        such as that of a slave's chunk. A single broker confirms its sends in `Flusher.flush`.
+        """
+        if self._replication is not None:
+            advance_pair(self._replication)
+        elif self._apache_stream is not None:
+            self._apache_stream.progressed()
+
+    # -- when records have been confirmed ---------------------------------------------------------
+
+    def wake_pulls(self, entries: list[Entry]) -> None:
+        """Respond to the held pulls that want these records, which consumers may now read.
+
+        The first response of a connection wakes `Outgoing.run`.
+        """
+        self._held_pulls.arrived(entries)
+
+
+def advance_pair(replication: Replication) -> None:
+    """Take the steps of `Pipeline.advance_replication` in a pair. Each checks the role itself."""
+    replication.acks.release()  # This responds to confirmed sends, and so wakes `Outgoing.run`.
+    replication.master.wake_streams()  # Wakes `Master._stream_log` after a write.
+    replication.slave.wake_acks()  # Wakes `Slave._send_acks` after an fsync.
