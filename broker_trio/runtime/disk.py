@@ -33,6 +33,7 @@ from typing import Final, final
 
 import trio
 
+from broker_trio.runtime.database.seam import Database
 from broker_trio.runtime.host import can_sync_file_system, sync_file_system
 from broker_trio.runtime.paths import ancestors, check_folder, check_path, parent_of
 from broker_trio.runtime.real_file import RealFile, Threads, write_parts
@@ -172,6 +173,14 @@ class RealDisk:
             self._make_folders(parent_of(path))
             descriptor = os.open(full, flags | os.O_CREAT, FILE_MODE)
         return RealFile(path, full, descriptor, self._threads, nowait=self.nowait_supported)
+
+    def open_database(self, path: str) -> Database:
+        # A program without a database does not load SQLite, and runs on a Python that lacks it.
+        from broker_trio.runtime.database.sqlite import RealDatabase  # noqa: PLC0415
+
+        full = self._full(path)
+        self._make_folders(parent_of(path))
+        return RealDatabase(full)
 
     def exists(self, path: str) -> bool:
         return os.path.exists(self._full(path))

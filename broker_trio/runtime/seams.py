@@ -3,7 +3,7 @@
 Clock, Disk (with File), Network and Entropy each have a real version in this folder and a
 simulated one in `broker_trio.sim`; `tests/contract/suites/` holds a suite that both must pass.
 Nothing above `runtime/` imports `os`, `socket`, `time`, `random` or `threading`.
-The fifth seam, Tls, is in runtime/tls/seam.py.
+The fifth seam, Tls, is in runtime/tls/seam.py. A Disk also opens a Database (database/seam.py).
 
 Rules that every version keeps:
 
@@ -19,6 +19,8 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 
 import trio
+
+from broker_trio.runtime.database.seam import Database
 
 Entropy = random.Random  # for ids, jitter and choices, which a seed can repeat
 ReadFile = Callable[[str], bytes]  # a key or certificate, by its path on the host; raises OSError
@@ -121,6 +123,10 @@ class Disk(Protocol):
         `create` makes missing folders and an empty file; without it a missing file raises
         `FileNotFoundError`.
         """
+        ...
+
+    def open_database(self, path: str) -> Database:
+        """Open an SQLite file, and make missing folders. Its first commit creates a missing one."""
         ...
 
     def exists(self, path: str) -> bool: ...

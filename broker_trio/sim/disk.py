@@ -17,8 +17,10 @@ from typing import Final, final
 
 import trio
 
+from broker_trio.runtime.database.seam import Database
 from broker_trio.runtime.paths import NAME_BYTES_MAX, check_folder, check_path, parent_of
 from broker_trio.runtime.seams import Buffer, File, Stat, Usage
+from broker_trio.sim.database import SimDatabase
 from broker_trio.sim.device import FLUSH_S, SimDevice, folders_above
 from broker_trio.sim.file import SimFile
 from broker_trio.sim.media import Inode
@@ -59,6 +61,9 @@ class SimDisk(SimDevice):
                 raise
             inode = self._create(path)
         return SimFile(self, path, inode)
+
+    def open_database(self, path: str) -> Database:
+        return SimDatabase(self, path)
 
     def _create(self, path: str) -> Inode:
         if max(len(name.encode()) for name in path.split("/")) > NAME_BYTES_MAX:

@@ -13,6 +13,7 @@ import os
 from collections.abc import Sequence
 from typing import final
 
+from broker_trio.runtime.database.seam import Database, Rows, Statement
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.runtime.seams import Buffer, File, Stat, Usage
 from broker_trio.sim.disk_faults import Dead
@@ -72,6 +73,33 @@ class FolderFile:
 
 
 @final
+class FolderDatabase:
+    """A database, made by `FolderDisk.open_database`; useless once its process was killed."""
+
+    def __init__(self, database: Database, disk: "FolderDisk", path: str) -> None:
+        self._database = database
+        self._disk = disk
+        self._path = path
+        self._life = disk.life
+
+    def _alive(self) -> Database:
+        if self._life != self._disk.life:
+            raise Dead
+        return self._database
+
+    async def query(self, statement: Statement) -> Rows:
+        return await self._alive().query(statement)
+
+    async def commit(self, statements: Sequence[Statement]) -> None:
+        database = self._alive()
+        self._disk.check_space(self._path)
+        await database.commit(statements)
+
+    async def aclose(self) -> None:
+        await self._database.aclose()
+
+
+@final
 class FolderDisk:
     """The Disk of one program, over all its restarts."""
 
@@ -120,6 +148,9 @@ class FolderDisk:
         if self.full and create and not disk.exists(path):
             self.check_space(path)
         return FolderFile(disk.open(path, create=create), self)
+
+    def open_database(self, path: str) -> Database:
+        return FolderDatabase(self._alive().open_database(path), self, path)
 
     def exists(self, path: str) -> bool:
         return self._alive().exists(path)

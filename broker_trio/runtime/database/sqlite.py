@@ -1,0 +1,150 @@
+"""Implements the Database seam on a real SQLite file, in worker threads.
+
+With a write-ahead log, queries run beside a commit, each on a connection of its own. A commit needs
+no fsync: SQLite syncs when it moves that log into the file, which is enough to keep both whole.
+"""
+
+import errno
+import os
+import sqlite3
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Final, TypeVar, final
+
+import trio
+
+from broker_trio.runtime.database.seam import DatabaseDamaged, Rows, Statement
+
+READERS_MAX: Final = 4
+FILE_MODE: Final = 0o640
+WRITER_PRAGMAS: Final = (
+    "page_size = 2048",  # a commit changes one row in each of many pages, and writes them whole
+    "journal_mode = WAL",
+    "synchronous = NORMAL",
+    "cache_size = -8192",  # KiB
+    "temp_store = MEMORY",
+    "wal_autocheckpoint = 8192",  # pages
+    "journal_size_limit = 33554432",
+)
+READER_PRAGMAS: Final = ("query_only = ON", "cache_size = -1024", "temp_store = MEMORY")
+DAMAGE_CODES: Final = frozenset(
+    {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR, sqlite3.SQLITE_CONSTRAINT}
+)
+NO_SPACE_CODES: Final = frozenset({sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_SHMSIZE})
+
+T = TypeVar("T")
+
+
+@contextmanager
+def translate_errors(path: str) -> Iterator[None]:
+    """Raise the seam's errors in place of SQLite's."""
+    try:
+        yield
+    except UnicodeDecodeError as error:  # SQLite's message quotes damaged bytes
+        raise DatabaseDamaged(f"{path}: {error}") from error
+    except sqlite3.ProgrammingError:
+        raise
+    except sqlite3.DatabaseError as error:
+        code = getattr(error, "sqlite_errorcode", None)  # none for a text that is not UTF-8
+        if code is None or code & 0xFF in DAMAGE_CODES:
+            raise DatabaseDamaged(f"{path}: {error}") from error
+        raise OSError(_choose_errno(code), str(error), path) from error
+
+
+def _choose_errno(code: int) -> int:
+    if code in NO_SPACE_CODES:
+        return errno.ENOSPC
+    if code & 0xFF == sqlite3.SQLITE_IOERR:
+        return errno.EIO
+    return errno.EAGAIN  # a lock, or no memory or descriptor: the file itself is sound
+
+
+def run_transaction(connection: sqlite3.Connection, statements: Sequence[Statement]) -> None:
+    """Run all statements or none, on a connection that begins no transaction by itself."""
+    connection.execute("BEGIN IMMEDIATE")
+    try:
+        for statement in statements:
+            connection.execute(*statement)
+        connection.execute("COMMIT")
+    finally:
+        if connection.in_transaction:
+            connection.execute("ROLLBACK")
+
+
+@final
+class RealDatabase:
+    """One file. Its first commit creates it, and must come before the first query."""
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self._writers: list[sqlite3.Connection] = []  # the idle ones, as in `_readers`
+        self._readers: list[sqlite3.Connection] = []
+        self._writing = trio.CapacityLimiter(1)
+        self._reading = trio.CapacityLimiter(READERS_MAX)
+        self._running_count = 0
+        self._all_done = trio.lowlevel.ParkingLot()
+        self._is_closed = False
+
+    async def query(self, statement: Statement) -> Rows:
+        def work() -> Rows:
+            with self._borrow(self._readers, READER_PRAGMAS) as connection:
+                return connection.execute(*statement).fetchall()
+
+        return await self._run_in_thread(work, self._reading)
+
+    async def commit(self, statements: Sequence[Statement]) -> None:
+        def work() -> None:
+            if not self._writers and not os.path.exists(self._path):
+                os.close(os.open(self._path, os.O_CREAT | os.O_CLOEXEC, FILE_MODE))
+            with self._borrow(self._writers, WRITER_PRAGMAS) as connection:
+                run_transaction(connection, statements)
+
+        await self._run_in_thread(work, self._writing)
+
+    async def aclose(self) -> None:
+        self._is_closed = True
+        with trio.CancelScope(shield=True):
+            while self._running_count:
+                await self._all_done.park()
+            await trio.to_thread.run_sync(self._close_connections)
+
+    async def _run_in_thread(self, work: Callable[[], T], limiter: trio.CapacityLimiter) -> T:
+        if self._is_closed:
+            raise trio.ClosedResourceError(self._path)
+        self._running_count += 1
+        try:
+            return await trio.to_thread.run_sync(work, limiter=limiter)
+        finally:
+            self._running_count -= 1
+            self._all_done.unpark_all()
+
+    @contextmanager
+    def _borrow(
+        self, idle: list[sqlite3.Connection], pragmas: Sequence[str]
+    ) -> Iterator[sqlite3.Connection]:
+        """Runs in a thread. `pop` and `append` of a list are atomic, so it needs no lock."""
+        with translate_errors(self._path):
+            try:
+                connection = idle.pop()
+            except IndexError:
+                connection = self._connect(pragmas)
+            try:
+                yield connection
+            finally:
+                idle.append(connection)
+
+    def _connect(self, pragmas: Sequence[str]) -> sqlite3.Connection:
+        connection = sqlite3.connect(self._path, isolation_level=None, check_same_thread=False)
+        try:
+            for pragma in pragmas:
+                connection.execute(f"PRAGMA {pragma}").fetchall()
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
+    def _close_connections(self) -> None:
+        """The writer goes last: it moves the write-ahead log into the file, and deletes it."""
+        for idle in (self._readers, self._writers):
+            while idle:
+                idle.pop().close()

@@ -1,0 +1,73 @@
+"""Implements the Database seam on a simulated disk: SQLite in memory, saved whole at each commit.
+
+The statements are the real ones. The file is replaced through the disk, so that kills, power
+losses, errors, a full disk and flipped bits strike it as they strike any other file.
+"""
+
+import sqlite3
+from collections.abc import Sequence
+from contextlib import closing
+from typing import TYPE_CHECKING, Final, final
+
+import trio
+
+from broker_trio.runtime.database.seam import Rows, Statement
+from broker_trio.runtime.database.sqlite import run_transaction, translate_errors
+from broker_trio.sim.device import READ_S
+from broker_trio.sim.disk_faults import Dead
+
+if TYPE_CHECKING:
+    from broker_trio.sim.disk import SimDisk
+
+PAGE_BYTES: Final = 512  # simulated disks are small
+
+
+@final
+class SimDatabase:
+    """A database, made by `SimDisk.open_database`; useless once its process was killed."""
+
+    def __init__(self, disk: "SimDisk", path: str) -> None:
+        self._disk = disk
+        self._path = path
+        self._boot = disk.boot
+        self._image = disk.read(path) if disk.exists(path) else b""
+        self._writing = trio.StrictFIFOLock()
+        self._is_closed = False
+
+    async def query(self, statement: Statement) -> Rows:
+        self._check_open()
+        self._disk.enter("read", self._path)
+        with translate_errors(self._path), closing(self._connect()) as connection:
+            rows = connection.execute(*statement).fetchall()
+        await self._disk.wait(READ_S)
+        return rows
+
+    async def commit(self, statements: Sequence[Statement]) -> None:
+        self._check_open()
+        async with self._writing:
+            with translate_errors(self._path), closing(self._connect()) as connection:
+                run_transaction(connection, statements)
+                image = connection.serialize()
+            if image != self._image:
+                await self._disk.replace(self._path, image)
+                self._image = image
+
+    async def aclose(self) -> None:
+        self._is_closed = True
+        with trio.CancelScope(shield=True):
+            async with self._writing:
+                pass
+
+    def _check_open(self) -> None:
+        if self._boot != self._disk.boot:
+            raise Dead
+        if self._is_closed:
+            raise trio.ClosedResourceError(self._path)
+
+    def _connect(self) -> sqlite3.Connection:
+        connection = sqlite3.connect(":memory:", isolation_level=None)
+        if self._image:
+            connection.deserialize(self._image)
+        else:
+            connection.execute(f"PRAGMA page_size = {PAGE_BYTES}")
+        return connection
