@@ -43,6 +43,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     pull_count_cold_max: int = 8  # messages read from the device at a time
     pull_scan_units_max: int = 800  # messages that one pull tests against its filter
     query_count_max: int = 64  # results of a query by key
+    lite_topics_max: Since09[int] = 10_000_000  # beyond it, sends to new lite topics are refused
     delay_levels_s: Since08[tuple[int, ...]] = ()  # Apache's messageDelayLevel; empty = 1s … 2h
 
 

@@ -26,6 +26,7 @@ from broker_trio.runtime.seams import Disk
 from broker_trio.store.dispatcher import LogDispatcher
 from broker_trio.store.entry import Entry
 from broker_trio.store.index.index import Index
+from broker_trio.store.lite.index import LiteIndex
 from broker_trio.store.log import scan as scans
 from broker_trio.store.log.appender import Appender
 from broker_trio.store.log.commit_log import CommitLog
@@ -117,6 +118,7 @@ class Followed(Protocol):
     log: CommitLog
     queues: ConsumeQueues
     index: Index
+    lite: LiteIndex
     bound: int
 
     def write_out(self) -> None: ...
@@ -157,6 +159,7 @@ class ReplicaLog:
             self._log.newest = entries[-1]
             self._dispatcher.pending.extend(entries)
             self._store.queues.assigned(entries)
+            self._store.lite.note_replicated(entries[-1].physical_offset + entries[-1].size)
             self._appender.newest_ms = max(
                 self._appender.newest_ms, *[one.store_timestamp_ms for one in entries]
             )
@@ -239,6 +242,7 @@ class ReplicaLog:
         store.bound = end
         self._dispatcher.cut(end, newest_ms)
         store.queues.hide(end)
+        store.lite.reopen()
         hidden: list[Entry] = []
         scan = await self.scan_from(end, hidden.extend)
         if scan.end < log_end:
@@ -320,6 +324,7 @@ class ReplicaLog:
     def _cut_derived(self, physical_end: int) -> None:
         self._store.queues.truncate(physical_end)
         self._store.index.truncate(physical_end)
+        self._store.lite.reopen()
         self._store.queues.assigned(self._dispatcher.pending)
 
     async def _flush_derived(self) -> None:

@@ -25,6 +25,9 @@ from broker_trio.store.cancellations import Cancellations
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.dispatcher import Arrival, LogDispatcher
 from broker_trio.store.index.index import Index
+from broker_trio.store.lite.index import LiteIndex
+from broker_trio.store.lite.reader import LiteReader
+from broker_trio.store.lite.writer import LiteWriter
 from broker_trio.store.log.appender import Appender, Draft
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.log.flush import Flusher
@@ -75,6 +78,9 @@ class Store:
         self.appender = Appender(
             clock, self.log, self.queues, self._dispatcher, self.stats, store_host
         )
+        self.lite = LiteIndex(disk, self.log, self.queues, self._dispatcher)
+        self.lite_reader = LiteReader(self.lite, self.log, config, self.stats)
+        self.lite_writer = LiteWriter(self.lite, clock, config)
         self._flusher = Flusher(disk, clock, self.log, config, self.stats, self.dispatch)
         self._durability = DerivedFlush(
             disk, self.log, self.queues, self.index, self._dispatcher, config, self.dispatch
@@ -242,6 +248,7 @@ class Store:
                 nursery.start_soon(self.retention.run)
                 nursery.start_soon(self._run_index)
                 nursery.start_soon(Troubles(self.stats).run)
+                self.lite.open_in(nursery)
                 task_status.started(recovered)
         finally:
             self.log.segments.close()
@@ -269,6 +276,7 @@ class Store:
         self.dispatch()
         if self._dispatcher.pending:
             return  # queues or index have no space, so the next start dispatches again
+        await self.lite.save()
         if await self._durability.close():
             try:
                 await checkpoints.mark_closed(self._disk)

@@ -107,6 +107,7 @@ known_settings:
       index_flush_rounds: {}
       index_items: {}
       index_slots: {}
+      lite_topics_max: {}
       message_size_max: {}
       pull_bytes_cold_max: {}
       pull_bytes_hot_max: {}
@@ -228,6 +229,7 @@ settings_since:
     replication.takeover_after_ms: '0.6'
     replication.takeover_lag_max_messages: '0.6'
     store.delay_levels_s: '0.8'
+    store.lite_topics_max: '0.9'
     store.when_disk_full: '0.9'
     timers: '0.7'
     tls: '0.7'

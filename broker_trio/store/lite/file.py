@@ -1,0 +1,363 @@
+"""Reads and writes the rows of the lite index: `broker_trio/lite.sqlite`.
+
+    names     (parent id, name) → offsets, last send, cursors, checksum
+    units     (id of the lite topic, lite offset) → commit-log offset, size
+    commits   serial → `LiteState`, checksum; the newest one is the state of the file
+    undo      (serial, parent id, name) → the name's row before that commit
+
+Units need no undo. Only those from a name's `first` to its `end` are read, and after a cut the new
+messages replace them. The file's format is in its name: another format would get another name.
+"""
+
+import errno
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Final, NamedTuple, TypeVar, final
+from zlib import crc32
+
+import msgspec
+import trio
+
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.runtime.database.seam import Database, DatabaseDamaged, Parameters, Rows, Statement
+from broker_trio.store.lite.records import LiteKey
+from broker_trio.store.lite.state import LiteState, LiteTopic, ParentTotals
+from broker_trio.store.lite.table import LiteUnit
+
+LITE_INDEX_PATH: Final = "broker_trio/lite.sqlite"
+SCANS_AT_ONCE: Final = 2  # the database has more readers, so that no look-up waits for a scan
+LAST_NAME: Final = "\x7f"  # sorts behind every name
+
+T = TypeVar("T")
+
+# All SQL below is put together from constants of this module. Values travel as parameters.
+_FIELDS: Final = (
+    "id", "origin", "first_offset", "end_offset", "first_position", "last_send_ms", "cursors",
+    "skipped", "checksum",
+)  # fmt: skip
+_COLUMNS: Final = ", ".join(_FIELDS)
+_ROW: Final = (
+    "json_array(parent, name, id, origin, first_offset, end_offset, first_position, last_send_ms, "
+    "json(cursors), json(skipped), checksum)"
+)
+_ITEM: Final = [f"json_extract(value, '$[{index}]')" for index in range(len(_FIELDS) + 2)]
+_CURSOR: Final = "json_extract(cursors, :group)"
+_NEXT_UNREAD: Final = f"max(coalesce({_CURSOR}, 0), first_offset)"
+_OF_GROUP: Final = f"(NOT :with_cursor OR {_CURSOR} IS NOT NULL)"
+_UNREAD: Final = f"parent = :parent AND {_OF_GROUP} AND {_NEXT_UNREAD} < end_offset"
+
+_SCHEMA: Final = (
+    f"CREATE TABLE IF NOT EXISTS names (parent INTEGER, name TEXT, {_COLUMNS}, "
+    "PRIMARY KEY (parent, name)) WITHOUT ROWID",
+    "CREATE TABLE IF NOT EXISTS units (topic INTEGER, lite_offset INTEGER, position, size, "
+    "PRIMARY KEY (topic, lite_offset)) WITHOUT ROWID",
+    "CREATE TABLE IF NOT EXISTS commits (serial INTEGER PRIMARY KEY, state, checksum)",
+    f"CREATE TABLE IF NOT EXISTS undo (serial INTEGER, parent INTEGER, name TEXT, {_COLUMNS}, "
+    "PRIMARY KEY (serial, parent, name)) WITHOUT ROWID",
+)
+_COMMIT: Final = (
+    f"INSERT INTO undo SELECT :serial, {_ITEM[0]}, {_ITEM[1]}, "
+    f"{', '.join(f'names.{field}' for field in _FIELDS)} FROM json_each(:keys) "
+    f"LEFT JOIN names ON names.parent = {_ITEM[0]} AND names.name = {_ITEM[1]}",
+    "DELETE FROM names WHERE (parent, name) IN "
+    f"(SELECT {_ITEM[0]}, {_ITEM[1]} FROM json_each(:deleted))",
+    f"INSERT OR REPLACE INTO names SELECT {', '.join(_ITEM)} FROM json_each(:names)",
+    f"INSERT OR REPLACE INTO units SELECT {', '.join(_ITEM[:4])} FROM json_each(:units)",
+    "DELETE FROM commits WHERE serial < :oldest",
+    "INSERT INTO commits VALUES (:serial, :state, :checksum)",
+    "DELETE FROM undo WHERE serial <= (SELECT min(serial) FROM commits)",
+)
+_UNDO: Final = (
+    "DELETE FROM names WHERE (parent, name) IN "
+    "(SELECT parent, name FROM undo WHERE serial = :serial)",
+    f"INSERT INTO names SELECT parent, name, {_COLUMNS} FROM undo "
+    "WHERE serial = :serial AND id IS NOT NULL",
+    "DELETE FROM undo WHERE serial = :serial",
+    "DELETE FROM commits WHERE serial = :serial",
+)
+
+
+class _NameRow(msgspec.Struct, array_like=True, gc=False):
+    parent: int
+    name: str
+    id: int
+    origin: int
+    first: int
+    end: int
+    first_position: int
+    last_send_ms: int
+    cursors: dict[int, int] | None
+    skipped: dict[int, dict[str, int]] | None
+    checksum: int = 0
+
+
+class NameFilter(NamedTuple):
+    """Selects names of one parent. `group_id` is 0 for a group without any cursor."""
+
+    group_id: int = 0
+    with_cursor: bool = False
+    unread_only: bool = False
+    prefix: str = ""
+    contains: str = ""
+    sent_before_ms: int | None = None
+
+
+class TrimmedName(NamedTuple):
+    """The first message of a lite topic that the log still has; without one, its end."""
+
+    name: str
+    topic_id: int
+    first: int
+    first_position: int
+
+
+class LiteBacklog(NamedTuple):
+    """A group's unread messages in a parent, and the lite topics with the most and the oldest."""
+
+    messages: int
+    names: int
+    largest: list[LiteTopic]
+    oldest: list[LiteTopic]
+
+
+def index_is_busy(cause: str) -> Refused:
+    return Refused(ResponseCode.SYSTEM_BUSY, f"the index of lite topics {cause}: try again")
+
+
+def _encode(value: object) -> str:
+    return msgspec.json.encode(value).decode()
+
+
+def _make_row(topic: LiteTopic) -> _NameRow:
+    row = _NameRow(
+        topic.parent.id, topic.name, topic.id, topic.origin, topic.first, topic.end,
+        topic.first_position, topic.last_send_ms, topic.cursor_by_id, topic.skipped_by_id,
+    )  # fmt: skip
+    row.checksum = crc32(msgspec.json.encode(row))
+    return row
+
+
+def _make_topic(row: _NameRow, parent: ParentTotals) -> LiteTopic:
+    return LiteTopic(
+        parent, row.name, row.id, row.origin, row.first, row.end, row.first_position,
+        row.last_send_ms, row.cursors, row.skipped,
+    )  # fmt: skip
+
+
+@final
+class LiteFile:
+    """Calls raise `OSError`; and `Refused` if the file is closed, or damaged, which they report."""
+
+    def __init__(self, database: Database, on_damage: Callable[[str], None]) -> None:
+        self._database = database
+        self._on_damage = on_damage
+        self._scanning = trio.CapacityLimiter(SCANS_AT_ONCE)
+        self._serial = 0  # of the newest commit: the bytes of all commits so far
+
+    # -- commits ----------------------------------------------------------------------------------
+
+    async def create_tables(self) -> None:
+        await self._commit(_SCHEMA, {})
+
+    async def read_state(self) -> LiteState | None:
+        """The state of the newest commit; None if there is none."""
+        sql = "SELECT serial, state, checksum FROM commits ORDER BY serial DESC LIMIT 1"
+        for serial, text, checksum in await self._query(sql, {}):
+            if not isinstance(text, str) or crc32(text.encode()) != checksum:
+                raise self.report_damage("the newest commit has a wrong checksum")
+            self._serial = serial
+            return self._decode(text, LiteState)
+        return None
+
+    async def undo_commit(self) -> None:
+        """Take back the commit whose state was read last."""
+        await self._commit(_UNDO, {"serial": self._serial})
+
+    async def save(
+        self,
+        state: LiteState,
+        topics: Mapping[LiteKey, LiteTopic | None],
+        units: Sequence[LiteUnit],
+        undo_bytes: int,
+    ) -> None:
+        """Commit these changes. They are encoded before the first await."""
+        rows = [_make_row(topic) for topic in topics.values() if topic is not None]
+        keys = [(state.parents[parent].id, name) for parent, name in topics]
+        deleted = [key for key, topic in zip(keys, topics.values(), strict=True) if topic is None]
+        names_text = _encode(rows)
+        deleted_text = _encode(deleted)
+        state_text = _encode(state)
+        serial = self._serial + len(names_text) + len(deleted_text) + len(state_text)
+        parameters: Parameters = {
+            "serial": serial,
+            "oldest": serial - undo_bytes,
+            "keys": _encode(keys),
+            "deleted": deleted_text,
+            "names": names_text,
+            "units": _encode(units),
+            "state": state_text,
+            "checksum": crc32(state_text.encode()),
+        }
+        await self._commit(_COMMIT, parameters)
+        self._serial = serial
+
+    # -- names ------------------------------------------------------------------------------------
+
+    async def read_names(self, parent: ParentTotals, names: Iterable[str]) -> list[LiteTopic]:
+        """Those of the names that exist."""
+        source = "names WHERE parent = :parent AND name IN (SELECT value FROM json_each(:names))"
+        return await self._read_topics(parent, source, {"names": _encode(list(names))})
+
+    async def list_names(
+        self, parent: ParentTotals, after: str, count: int, wanted: NameFilter
+    ) -> list[LiteTopic]:
+        """Up to `count` names behind `after`, in their order."""
+        source = f"""(
+            SELECT * FROM names
+            WHERE parent = :parent AND name >= :begin AND name < :end AND name != :after
+                AND (:contains = '' OR instr(name, :contains))
+                AND (:sent_before IS NULL OR last_send_ms < :sent_before)
+                AND {_OF_GROUP} AND (NOT :unread_only OR {_NEXT_UNREAD} < end_offset)
+            ORDER BY name LIMIT :count)"""
+        parameters: Parameters = {
+            "begin": max(after, wanted.prefix),
+            "end": wanted.prefix + LAST_NAME,
+            "after": after,
+            "contains": wanted.contains,
+            "sent_before": wanted.sent_before_ms,
+            "group": f'$."{wanted.group_id}"',
+            "with_cursor": wanted.with_cursor,
+            "unread_only": wanted.unread_only,
+            "count": count,
+        }
+        async with self._scanning:
+            topics = await self._read_topics(parent, source, parameters)
+        return sorted(topics, key=lambda topic: topic.name)
+
+    async def read_backlog(
+        self, parent: ParentTotals, group: str, top_k: int, *, with_cursor: bool
+    ) -> LiteBacklog:
+        parameters: Parameters = {
+            "parent": parent.id,
+            "group": f'$."{parent.group_ids.get(group, 0)}"',
+            "with_cursor": with_cursor,
+            "count": top_k,
+        }
+        lag = f"end_offset - {_NEXT_UNREAD}"
+        age = (
+            "(SELECT position FROM units WHERE topic = names.id "
+            f"AND lite_offset >= {_NEXT_UNREAD} ORDER BY lite_offset LIMIT 1)"
+        )
+        ranked = f"(SELECT * FROM names WHERE {_UNREAD} ORDER BY {{}}, name LIMIT :count)"
+        async with self._scanning:
+            sql = f"SELECT total({lag}), count(*) FROM names WHERE {_UNREAD}"
+            ((messages, names),) = await self._query(sql, parameters)
+            largest = await self._read_topics(parent, ranked.format(f"{lag} DESC"), parameters)
+            oldest = await self._read_topics(parent, ranked.format(age), parameters)
+        return LiteBacklog(int(messages), names, largest, oldest)
+
+    async def _read_topics(
+        self, parent: ParentTotals, source: str, parameters: Parameters
+    ) -> list[LiteTopic]:
+        sql = f"SELECT json_group_array({_ROW}) FROM {source}"
+        rows = await self._query_json(sql, {**parameters, "parent": parent.id}, list[_NameRow])
+        for row in rows:
+            checksum, row.checksum = row.checksum, 0
+            if checksum != crc32(msgspec.json.encode(row)):
+                raise self.report_damage(f"the row of {row.name[:64]!r} has a wrong checksum")
+        return [_make_topic(row, parent) for row in rows]
+
+    # -- units ------------------------------------------------------------------------------------
+
+    async def read_units(self, topic_id: int, begin: int, end: int, count: int) -> list[LiteUnit]:
+        """The first `count` units with lite offsets from `begin` to before `end`."""
+        sql = """SELECT json_group_array(json_array(topic, lite_offset, position, size)) FROM (
+            SELECT * FROM units WHERE topic = :topic AND lite_offset >= :begin
+                AND lite_offset < :end ORDER BY lite_offset LIMIT :count)"""
+        parameters = {"topic": topic_id, "begin": begin, "end": end, "count": count}
+        return sorted(await self._query_json(sql, parameters, list[LiteUnit]))
+
+    # -- retention --------------------------------------------------------------------------------
+
+    async def list_trimmed(
+        self, parent_id: int, after: str, count: int, log_min: int
+    ) -> list[TrimmedName]:
+        """Up to `count` names behind `after` whose first message lies before `log_min`."""
+        kept = """FROM units WHERE topic = names.id AND lite_offset >= first_offset
+            AND lite_offset < end_offset AND position >= :log_min ORDER BY lite_offset LIMIT 1"""
+        sql = f"""SELECT json_group_array(json_array(name, id, kept, kept_position)) FROM (
+            SELECT name, id, coalesce((SELECT lite_offset {kept}), end_offset) AS kept,
+                coalesce((SELECT position {kept}), :log_min) AS kept_position
+            FROM names WHERE parent = :parent AND name > :after
+                AND first_position < :log_min AND first_offset < end_offset
+            ORDER BY name LIMIT :count)"""
+        parameters: Parameters = {
+            "parent": parent_id,
+            "after": after,
+            "log_min": log_min,
+            "count": count,
+        }
+        async with self._scanning:
+            return sorted(await self._query_json(sql, parameters, list[TrimmedName]))
+
+    async def delete_old_units(self, log_min: int, rows_per_commit: int) -> None:
+        """Delete the units before `log_min`. Only lite topics that began before it have any."""
+        find_end = """SELECT topic, lite_offset FROM units
+            WHERE (topic, lite_offset) >= (:topic, :offset) AND topic < :log_min
+            ORDER BY topic, lite_offset LIMIT 1 OFFSET :count"""
+        delete = """DELETE FROM units WHERE (topic, lite_offset) >= (:topic, :offset)
+            AND (topic, lite_offset) < (:end_topic, :end_offset) AND position < :log_min"""
+        begin = (0, 0)
+        while begin[0] < log_min:
+            parameters = {"topic": begin[0], "offset": begin[1], "log_min": log_min}
+            ends = await self._query(find_end, {**parameters, "count": rows_per_commit})
+            end = ends[0] if ends else (log_min, 0)
+            await self._commit([delete], {**parameters, "end_topic": end[0], "end_offset": end[1]})
+            begin = end
+
+    async def delete_names(self, parent_id: int, rows_per_commit: int) -> None:
+        """Delete the names of a deleted parent."""
+        some = "SELECT name FROM names WHERE parent = :parent LIMIT :count"
+        delete = f"DELETE FROM names WHERE parent = :parent AND name IN ({some})"
+        while await self._query(some, {"parent": parent_id, "count": 1}):
+            await self._commit([delete], {"parent": parent_id, "count": rows_per_commit})
+
+    # -- errors -----------------------------------------------------------------------------------
+
+    def report_damage(self, problem: str) -> Refused:
+        """Have the index rebuilt, and return the refusal for the request that found the damage."""
+        self._on_damage(problem)
+        return index_is_busy("is damaged, and is being rebuilt from the commit log")
+
+    async def _commit(self, sqls: Iterable[str], parameters: Parameters) -> None:
+        with self._refusing_errors():
+            await self._database.commit([Statement(sql, parameters) for sql in sqls])
+
+    async def _query(self, sql: str, parameters: Parameters) -> Rows:
+        with self._refusing_errors():
+            return await self._database.query(Statement(sql, parameters))
+
+    @contextmanager
+    def _refusing_errors(self) -> Iterator[None]:
+        """After an I/O error the file counts as damaged, because a write may be lost unnoticed."""
+        try:
+            yield
+        except DatabaseDamaged as error:
+            raise self.report_damage(str(error)) from error
+        except OSError as error:
+            if error.errno == errno.EIO:
+                raise self.report_damage(str(error)) from error
+            raise
+        except trio.ClosedResourceError:
+            raise index_is_busy("is closed") from None
+
+    async def _query_json(self, sql: str, parameters: Parameters, kind: type[T]) -> T:
+        ((text,),) = await self._query(sql, parameters)
+        return self._decode(text, kind)
+
+    def _decode(self, text: str, kind: type[T]) -> T:
+        try:
+            return msgspec.json.decode(text, type=kind)
+        except msgspec.DecodeError as error:
+            raise self.report_damage(f"a row is invalid: {error}") from error

@@ -1,0 +1,67 @@
+"""Reads records of the commit log that were dispatched before, for an index that has missed them.
+
+Unlike the scan of a recovery it runs beside retention, and it goes on behind a damaged record. It
+does not verify bodies: a message with a damaged one keeps its unit, so that its reader counts it.
+"""
+
+from typing import Final, NamedTuple
+from zlib import crc32
+
+from broker_trio.store.entry import Entry
+from broker_trio.store.lite.state import LogAnchor
+from broker_trio.store.log.commit_log import CommitLog
+from broker_trio.store.log.scan import RECORD_BYTES_MAX
+from broker_trio.wire.records.record import Blank, Flaw, RecordInfo, check_record
+
+CHUNK_BYTES: Final = 256 << 10  # of small records some milliseconds
+MAGIC_PREFIX: Final = b"\xda\xa3\x20"
+MAGIC_AT: Final = 4
+HEAD_BYTES: Final = 8
+
+
+class ScannedChunk(NamedTuple):
+    """Records, the commit-log offset at which to go on, and that of the first damage, if any."""
+
+    entries: list[Entry]
+    end: int
+    damaged_at: int | None
+
+
+async def scan_chunk(commit_log: CommitLog, begin: int, end: int) -> ScannedChunk:
+    """The next records from `begin` to at most `end`, where a record ends. Raises `OSError`."""
+    data = await commit_log.read(begin, min(CHUNK_BYTES, end - begin))
+    size = int.from_bytes(data[:MAGIC_AT], "big")
+    if data.startswith(MAGIC_PREFIX, MAGIC_AT) and len(data) < size <= RECORD_BYTES_MAX:
+        data = await commit_log.read(begin, min(size, end - begin))
+    entries: list[Entry] = []
+    damaged_at = None
+    at = 0
+    while at < len(data):
+        found = check_record(data, at, begin + at, verify_crc=False)
+        if isinstance(found, RecordInfo):
+            entries.append(Entry(*found))
+            at += found.size
+        elif isinstance(found, Blank):
+            segment_bytes = commit_log.segments.segment_bytes
+            segment_end = (begin // segment_bytes + 1) * segment_bytes
+            return ScannedChunk(entries, min(segment_end, end), damaged_at)
+        elif at and found.flaw in {Flaw.SHORT, Flaw.CUT}:
+            break  # the next chunk begins with this record
+        else:
+            damaged_at = begin + at if damaged_at is None else damaged_at
+            magic_at = data.find(MAGIC_PREFIX, at + MAGIC_AT + 1)
+            at = magic_at - MAGIC_AT if magic_at >= 0 else max(len(data) - HEAD_BYTES, at + 1)
+    return ScannedChunk(entries, begin + at, damaged_at)
+
+
+def anchor_of(entry: Entry) -> LogAnchor:
+    """After a cut, another record at this offset would have another time or other properties."""
+    fields = f"{entry.topic} {entry.queue_id} {entry.queue_offset} {entry.store_timestamp_ms}"
+    return LogAnchor(entry.physical_offset, entry.size, crc32(fields.encode() + entry.properties))
+
+
+async def has_anchor(commit_log: CommitLog, anchor: LogAnchor) -> bool:
+    """Whether the log has the anchor's record. Raises `OSError`."""
+    data = await commit_log.read(anchor.position, anchor.size)
+    found = check_record(data, 0, anchor.position, verify_crc=False)
+    return isinstance(found, RecordInfo) and anchor_of(Entry(*found)) == anchor

@@ -1,0 +1,162 @@
+"""Encodes and decodes the events of lite topics in the commit log. No I/O.
+
+A message is an event by its two inner properties (`model/lite.py`). The other events are records of
+a system topic. Each is JSON in a property, because the dispatcher passes on no bodies; and it has a
+checksum of its own, because a record has none for its properties:
+
+    LITE_EVENT   5d41402a ["cursors", [["chats", "chat-17", "bots", 42, {}], …]]
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import Annotated, Final, TypeVar
+from zlib import crc32
+
+import msgspec
+
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.lite import lite_queue_name, split_lite_queue_name
+from broker_trio.model.message import (
+    PROPERTY_INNER_MULTI_DISPATCH,
+    PROPERTY_INNER_MULTI_QUEUE_OFFSET,
+)
+from broker_trio.model.names import LITE_EVENTS_TOPIC
+from broker_trio.store.entry import Entry
+from broker_trio.store.log.appender import UNQUEUED, Draft
+from broker_trio.wire.records.properties import find_property
+from broker_trio.wire.records.record import stored_properties
+
+QUEUE_NAME: Final = PROPERTY_INNER_MULTI_DISPATCH.encode()
+QUEUE_OFFSET: Final = PROPERTY_INNER_MULTI_QUEUE_OFFSET.encode()
+EVENT_NAME: Final = b"LITE_EVENT"
+OFFSET_DIGITS_MAX: Final = 18
+
+LiteKey = tuple[str, str]  # the parent and the name
+Count = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
+T = TypeVar("T")
+
+
+class LiteMessage(msgspec.Struct, gc=False):
+    """A message of a lite topic."""
+
+    key: LiteKey
+    offset: int
+
+
+class CursorChange(msgspec.Struct, array_like=True, gc=False):
+    """A group has consumed a lite topic up to `cursor`. `skipped` replaces its counts by cause."""
+
+    parent: str
+    name: str
+    group: str
+    cursor: Count
+    skipped: dict[str, Count] = {}
+
+
+class CursorsMoved(msgspec.Struct, array_like=True, tag="cursors"):
+    """New cursors. Those of unknown names are ignored, and none moves beyond its name's end."""
+
+    changes: list[CursorChange]
+
+
+class GroupForgotten(msgspec.Struct, array_like=True, tag="forget"):
+    """All cursors of a group are deleted, in one parent or in all."""
+
+    group: str
+    parent: str | None
+
+
+class NamesExpired(msgspec.Struct, array_like=True, tag="expire"):
+    """These lite topics are deleted with their cursors. Their next message has offset 0."""
+
+    parent: str
+    names: list[str]
+
+
+class ParentDeleted(msgspec.Struct, array_like=True, tag="delete"):
+    """All lite topics of a parent are deleted, with its totals."""
+
+    parent: str
+
+
+ControlEvent = CursorsMoved | GroupForgotten | NamesExpired | ParentDeleted
+LiteEvent = LiteMessage | ControlEvent
+
+_DECODER: Final[msgspec.json.Decoder[ControlEvent]] = msgspec.json.Decoder(ControlEvent)
+
+
+def inner_properties(key: LiteKey, offset: int) -> bytes:
+    """The properties by which a message belongs to a lite topic, in stored form."""
+    queue_name = lite_queue_name(*key).encode()
+    return b"%b\x01%b\x02%b\x01%d\x02" % (QUEUE_NAME, queue_name, QUEUE_OFFSET, offset)
+
+
+def find_message(topic: str, properties: bytes) -> LiteMessage | None:
+    """The lite topic and offset of a record, if it has them.
+
+    Apache's broker and 0.8.0 copy the inner properties into retries and dead letters. Such a copy
+    is in another topic than the parent that it names, and does not count.
+    """
+    queue_name = find_property(properties, QUEUE_NAME)
+    if queue_name is None:
+        return None
+    key = split_lite_queue_name(queue_name.decode("utf-8", "replace"))
+    offset = find_property(properties, QUEUE_OFFSET) or b""
+    if key is None or key[0] != topic or not offset.isdigit() or len(offset) > OFFSET_DIGITS_MAX:
+        return None
+    return LiteMessage((topic, key[1]), int(offset))
+
+
+def lite_offset_of(record: bytes) -> int:
+    """The lite offset of a record that a `LiteReader` has returned."""
+    offset = find_property(stored_properties(record), QUEUE_OFFSET)
+    assert offset is not None, "not a record of a lite topic"
+    return int(offset)
+
+
+def find_event(entry: Entry) -> LiteEvent | None:
+    """Raises `RemoteProtocolError` for a damaged event, or one of a later release."""
+    if entry.sys_flag & UNQUEUED:
+        return None
+    if entry.topic != LITE_EVENTS_TOPIC:
+        return find_message(entry.topic, entry.properties)
+    checksum, _, text = (find_property(entry.properties, EVENT_NAME) or b"").partition(b" ")
+    if checksum != b"%08x" % crc32(text):
+        raise RemoteProtocolError("the event has a wrong checksum")
+    try:
+        return _DECODER.decode(text)
+    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+        raise RemoteProtocolError(f"the event is unknown: {error}") from None
+
+
+def keys_of_event(event: LiteEvent) -> list[LiteKey]:
+    """The lite topics that must be in memory before the event is applied."""
+    if isinstance(event, LiteMessage):
+        return [event.key]
+    if isinstance(event, CursorsMoved):
+        return [(change.parent, change.name) for change in event.changes]
+    if isinstance(event, NamesExpired):
+        return [(event.parent, name) for name in event.names]
+    return []
+
+
+def event_draft(event: ControlEvent, now_ms: int) -> Draft:
+    """The record of an event. JSON escapes the two separators of properties."""
+    text = msgspec.json.encode(event)
+    properties = b"%b\x01%08x %b\x02" % (EVENT_NAME, crc32(text), text)
+    return Draft(LITE_EVENTS_TOPIC, 0, b"lite", properties, 0, 0, now_ms, bytes(8), 0)
+
+
+def split_by_size(items: Iterable[T], bytes_max: int) -> Iterator[list[T]]:
+    """Split the items into lists whose JSON has at most `bytes_max`, or a single item."""
+    part: list[T] = []
+    room = bytes_max
+    for item in items:
+        size = len(msgspec.json.encode(item)) + 1
+        if part and size > room:
+            yield part
+            part = []
+            room = bytes_max
+        part.append(item)
+        room -= size
+    if part:
+        yield part

@@ -1,0 +1,209 @@
+"""Defines a lite topic, and the running totals of its parent and of the parent's groups. No I/O.
+
+    0 ........ origin ........... first ........... cursor ........... end
+    never here  deleted by retention   consumed         waiting         the next message
+
+Each total is a sum over names. A change takes the name's share out of the totals, changes the name,
+and adds its share again, so nothing ever scans the names.
+
+Parents and groups have numbers, by which rows and cursors refer to them. To delete a million names
+or cursors is then to forget one number.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import final
+
+import msgspec
+
+
+class GroupTotals(msgspec.Struct):
+    """Sums over the names in which a group has a cursor."""
+
+    group: str
+    stored: int = 0  # end - origin; as `passed` and `skipped` with the expired names
+    passed: int = 0  # cursor - origin
+    waiting: int = 0  # end - max(cursor, first)
+    passed_live: int = 0  # max(cursor - first, 0)
+    expired_unread: int = 0  # `waiting` of names at their expiry
+    expired_passed: int = 0  # the same of `passed_live`
+    skipped: dict[str, int] = {}  # by cause
+    deleted_before: int = 0  # the parent's messages that retention took before the first cursor
+    expired_before: int = 0  # the same of expiry
+
+
+class ParentTotals(msgspec.Struct):
+    """Sums over the names of a parent. `id` is the commit-log offset of its first lite message."""
+
+    id: int
+    count: int = 0  # of its lite topics
+    stored: int = 0  # end - origin, with the expired names
+    live: int = 0  # end - first
+    expired: int = 0  # `live` of names at their expiry
+    expired_names: int = 0
+    expired_unread: int = 0  # of those messages: not consumed by all groups with a cursor, or any
+    last_position: int = 0  # of its newest lite message
+    last_queue_id: int = 0
+    groups: dict[int, GroupTotals] = {}
+    group_ids: dict[str, int] = {}
+    group_ids_used: int = 0
+
+    def of_group(self, group: str) -> GroupTotals | None:
+        group_id = self.group_ids.get(group)
+        return None if group_id is None else self.groups[group_id]
+
+    def ensure_group(self, group: str) -> int:
+        """The number of a group, which is new if it has none."""
+        if group not in self.group_ids:
+            self.group_ids_used += 1
+            self.group_ids[group] = self.group_ids_used
+            self.groups[self.group_ids_used] = GroupTotals(
+                group,
+                deleted_before=self.stored - self.live - self.expired,
+                expired_before=self.expired,
+            )
+        return self.group_ids[group]
+
+    def forget_group(self, group: str) -> None:
+        group_id = self.group_ids.pop(group, None)
+        if group_id is not None:
+            del self.groups[group_id]
+
+
+class LogAnchor(msgspec.Struct, frozen=True):
+    """The last record that the index covers, by which it recognises its log."""
+
+    position: int
+    size: int
+    checksum: int
+
+    @property
+    def end(self) -> int:
+        return self.position + self.size
+
+
+class LiteState(msgspec.Struct):
+    """All that a commit saves beside names and units."""
+
+    anchor: LogAnchor | None = None
+    parents: dict[str, ParentTotals] = {}
+    deleted: dict[int, int] = {}  # ids of parents whose rows are left, and where they were deleted
+    trimmed_to: int = 0  # no name's first message lies before this commit-log offset
+    collected_to: int = 0  # no unit lies before it
+
+
+@final
+class LiteTopic(msgspec.Struct, gc=False):
+    """One lite topic. `id` is the commit-log offset of its first message, and new after an expiry.
+
+    `origin` is the first lite offset that this index saw: not 0 on a slave that joined late.
+    """
+
+    parent: ParentTotals
+    name: str
+    id: int
+    origin: int
+    first: int
+    end: int
+    first_position: int  # no message from `first` on lies before this commit-log offset
+    last_send_ms: int
+    cursor_by_id: dict[int, int] | None = None  # None saves the memory of an empty dict
+    skipped_by_id: dict[int, dict[str, int]] | None = None
+
+    @property
+    def cursors(self) -> dict[str, int]:
+        """The cursor of each group that has one."""
+        return {totals.group: cursor for _, totals, cursor in self._list_cursors()}
+
+    def cursor_of(self, group: str) -> int | None:
+        if self.cursor_by_id is None:
+            return None
+        return self.cursor_by_id.get(self.parent.group_ids.get(group, 0))
+
+    def skipped_of(self, group: str) -> Mapping[str, int]:
+        if self.skipped_by_id is None:
+            return {}
+        return self.skipped_by_id.get(self.parent.group_ids.get(group, 0), {})
+
+    def unread_by(self, group: str) -> int:
+        """The messages that the group has not consumed; all of them if it has no cursor."""
+        return self.end - max(self.cursor_of(group) or 0, self.first)
+
+    @property
+    def unread_count(self) -> int:
+        """The messages that its slowest group has not consumed; all if no group has a cursor."""
+        slowest = min((cursor for _, _, cursor in self._list_cursors()), default=0)
+        return self.end - max(slowest, self.first)
+
+    # -- changes ----------------------------------------------------------------------------------
+
+    def add_message(self, offset: int, position: int, stored_ms: int) -> None:
+        """An offset beyond `end` leaves a hole, as Apache's broker does for a dead letter."""
+        if self.first == self.end:
+            self.first_position = position
+            if offset > self.end:
+                self._add_share(-1)
+                self.first = offset
+                self.end = offset
+                self._add_share(1)
+        added = offset + 1 - self.end
+        self.end = offset + 1
+        self.last_send_ms = stored_ms
+        self.parent.stored += added
+        self.parent.live += added
+        if self.cursor_by_id is not None:
+            for _, totals, _ in self._list_cursors():
+                totals.stored += added
+                totals.waiting += added
+
+    def move_cursor(self, group: str, cursor: int, skipped: dict[str, int]) -> None:
+        group_id = self.parent.ensure_group(group)
+        self._add_share(-1)
+        known = self.parent.groups  # what forgotten groups have left here goes now
+        cursors = {one: at for one, at in (self.cursor_by_id or {}).items() if one in known}
+        cursors[group_id] = min(cursor, self.end)
+        counts = {**(self.skipped_by_id or {}), group_id: skipped}
+        self.cursor_by_id = cursors
+        self.skipped_by_id = {one: by for one, by in counts.items() if by and one in known} or None
+        self._add_share(1)
+
+    def trim(self, first: int, first_position: int) -> None:
+        """Retention has deleted the messages before `first`. Cursors stay where they are."""
+        if self.first <= first <= self.end:
+            self._add_share(-1)
+            self.first = first
+            self.first_position = first_position
+            self._add_share(1)
+
+    def expire(self) -> None:
+        """Move this name's share from the live totals to the expired ones."""
+        parent = self.parent
+        live = self.end - self.first
+        for _, totals, cursor in self._list_cursors():
+            waiting = self.end - max(cursor, self.first)
+            totals.waiting -= waiting
+            totals.expired_unread += waiting
+            totals.passed_live -= live - waiting
+            totals.expired_passed += live - waiting
+        parent.count -= 1
+        parent.live -= live
+        parent.expired += live
+        parent.expired_names += 1
+        parent.expired_unread += self.unread_count
+
+    def _add_share(self, sign: int) -> None:
+        self.parent.stored += sign * (self.end - self.origin)
+        self.parent.live += sign * (self.end - self.first)
+        for group_id, totals, cursor in self._list_cursors():
+            totals.stored += sign * (self.end - self.origin)
+            totals.passed += sign * max(cursor - self.origin, 0)
+            totals.waiting += sign * (self.end - max(cursor, self.first))
+            totals.passed_live += sign * max(cursor - self.first, 0)
+            if self.skipped_by_id is not None:
+                for cause, count in self.skipped_by_id.get(group_id, {}).items():
+                    totals.skipped[cause] = totals.skipped.get(cause, 0) + sign * count
+
+    def _list_cursors(self) -> Iterator[tuple[int, GroupTotals, int]]:
+        for group_id, cursor in (self.cursor_by_id or {}).items():
+            totals = self.parent.groups.get(group_id)
+            if totals is not None:
+                yield group_id, totals, cursor

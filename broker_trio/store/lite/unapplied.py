@@ -1,0 +1,66 @@
+"""Remembers what a master has appended and the index has not applied yet. No I/O.
+
+Consumers see a message only once it is confirmed, but its lite offset is taken at the append. And a
+lite topic is gone from the append of its expiry on, or a message of it could be leased again.
+"""
+
+from typing import NamedTuple, final
+
+from broker_trio.store.lite.records import (
+    LiteEvent,
+    LiteKey,
+    LiteMessage,
+    NamesExpired,
+    ParentDeleted,
+)
+
+
+class NewestAppend(NamedTuple):
+    """The last message that was appended to a lite topic."""
+
+    position: int
+    offset: int
+
+
+@final
+class UnappliedRecords:
+    """By name or parent, the commit-log offset of the newest such record."""
+
+    def __init__(self) -> None:
+        self.messages: dict[LiteKey, NewestAppend] = {}
+        self.created: dict[LiteKey, None] = {}  # names whose first message is among them
+        self.message_count = 0
+        self._expired: dict[LiteKey, int] = {}
+        self._deleted: dict[str, int] = {}
+
+    def hides(self, key: LiteKey) -> bool:
+        return key in self._expired or key[0] in self._deleted
+
+    def add(self, position: int, event: LiteEvent) -> None:
+        if isinstance(event, LiteMessage):
+            self.messages[event.key] = NewestAppend(position, event.offset)
+            self.message_count += 1
+            if event.offset == 0:
+                self.created[event.key] = None
+        elif isinstance(event, NamesExpired):
+            self._expired.update(((event.parent, name), position) for name in event.names)
+        elif isinstance(event, ParentDeleted):
+            self._deleted[event.parent] = position
+            for key in [key for key in self.messages if key[0] == event.parent]:
+                del self.messages[key]
+                self.created.pop(key, None)
+
+    def remove(self, position: int, event: LiteEvent) -> None:
+        """The index has applied a record, which need not be one of these."""
+        if isinstance(event, LiteMessage):
+            self.message_count = max(self.message_count - 1, 0)
+            self.created.pop(event.key, None)
+            newest = self.messages.get(event.key)
+            if newest is not None and newest.position == position:
+                del self.messages[event.key]
+        elif isinstance(event, NamesExpired):
+            for name in event.names:
+                if self._expired.get((event.parent, name)) == position:
+                    del self._expired[event.parent, name]
+        elif isinstance(event, ParentDeleted) and self._deleted.get(event.parent) == position:
+            del self._deleted[event.parent]

@@ -1,0 +1,116 @@
+"""Appends the messages and the other events of lite topics to the commit log, on a master.
+
+As for any record, the caller gets the `Appender` from its admission, and writes the log out.
+"""
+
+from collections.abc import Iterable, Sequence
+from typing import Final, final
+
+import msgspec
+
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.message import PROPERTIES_SIZE_MAX
+from broker_trio.runtime.seams import Clock
+from broker_trio.store.config import StoreConfig
+from broker_trio.store.entry import Appended
+from broker_trio.store.lite.file import index_is_busy
+from broker_trio.store.lite.index import LiteIndex
+from broker_trio.store.lite.records import (
+    CursorChange,
+    CursorsMoved,
+    GroupForgotten,
+    LiteKey,
+    LiteMessage,
+    NamesExpired,
+    ParentDeleted,
+    event_draft,
+    inner_properties,
+    split_by_size,
+)
+from broker_trio.store.log.appender import Appender, Draft
+
+EVENT_BYTES_MAX: Final = 16 << 10  # well below the limit of a record's properties
+
+
+@final
+class LiteWriter:
+    """Assigns lite offsets, and encodes events."""
+
+    def __init__(self, index: LiteIndex, clock: Clock, config: StoreConfig) -> None:
+        self._index = index
+        self._clock = clock
+        self._topics_max = config.lite_topics_max
+        self._event_bytes = min(EVENT_BYTES_MAX, config.commit_log_segment_bytes // 4)
+
+    def append(self, appender: Appender, draft: Draft, name: str) -> Appended:
+        """Append a message to a lite topic of the draft's topic, and add its inner properties.
+
+        Raises `trio.WouldBlock` like `find_nowait`, and `Refused`. Nothing has changed then.
+        """
+        index = self._index
+        if not index.is_started:
+            remark = "this broker has no lite topics: no topic has message.type=LITE"
+            raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, remark)
+        key = (draft.topic, name)
+        offset = self._find_next_offset(key)
+        if index.unapplied.message_count >= index.limits.appends_waiting:
+            raise index_is_busy(f"is {index.unapplied.message_count} messages behind")
+        properties = draft.properties
+        if properties and not properties.endswith(b"\x02"):
+            properties += b"\x02"
+        properties += inner_properties(key, offset)
+        if len(properties) > PROPERTIES_SIZE_MAX:
+            raise Refused(
+                ResponseCode.MESSAGE_ILLEGAL,
+                f"with those of its lite topic, the properties have {len(properties)} bytes, "
+                f"limit {PROPERTIES_SIZE_MAX}",
+            )
+        appended = appender.append(msgspec.structs.replace(draft, properties=properties))
+        index.unapplied.add(appended.physical_offset, LiteMessage(key, offset))
+        return appended
+
+    def _find_next_offset(self, key: LiteKey) -> int:
+        index = self._index
+        newest = index.unapplied.messages.get(key)
+        if newest is not None and index.is_current:
+            return newest.offset + 1
+        topic = index.find_nowait(*key)
+        if topic is not None:
+            return topic.end
+        if index.count + len(index.unapplied.created) >= self._topics_max:
+            raise Refused(
+                ResponseCode.LMQ_QUOTA_EXCEEDED,
+                f"lite topic {key[1]} of {key[0]} cannot be created: the broker has its limit of "
+                f"{self._topics_max} (store.lite_topics_max); raise it, or give parents a "
+                "lite.topic.expiration",
+            )
+        return 0
+
+    def cursor_drafts(self, changes: Iterable[CursorChange]) -> list[Draft]:
+        """The records of these cursors. One counts once `applied_offset` has passed it."""
+        now_ms = self._clock.wall_ms()
+        parts = split_by_size(changes, self._event_bytes)
+        return [event_draft(CursorsMoved(part), now_ms) for part in parts]
+
+    def forget_group_draft(self, group: str, parent: str | None = None) -> Draft:
+        """The record that deletes all cursors of a group, in one parent or in all."""
+        return event_draft(GroupForgotten(group, parent), self._clock.wall_ms())
+
+    def append_expiry(self, appender: Appender, parent: str, names: Sequence[str]) -> None:
+        """Delete lite topics that have no unapplied message. Raises `Refused`, maybe midway."""
+        for part in split_by_size(names, self._event_bytes):
+            assert not any((parent, name) in self._index.unapplied.messages for name in part)
+            self._append_deletion(appender, NamesExpired(parent, part), part)
+
+    def append_parent_deletion(self, appender: Appender, parent: str) -> None:
+        """Delete all lite topics of a parent. Raises `Refused`."""
+        self._append_deletion(appender, ParentDeleted(parent), None)
+
+    def _append_deletion(
+        self, appender: Appender, event: NamesExpired | ParentDeleted, names: Sequence[str] | None
+    ) -> None:
+        for hook in self._index.before_expiry:
+            hook(event.parent, names)
+        appended = appender.append(event_draft(event, self._clock.wall_ms()))
+        self._index.unapplied.add(appended.physical_offset, event)
