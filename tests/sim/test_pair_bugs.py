@@ -92,7 +92,7 @@ def cuts_to_the_confirm_offset(patch: pytest.MonkeyPatch) -> None:
 
 def goes_on_in_its_epoch(patch: pytest.MonkeyPatch) -> None:
     """An owner that starts again writes on under the same record (rule 8)."""
-    patch.setattr(Machine, "_must_renew", lambda _self: False)
+    patch.setattr(Machine, "_is_restarted_master", lambda _self: False)
 
 
 def keeps_its_id_without_its_tail(patch: pytest.MonkeyPatch) -> None:
@@ -112,13 +112,13 @@ def forgets_the_lease(patch: pytest.MonkeyPatch) -> None:
 
 def does_not_wait(patch: pytest.MonkeyPatch) -> None:
     """A promoted slave writes at once after a lone owner (rule 12)."""
-    patch.setattr(Machine, "_wait_s", lambda _self: 0.0)
+    patch.setattr(Machine, "_choose_wait_s", lambda _self: 0.0)
 
 
 def counts_one_nameserver(patch: pytest.MonkeyPatch) -> None:
     """One nameserver's word is a majority's (rule 4)."""
     patch.setattr(
-        Machine, "_majority_sent", lambda self: max(self._witness_sent.values(), default=NEVER)
+        Machine, "_find_majority_time", lambda self: max(self._witness_sent.values(), default=NEVER)
     )
 
 
@@ -162,7 +162,7 @@ def counts_from_the_answer(patch: pytest.MonkeyPatch) -> None:
         await self._client.drop(target.address)
         return None
 
-    patch.setattr(Lease, "_ask", ask)
+    patch.setattr(Lease, "_call", ask)
 
 
 def builds_on_its_proposal(patch: pytest.MonkeyPatch) -> None:
@@ -171,7 +171,7 @@ def builds_on_its_proposal(patch: pytest.MonkeyPatch) -> None:
     def prev(self: Machine) -> pair.Epoch:
         return (self.state.proposed or self.state.settled).epoch
 
-    patch.setattr(Machine, "_prev", prev)
+    patch.setattr(Machine, "_previous_epoch", prev)
 
 
 def starts_with_an_empty_table(patch: pytest.MonkeyPatch) -> None:

@@ -45,9 +45,9 @@ def leaves_an_order_lying(patch: pytest.MonkeyPatch) -> None:
     create = Autopilot.__init__
 
     def forgetful(self: Autopilot, replica: PairReplica, *args: Any, **seams: Any) -> None:
-        telling = replica.telling
+        telling = replica.announces_proposal
         create(self, replica, *args, **seams)
-        replica.telling = telling
+        replica.announces_proposal = telling
 
     patch.setattr(Autopilot, "__init__", forgetful)
 

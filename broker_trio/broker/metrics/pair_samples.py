@@ -26,7 +26,7 @@ def pair_samples(pairing: Pairing, log_end: int, now: float, wall_ms: int) -> It
     yield sample("brokertrio_request_wait_seconds", waited_s, "send")
     yield from counter_samples(replication)
     if (autopilot := pairing.autopilot) is not None:
-        found = autopilot.situation(now)
+        found = autopilot.describe_situation(now)
         is_armed = found.peer_is_auto and not found.paused_s and not found.state.fenced
         yield sample("brokertrio_takeover_armed", float(is_armed))
         for cause, (verb, _) in CAUSES.items():

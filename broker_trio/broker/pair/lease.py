@@ -1,14 +1,15 @@
-"""Renews an owner's lease, and announces its record to the witnesses and the other replicas.
+"""Renews a master's lease, and announces its epoch record to nameservers and other replicas.
 
-    start      STATUS of all ─▶ take what is higher ─▶ else a new epoch (rule 8), or the very first
-    each beat  CONFIRM? ─┬─ yes ─────────▶ machine, with the time at which the question left
-       to each           ├─ no, lower ───▶ RECORD ─┬ taken ─▶ CONFIRM? again, at once
-                         │                         └ below its floor ─▶ a new record above it
-                         └─ no, higher ──▶ rule 1: follow it, or show an alarm
+    start      PAIR_STATUS of all ─▶ accept a higher record ─▶ or else begin a new epoch (rule 8)
+    each beat  PAIR_CONFIRM ─┬─ yes ────────────▶ the lease counts from when the request was sent
+       to each               ├─ no, it has a lower record ─▶ PAIR_RECORD
+                             │      ├─ accepted ──────────▶ PAIR_CONFIRM again, at once
+                             │      └─ below its floor ───▶ make a new record above that
+                             └─ no, it has a higher one ──▶ follow that (rule 1), or raise an alarm
 
 Each peer has its own task, so one that hangs delays no other. A request times out after one
-heartbeat. Only an owner sends requests. A proposal is announced again and again. After a restart
-that continues only if this store was the owner before, or has automatic takeover.
+heartbeat. Only a master sends requests. It announces a proposal until that is accepted. After a
+restart it does so only if it was the master before, or if failover is automatic.
 """
 
 from typing import Final, NamedTuple, final
@@ -17,7 +18,7 @@ import msgspec
 import structlog
 import trio
 
-from broker_trio.broker.pair.machine import Wish
+from broker_trio.broker.pair.machine import EpochRequest
 from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.model import pair
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -30,8 +31,8 @@ from broker_trio.wire.frames.command import Command, Serialize
 
 log = structlog.get_logger()
 
-START_ASK_S: Final = 2.0
-ASKED_TWICE: Final = 2  # after a record was taken, the question is repeated at once
+START_STATUS_S: Final = 2.0
+REQUESTS_A_BEAT: Final = 2  # after a record was taken, the question is repeated at once
 
 
 class LeaseTarget(NamedTuple):
@@ -47,32 +48,36 @@ class Lease:
 
     def __init__(self, replica: PairReplica, client: RemotingClient, clock: Clock) -> None:
         settings = replica.settings
-        self._replica, self._client, self._clock = replica, client, clock
+        self._replica = replica
+        self._client = client
+        self._clock = clock
         self._targets = [LeaseTarget(address, witness=True) for address in settings.witnesses]
         replicas = [settings.peer, *settings.others] if settings.peer else []
         self._targets += [LeaseTarget(address, witness=False) for address in replicas]
         self._beat_s = replica.machine.timing.heartbeat_s
         self.unanswered: dict[str, str] = {}  # the last problem of each address, for the log
-        self._passed_over = NO_EPOCH  # our epoch, if a witness can never accept it
+        self._rejected_epoch = NO_EPOCH  # our epoch, if a witness can never accept it
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run until cancelled. Raises `StoreFailed`."""
         if self._replica.machine.unsaved is not None:
             await self._replica.save()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._tick)
+            nursery.start_soon(self._make_due_records)
             for target in self._targets:
-                nursery.start_soon(self._keep, target)
+                nursery.start_soon(self._renew_lease_at, target)
             task_status.started()
 
     # -- time ------------------------------------------------------------------------------------
 
-    async def _tick(self) -> None:
-        replica, machine = self._replica, self._replica.machine
+    async def _make_due_records(self) -> None:
+        """Check at each beat and each change whether the pair needs a new epoch."""
+        replica = self._replica
+        machine = replica.machine
         while True:
             wakes = replica.wakes
             try:
-                await self._step()
+                await self._make_due_record()
             except Refused as refusal:
                 log.warning("pair.refused", reason=refusal.remark)
             now = self._clock.monotonic()
@@ -82,123 +87,133 @@ class Lease:
             with trio.move_on_after(pause):
                 await wakes.wait()
 
-    async def _step(self) -> None:
+    async def _make_due_record(self) -> None:
         """Make the next record if one is due. Raises `Refused` if that must be tried again."""
-        replica, machine = self._replica, self._replica.machine
+        replica = self._replica
+        machine = replica.machine
         machine.tick(self._clock.monotonic())
         await replica.save()
         if machine.must_renew and not machine.state.fenced:
-            await self._renew()
+            await self._resume_after_restart()
         elif replica.is_new and replica.settings.first_role == "master":
-            await self._begin()
-        elif machine.owns and machine.current.epoch == self._passed_over:
-            log.warning("pair.passed_over", epoch=str(self._passed_over))
-            await replica.propose(Wish("restart"), only_in=machine.state)
-        elif follower := replica.to_restore(self._clock.monotonic()):
-            await self._restore(follower)
+            await self._create_pair()
+        elif machine.owns and machine.current.epoch == self._rejected_epoch:
+            log.warning("pair.passed_over", epoch=str(self._rejected_epoch))
+            await replica.propose(EpochRequest("restart"), only_in=machine.state)
+        elif follower := replica.find_slave_to_restore(self._clock.monotonic()):
+            await self._restore_slave(follower)
 
-    async def _restore(self, follower: StoreId) -> None:
-        replica, automation = self._replica, self._replica.automation
+    async def _restore_slave(self, follower: StoreId) -> None:
+        replica = self._replica
+        automation = replica.automation
         if automation is not None and automation.against_restoring():
             return
         is_first = replica.machine.state.settled.prev == NO_EPOCH
         log.info("pair.restore", follower=follower)
-        await replica.propose(Wish("restore", follower=follower, min=replica.settings.copies))
+        await replica.propose(
+            EpochRequest("restore", follower=follower, min=replica.settings.copies)
+        )
         if automation is not None and not is_first:
             automation.note("restore", "slave_in_sync")
 
     # -- the start -------------------------------------------------------------------------------
 
-    async def _statuses(self) -> list[MemberStatus]:
+    async def _collect_statuses(self) -> list[MemberStatus]:
         """Return the statuses of all peers that answer within two seconds."""
         found: list[MemberStatus] = []
         naming = bodies.Naming(broker_name=self._replica.settings.broker_name)
 
         async def ask(target: LeaseTarget) -> None:
-            status = await self._ask(target, RequestCode.PAIR_STATUS, naming, MemberStatus)
+            status = await self._call(target, RequestCode.PAIR_STATUS, naming, MemberStatus)
             if status is not None:
                 found.append(status)
 
-        with trio.move_on_after(START_ASK_S):
+        with trio.move_on_after(START_STATUS_S):
             async with trio.open_nursery() as nursery:
                 for target in self._targets:
                     nursery.start_soon(ask, target)
         return found
 
-    async def _renew(self) -> None:
+    async def _resume_after_restart(self) -> None:
         """Follow the new owner if there is one, and else continue in a new epoch (rule 8)."""
-        replica, machine = self._replica, self._replica.machine
-        statuses = await self._statuses()
+        replica = self._replica
+        machine = replica.machine
+        statuses = await self._collect_statuses()
         for record in sorted(records_in(statuses), key=lambda one: one.epoch):
             if record.epoch > replica.epoch and record.owner != replica.store_id:
                 await replica.take_told(record)
         state = machine.state
         if machine.must_renew and state.promised == state.settled.epoch:
             # The epoch exceeds what peers promised to an interrupted command, so they can follow.
-            above = max(
-                (s.kept.promised.counter for s in statuses if s.kept is not None), default=0
-            )
-            await replica.propose(Wish("restart", above), only_in=state)
+            promised = [one.kept.promised.counter for one in statuses if one.kept is not None]
+            above = max(promised, default=0)
+            await replica.propose(EpochRequest("restart", above), only_in=state)
         else:
             machine.must_renew = False
 
-    async def _begin(self) -> None:
+    async def _create_pair(self) -> None:
         """Make the first record, if a majority of the witnesses has none for the broker name."""
         replica = self._replica
-        statuses = await self._statuses()
+        statuses = await self._collect_statuses()
         known = [record for record in records_in(statuses) if record.epoch > replica.epoch]
         if known:
             newest = max(known, key=lambda one: one.epoch)
             log.warning("pair.known", epoch=str(newest.epoch), reason="it is followed, not begun")
             await replica.take_told(newest)
             return
-        blank = sum(status.witness and not status.forgot for status in statuses)
+        unknown_at = sum(status.witness and not status.forgot for status in statuses)
         needed = pair.majority(len(replica.settings.witnesses))
-        if blank < needed:
-            text = f"{blank} of {needed} nameservers reported that they do not know this pair"
+        if unknown_at < needed:
+            text = f"{unknown_at} of {needed} nameservers reported that they do not know this pair"
             if any(status.forgot for status in statuses):
                 text += (
                     "; a nameserver without epoch records counts only with [witness] new = true "
                     "(the first start of a cluster), or after broker-trio pair adopt"
                 )
             raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, text)
-        await replica.propose(Wish("first", min=replica.settings.copies))
+        await replica.propose(EpochRequest("first", min=replica.settings.copies))
 
     # -- questions -------------------------------------------------------------------------------
 
-    async def _keep(self, target: LeaseTarget) -> None:
+    async def _renew_lease_at(self, target: LeaseTarget) -> None:
+        """Have one peer confirm the epoch at each beat, and at once after each change."""
         automation = self._replica.automation
         every_s = self._beat_s if automation is None else min(self._beat_s, automation.beat_s)
         while True:
             wakes = self._replica.wakes
-            for _ in range(ASKED_TWICE):
-                if not self._may_ask(target) or not await self._round(target):
+            for _ in range(REQUESTS_A_BEAT):
+                if not self._may_contact(target):
+                    break
+                must_repeat = await self._request_confirmation(target)
+                if not must_repeat:
                     break
             with trio.move_on_after(every_s):
                 await wakes.wait()
 
-    def _may_ask(self, target: LeaseTarget) -> bool:
+    def _may_contact(self, target: LeaseTarget) -> bool:
         machine = self._replica.machine
-        if machine.state.proposed is not None and not self._replica.telling:
+        if machine.state.proposed is not None and not self._replica.announces_proposal:
             return False
         return machine.may_tell_witnesses() if target.witness else machine.may_announce()
 
-    async def _round(self, target: LeaseTarget) -> bool:
+    async def _request_confirmation(self, target: LeaseTarget) -> bool:
         """Ask for a confirmation, and send the record if needed. Return whether to ask again."""
-        replica, machine = self._replica, self._replica.machine
-        record, sent = machine.current, self._clock.monotonic()
+        replica = self._replica
+        machine = replica.machine
+        record = machine.current
+        sent = self._clock.monotonic()
         name = replica.settings.broker_name
         vitals = Vitals() if replica.automation is None else replica.automation.vitals()
         question = bodies.Question(broker_name=name, epoch=record.epoch, vitals=vitals)
-        verdict = await self._ask(target, RequestCode.PAIR_CONFIRM, question, bodies.RecordAnswer)
+        verdict = await self._call(target, RequestCode.PAIR_CONFIRM, question, bodies.RecordAnswer)
         if verdict is None or machine.current.epoch != record.epoch:
             return False
         if verdict.yes:
-            self._confirmed(target, verdict, record.epoch, sent)
+            self._note_confirmation(target, verdict, record.epoch, sent)
             return False
         held = verdict.record
         if held is not None and held.epoch > record.epoch:
-            await self._heard(held)
+            await self._accept_higher_record(held)
             return False
         if held is not None and held.epoch == record.epoch and not target.witness:
             return False  # the member accepted the record and has not settled it yet
@@ -210,21 +225,22 @@ class Lease:
         if replica.automation is not None and not replica.automation.may_announce():
             return False
         telling = bodies.Telling(broker_name=replica.settings.broker_name, record=record)
-        answer = await self._ask(target, RequestCode.PAIR_RECORD, telling, bodies.RecordAnswer)
+        answer = await self._call(target, RequestCode.PAIR_RECORD, telling, bodies.RecordAnswer)
         if answer is None:
             return False
         if answer.yes:
-            for hook in replica.on_taken if target.witness else ():
-                hook(target.address)
+            if target.witness:
+                for hook in replica.on_taken:
+                    hook(target.address)
             return True
         if answer.record is not None and answer.record.epoch > record.epoch:
-            await self._heard(answer.record)
+            await self._accept_higher_record(answer.record)
         elif target.witness and answer.record is not None:
-            self._compare(record, answer.record)
+            self._check_floor(record, answer.record)
         self.unanswered[target.address] = answer.why
         return False
 
-    def _compare(self, record: Record, held: Record) -> None:
+    def _check_floor(self, record: Record, held: Record) -> None:
         """Ask for a new record if a witness refuses ours because of a lower record's floor.
 
         That record is a proposal which the other member dropped before it confirmed ours. The
@@ -232,13 +248,14 @@ class Lease:
         """
         machine = self._replica.machine
         if machine.owns and machine.current == record and record.epoch >= held.floor:
-            self._passed_over = record.epoch
+            self._rejected_epoch = record.epoch
             self._replica.wake()
 
-    def _confirmed(
+    def _note_confirmation(
         self, target: LeaseTarget, verdict: bodies.RecordAnswer, epoch: Epoch, sent: float
     ) -> None:
-        machine, now = self._replica.machine, self._clock.monotonic()
+        machine = self._replica.machine
+        now = self._clock.monotonic()
         if target.witness:
             machine.witness_confirmed(target.address, epoch, sent, now)
         else:
@@ -246,13 +263,13 @@ class Lease:
         if machine.unsaved is not None:
             self._replica.wake()
 
-    async def _heard(self, record: Record) -> None:
+    async def _accept_higher_record(self, record: Record) -> None:
         try:
             await self._replica.take_told(record)
         except Refused as refusal:
             log.warning("pair.refused", reason=refusal.remark)
 
-    async def _ask(
+    async def _call(
         self, target: LeaseTarget, code: RequestCode, asked: msgspec.Struct, kind: type[bodies.T]
     ) -> bodies.T | None:
         """Return the answer, or None if it is late, an error or malformed."""

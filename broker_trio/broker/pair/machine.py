@@ -1,18 +1,24 @@
-"""The state machine of a replica applies the failover rules, without any I/O.
+"""Applies the failover rules to one replica, as a state machine without any I/O.
 
                     propose                       first lease (+ wait)
-      following ───────────────▶ proposing ─────────────────────────────▶ owner
+      following ───────────────▶ proposing ─────────────────────────────▶ master
           ▲                          │                                      │
           └────── take (rule 1) ─────┴──────────── take (rule 1) ───────────┘
 
-The rules of docs/internals/failover-rules.md are methods here. A replica has one promise, one
-proposal and one lease. While `unsaved` is not None nothing is written, acked, confirmed or
-announced: a restriction applies at once, a permission only when `state` is on disk.
+The rules of docs/internals/failover-rules.md are methods here. A replica tracks three things:
 
-    machine.take(record, …)           an event: at once, or `Refused`
+    state.promised   the highest epoch that it has accepted; it takes part in no lower one
+    state.proposed   an epoch record of its own that has no lease yet
+    state.settled    the last epoch record that was in effect for it
+
+Each decision changes `state` at once, and the caller must then save it. Until it has, the replica
+appends, acknowledges, confirms and announces nothing. So a decision that forbids something applies
+at once, and one that allows something only when it is on disk.
+
+    machine.take(record, …)
     while (state := machine.unsaved) is not None:
         await save(state)
-        machine.saved(state)          only now may an answer leave
+        machine.saved(state)          only now may a response be sent
 
 Times are seconds on the monotonic clock of this process. A lease counts from the moment when its
 request was sent.
@@ -41,7 +47,7 @@ NEVER: Final = float("-inf")
 PAUSE_S_MAX: Final = 10.0
 SKEW: Final = 1.02  # clocks of two hosts may run 2 % apart
 
-Want = Literal["first", "promote", "restart", "degrade", "restore", "handover", "force"]
+EpochPurpose = Literal["first", "promote", "restart", "degrade", "restore", "handover", "force"]
 
 
 class Timing(NamedTuple):
@@ -55,32 +61,43 @@ class Timing(NamedTuple):
         return self.lease_s * SKEW + self.heartbeat_s
 
 
-class Wish(NamedTuple):
+class EpochRequest(NamedTuple):
     """Describes a record to make. `above` is the highest counter that the caller has seen."""
 
-    want: Want
+    purpose: EpochPurpose
     above: int = 0
     follower: StoreId = ""  # restore: whose copy is to count
     min: int = 2  # first, restore: copies for SEND_OK
     risk: Risk | None = None  # force
 
 
+class Membership(NamedTuple):
+    """The stores that count as in sync in an epoch, and how many copies a send needs."""
+
+    members: tuple[StoreId, ...]
+    min_copies: int
+
+
 class Machine:
     """Decides for one replica. `state` is the newest state, and `kept` the one on disk."""
 
     def __init__(self, kept: DurableState, timing: Timing, witnesses: Sequence[str]) -> None:
-        self.kept = self.state = kept
-        self.timing, self.witnesses = timing, tuple(dict.fromkeys(witnesses))
-        self.must_renew = self._must_renew()
+        self.kept = kept
+        self.state = kept
+        self.timing = timing
+        self.witnesses = tuple(dict.fromkeys(witnesses))
+        self.must_renew = self._is_restarted_master()
         self.paused_until = NEVER
         self.held = False  # while a record is being made
         self.following: Record | None = None  # the record of the master that this slave follows
         self.has_handed_over = False  # the last record of another store was a handover
         self.agreed = False  # the other member confirmed the current epoch (handover)
+        # When the last request was sent that each nameserver, and the other member, confirmed.
         self._witness_sent: dict[str, float] = {}
-        self._member_sent = self._leased_at = NEVER
-        self.active_at: float | None = None
-        self._writable_until = NEVER
+        self._member_sent = NEVER
+        self._leased_at = NEVER
+        self.active_at: float | None = None  # the end of the wait for an earlier master's lease
+        self._writable_until = NEVER  # lets `may_write` skip all checks for most sends
         self.unleased: Epoch | None = None  # an operator said that the other host is off
 
     # -- state ------------------------------------------------------------------------------------
@@ -103,7 +120,10 @@ class Machine:
 
     @property
     def leads(self) -> bool:
-        """Return whether it owns the newest record, even a proposed one: slaves may attach."""
+        """Return whether the newest epoch record is its own, even if only proposed.
+
+        Slaves may then attach. Writing needs more: see `owns` and `may_write`.
+        """
         state = self.state
         return (
             (state.proposed or state.settled).epoch == state.promised
@@ -142,9 +162,9 @@ class Machine:
         member = pair.is_member(state.store_id, record)
         if record.handover and member and record.start != log_end:
             return f"the switchover begins at {record.start}, but this log ends at {log_end}"
-        self._change(promised=record.epoch, proposed=None)
+        self._change_state(promised=record.epoch, proposed=None)
         self.has_handed_over = record.handover
-        self._forget()
+        self._reset_epoch_state()
         return ""
 
     def follow(self, record: Record, *, log_end: int) -> str:
@@ -160,27 +180,28 @@ class Machine:
 
     def level(self, durable_end: int) -> bool:
         """Settle the master's record if rule 11 allows it. Return whether that happened now."""
-        record, state = self.following, self.state
+        record = self.following
+        state = self.state
         if record is None or record.epoch != state.promised or state.settled.epoch == record.epoch:
             return False
         if not pair.is_member(state.store_id, record):
             return False
         if state.settled.epoch < record.floor and durable_end < record.start:
             return False
-        self._change(settled=record)
+        self._change_state(settled=record)
         self.must_renew = False
         return True
 
     def entered(self, line: EpochStart) -> None:
         """Note that the next bytes of the log belong to this epoch."""
         if line not in self.state.epochs:
-            self._change(epochs=pair.with_line(self.state.epochs, line))
+            self._change_state(epochs=pair.with_line(self.state.epochs, line))
 
     def cut(self, physical_end: int) -> None:
         """Drop the epochs that begin at or after the offset where the log was cut."""
         left = pair.cut_lines(self.state.epochs, physical_end)
         if left != self.state.epochs:
-            self._change(epochs=left)
+            self._change_state(epochs=left)
 
     # -- rule 4: leases --------------------------------------------------------------------------
 
@@ -216,7 +237,7 @@ class Machine:
     @property
     def witnesses_until(self) -> float:
         """Return when the lease from a majority of the witnesses ends."""
-        return self._majority_sent() + self.timing.lease_s
+        return self._find_majority_time() + self.timing.lease_s
 
     @property
     def lease_until(self) -> float:
@@ -229,7 +250,7 @@ class Machine:
         """Return when the lease was last renewed, also if a proposal has ended it since."""
         return max(self._leased_at, min(now, self.lease_until - self.timing.lease_s))
 
-    def _majority_sent(self) -> float:
+    def _find_majority_time(self) -> float:
         """Return the latest time since which a majority of the witnesses has confirmed."""
         needed = pair.majority(len(self.witnesses))
         times = sorted(self._witness_sent.values(), reverse=True)
@@ -239,25 +260,27 @@ class Machine:
 
     def tick(self, now: float) -> None:
         """Settle a proposal or end a pause, if its time has come."""
-        self._writable_until, self._leased_at = NEVER, self.leased_at(now)
+        self._writable_until = NEVER
+        self._leased_at = self.leased_at(now)
         if not self.leads or self.unsaved is not None or now >= self.lease_until:
             return
         if self.active_at is None:
-            self.active_at = now + self._wait_s()
+            self.active_at = now + self._choose_wait_s()
         if now < self.active_at:
             return
         proposed = self.state.proposed
         if proposed is not None:
             line = EpochStart(proposed.epoch, proposed.start)
             epochs = pair.with_line(self.state.epochs, line)
-            self._change(settled=proposed, proposed=None, epochs=epochs)
+            self._change_state(settled=proposed, proposed=None, epochs=epochs)
         elif now >= self.paused_until and not self.held:
             self._writable_until = self.lease_until
 
-    def _wait_s(self) -> float:
+    def _choose_wait_s(self) -> float:
         """Return the wait of rule 12: none if the other member agreed or is declared off."""
-        by_witnesses = not self.agreed and self.unleased is None
-        return self.timing.wait_s if self.current.wait and by_witnesses else 0.0
+        if not self.current.wait or self.agreed or self.unleased is not None:
+            return 0.0
+        return self.timing.wait_s
 
     # -- rule 5, 6: writing ----------------------------------------------------------------------
 
@@ -299,9 +322,9 @@ class Machine:
             return Refused(code, "an epoch record of the pair is being created")
         if now < self.paused_until:
             return Refused(code, f"paused for a switchover, {self.paused_until - now:.1f} s left")
-        return Refused(code, self._no_lease())
+        return Refused(code, self._explain_missing_lease())
 
-    def _no_lease(self) -> str:
+    def _explain_missing_lease(self) -> str:
         other = self.current.other(self.store_id)
         need = pair.majority(len(self.witnesses))
         either = f"nor the other member ({other[:8]}) " if other else ""
@@ -312,87 +335,95 @@ class Machine:
 
     # -- making a record --------------------------------------------------------------------------
 
-    def propose(self, wish: Wish, *, log_end: int) -> Record:
+    def propose(self, request: EpochRequest, *, log_end: int) -> Record:
         """Make the next record of this store. The log must be on disk up to `log_end`.
 
-        A repeated wish returns the pending proposal. Raises `Refused`, and changes nothing, if this
-        store may not make such a record.
+        A repeated request returns the pending proposal. Raises `Refused`, and changes nothing, if
+        this store may not make such a record.
         """
-        self._check(wish)
-        record = self._record(wish, log_end)
+        self._check_request(request)
+        record = self._build_record(request, log_end)
         proposed = self.state.proposed
-        if proposed is not None and _same(proposed, record, wish.above):
+        if proposed is not None and _is_same_proposal(proposed, record, request.above):
             return proposed
-        self._change(proposed=record, promised=record.epoch)
-        self._forget()
+        self._change_state(proposed=record, promised=record.epoch)
+        self._reset_epoch_state()
         self.must_renew = False
         return record
 
-    def _check(self, wish: Wish) -> None:
-        state, settled = self.state, self.state.settled
-        if state.fenced:
+    def _check_request(self, request: EpochRequest) -> None:
+        settled = self.state.settled
+        if self.state.fenced:
             raise refuse("it is fenced: broker-trio pair rejoin first")
-        match wish.want:
+        match request.purpose:
             case "first" if settled.epoch != NO_EPOCH:
                 raise refuse(f"it is in a pair already, epoch {settled.epoch}")
             case "promote" | "restart" | "handover" if not self.is_member:
                 raise refuse(f"it is not a member of epoch {settled.epoch}, which it settled last")
             case "degrade" | "restore":
-                self._check_owner(wish)
-            case "force" if wish.risk is None:
+                self._check_membership_change(request)
+            case "force" if request.risk is None:
                 raise refuse("a forced epoch record must name who accepts the loss, and why")
 
-    def _check_owner(self, wish: Wish) -> None:
+    def _check_membership_change(self, request: EpochRequest) -> None:
         proposed = self.state.proposed
-        shape = self._shape(wish)
-        unfinished = proposed is not None and shape != (proposed.members, proposed.min)
         if not self.leads or self.unsaved is not None:
             raise refuse("it is not the master")
-        if unfinished:
-            assert proposed is not None
+        wanted = self._choose_membership(request)
+        if proposed is not None and wanted != Membership(proposed.members, proposed.min):
             raise refuse(f"epoch {proposed.epoch} is proposed but not in effect: finish it first")
         settled = self.state.settled
-        if wish.want == "restore" and proposed is None and len(settled.members) != 1:
+        if request.purpose == "restore" and proposed is None and len(settled.members) != 1:
             raise refuse(f"epoch {settled.epoch} has two members already: degrade first")
-        if wish.want == "restore" and wish.follower in {"", self.store_id}:
+        if request.purpose == "restore" and request.follower in {"", self.store_id}:
             raise refuse("no slave is attached that could be counted as in sync")
 
-    def _shape(self, wish: Wish) -> tuple[tuple[StoreId, ...], int]:
-        """Return the members and the `min` of the wanted record."""
-        settled, me = self.state.settled, self.store_id
-        match wish.want:
+    def _choose_membership(self, request: EpochRequest) -> Membership:
+        match request.purpose:
             case "first":
-                return (me,), wish.min
+                return Membership((self.store_id,), request.min)
             case "degrade" | "force":
-                return (me,), 1
+                return Membership((self.store_id,), min_copies=1)
             case "restore":
-                return (me, wish.follower), wish.min
-        return settled.members, settled.min
+                return Membership((self.store_id, request.follower), request.min)
+        settled = self.state.settled
+        return Membership(settled.members, settled.min)
 
-    def _record(self, wish: Wish, log_end: int) -> Record:
-        state, settled = self.state, self.state.settled
-        members, least = self._shape(wish)
-        proposed = 0 if state.proposed is None else state.proposed.epoch.counter
-        counter = max(state.promised.counter, settled.epoch.counter, proposed, wish.above) + 1
-        epoch = Epoch(counter, state.store_id)
-        own_floor = least == 1 or wish.want in {"first", "restore", "force"}
-        changes_owner = settled.owner not in {"", state.store_id}
-        wait = wish.want == "force" or (
-            changes_owner and settled.min == 1 and wish.want in {"promote", "handover"}
-        )
+    def _next_epoch(self, above: int) -> Epoch:
+        """Return an epoch of this store that is higher than every one it knows of."""
+        state = self.state
+        counters = [above, state.promised.counter, state.settled.epoch.counter]
+        if state.proposed is not None:
+            counters.append(state.proposed.epoch.counter)
+        return Epoch(max(counters) + 1, state.store_id)
+
+    def _must_await_old_lease(self, purpose: EpochPurpose) -> bool:
+        """Return whether an earlier master may still acknowledge sends without us (rule 12)."""
+        if purpose == "force":
+            return True
+        settled = self.state.settled
+        changes_master = settled.owner not in {"", self.store_id}
+        return changes_master and settled.min == 1 and purpose in {"promote", "handover"}
+
+    def _build_record(self, request: EpochRequest, log_end: int) -> Record:
+        purpose = request.purpose
+        membership = self._choose_membership(request)
+        epoch = self._next_epoch(request.above)
+        # A replica that has settled nothing since the floor may lack acknowledged messages.
+        raises_floor = membership.min_copies == 1 or purpose in {"first", "restore", "force"}
         return Record(
             epoch=epoch,
-            members=members,
-            min=least,
-            floor=epoch if own_floor else settled.floor,
-            prev=self._prev(),
+            members=membership.members,
+            min=membership.min_copies,
+            floor=epoch if raises_floor else self.state.settled.floor,
+            prev=self._previous_epoch(),
             start=log_end,
-            wait=wait,
-            handover=wish.want == "handover",
-            risk=wish.risk if wish.want == "force" else None,
+            wait=self._must_await_old_lease(purpose),
+            handover=purpose == "handover",
+            risk=request.risk if purpose == "force" else None,
         )
 
-    def _prev(self) -> Epoch:
+    def _previous_epoch(self) -> Epoch:
         """Return the settled epoch, never a proposed one (rule 3)."""
         return self.state.settled.epoch
 
@@ -403,8 +434,9 @@ class Machine:
     def may_tell_witnesses(self) -> bool:
         """Return whether witnesses may get the record: a handover must be agreed (rule 14)."""
         record = self.current
-        first_to_member = record.handover and self.state.proposed is not None
-        return self.may_announce() and (not first_to_member or self.agreed)
+        if record.handover and self.state.proposed is not None and not self.agreed:
+            return False
+        return self.may_announce()
 
     # -- orders ----------------------------------------------------------------------------------
 
@@ -430,15 +462,15 @@ class Machine:
         No peer has seen them. An owner continues only in a new epoch, as after a restart (rule 8).
         """
         self.state = self.kept
-        self.must_renew = self._must_renew()
+        self.must_renew = self._is_restarted_master()
         self._writable_until = NEVER
-        self._forget()
+        self._reset_epoch_state()
 
     def fence(self, *, fenced: bool) -> None:
         """Forbid this replica to be the master, or allow it again."""
         if fenced != self.state.fenced:
-            self._change(fenced=fenced)
-            self._forget()
+            self._change_state(fenced=fenced)
+            self._reset_epoch_state()
 
     def write_without_lease(self) -> None:
         """Write without a lease: with `--fenced HOST` the operator rules out a second master."""
@@ -446,16 +478,16 @@ class Machine:
 
     # -- helpers ----------------------------------------------------------------------------------
 
-    def _must_renew(self) -> bool:
+    def _is_restarted_master(self) -> bool:
         """Return whether this is a restarted owner, which needs a new epoch (rule 8)."""
         state = self.state
         return state.proposed is None and state.settled.owner == state.store_id
 
-    def _change(self, **members: object) -> None:
-        self.state = msgspec.structs.replace(self.state, **members)
+    def _change_state(self, **fields: object) -> None:
+        self.state = msgspec.structs.replace(self.state, **fields)
         self._writable_until = NEVER
 
-    def _forget(self) -> None:
+    def _reset_epoch_state(self) -> None:
         """Reset the lease, the pause and all else that is valid for one epoch only."""
         self._witness_sent.clear()
         self._member_sent = NEVER
@@ -476,7 +508,7 @@ class Machine:
         if state.proposed is not None:
             return PairState.PROPOSING
         if state.settled.owner == state.store_id and state.settled.epoch == state.promised:
-            return self._owner_state(now)
+            return self._state_as_master(now)
         if self.following is not None:
             if not pair.is_member(state.store_id, self.following):
                 return PairState.LEARNER
@@ -484,7 +516,7 @@ class Machine:
             return PairState.SLAVE if is_settled else PairState.CATCHING_UP
         return PairState.DETACHED
 
-    def _owner_state(self, now: float) -> PairState:
+    def _state_as_master(self, now: float) -> PairState:
         if self.unsaved is not None:
             return PairState.PROPOSING
         if self.must_renew:
@@ -494,7 +526,7 @@ class Machine:
         return PairState.PAUSED if now < self.paused_until else PairState.OWNER
 
 
-def _same(proposed: Record, wanted: Record, above: int) -> bool:
+def _is_same_proposal(proposed: Record, wanted: Record, above: int) -> bool:
     """Return whether a repeated command may finish this proposal instead of making another."""
     return (
         proposed.epoch.counter >= above

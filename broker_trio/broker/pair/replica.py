@@ -17,7 +17,7 @@ import msgspec
 import structlog
 import trio
 
-from broker_trio.broker.pair.machine import NEVER, Machine, Wish, refuse
+from broker_trio.broker.pair.machine import NEVER, EpochRequest, Machine, refuse
 from broker_trio.broker.pair.role import Claim
 from broker_trio.broker.pair.state_file import STATE_PATH, save_state
 from broker_trio.broker.pair.stream.followers import Followers
@@ -46,9 +46,7 @@ from broker_trio.wire.bodies import pair as bodies
 log = structlog.get_logger()
 
 SILENT_BEATS: Final = 1.5  # a slave that has not acked for so many heartbeats is not restored
-EPOCHS_SHOWN: Final = (
-    128  # a status with the whole epoch list could exceed the limit of its readers
-)
+EPOCHS_SHOWN: Final = 128  # a status with all epochs could exceed the limit of its readers
 RECORD_NAME: Final = "record"  # stands for the broker name when a record is sent on a stream
 
 
@@ -69,6 +67,16 @@ class PairSettings(NamedTuple):
     def copies(self) -> int:
         """Return the `min` of a record with two members."""
         return 2 if self.mode == "sync" else 1
+
+
+class RoleSummary(NamedTuple):
+    """The facts whose change the rest of the broker must hear of."""
+
+    leads: bool
+    is_master: bool
+    promised: Epoch
+    settled: Record
+    is_fenced: bool
 
 
 class PairLog(Protocol):
@@ -115,16 +123,20 @@ class PairReplica:
         commit_log: PairLog,
         settings: PairSettings,
     ) -> None:
-        self.machine, self.settings = machine, settings
-        self._clock, self._disk, self._log = clock, disk, commit_log
+        self.machine = machine
+        self.settings = settings
+        self._clock = clock
+        self._disk = disk
+        self._log = commit_log
         self.make_durable: Callable[[], Awaitable[None]]
         self._saving = trio.Lock()
         self._proposing = trio.Lock()
-        self._seen: tuple[object, ...] = ()
+        self._last_role: RoleSummary | None = None
         self._acked: dict[StoreId, int] = {}  # fsynced ends in this epoch, also of detached slaves
         self.followers = Followers(self, fsynced=True)  # `Pairing` sets that of the streams
         state = machine.state
-        self.telling = state.proposed is None or state.settled.owner == state.store_id
+        # A failover that a restart interrupted waits for its operator to repeat it.
+        self.announces_proposal = state.proposed is None or state.settled.owner == state.store_id
         self.confirm_offset = 0
         self.changes = 0  # counts the changes of role, for metrics
         self.warning = ""  # describes a higher record that had to be refused
@@ -233,12 +245,13 @@ class PairReplica:
         """Return an attached slave that could be a member, caught up or not, or ""."""
         return next((one.store_id for one in self.followers.candidates()), "")
 
-    def to_restore(self, now: float) -> StoreId:
+    def find_slave_to_restore(self, now: float) -> StoreId:
         """Return a slave that has kept up long enough to become a member, or "".
 
         This needs a lease from the witnesses. A silent slave is skipped: it would block all sends.
         """
-        machine, record = self.machine, self.machine.state.settled
+        machine = self.machine
+        record = machine.state.settled
         if not machine.owns or len(record.members) != 1 or machine.state.fenced:
             return ""
         if machine.witnesses_until <= now:
@@ -291,8 +304,8 @@ class PairReplica:
 
     async def level(self, fsynced_end: int) -> None:
         """Note how far the log is fsynced, and settle the record if rule 11 allows it."""
-        progress, self._progress = self._progress, trio.Event()
-        progress.set()
+        self._progress.set()
+        self._progress = trio.Event()
         if self.machine.level(fsynced_end):
             await self.save()
 
@@ -319,15 +332,18 @@ class PairReplica:
         """Accept and save a record from a request or a peer's answer. Return why not, or ""."""
         why = self.machine.take(record, log_end=self._log.max_offset)
         if why and record.epoch > self.epoch:
-            self.warning, self.refused_epoch = why, max(self.refused_epoch, record.epoch)
+            self.warning = why
+            self.refused_epoch = max(self.refused_epoch, record.epoch)
             log.error("pair.higher_record", epoch=str(record.epoch), reason=why)
         await self.save()
         return why
 
-    async def propose(self, wish: Wish, *, only_in: DurableState | None = None) -> Record:
+    async def propose(
+        self, request: EpochRequest, *, only_in: DurableState | None = None
+    ) -> Record:
         """Make and save the next record. Raises `Refused`, `StoreFailed`.
 
-        `only_in` is the state on which the wish rests, which may change while the log is fsynced.
+        `only_in` is the state that the request assumes, which may change while the log is fsynced.
         """
         async with self._proposing:
             self.machine.hold(held=True)
@@ -335,8 +351,9 @@ class PairReplica:
                 await self.make_durable()
                 if only_in is not None and only_in.promised != self.epoch:
                     raise refuse(f"epoch {self.epoch} was promised meanwhile")
-                record = self.machine.propose(wish, log_end=self._log.max_offset)
-                self.warning, self.telling = "", True
+                record = self.machine.propose(request, log_end=self._log.max_offset)
+                self.warning = ""
+                self.announces_proposal = True
             finally:
                 self.machine.hold(held=False)
             await self.save()
@@ -354,7 +371,7 @@ class PairReplica:
                         await self._write(state)
                     self.machine.saved(state)
                     self.machine.tick(self._clock.monotonic())
-        self.look()
+        self.notify_if_changed()
 
     async def _write(self, state: DurableState) -> None:
         path = f"{self._disk.root}/{STATE_PATH}"
@@ -367,19 +384,18 @@ class PairReplica:
                 raise Refused(ResponseCode.SYSTEM_ERROR, text) from error
             raise StoreFailed(f"{path}: {error}") from error
 
-    def look(self) -> None:
+    def notify_if_changed(self) -> None:
         """Call the `on_change` hooks if the role, epoch, members or `min` have changed."""
         machine = self.machine
         state = machine.state
-        seen = (machine.leads, self.owns, state.promised, state.settled, state.fenced)
-        if seen == self._seen:
+        role = RoleSummary(machine.leads, self.owns, state.promised, state.settled, state.fenced)
+        if role == self._last_role:
             return
-        first = not self._seen
-        self._seen = seen
+        if self._last_role is not None:
+            self.changes += 1
+        self._last_role = role
         self._acked.clear()
         self.followers.begin_level()
-        if not first:
-            self.changes += 1
         now = self._clock.monotonic()
         log.warning(
             "pair.changed",
@@ -395,8 +411,8 @@ class PairReplica:
 
     def wake(self) -> None:
         """Wake the tasks that wait for `wakes`, because there is something to ask or save."""
-        wakes, self.wakes = self.wakes, trio.Event()
-        wakes.set()
+        self.wakes.set()
+        self.wakes = trio.Event()
 
     # -- status -----------------------------------------------------------------------------------
 
@@ -408,13 +424,15 @@ class PairReplica:
 
     def status(self) -> MemberStatus:
         """Return the durable and the current state, for PAIR_STATUS."""
-        machine, settings, now = self.machine, self.settings, self._clock.monotonic()
+        machine = self.machine
+        settings = self.settings
+        now = self._clock.monotonic()
         member = machine.state.settled.other(self.store_id)
         attached = {one.store_id: one for one in self.followers.candidates()}
-        who = member if member in attached else self.candidate
-        follower = attached.get(who)
-        left = machine.lease_until - now if machine.leads else NEVER
-        waits = 0.0 if machine.active_at is None else machine.active_at - now
+        slave_id = member if member in attached else self.candidate
+        follower = attached.get(slave_id)
+        lease_left_s = machine.lease_until - now if machine.leads else NEVER
+        wait_left_s = 0.0 if machine.active_at is None else machine.active_at - now
         return MemberStatus(
             broker_name=settings.broker_name,
             kept=msgspec.structs.replace(machine.kept, epochs=machine.kept.epochs[-EPOCHS_SHOWN:]),
@@ -425,14 +443,14 @@ class PairReplica:
             mode=settings.mode,
             state=machine.state_now(now),
             paused=machine.paused_until > now,
-            lease_ms=int(min(max(left, 0.0), 3_600.0) * 1_000),
-            wait_ms=int(max(waits, 0.0) * 1_000),
+            lease_ms=int(min(max(lease_left_s, 0.0), 3_600.0) * 1_000),
+            wait_ms=int(max(wait_left_s, 0.0) * 1_000),
             log_end=self._log.max_offset,
             durable_end=self._log.flushed_offset,
             confirm_offset=self.confirm_offset,
             lag=self.lag(),
             slaves=self.lags(now) if machine.leads else (),
-            follower=who,
+            follower=slave_id,
             level=follower is not None and follower.level_since is not None,
             warning=self.warning,
             floating=self.floating,

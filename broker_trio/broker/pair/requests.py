@@ -16,7 +16,7 @@ import msgspec
 import structlog
 import trio
 
-from broker_trio.broker.pair.machine import Want, Wish, refuse
+from broker_trio.broker.pair.machine import EpochPurpose, EpochRequest, refuse
 from broker_trio.broker.pair.replica import PairLog, PairReplica
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
@@ -36,7 +36,9 @@ class PairRequests:
     """Handles the four requests of a broker in a pair."""
 
     def __init__(self, replica: PairReplica, clock: Clock, commit_log: PairLog) -> None:
-        self._replica, self._clock, self._log = replica, clock, commit_log
+        self._replica = replica
+        self._clock = clock
+        self._log = commit_log
         self._name = replica.settings.broker_name
         self.pending: Callable[[], tuple[PendingCount, ...]] = tuple
 
@@ -59,7 +61,7 @@ class PairRequests:
         asked = bodies.decode(request.command.body, bodies.Question)
         self._check_name(asked.broker_name)
         machine = self._replica.machine
-        return self._verdict(yes=machine.confirms(asked.epoch))
+        return self._respond_with_verdict(yes=machine.confirms(asked.epoch))
 
     def record(self, request: Request, _header: object) -> Later:
         """PAIR_RECORD: accept or refuse a record (rules 1 and 2)."""
@@ -68,11 +70,11 @@ class PairRequests:
 
         async def later() -> Response:
             why = await self._replica.take_told(told.record)
-            return self._verdict(yes=not why, why=why)
+            return self._respond_with_verdict(yes=not why, why=why)
 
         return later
 
-    def _verdict(self, *, yes: bool, why: str = "") -> Response:
+    def _respond_with_verdict(self, *, yes: bool, why: str = "") -> Response:
         replica = self._replica
         verdict = bodies.RecordAnswer(
             yes=yes, why=why, record=replica.known_record, store_id=replica.store_id
@@ -96,7 +98,7 @@ class PairRequests:
             risk = "" if order.risk is None else f"{order.risk.operator}: {order.risk.reason}"
             log.warning("pair.order", verb=order.verb, peer=peer, above=order.above, risk=risk)
             try:
-                await self._obey(order)
+                await self._carry_out(order)
             except Refused as refusal:
                 log.warning("pair.order_refused", verb=order.verb, reason=refusal.remark)
                 raise
@@ -106,8 +108,9 @@ class PairRequests:
 
         return later
 
-    async def _obey(self, order: bodies.Order) -> None:
-        replica, machine = self._replica, self._replica.machine
+    async def _carry_out(self, order: bodies.Order) -> None:
+        replica = self._replica
+        machine = replica.machine
         match order.verb:
             case "pause":
                 replica.pause(self._clock.monotonic())
@@ -123,23 +126,26 @@ class PairRequests:
             case verb:
                 await self._propose(verb, order)
 
-    async def _propose(self, want: Want, order: bodies.Order) -> None:
-        replica, automation = self._replica, self._replica.automation
-        if want == "handover":
+    async def _propose(self, purpose: EpochPurpose, order: bodies.Order) -> None:
+        replica = self._replica
+        automation = replica.automation
+        if purpose == "handover":
             await self._catch_up(order.end)
             if automation is not None and automation.is_stopping:
                 raise refuse("it is stopping")
-        replica.ordered_epoch = (await replica.propose(self._wish(want, order))).epoch
+        record = await replica.propose(self._build_request(purpose, order))
+        replica.ordered_epoch = record.epoch
         if order.automatic and automation is not None:
             automation.note("handover", "master_stops")
         if order.unleased:
             replica.machine.write_without_lease()
-            log.error("pair.no_lease", operator=order.risk and order.risk.operator)
+            operator = None if order.risk is None else order.risk.operator
+            log.error("pair.no_lease", operator=operator)
             replica.wake()
 
-    def _wish(self, want: Want, order: bodies.Order) -> Wish:
-        return Wish(
-            want,
+    def _build_request(self, purpose: EpochPurpose, order: bodies.Order) -> EpochRequest:
+        return EpochRequest(
+            purpose,
             above=order.above,
             follower=order.follower or self._replica.candidate,
             min=self._replica.settings.copies,

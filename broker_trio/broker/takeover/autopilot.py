@@ -13,7 +13,7 @@ from typing import Final, final
 import structlog
 import trio
 
-from broker_trio.broker.pair.machine import NEVER, Want, Wish
+from broker_trio.broker.pair.machine import NEVER, EpochPurpose, EpochRequest
 from broker_trio.broker.pair.replica import SILENT_BEATS, PairLog, PairReplica
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.takeover import rules
@@ -41,7 +41,7 @@ from broker_trio.runtime.seams import Clock, Disk, Network
 ORDERS_KEPT: Final = 8
 SLAVE_READY_S: Final = 2.0  # how long a stopping master waits for a slave to hand over to
 STOPPING_S: Final = 10.0  # how long a slave that said so counts as stopping, if it falls silent
-WANTS: Final[dict[AutomaticVerb, Want]] = {
+PURPOSES: Final[dict[AutomaticVerb, EpochPurpose]] = {
     "takeover": "promote",
     "degrade": "degrade",
     "renew": "restart",
@@ -68,11 +68,16 @@ class Autopilot:
         network: Network,
         sign: Sign,
     ) -> None:
-        self._replica, self._machine, self._replication = replica, replica.machine, replication
-        self._log, self._settings, self._clock = commit_log, settings, clock
-        now, idle_s = clock.monotonic(), SILENT_BEATS * replica.machine.timing.heartbeat_s
+        self._replica = replica
+        self._machine = replica.machine
+        self._replication = replication
+        self._log = commit_log
+        self._settings = settings
+        self._clock = clock
+        now = clock.monotonic()
+        idle_s = SILENT_BEATS * replica.machine.timing.heartbeat_s
         self._client = RemotingClient(through(network), sign=sign)
-        self._survey = Survey(replica.settings, clock, self._surveyed)
+        self._survey = Survey(replica.settings, clock, self._note_survey)
         self._disk = DiskProbe(disk, commit_log, clock)
         self._slave = SlaveWatch(replication.followers, replication.acks, idle_s, now)
         self.memory = TakeoverMemory(disk, clock)
@@ -81,18 +86,22 @@ class Autopilot:
         self.is_passing: Callable[[], bool] = lambda: False  # `Lingering` sets it
         self._orders: deque[AutomaticOrder] = deque(maxlen=ORDERS_KEPT)
         self._news = trio.Event()
-        self._changed_at = self._owner_seen_at = self._looked_at = self._highest_at = now
-        self._peer_paused_until = self._peer_stopping_until = NEVER
+        self._changed_at = now
+        self._owner_seen_at = now
+        self._looked_at = now
+        self._not_outranked_at = now
+        self._peer_paused_until = NEVER
+        self._peer_stopping_until = NEVER
         self._peer_left: Cause | None = None
-        self._is_withheld = False
+        self._is_withheld = False  # whether the rules have kept a proposal from being sent
         self._last_refusal = ""
         self._takeover: Epoch | None = None  # this proposal bars the next takeover once it settles
         proposed = self._machine.state.proposed
         if proposed is not None and not proposed.forced:  # T6; only a person accepts a loss
-            replica.telling = True
+            replica.announces_proposal = True
             if rules.is_takeover(self._machine.state) and not proposed.handover:
                 self._takeover = proposed.epoch
-        replica.on_change.append(self._role_changed)
+        replica.on_change.append(self._note_role_change)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Decide until cancelled. Raises `StoreFailed`."""
@@ -103,21 +112,24 @@ class Autopilot:
             task_status.started()
             while True:
                 self._news = trio.Event()
-                found = self._look(self._clock.monotonic())
-                if not (wanted := rules.intent(found)).obstacle:
-                    await self._carry_out(wanted, found)
-                awaits_send = self._replication.acks.expects_degrade and (
-                    found.slave_silent_s > 0 or self._peer_left is not None
-                )
+                situation = self._update_situation(self._clock.monotonic())
+                intent = rules.choose_action(situation)
+                if not intent.obstacle:
+                    await self._carry_out(intent, situation)
+                # The next send will make this master degrade, and must not wait for a full beat.
+                misses_slave = situation.slave_silent_s > 0 or self._peer_left is not None
+                awaits_send = misses_slave and self._replication.acks.expects_degrade
                 with trio.move_on_after(URGENT_S if awaits_send else BEAT_S):
                     await self._news.wait()
 
     # -- facts ------------------------------------------------------------------------------------
 
-    def _surveyed(self) -> None:
+    def _note_survey(self) -> None:
         """Remember what the other replica said, for the time when it no longer answers."""
         self._news.set()
-        sent, peer, _ = self._survey.peer(self._clock.monotonic())
+        surveyed = self._survey.peer(self._clock.monotonic())
+        sent = surveyed.sent
+        peer = surveyed.status
         if peer is None:
             return
         theirs = peer.takeover
@@ -128,25 +140,27 @@ class Autopilot:
         self._peer_stopping_until = sent + STOPPING_S if theirs.stopping else NEVER
         if theirs.stopping:
             self._peer_left = "slave_stopped"
-        elif rules.has_disk(peer, LOST_S):
+        elif rules.has_working_disk(peer, LOST_S):
             self._peer_left = None
-        if rules.works(peer, self._settings):
+        if rules.is_working_master(peer, self._settings):
             self._owner_seen_at = sent
             if not self._machine.leads:
                 self.memory.barred_until = sent + min(theirs.barred_ms / 1_000, rules.BARRED_S)
 
-    def _role_changed(self) -> None:
-        now = self._changed_at = self._clock.monotonic()
+    def _note_role_change(self) -> None:
+        now = self._clock.monotonic()
+        self._changed_at = now
         self._slave.begin(now)
         self._replication.followers.begin(now)  # else sends right after a restore are refused
         if not self._machine.leads:
             self._owner_seen_at = now
             self._replication.slave.hurry()
         elif self._machine.state.settled.epoch == self._takeover:
-            self._takeover, self.memory.barred_until = None, now + rules.BARRED_S
+            self._takeover = None
+            self.memory.barred_until = now + rules.BARRED_S
         self._news.set()
 
-    def _look(self, now: float) -> Situation:
+    def _update_situation(self, now: float) -> Situation:
         """Advance the timers, and tell the other parts of the broker what follows from them."""
         machine = self._machine
         if now - self._looked_at > LOST_S and not machine.leads:
@@ -155,33 +169,39 @@ class Autopilot:
         self._slave.look(now)
         if machine.owns and self._slave.in_sync_s >= rules.IN_SYNC_S:
             self.memory.barred_until = NEVER
-        if self._rival(now) <= machine.state.promised:
-            self._highest_at = now
-        found = self.situation(now)
-        is_lost = not found.leads and (found.peer_refuses or found.owner_lost_s > 2 * BEAT_S)
-        self._survey.need_witnesses(needed=is_lost or found.state.proposed is not None)
-        self._replication.acks.expects_degrade = found.leads and not rules.against_going_alone(
-            found
+        if self._find_rival_epoch(now) <= machine.state.promised:
+            self._not_outranked_at = now
+        situation = self.describe_situation(now)
+        is_lost = not situation.leads and (
+            situation.peer_refuses or situation.owner_lost_s > 2 * BEAT_S
         )
+        self._survey.need_witnesses(needed=is_lost or situation.state.proposed is not None)
+        may_degrade = situation.leads and not rules.against_going_alone(situation)
+        self._replication.acks.expects_degrade = may_degrade
         if self._is_withheld and self.may_announce():
             self._replica.wake()
-        return found
+        return situation
 
-    def _rival(self, now: float) -> Epoch:
+    def _find_rival_epoch(self, now: float) -> Epoch:
         """Return the highest epoch that keeps a peer from accepting ours, and is not in force."""
-        peer, epochs = self._survey.peer(now).status, [self._replica.refused_epoch]
-        kept = peer.kept if peer is not None and self._is_confirmed(now) else None
-        if kept is not None and (kept.proposed or not rules.works(peer, self._settings)):
-            epochs.append(kept.promised)
+        peer = self._survey.peer(now).status
+        epochs = [self._replica.refused_epoch]
+        if peer is not None and peer.kept is not None and self._is_confirmed(now):
+            is_in_force = not peer.kept.proposed and rules.is_working_master(peer, self._settings)
+            if not is_in_force:
+                epochs.append(peer.kept.promised)
         # A higher epoch of this very store proves that its disk is an old copy.
         return max((one for one in epochs if one.owner != self._machine.store_id), default=NO_EPOCH)
 
     def _is_confirmed(self, now: float) -> bool:
-        return now - (self._machine.witnesses_until - self._machine.timing.lease_s) < FRESH_S
+        """Return whether a majority of the nameservers has confirmed this master just now."""
+        confirmed_at = self._machine.witnesses_until - self._machine.timing.lease_s
+        return now - confirmed_at < FRESH_S
 
-    def situation(self, now: float) -> Situation:
+    def describe_situation(self, now: float) -> Situation:
         """Return the facts for the rules."""
-        machine, peer = self._machine, self._survey.peer(now)
+        machine = self._machine
+        peer = self._survey.peer(now)
         is_renewing = machine.must_renew or machine.unsaved is not None
         return Situation(
             settings=self._settings,
@@ -195,7 +215,7 @@ class Autopilot:
             disk_silent_s=self._disk.silent_s(now),
             paused_s=max(self.memory.paused_until, self._peer_paused_until, now) - now,
             barred_s=self.memory.barred_until - now,
-            outranked_s=self._looked_at - self._highest_at,
+            outranked_s=self._looked_at - self._not_outranked_at,
             witnesses=self._survey.witnesses(now),
             peer=peer.status,
             peer_is_auto=self.memory.peer_is_auto,
@@ -208,31 +228,33 @@ class Autopilot:
 
     # -- orders -----------------------------------------------------------------------------------
 
-    async def _carry_out(self, wanted: Intent, found: Situation) -> None:
+    async def _carry_out(self, intent: Intent, situation: Situation) -> None:
         now = self._clock.monotonic()
-        seen = [one.record.epoch for one in found.witnesses if one.record is not None]
-        above = max(epoch.counter for epoch in (self._rival(now), *seen))
-        if wanted.verb == "renew":
+        seen = [one.record.epoch for one in situation.witnesses if one.record is not None]
+        above = max(epoch.counter for epoch in (self._find_rival_epoch(now), *seen))
+        if intent.verb == "renew":
             above += 1  # a proposal with the rival's own counter would only be repeated
         try:
             record = await self._replica.propose(
-                Wish(WANTS[wanted.verb], above), only_in=found.state
+                EpochRequest(PURPOSES[intent.verb], above), only_in=situation.state
             )
         except Refused as refusal:
             if refusal.remark != self._last_refusal:
-                log.warning("pair.automatic_refused", order=wanted.verb, reason=refusal.remark)
+                log.warning("pair.automatic_refused", order=intent.verb, reason=refusal.remark)
             self._last_refusal = refusal.remark
             await trio.sleep(BEAT_S)
             return
-        self.note(wanted.verb, wanted.cause)
-        if wanted.verb == "takeover":
-            self._takeover, self._peer_left = record.epoch, "slave_gone"
-        elif wanted.cause == "slave_stalled":
-            self._slave.stalled(now)
+        self.note(intent.verb, intent.cause)
+        if intent.verb == "takeover":
+            self._takeover = record.epoch
+            self._peer_left = "slave_gone"
+        elif intent.cause == "slave_stalled":
+            self._slave.note_stall(now)
 
     def note(self, verb: AutomaticVerb, cause: Cause) -> None:
         """Log and count an order that no person gave."""
-        epoch, self._last_refusal = self._replica.epoch, ""
+        epoch = self._replica.epoch
+        self._last_refusal = ""
         self.counts[verb, cause] += 1
         self._orders.append(AutomaticOrder(verb, cause, epoch.counter, self._clock.wall_ms()))
         log.warning("pair.automatic", order=verb, cause=cause, epoch=str(epoch))
@@ -248,42 +270,50 @@ class Autopilot:
         with trio.move_on_after(SLAVE_READY_S):
             while self._awaits_slave(self._clock.monotonic()):  # noqa: ASYNC110 -- only at a stop
                 await trio.sleep(URGENT_S)
-        now, replication = self._clock.monotonic(), self._replication
-        found = self.situation(now)
-        if not self._has_partner(found):
+        now = self._clock.monotonic()
+        replication = self._replication
+        situation = self.describe_situation(now)
+        if not self._has_partner(situation):
             return
-        if found.leads and replication.followers.look(found.log_end, now):
+        if situation.leads and replication.followers.look(situation.log_end, now):
             await hand_over(self._replica, replication.acks, self._log, self._client, now)
         if not self._machine.leads:
             await trio.sleep(2 * BEAT_S)
 
-    def _has_partner(self, found: Situation) -> bool:
-        is_there = found.peer is not None and self._peer_left is None
-        return is_there and not rules.against_any_order(found)
+    def _has_partner(self, situation: Situation) -> bool:
+        is_there = situation.peer is not None and self._peer_left is None
+        return is_there and not rules.against_any_order(situation)
 
     def _awaits_slave(self, now: float) -> bool:
         """Return whether this master cannot hand over now, but probably can in a moment.
 
         Right after a restore the slave's first ack is missing, and on a busy host its status.
         """
-        found = self.situation(now)
-        theirs = None if found.peer is None else found.peer.takeover
-        is_gone = found.peer_refuses or (theirs is not None and theirs.stopping)
-        is_armed = found.peer_is_auto and not found.paused_s
-        if not found.leads or len(found.state.current.members) < 2 or is_gone or not is_armed:
+        situation = self.describe_situation(now)
+        theirs = None if situation.peer is None else situation.peer.takeover
+        is_gone = situation.peer_refuses or (theirs is not None and theirs.stopping)
+        is_armed = situation.peer_is_auto and not situation.paused_s
+        if (
+            not situation.leads
+            or len(situation.state.current.members) < 2
+            or is_gone
+            or not is_armed
+        ):
             return False
-        is_in_sync = self._replication.followers.look(found.log_end, now)
-        return not (is_in_sync and self._has_partner(found))
+        is_in_sync = self._replication.followers.look(situation.log_end, now)
+        return not (is_in_sync and self._has_partner(situation))
 
     # -- what the lease and the status ask --------------------------------------------------------
 
     def may_announce(self) -> bool:
         """T6: return whether the current record may be sent now. An operator's always may."""
         state = self._machine.state
-        is_free = state.proposed is None or state.promised == self._replica.ordered_epoch
-        is_free = is_free or state.settled.epoch == NO_EPOCH
-        now = self._clock.monotonic()
-        self._is_withheld = not is_free and bool(rules.against_announcing(self.situation(now)))
+        is_operators = state.promised == self._replica.ordered_epoch
+        if state.proposed is None or is_operators or state.settled.epoch == NO_EPOCH:
+            self._is_withheld = False
+        else:
+            situation = self.describe_situation(self._clock.monotonic())
+            self._is_withheld = bool(rules.against_announcing(situation))
         return not self._is_withheld
 
     def against_restoring(self) -> str:
@@ -292,7 +322,7 @@ class Autopilot:
         peer = self._survey.peer(now).status
         if now < self._peer_stopping_until:  # it would be dropped again at the next send
             return "the slave is stopping"
-        if peer is not None and not rules.has_disk(peer, self._settings.slave_silent_s):
+        if peer is not None and not rules.has_working_disk(peer, self._settings.slave_silent_s):
             return "the slave's disk hangs"
         if left_s := self._slave.probation_s(self._replica.settings.restore_after_s, now):
             return f"the slave has stalled repeatedly, and must keep up for {left_s:.0f} s more"
@@ -300,12 +330,14 @@ class Autopilot:
 
     def vitals(self) -> Vitals:
         """T2: return how well this owner is. A record just proposed counts as a lease."""
-        machine, now, end = self._machine, self._clock.monotonic(), self._slave.end
+        machine = self._machine
+        now = self._clock.monotonic()
+        end = self._slave.end
         leased_at = max(self._changed_at, machine.leased_at(now))
         lacks = self._replication.master.counts.between(end, self._log.max_offset)
         return Vitals(
-            lease_ms=_ms(now - leased_at),
-            disk_ms=_ms(self._disk.silent_s(now)),
+            lease_ms=_to_bounded_ms(now - leased_at),
+            disk_ms=_to_bounded_ms(self._disk.silent_s(now)),
             slave_end=end,
             slave_lacks=lacks if end >= 0 else 0,
         )
@@ -313,26 +345,28 @@ class Autopilot:
     def status(self) -> TakeoverStatus:
         """Return what this replica would do by itself, and what it has done."""
         now = self._clock.monotonic()
-        found = self.situation(now)
-        verb, _, obstacle = rules.intent(found)
-        if self._machine.owns and len(found.state.settled.members) == 1:
+        situation = self.describe_situation(now)
+        intent = rules.choose_action(situation)
+        verb = intent.verb
+        obstacle = intent.obstacle
+        if self._machine.owns and len(situation.state.settled.members) == 1:
             after_s = self._replica.settings.restore_after_s
             verb = "restore"
             obstacle = self.against_restoring() or f"no slave has kept up for {after_s:g} s"
         return TakeoverStatus(
             would=verb,
             obstacle=obstacle,
-            peer_is_auto=found.peer_is_auto,
+            peer_is_auto=situation.peer_is_auto,
             goes_on_alone=self._settings.goes_on_alone,
-            vitals=self.vitals() if found.leads else None,
-            disk_ms=_ms(found.disk_silent_s),
-            paused_ms=_ms(self.memory.paused_until - now),
-            barred_ms=_ms(found.barred_s),
+            vitals=self.vitals() if situation.leads else None,
+            disk_ms=_to_bounded_ms(situation.disk_silent_s),
+            paused_ms=_to_bounded_ms(self.memory.paused_until - now),
+            barred_ms=_to_bounded_ms(situation.barred_s),
             stopping=self.is_stopping,
             passing=self._machine.has_handed_over and self.is_passing(),
             orders=tuple(self._orders),
         )
 
 
-def _ms(seconds: float) -> int:
+def _to_bounded_ms(seconds: float) -> int:
     return int(min(max(seconds, 0.0) * 1_000, AGE_MS_MAX))

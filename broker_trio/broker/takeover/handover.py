@@ -24,7 +24,8 @@ async def hand_over(
     replica: PairReplica, acks: Acks, commit_log: PairLog, client: RemotingClient, now: float
 ) -> None:
     """Return when the slave owns the pair. After a failure it takes over as from a dead master."""
-    name, peer = replica.settings.broker_name, replica.settings.peer
+    name = replica.settings.broker_name
+    peer = replica.settings.peer
     try:
         with trio.fail_after(HANDOVER_S):
             replica.pause(now)

@@ -1,11 +1,12 @@
-"""Decides which order a replica gives itself, by docs/internals/failover-rules.md. Does no I/O.
+"""Decides which failover action a replica takes by itself. Does no I/O.
 
-    Situation ─▶ intent ─▶ Intent(order, cause, obstacle)     without an obstacle it is carried out
-              └▶ against_announcing                           asked before each sending of a record
+    Situation ─▶ choose_action ─▶ Intent         carried out if it names no obstacle
+              └▶ against_announcing              checked each time before a proposal is sent
 
-These rules only choose the moment. The failover rules make every order harmless to acknowledged
-messages, so a mistake here costs time or a needless change of master. Each `against_…` function
-returns the first obstacle in words for the operator, or "".
+These rules, T1 to T11 of docs/internals/failover-rules.md, only choose the moment. The state
+machine makes every action harmless to acknowledged messages, so a mistake here costs time or a
+needless change of master. Each `against_…` function returns the first obstacle in words for the
+operator, or "" if there is none.
 """
 
 from typing import Final, NamedTuple
@@ -73,20 +74,32 @@ class Intent(NamedTuple):
     obstacle: str
 
 
-def intent(now: Situation) -> Intent:
-    """Return the next order of this replica."""
-    proposed = now.state.proposed
-    if not now.leads or (proposed is not None and proposed.handover):
-        lasting = against_any_order(now) or _left_behind(now) or _barred(now)
-        return Intent("takeover", _owner_fault(now), lasting or against_takeover(now))
-    if now.outranked_s >= LOST_S and not is_takeover(now.state):
-        return Intent("renew", "unfinished_order", against_any_order(now))
+def choose_action(situation: Situation) -> Intent:
+    """Return what this replica would do next: a slave fails over, and a master degrades."""
+    state = situation.state
+    proposed = state.proposed
+    if not situation.leads or (proposed is not None and proposed.handover):
+        obstacle = (
+            against_any_order(situation)
+            or _against_stale_log(situation)
+            or _against_repeating(situation)
+            or against_takeover(situation)
+        )
+        return Intent("takeover", _owner_fault(situation), obstacle)
+    if situation.outranked_s >= LOST_S and not is_takeover(state):
+        return Intent("renew", "unfinished_order", against_any_order(situation))
     if proposed is not None:
-        obstacle = against_announcing(now) or f"epoch {proposed.epoch} waits for its lease"
-        verb: AutomaticVerb = "takeover" if is_takeover(now.state) else "renew"
+        obstacle = against_announcing(situation) or f"epoch {proposed.epoch} waits for its lease"
+        verb: AutomaticVerb = "takeover" if is_takeover(state) else "renew"
         return Intent(verb, "unfinished_order", obstacle)
-    cause: Cause = now.slave_left or ("slave_gone" if now.peer is None else "slave_stalled")
-    return Intent("degrade", cause, against_going_alone(now) or _slave_is_awaited(now))
+    obstacle = against_going_alone(situation) or _against_dropping_slave(situation)
+    return Intent("degrade", _name_slave_fault(situation), obstacle)
+
+
+def _name_slave_fault(situation: Situation) -> Cause:
+    if situation.slave_left is not None:
+        return situation.slave_left
+    return "slave_gone" if situation.peer is None else "slave_stalled"
 
 
 def is_takeover(state: DurableState) -> bool:
@@ -94,124 +107,138 @@ def is_takeover(state: DurableState) -> bool:
     return state.settled.owner != state.store_id
 
 
-def against_any_order(now: Situation) -> str:
+def against_any_order(situation: Situation) -> str:
     """T9, and a pair is automatic only if both of its replicas are."""
-    obstacles = {
-        "the other replica is not known to run with takeover = auto": not now.peer_is_auto,
-        "it is fenced": now.state.fenced,
-        f"automatic failover is paused for another {now.paused_s:.0f} s": now.paused_s > 0,
-        "its own disk hangs": now.disk_silent_s >= now.settings.after_s,
-        "a change of the pair is under way": now.is_changing,
-    }
-    return next((text for text, stands in obstacles.items() if stands), "")
+    if not situation.peer_is_auto:
+        return "the other replica is not known to run with takeover = auto"
+    if situation.state.fenced:
+        return "it is fenced"
+    if situation.paused_s > 0:
+        return f"automatic failover is paused for another {situation.paused_s:.0f} s"
+    if situation.disk_silent_s >= situation.settings.after_s:
+        return "its own disk hangs"
+    if situation.is_changing:
+        return "a change of the pair is under way"
+    return ""
 
 
 # -- taking over ---------------------------------------------------------------------------------
 
 
-def against_takeover(now: Situation) -> str:
+def against_takeover(situation: Situation) -> str:
     """T1 and T3: this store holds all that was acknowledged, and the owner is gone."""
-    state, settled = now.state, now.state.settled
+    state = situation.state
+    settled = state.settled
     is_async = settled.min == 1 and is_takeover(state)
-    if now.is_stopping:
+    if situation.is_stopping:
         return "it is stopping"
     if not is_member(state.store_id, settled):
         return "it is not an in-sync member"
-    if is_async and now.settings.lag_max_messages < 0:
+    if is_async and situation.settings.lag_max_messages < 0:
         return "the pair is asynchronous, and replication.takeover_lag_max_messages is not set"
-    if obstacle := _left_behind(now):
+    if obstacle := _against_stale_log(situation):
         return obstacle
-    if works(now.peer, now.settings) or (now.owner_lost_s < LOST_S and not now.peer_refuses):
+    was_just_seen = situation.owner_lost_s < LOST_S and not situation.peer_refuses
+    if was_just_seen or is_working_master(situation.peer, situation.settings):
         return "the master is healthy"
-    return against_records(now) or against_hearing(now) or (against_lag(now) if is_async else "")
+    if obstacle := against_records(situation) or against_hearing(situation):
+        return obstacle
+    return against_lag(situation) if is_async else ""
 
 
-def _left_behind(now: Situation) -> str:
-    kept = None if now.peer is None else now.peer.kept
-    if kept is not None and _bars(kept.settled, now.state):
+def _against_stale_log(situation: Situation) -> str:
+    kept = None if situation.peer is None else situation.peer.kept
+    if kept is not None and _proves_stale(kept.settled, situation.state):
         return "the other replica has acknowledged messages without it"
     return ""
 
 
-def works(status: MemberStatus | None, settings: TakeoverSettings) -> bool:
+def is_working_master(status: MemberStatus | None, settings: TakeoverSettings) -> bool:
     """Return whether a replica says that it leads, with a young lease and a disk that answers."""
     if status is None or status.takeover is None or status.takeover.vitals is None:
         return False
     return status.takeover.vitals.silent_ms < settings.after_s * 1_000
 
 
-def _bars(held: Record, state: DurableState) -> bool:
+def _proves_stale(held: Record, state: DurableState) -> bool:
     """Return whether a record shows that this store may lack acknowledged messages."""
     if held.owner == state.store_id and not held.forced:
         return held.epoch > state.promised  # the store has forgotten it, so this is an old disk
     return state.settled.epoch < held.floor
 
 
-def against_records(now: Situation) -> str:
+def against_records(situation: Situation) -> str:
     """T1: a majority of all nameservers would accept the record."""
-    needed = majority(now.witness_count)
-    records = [one.record or NO_RECORD for one in now.witnesses if not one.forgot]
+    needed = majority(situation.witness_count)
+    records = [one.record or NO_RECORD for one in situation.witnesses if not one.forgot]
     if len(records) < needed:
-        return f"{len(records)} of {now.witness_count} nameservers respond, {needed} are needed"
-    if sum(not _bars(record, now.state) for record in records) < needed:
+        total = situation.witness_count
+        return f"{len(records)} of {total} nameservers respond, {needed} are needed"
+    if sum(not _proves_stale(record, situation.state) for record in records) < needed:
         return "it may lack acknowledged messages"
     return ""
 
 
-def against_hearing(now: Situation) -> str:
+def against_hearing(situation: Situation) -> str:
     """T3: a majority of all nameservers does not hear the owner."""
-    needed = majority(now.witness_count)
-    count = sum(hears(one, now) is False for one in now.witnesses)
+    needed = majority(situation.witness_count)
+    count = sum(hears_master(one, situation) is False for one in situation.witnesses)
     if count < needed:
         return (
-            f"{count} of {now.witness_count} nameservers have lost contact with the master, "
+            f"{count} of {situation.witness_count} nameservers have lost contact with the master, "
             f"{needed} are needed"
         )
     return ""
 
 
-def hears(witness: MemberStatus, now: Situation) -> bool | None:
+def hears_master(witness: MemberStatus, situation: Situation) -> bool | None:
     """T2: return whether a nameserver hears another owner, or None if it has no opinion."""
-    after_ms = now.settings.after_s * 1_000
+    after_ms = situation.settings.after_s * 1_000
     if witness.forgot or witness.hearing is None or witness.hearing.up_ms < after_ms:
         return None
-    return any(
-        one.silent_ms < after_ms and not (now.peer_refuses and one.closed_ms >= CLOSED_S * 1_000)
-        for one in _others(witness, now)
-    )
+    for master in _list_other_masters(witness, situation):
+        # A closed connection and a host that refuses new ones prove that the process is dead.
+        is_dead = situation.peer_refuses and master.closed_ms >= CLOSED_S * 1_000
+        if master.silent_ms < after_ms and not is_dead:
+            return True
+    return False
 
 
-def _others(witness: MemberStatus, now: Situation) -> list[HeardOwner]:
+def _list_other_masters(witness: MemberStatus, situation: Situation) -> list[HeardOwner]:
     owners = {} if witness.hearing is None else witness.hearing.owners
-    return [heard for store_id, heard in owners.items() if store_id != now.state.store_id]
+    return [heard for store_id, heard in owners.items() if store_id != situation.state.store_id]
 
 
-def against_lag(now: Situation) -> str:
+def against_lag(situation: Situation) -> str:
     """T1 of an asynchronous pair: the lag that the owner reported last is within the limit."""
-    reports = [heard for one in now.witnesses for heard in _others(one, now)]
+    reports = [
+        heard for one in situation.witnesses for heard in _list_other_masters(one, situation)
+    ]
     last = min(reports, key=lambda heard: heard.asked_ms, default=None)
-    if last is None or not 0 <= last.vitals.slave_end <= now.log_end:
+    if last is None or not 0 <= last.vitals.slave_end <= situation.log_end:
         return "it is unknown how many messages it lacks"
-    lacks, limit = last.vitals.slave_lacks, now.settings.lag_max_messages
+    lacks = last.vitals.slave_lacks
+    limit = situation.settings.lag_max_messages
     if lacks > limit:
         return f"it lacks {lacks} messages, limit {limit} (replication.takeover_lag_max_messages)"
     return ""
 
 
-def _barred(now: Situation) -> str:
+def _against_repeating(situation: Situation) -> str:
     """T7: a message that crashes each master must not make the two take turns at full speed."""
-    if now.barred_s <= 0:
+    if situation.barred_s <= 0:
         return ""
-    return f"the last failover blocks another for {now.barred_s:.0f} s, or until both are in sync"
+    barred_s = situation.barred_s
+    return f"the last failover blocks another for {barred_s:.0f} s, or until both are in sync"
 
 
-def _owner_fault(now: Situation) -> Cause:
-    if now.peer is None:
-        return "master_dead" if now.peer_refuses else "master_silent"
-    return "master_idle" if has_disk(now.peer, LOST_S) else "master_disk"
+def _owner_fault(situation: Situation) -> Cause:
+    if situation.peer is None:
+        return "master_dead" if situation.peer_refuses else "master_silent"
+    return "master_idle" if has_working_disk(situation.peer, LOST_S) else "master_disk"
 
 
-def has_disk(status: MemberStatus, within_s: float) -> bool:
+def has_working_disk(status: MemberStatus, within_s: float) -> bool:
     """Return whether a replica's disk has answered lately, or the replica cannot say."""
     return status.takeover is None or status.takeover.disk_ms < within_s * 1_000
 
@@ -219,39 +246,43 @@ def has_disk(status: MemberStatus, within_s: float) -> bool:
 # -- going on alone ------------------------------------------------------------------------------
 
 
-def against_going_alone(now: Situation) -> str:
+def against_going_alone(situation: Situation) -> str:
     """T5: what forbids one copy even if the slave is gone and a send waits."""
-    if now.state.settled.min == 1:
+    if situation.state.settled.min == 1:
         return "it acknowledges with one copy already"
-    if not now.settings.goes_on_alone:
+    if not situation.settings.goes_on_alone:
         return 'replication.alone is "refuse"'
-    if not now.is_confirmed:
+    if not situation.is_confirmed:
         return "no majority of the nameservers is in contact with it"
-    return against_any_order(now)
+    return against_any_order(situation)
 
 
-def _slave_is_awaited(now: Situation) -> str:
-    if now.slave_left is None and now.slave_silent_s < now.settings.slave_silent_s:
+def _against_dropping_slave(situation: Situation) -> str:
+    if (
+        situation.slave_left is None
+        and situation.slave_silent_s < situation.settings.slave_silent_s
+    ):
         return "the slave acknowledges"
-    return "" if now.send_waits else "no send waits"
+    return "" if situation.send_waits else "no send waits"
 
 
 # -- unfinished orders ---------------------------------------------------------------------------
 
 
-def against_announcing(now: Situation) -> str:
+def against_announcing(situation: Situation) -> str:
     """T6: a proposal may have lain for long, so its reasons must still hold when it is sent."""
-    state, peer = now.state, now.peer
+    state = situation.state
+    peer = situation.peer
     if is_takeover(state):
-        return against_any_order(now) or against_takeover(now)
-    if not now.peer_is_auto:
+        return against_any_order(situation) or against_takeover(situation)
+    if not situation.peer_is_auto:
         return ""
     if peer is not None and peer.kept is not None:
         theirs = peer.kept
         is_newer = not is_takeover(theirs) and theirs.settled.epoch > state.settled.epoch
-        owns = works(peer, now.settings) and (theirs.proposed is None or is_newer)
+        owns = is_working_master(peer, situation.settings) and (theirs.proposed is None or is_newer)
         return "the other replica is the master" if owns else ""
-    if len(now.witnesses) < majority(now.witness_count):
+    if len(situation.witnesses) < majority(situation.witness_count):
         return "neither the other replica nor a majority of the nameservers responds"
-    heard = any(hears(one, now) for one in now.witnesses)
+    heard = any(hears_master(one, situation) for one in situation.witnesses)
     return "a nameserver sees the other replica as the master" if heard else ""

@@ -20,15 +20,20 @@ class SlaveWatch:
 
     def __init__(self, followers: Followers, acks: Acks, silent_s: float, now: float) -> None:
         """`silent_s` is the longest time between two acks of an idle slave."""
-        self._followers, self._acks, self._silent_s = followers, acks, silent_s
-        self._acked_at = self._in_sync_since = now
-        self._in_sync_at = self._stalled_at = NEVER
+        self._followers = followers
+        self._acks = acks
+        self._silent_s = silent_s
+        self._acked_at = now
+        self._in_sync_since = now
+        self._in_sync_at = NEVER
+        self._stalled_at = NEVER
         self._relapses = 0
         self.end = -1  # how much of the log the counted slave held last; -1 if that is unknown
 
     def begin(self, now: float) -> None:
         """Give the slave its time anew, because it must attach in a new epoch."""
-        self._acked_at, self.end = now, -1
+        self._acked_at = now
+        self.end = -1
 
     def look(self, now: float) -> None:
         """Note the slave's progress."""
@@ -52,14 +57,16 @@ class SlaveWatch:
         """Return for how long a slave has kept up, whether its copy counts or not."""
         return self._in_sync_at - self._in_sync_since
 
-    def stalled(self, now: float) -> None:
+    def note_stall(self, now: float) -> None:
         """Note that the master goes on alone although the slave's process answers."""
         is_relapse = now - self._stalled_at < FORGIVEN_S
         self._relapses = min(self._relapses + 1, DOUBLINGS_MAX) if is_relapse else 0
-        self._stalled_at, self._in_sync_at = now, NEVER
+        self._stalled_at = now
+        self._in_sync_at = NEVER
 
     def probation_s(self, restore_after_s: float, now: float) -> float:
         """Return how much longer a relapsed slave must keep up before its copy counts again."""
         if not self._relapses or now - self._stalled_at >= FORGIVEN_S:
             return 0.0
-        return max(0.0, restore_after_s * (1 << self._relapses) - max(0.0, self.in_sync_s))
+        required_s: float = restore_after_s * 2**self._relapses
+        return max(0.0, required_s - max(0.0, self.in_sync_s))

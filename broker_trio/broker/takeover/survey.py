@@ -38,7 +38,9 @@ class Survey:
     """Polls statuses, and calls `on_answer` after each outcome."""
 
     def __init__(self, settings: PairSettings, clock: Clock, on_answer: Callable[[], None]) -> None:
-        self._settings, self._clock, self._on_answer = settings, clock, on_answer
+        self._settings = settings
+        self._clock = clock
+        self._on_answer = on_answer
         self._witnesses = tuple(dict.fromkeys(settings.witnesses))
         self._last = dict.fromkeys((settings.peer, *self._witnesses), Surveyed())
         self._needed = trio.Event()
@@ -46,14 +48,14 @@ class Survey:
 
     def peer(self, now: float) -> Surveyed:
         """Return the last outcome for the other replica, or an empty one if that is stale."""
-        return self._fresh(self._settings.peer, now)
+        return self._find_fresh(self._settings.peer, now)
 
     def witnesses(self, now: float) -> tuple[MemberStatus, ...]:
         """Return the fresh statuses of nameservers."""
-        statuses = (self._fresh(address, now).status for address in self._witnesses)
+        statuses = (self._find_fresh(address, now).status for address in self._witnesses)
         return tuple(one for one in statuses if one is not None and one.witness)
 
-    def _fresh(self, address: str, now: float) -> Surveyed:
+    def _find_fresh(self, address: str, now: float) -> Surveyed:
         last = self._last[address]
         return last if now - last.sent < FRESH_S else Surveyed()
 

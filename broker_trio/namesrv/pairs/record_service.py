@@ -44,10 +44,13 @@ class Witnessing:
     """The witness of one nameserver. Calls `on_owner` with a broker name whose owner changed."""
 
     def __init__(self, clock: Clock, disk: Disk, config: WitnessSection) -> None:
-        self._clock, self._disk, self._config = clock, disk, config
+        self._clock = clock
+        self._disk = disk
+        self._config = config
         self.witness = Witness(None, others=len(config.others), wait_until=float("inf"))
         self.heard = HeardOwners(clock.monotonic())
-        self.taken = self.refused = 0
+        self.taken = 0
+        self.refused = 0
         self.on_owner: list[Callable[[str], None]] = []
         self._saving = trio.Lock()
 
@@ -99,15 +102,17 @@ class Witnessing:
     def confirm(self, request: Request, _header: object) -> Response:
         """PAIR_CONFIRM: whether an epoch is that of the record on disk (rule 13)."""
         asked = bodies.decode(request.command.body, bodies.Question)
-        name, owner = asked.broker_name, asked.epoch.owner
+        name = asked.broker_name
+        owner = asked.epoch.owner
         if (self.witness.forgot or self.witness.record(name)) and is_store_id(owner):
             self.heard.asked(name, owner, asked.vitals, request.session.id, self._clock.monotonic())
-        return self._verdict(name, yes=self.witness.confirms(name, asked.epoch))
+        return self._respond_with_verdict(name, yes=self.witness.confirms(name, asked.epoch))
 
     def record(self, request: Request, _header: object) -> Later | Response:
         """PAIR_RECORD: accept a record by rule 1; answered once it is on disk."""
         body = bodies.decode(request.command.body, bodies.Telling)
-        name, record = body.broker_name, body.record
+        name = body.broker_name
+        record = body.record
         if self._saving.statistics().tasks_waiting >= SAVING_MAX:
             text = f"{SAVING_MAX} records wait for {FILE}, limit {SAVING_MAX} (SAVING_MAX)"
             raise Refused(ResponseCode.SYSTEM_BUSY, text)
@@ -116,7 +121,7 @@ class Witnessing:
         if why:
             self.refused += 1
             log.warning("witness.refused", broker=name, epoch=str(record.epoch), reason=why)
-            return self._verdict(name, yes=False, why=why)
+            return self._respond_with_verdict(name, yes=False, why=why)
         if before != record.owner:
             for owner_changed in self.on_owner:
                 owner_changed(name)
@@ -125,13 +130,14 @@ class Witnessing:
             await self._save()
             held = self.witness.record(name)
             if held is None or held.epoch < record.epoch:
-                return self._verdict(name, yes=False, why="it could not be written")
-            return self._verdict(name, yes=True)
+                return self._respond_with_verdict(name, yes=False, why="it could not be written")
+            return self._respond_with_verdict(name, yes=True)
 
         return later
 
-    def _verdict(self, name: str, *, yes: bool, why: str = "") -> Response:
-        why = why or ("this nameserver lost its epoch records" if self.witness.forgot else "")
+    def _respond_with_verdict(self, name: str, *, yes: bool, why: str = "") -> Response:
+        if not why and self.witness.forgot:
+            why = "this nameserver lost its epoch records"
         record = self.witness.record(name)
         return Response(body=bodies.encode(bodies.RecordAnswer(yes=yes, why=why, record=record)))
 
@@ -142,9 +148,9 @@ class Witnessing:
             kept = self.witness.kept
             known = bodies.Table(forgot=kept is None, records=kept.records if kept else {})
             return Response(body=bodies.encode(known))
-        return Response(body=bodies.encode(self._status(asked.broker_name)))
+        return Response(body=bodies.encode(self._describe_status(asked.broker_name)))
 
-    def _status(self, name: str) -> MemberStatus:
+    def _describe_status(self, name: str) -> MemberStatus:
         witness = self.witness
         return MemberStatus(
             broker_name=name,
@@ -166,7 +172,7 @@ class Witnessing:
 
         async def later() -> Response:
             await self._save()
-            return Response(body=bodies.encode(self._status("")))
+            return Response(body=bodies.encode(self._describe_status("")))
 
         return later
 
@@ -199,7 +205,7 @@ class Witnessing:
         tables: list[dict[str, Record]] = []
 
         async def ask(address: str) -> None:
-            table = await table_of(client, address)
+            table = await fetch_table(client, address)
             if table is not None:
                 tables.append(table)
 
@@ -216,7 +222,7 @@ class Witnessing:
                 owner_changed(name)
 
 
-async def table_of(client: RemotingClient, address: str) -> dict[str, Record] | None:
+async def fetch_table(client: RemotingClient, address: str) -> dict[str, Record] | None:
     """The records that another witness has on disk; None if it is silent or lost them as well."""
     body = bodies.encode(bodies.Naming(broker_name="", table=True))
     command = Command(RequestCode.PAIR_STATUS, body=body, serialize=Serialize.CBOR)

@@ -38,8 +38,10 @@ class Witness:
 
     def __init__(self, known: Known | None, *, others: int, wait_until: float) -> None:
         """`known` is None without a file. `wait_until`: when leases given before have run out."""
-        self.state = self.kept = known
-        self.others, self.wait_until = others, wait_until
+        self.state = known
+        self.kept = known  # what is on disk
+        self.others = others
+        self.wait_until = wait_until
 
     @property
     def forgot(self) -> bool:

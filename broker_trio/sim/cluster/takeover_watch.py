@@ -144,7 +144,7 @@ class TakeoverWatch:
         pilot = self.autopilot(name)
         if pilot is None or not self.may_own(name):
             return False
-        found = pilot.situation(now)
+        found = pilot.describe_situation(now)
         proposed = found.state.proposed
         must_take_over = not found.leads or (proposed is not None and proposed.handover)
         return found.paused_s <= 0 and not (must_take_over and found.barred_s > 0)

@@ -49,7 +49,7 @@ class Check(NamedTuple):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Wish:
+class EpochRequest:
     """What a consumer subscribes to, and how."""
 
     topic: str
@@ -143,7 +143,7 @@ class PythonProducer:
 class PythonConsumer:
     """A subscription whose messages go to `each`."""
 
-    def __init__(self, nameserver: str, wish: Wish, mode: Any) -> None:
+    def __init__(self, nameserver: str, wish: EpochRequest, mode: Any) -> None:
         self._seen: list[Delivery] = []
         with ExitStack() as stack:
             mq = stack.enter_context(blocking.connect(nameserver, **PATIENT))
@@ -238,7 +238,7 @@ class RemotingProducer(JavaProducer):
 class RemotingConsumer:
     """A `DefaultMQPushConsumer`."""
 
-    def __init__(self, java: LineProcess, nameserver: str, wish: Wish) -> None:
+    def __init__(self, java: LineProcess, nameserver: str, wish: EpochRequest) -> None:
         self._java = java
         self._name = uuid.uuid4().hex
         options: dict[str, object] = {"group": wish.group, "by_body": 1, **wish.describe_filter()}
@@ -304,7 +304,7 @@ class GrpcProducer(JavaProducer):
 class PushConsumer:
     """A `PushConsumer`. The group says whether it is ordered."""
 
-    def __init__(self, java: LineProcess, proxy: str, wish: Wish) -> None:
+    def __init__(self, java: LineProcess, proxy: str, wish: EpochRequest) -> None:
         options = {"topics": wish.topic, "group": wish.group, **wish.describe_filter()}
         self._client = start_grpc(java, "push", proxy, **options)
 
@@ -322,7 +322,7 @@ class PushConsumer:
 class SimpleConsumer:
     """A `SimpleConsumer` in the usual loop: it acknowledges each message that did not fail."""
 
-    def __init__(self, java: LineProcess, proxy: str, wish: Wish) -> None:
+    def __init__(self, java: LineProcess, proxy: str, wish: EpochRequest) -> None:
         options = {"topics": wish.topic, "group": wish.group, **wish.describe_filter()}
         self._client = start_grpc(java, "simple", proxy, wait_s=2, **options)
         self._invisible_s = wish.invisible_s

@@ -17,7 +17,7 @@ from tests.interop.driver import Driver
 from tests.interop.grpc.clients import no_dns, start_driver
 from tests.interop.grpc.site import proxy_program
 from tests.interop.promises import clients
-from tests.interop.promises.clients import Delivery, Wish
+from tests.interop.promises.clients import Delivery, EpochRequest
 from tests.interop.promises.promise import GRPC, PYTHON, Kind
 from tests.interop.waiting import wait_for
 from tests.ports import take_port
@@ -120,9 +120,9 @@ class Trial:
         return producer
 
     def start_consumer(self, **options: Any) -> Any:
-        """The options are those of `Wish`."""
+        """The options are those of `EpochRequest`."""
         site = self._site
-        wish = Wish(topic=self.topic, group=self.group, **options)
+        wish = EpochRequest(topic=self.topic, group=self.group, **options)
         consumer: Any
         match self.kind:
             case Kind.PULL:

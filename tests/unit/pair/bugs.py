@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from broker_trio.broker.pair.machine import Machine, Wish
+from broker_trio.broker.pair.machine import EpochRequest, Machine
 from broker_trio.model import pair
 from broker_trio.model.pair import Epoch, Record
 from broker_trio.namesrv.pairs.records import Known, Witness
@@ -22,23 +22,23 @@ class AnnouncesFirst(Machine):
     late: Record | None = None
     promise_at: float | None = None
 
-    def propose(self, wish: Wish, *, log_end: int) -> Record:
-        self.late = self._record(wish, log_end)
+    def propose(self, request: EpochRequest, *, log_end: int) -> Record:
+        self.late = self._build_record(request, log_end)
         return self.late
 
     def persist(self, now: float) -> None:
         if self.promise_at is None:
             self.promise_at = now + self.timing.wait_s - 0.001
         elif now >= self.promise_at and self.late is not None:
-            self._change(proposed=self.late, promised=self.late.epoch)
-            self._forget()
+            self._change_state(proposed=self.late, promised=self.late.epoch)
+            self._reset_epoch_state()
             self.active_at, self.late = self.promise_at, None
 
 
 class AnyNameserver(Machine):
     """Takes one nameserver's word for a majority."""
 
-    def _majority_sent(self) -> float:
+    def _find_majority_time(self) -> float:
         return max(self._witness_sent.values(), default=float("-inf"))
 
 
@@ -52,22 +52,22 @@ class CountsFromReply(Machine):
 class DoesNotWait(Machine):
     """Writes at once after a lone owner."""
 
-    def _wait_s(self) -> float:
+    def _choose_wait_s(self) -> float:
         return 0.0
 
 
 class BuildsOnProposal(Machine):
     """Names its unsettled proposal as what it goes back to."""
 
-    def _prev(self) -> Epoch:
+    def _previous_epoch(self) -> Epoch:
         proposed = self.state.proposed
-        return super()._prev() if proposed is None else proposed.epoch
+        return super()._previous_epoch() if proposed is None else proposed.epoch
 
 
 class GoesOn(Machine):
     """Writes on in its epoch after a restart."""
 
-    def _must_renew(self) -> bool:
+    def _is_restarted_master(self) -> bool:
         return False
 
 

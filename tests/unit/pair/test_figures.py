@@ -5,7 +5,7 @@ import trio
 
 from broker_trio.broker.metrics.pair_samples import pair_samples
 from broker_trio.broker.metrics.samples import broker_samples
-from broker_trio.broker.pair.machine import Wish
+from broker_trio.broker.pair.machine import EpochRequest
 from broker_trio.broker.pair.stream.slave import FollowedMaster
 from broker_trio.runtime.seams import Usage
 from broker_trio.sim.cluster.cluster import SMALL
@@ -33,7 +33,7 @@ async def test_copies_wanted_are_the_configuration_s_and_not_the_record_s(
     assert copies(programs, "a") == (wanted, wanted)
     assert copies(programs, "b")[1] == wanted
     world.nodes["b"].kill()
-    await programs.replica("a").propose(Wish("degrade"))
+    await programs.replica("a").propose(EpochRequest("degrade"))
     await trio.sleep(20)
     assert copies(programs, "a") == (1, wanted)
 

@@ -5,7 +5,7 @@ import pytest
 import trio
 
 from broker_trio.broker.config import BrokerConfig, ReplicationSection, check
-from broker_trio.broker.pair.machine import Wish
+from broker_trio.broker.pair.machine import EpochRequest
 from broker_trio.model.errors import Refused
 from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import World
@@ -31,13 +31,13 @@ async def test_a_third_replica_follows_every_master_and_never_counts(world: Worl
     learner = programs.replica("c")
     for want in ("promote", "degrade"):
         with pytest.raises(Refused, match="cannot do that"):
-            await learner.propose(Wish(want))
+            await learner.propose(EpochRequest(want))
     world.nodes["b"].kill()
     await trio.sleep(5)
     refused = await programs.send(1)
     assert isinstance(refused[0], Exception), "two copies are needed, and a learner's is none"
     owner = programs.replica("a")
-    await owner.propose(Wish("degrade"))
+    await owner.propose(EpochRequest("degrade"))
     await until(programs, a="owner")
     await trio.sleep(30)
     assert len(owner.members) == 1, "a learner is not restored in the other's place"
@@ -46,7 +46,7 @@ async def test_a_third_replica_follows_every_master_and_never_counts(world: Worl
     assert len(owner.members) == 2
     await until(programs, a="owner", b="slave", c="learner")
     world.nodes["a"].kill()
-    await programs.replica("b").propose(Wish("promote"))
+    await programs.replica("b").propose(EpochRequest("promote"))
     await until(programs, b="owner", c="learner")
     await programs.up("a")
     await until(programs, a="slave", b="owner", c="learner")

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from broker_trio.broker.pair.machine import Machine, Timing, Wish
+from broker_trio.broker.pair.machine import EpochRequest, Machine, Timing
 from broker_trio.broker.pair.state_file import at_start
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import (
@@ -74,7 +74,7 @@ def paused() -> Machine:
 
 def proposing() -> Machine:
     found = machine(B)
-    found.propose(Wish("promote"), log_end=5)
+    found.propose(EpochRequest("promote"), log_end=5)
     save(found)
     return found
 
@@ -127,7 +127,7 @@ def test_age_of_the_lease_outlasts_a_proposal():
     found = machine(A)
     found.must_renew = False
     found.member_confirmed(B, E1, 4.0, 4.5)
-    found.propose(Wish("degrade"), log_end=100)
+    found.propose(EpochRequest("degrade"), log_end=100)
     assert (found.lease_until, found.leased_at(5.0)) == (float("-inf"), 4.0)
 
 
@@ -149,7 +149,7 @@ def test_lease_starts_at_the_request_and_needs_a_majority():
 def test_only_durable_state_gives_rights():
     """Between a decision and its fsync nothing is told, confirmed or written."""
     found = machine(B)
-    found.propose(Wish("promote"), log_end=5)
+    found.propose(EpochRequest("promote"), log_end=5)
     assert not found.may_announce()
     save(found)
     assert found.may_announce()
@@ -173,7 +173,7 @@ def test_only_durable_state_gives_rights():
 def test_record_fields_follow_from_the_command(want, settled, members, least, wait, own_floor):
     """Members, copies, floor and wait follow from the command and the settled record."""
     found = owner(settled)
-    wish = Wish(want, above=8, follower=B, risk=Risk("me", "why", 0))
+    wish = EpochRequest(want, above=8, follower=B, risk=Risk("me", "why", 0))
     record = found.propose(wish, log_end=77)
     assert (record.members, record.min, record.wait) == (members, least, wait)
     assert record.epoch == Epoch(9, A)
@@ -184,15 +184,15 @@ def test_record_fields_follow_from_the_command(want, settled, members, least, wa
 def test_a_pair_is_never_changed_to_another_in_one_record():
     """{A, B} to {A, C}: degrade comes first."""
     with pytest.raises(Refused, match="two members already: degrade first"):
-        owner().propose(Wish("restore", follower=C), log_end=1)
+        owner().propose(EpochRequest("restore", follower=C), log_end=1)
 
 
 def test_a_rerun_finishes_the_same_record():
     """The same order gives the same proposal; a higher counter elsewhere gives another."""
     found = proposing()
     first = found.current
-    assert found.propose(Wish("promote", above=2), log_end=5) is first
-    assert found.propose(Wish("promote", above=7), log_end=5).epoch == Epoch(8, B)
+    assert found.propose(EpochRequest("promote", above=2), log_end=5) is first
+    assert found.propose(EpochRequest("promote", above=7), log_end=5).epoch == Epoch(8, B)
 
 
 def test_a_store_that_never_made_it_refuses_its_own_record():

@@ -18,7 +18,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from broker_trio.broker.pair.machine import Machine, Timing, Wish
+from broker_trio.broker.pair.machine import EpochRequest, Machine, Timing
 from broker_trio.broker.pair.state_file import at_start
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import NO_EPOCH, DurableState, Epoch, EpochStart, Record, Risk
@@ -375,7 +375,7 @@ class World:
         least = 1 if self.mode == "async" else 2
         changes = machine.state.settled.owner != machine.store_id
         try:
-            machine.propose(Wish(want, above, follower, least, risk), log_end=len(r.log))
+            machine.propose(EpochRequest(want, above, follower, least, risk), log_end=len(r.log))
         except Refused:
             return
         self.pay(budget)

@@ -122,7 +122,7 @@ ANNOUNCE: list[Row] = [
 @pytest.mark.parametrize(("change", "expected"), ANY_ORDER + TAKEOVER)
 def test_when_a_slave_takes_over(change: dict[str, Any], expected: str) -> None:
     """T1, T3, T7 and T9."""
-    found = rules.intent(SLAVE._replace(**change))
+    found = rules.choose_action(SLAVE._replace(**change))
     assert found.verb == "takeover"
     check(expected, found.obstacle)
 
@@ -130,7 +130,7 @@ def test_when_a_slave_takes_over(change: dict[str, Any], expected: str) -> None:
 @pytest.mark.parametrize(("change", "expected"), ANY_ORDER + DEGRADE)
 def test_when_a_master_goes_on_alone(change: dict[str, Any], expected: str) -> None:
     """T5 and T9."""
-    found = rules.intent(MASTER._replace(**change))
+    found = rules.choose_action(MASTER._replace(**change))
     assert found.verb == "degrade"
     check(expected, found.obstacle)
 
@@ -157,7 +157,11 @@ def test_a_takeover_is_sent_only_while_its_reasons_hold() -> None:
 
 def test_outranked_master_renews_its_record() -> None:
     """T6: else the other replica could never follow it."""
-    assert rules.intent(MASTER._replace(outranked_s=1.0)) == ("renew", "unfinished_order", "")
+    assert rules.choose_action(MASTER._replace(outranked_s=1.0)) == (
+        "renew",
+        "unfinished_order",
+        "",
+    )
 
 
 @pytest.mark.parametrize(
@@ -179,7 +183,7 @@ def test_nameserver_hears_only_connected_masters(
     status: MemberStatus, refuses: bool, expected: object
 ) -> None:
     """This covers T2, and the closed connection of T3."""
-    assert expected is rules.hears(status, SLAVE._replace(peer_refuses=refuses))
+    assert expected is rules.hears_master(status, SLAVE._replace(peer_refuses=refuses))
 
 
 @pytest.mark.parametrize(
@@ -193,4 +197,4 @@ def test_nameserver_hears_only_connected_masters(
 )
 def test_a_takeover_names_its_cause(change: dict[str, Any], expected: str) -> None:
     """The cause chooses the runbook."""
-    assert rules.intent(SLAVE._replace(**change)) == ("takeover", expected, "")
+    assert rules.choose_action(SLAVE._replace(**change)) == ("takeover", expected, "")

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import pytest
 
-from broker_trio.broker.pair.machine import Wish
+from broker_trio.broker.pair.machine import EpochRequest
 from tests.unit.cli.pair.test_pair import ADDRESSES, A, B, FakePair, pair, run
 
 __all__ = ["pair", "run"]  # fixtures
@@ -33,7 +33,7 @@ def alone(pair: FakePair) -> None:
 def degraded(pair: FakePair) -> None:
     """One copy counts, and the slave is back."""
     machine = pair.machines[A]
-    machine.propose(Wish("degrade"), log_end=100)
+    machine.propose(EpochRequest("degrade"), log_end=100)
     pair.settle(A)
 
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from broker_trio.broker.pair.machine import Machine, Timing, Wish
+from broker_trio.broker.pair.machine import EpochRequest, Machine, Timing
 from broker_trio.client.admin.pairs import statuses
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
@@ -131,7 +131,7 @@ class FakePair:
                 machine.fence(fenced=order.verb == "fence")
                 machine.saved(machine.state)
             else:
-                wish = Wish(order.verb, order.above, order.follower, 2, order.risk)
+                wish = EpochRequest(order.verb, order.above, order.follower, 2, order.risk)
                 machine.propose(wish, log_end=100)
                 machine.saved(machine.state)
         except Refused as refusal:
