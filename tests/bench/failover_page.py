@@ -1,8 +1,7 @@
-"""Keeps the runs of the failover benchmark in a JSON file, and the tables of the page beside it."""
+"""Keeps the runs of the failover benchmark in a JSON file, and their tables in a page beside it."""
 
 import fcntl
 import json
-import re
 from pathlib import Path
 from statistics import median
 from typing import Any, Final
@@ -49,18 +48,17 @@ def save(path: Path, run: Run, settings: dict[str, Any]) -> None:
         document["runs"] = [runs[key] for key in sorted(runs)]
         document["settings"][run["system"]] = settings
         path.write_text(json.dumps(document, indent=1) + "\n")
-        if (page := path.with_suffix(".md")).exists():
-            page.write_text(with_tables(page.read_text(), document["runs"]))
+        path.with_suffix(".md").write_text(format_tables(document["runs"]))
 
 
-def with_tables(page: str, runs: list[Run]) -> str:
-    """Return the page with these runs in its two tables, which are found by their heads."""
+def format_tables(runs: list[Run]) -> str:
+    """Return the times and the counts of these runs as Markdown."""
+    lines = []
     for head, rows in ((TIMES_HEAD, time_rows(runs)), (COUNTS_HEAD, count_rows(runs))):
-        lines = [head, "|" + "---|" * (head.count("|") - 1)]
+        lines += [head, "|" + "---|" * (head.count("|") - 1)]
         lines += [f"| {' | '.join(row)} |" for row in rows]
-        page, found = re.subn(rf"{re.escape(head)}(\n\|.*)*", "\n".join(lines), page)
-        assert found == 1, f"the page needs one table that begins with {head}"
-    return page
+        lines.append("")
+    return "\n".join(lines)
 
 
 def time_rows(runs: list[Run]) -> list[list[str]]:

@@ -1,7 +1,7 @@
-"""Medians of what fleet runs printed, as a table for docs/benchmarks/fleet.md and its JSON.
+"""Medians of what fleet runs printed, as a table and as JSON.
 
     BROKER_TRIO_FIGURES=run1.json uv run pytest -m fleet -s tests/fleet/test_change.py
-    uv run python -m tests.fleet.figures run[123].json --out docs/benchmarks/NAME.json
+    uv run python -m tests.fleet.figures run[123].json --out medians.json
 
 Each file is one run. A figure that a run has twice (the fleet was asked twice) is kept twice.
 """
