@@ -38,9 +38,14 @@ class Point(msgspec.Struct):
         return statistics.median(run[figure] for run in self.runs[side])
 
     def both(self, figure: str, digits: int = 0, sides: tuple[str, str] = (OURS, APACHE)) -> str:
+        """Both medians, and a ratio that is above 1 if the first side is better."""
         one, other = (self.median(side, figure) for side in sides)
-        ratio = f" ({one / other:.2f})" if other else ""
+        ratio = _format_ratio(one, other) if figure == "per_second" else _format_ratio(other, one)
         return f"{one:,.{digits}f} / {other:,.{digits}f}{ratio}"
+
+
+def _format_ratio(dividend: float, divisor: float) -> str:
+    return f" ({dividend / divisor:.2f})" if divisor else ""
 
 
 class Stage(msgspec.Struct):

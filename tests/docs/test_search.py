@@ -9,6 +9,11 @@ import pytest
 
 from tests.docs.navigation import DOCS
 
+pytestmark = [
+    pytest.mark.slow,  # It needs more than the README's command may expect.
+    pytest.mark.skipif(not shutil.which("node"), reason="needs node"),
+]
+
 ANSWERS = {
     "How do I add a broker?": "operating/scaling",
     "What do I lose if both replicas lose power?": "operating/promises",
@@ -50,12 +55,38 @@ ANSWERS = {
     "ReplicationLag": "operating/runbooks/ReplicationLag",
     "what is the": None,
 }
+KEYWORDS = {
+    "visibility timeout": "client/pop",
+    "authentication password": "operating/accounts",
+    "dead letter queue": "commands",
+    "schedule a message for later": "client/timers",
+    "mock the broker in unit tests": "testing",
+    "rate limiting": "operating/quotas",
+    "high availability": "operating/failover",
+    "consumer lag": "operating/balance",
+    "fifo": "client/consuming",
+    "rpc": "client/replies",
+    "docker compose": "containers",
+    "prometheus scrape config": "operating/monitoring",
+    "web ui": "console",
+    "disaster recovery": "operating/backup",
+    "encryption in transit": "operating/security",
+    "hardware requirements": "operating/capacity",
+    "quick start": "tutorial",
+    "deduplication idempotent": "operating/promises",
+    "outbox pattern": "client/transactions",
+    "message ttl": "operating/topics",
+    "pub sub fan out": "client/consuming",
+    "chaos testing": "operating/drills",
+}
+"""The words of other brokers and of the field, with which a newcomer searches."""
 PROGRAM = """
 import { readFileSync } from "node:fs";
 import { ranking } from "./.theme/ranking.mjs";
 const [sections, questions] = JSON.parse(readFileSync(0, "utf8"));
 const find = ranking(sections);
-console.log(JSON.stringify(questions.map((question) => find(question)[0]?.location)));
+const pages = questions.map((question) => find(question).slice(0, 3).map((hit) => hit.location));
+console.log(JSON.stringify(pages));
 """
 
 
@@ -69,11 +100,19 @@ def sections():
             yield {"location": location, "page": parts[0][0], "title": title, "text": body}
 
 
-@pytest.mark.slow  # It needs more than the README's command may expect.
-@pytest.mark.skipif(not shutil.which("node"), reason="needs node")
-def test_first_hit_is_the_page_with_the_answer():
+def find_first_three(questions):
     done = subprocess.run(
         ["node", "--input-type=module", "--eval", PROGRAM], cwd=DOCS, check=True, timeout=60,
-        input=json.dumps([list(sections()), list(ANSWERS)]), stdout=subprocess.PIPE, text=True,
+        input=json.dumps([list(sections()), list(questions)]), stdout=subprocess.PIPE, text=True,
     )  # fmt: skip
-    assert dict(zip(ANSWERS, json.loads(done.stdout), strict=True)) == ANSWERS
+    return dict(zip(questions, json.loads(done.stdout), strict=True))
+
+
+def test_first_hit_is_the_page_with_the_answer():
+    hits = find_first_three(ANSWERS)
+    assert {question: next(iter(pages), None) for question, pages in hits.items()} == ANSWERS
+
+
+def test_keywords_find_their_page_among_the_first_three():
+    hits = find_first_three(KEYWORDS)
+    assert {words: pages for words, pages in hits.items() if KEYWORDS[words] not in pages} == {}
