@@ -9,6 +9,7 @@ TYPE_CHECKING = False  # True for type checkers; importing `typing` would cost m
 if TYPE_CHECKING:
     from broker_trio.client.connect import Client as Client
     from broker_trio.client.connect import connect as connect
+    from broker_trio.client.consume.lite.subscription import LiteSubscription as LiteSubscription
     from broker_trio.client.consume.queues.delivered import Delivered as Delivered
     from broker_trio.client.consume.queues.process_queue import Limits as Limits
     from broker_trio.client.consume.queues.retry_delays import (
@@ -45,6 +46,7 @@ _HOME_OF = {
     "ExponentialBackoff": "client.consume.queues.retry_delays",
     "Json": "client.produce.codecs",
     "Limits": "client.consume.queues.process_queue",
+    "LiteSubscription": "client.consume.lite.subscription",
     "Message": "client.produce.message",
     "MessageQueue": "model.route",
     "Msgpack": "client.produce.codecs",

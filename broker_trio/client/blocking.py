@@ -38,7 +38,8 @@ from anyio.from_thread import BlockingPortal
 from broker_trio.client.connect import Client
 from broker_trio.client.connect import connect as connect_async
 from broker_trio.client.consume.batches import Batch
-from broker_trio.client.consume.options import SubscribeNames
+from broker_trio.client.consume.lite.subscription import LiteStart, LiteSubscription
+from broker_trio.client.consume.options import LiteNames, SubscribeNames
 from broker_trio.client.consume.queues.delivered import Delivered
 from broker_trio.client.consume.received import Received
 from broker_trio.client.consume.sql_filter import SqlFilter
@@ -198,6 +199,21 @@ class BlockingClient:
 
         return BlockingSubscription(self.portal, self.wait(make))
 
+    def subscribe_lite(
+        self,
+        topic: str,
+        *,
+        group: str,
+        lite_topics: str | Iterable[str] = (),
+        **named: Unpack[LiteNames],
+    ) -> "BlockingLiteSubscription":
+        """Consume lite topics; the arguments and errors are those of `Client.subscribe_lite`."""
+
+        async def make() -> LiteSubscription:
+            return self._client.subscribe_lite(topic, group=group, lite_topics=lite_topics, **named)
+
+        return BlockingLiteSubscription(self.portal, self.wait(make))
+
     @overload
     def request(
         self, topic: str, body: bytes | str, *, codec: None = None, **named: Unpack[OnewayNames]
@@ -309,7 +325,6 @@ class _Loop:
             raise ClientClosed(f"the client accepts no calls: {error}") from error
 
 
-@final
 class BlockingSubscription:
     """`for message in messages:` waits for each message; `with messages.handling(message):` settles
     it.
@@ -401,3 +416,31 @@ class BlockingSubscription:
                 raise
         else:
             self._loop.call(message.settle, message.leave(None))
+
+
+@final
+class BlockingLiteSubscription(BlockingSubscription):
+    """A `BlockingSubscription` of lite topics. Any thread may add and remove them."""
+
+    def __init__(self, portal: BlockingPortal, subscription: LiteSubscription) -> None:
+        super().__init__(portal, subscription)
+        self._lite = subscription
+
+    @property
+    def lite_topics(self) -> frozenset[str]:
+        """Those that this member subscribes to."""
+        return self._loop.call(lambda: self._lite.lite_topics)
+
+    def add(
+        self,
+        lite_topics: str | Iterable[str],
+        *,
+        start: LiteStart | None = None,
+        timeout_s: float | None = None,
+    ) -> None:
+        """Subscribe; the arguments and errors are those of `LiteSubscription.add`."""
+        self._loop.call(partial(self._lite.add, lite_topics, start=start, timeout_s=timeout_s))
+
+    def remove(self, lite_topics: str | Iterable[str], *, timeout_s: float | None = None) -> None:
+        """Unsubscribe; the arguments and errors are those of `LiteSubscription.remove`."""
+        self._loop.call(partial(self._lite.remove, lite_topics, timeout_s=timeout_s))

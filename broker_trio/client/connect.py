@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
     from broker_trio.client.background_context import BackgroundContext
     from broker_trio.client.consume.consumers import Consumers
-    from broker_trio.client.consume.options import SubscribeNames
+    from broker_trio.client.consume.lite.subscription import LiteSubscription
+    from broker_trio.client.consume.options import ConsumerOptions, LiteNames, SubscribeNames
     from broker_trio.client.consume.pull import Puller
     from broker_trio.client.consume.received import Received
     from broker_trio.client.consume.sql_filter import SqlFilter
@@ -245,6 +246,7 @@ class Client:
         queue: "MessageQueue | None" = None,
         timeout_s: float | None = None,
         codec: "Codec[Any] | None" = None,
+        lite_topic: str | None = None,
     ) -> "Receipt":
         """Store one message; the receipt says where it is stored and how durably.
 
@@ -261,6 +263,8 @@ class Client:
         - `queue`: send to this queue instead of one that the client chooses.
         - `timeout_s`: the deadline of all attempts together; by default the option
           `send_timeout_s`.
+        - `lite_topic`: a small ordered queue inside `topic`, created by its first message. `topic`
+          must have the type LITE. It excludes `ordering_key`, `delay`, `at` and `queue`.
 
         After a failure the client sends again, to another broker where there is one, with the same
         message id. A message whose response was lost may therefore be stored twice; the option
@@ -273,7 +277,17 @@ class Client:
         if codec is not None:
             body = _encoded(body, codec)
         return await (self._producer or self._sender()).send(
-            topic, body, tag, keys, properties, ordering_key, delay, at, queue, timeout_s
+            topic,
+            body,
+            tag,
+            keys,
+            properties,
+            ordering_key,
+            delay,
+            at,
+            queue,
+            timeout_s,
+            lite_topic,
         )
 
     async def recall(self, handle: str, *, timeout_s: float | None = None) -> None:
@@ -292,18 +306,24 @@ class Client:
         ordering_key: str | None = None,
         queue: "MessageQueue | None" = None,
         timeout_s: float | None = None,
+        lite_topic: str | None = None,
     ) -> "list[Receipt]":
         """Store many messages in few requests; returns one receipt per message, in order.
 
         The messages are sent in pieces within the options `batch_bytes_max` and
         `batch_messages_max`. A piece goes to one queue and is stored as a whole or not at all.
-        `ordering_key`, `queue` and `timeout_s` are those of `send` and apply to all messages.
+        The other arguments are those of `send`, and apply to all messages.
 
         Raises `InvalidArgument` before anything is sent, later `BatchFailed` with the receipts of
         the pieces that were stored.
         """
         return await self._sender().send_batch(
-            topic, messages, ordering_key=ordering_key, queue=queue, timeout_s=timeout_s
+            topic,
+            messages,
+            ordering_key=ordering_key,
+            queue=queue,
+            timeout_s=timeout_s,
+            lite_topic=lite_topic,
         )
 
     async def send_oneway(
@@ -413,11 +433,43 @@ class Client:
 
         check_names(named)
         options = ConsumerOptions(group=group, filters=filters_of(topics, filter), **named)
+        return self._find_consumers().subscribe(options)
+
+    def subscribe_lite(
+        self,
+        topic: str,
+        *,
+        group: str,
+        lite_topics: str | Iterable[str] = (),
+        **named: Unpack["LiteNames"],
+    ) -> "LiteSubscription":
+        """Consume lite topics of the parent `topic`, as a member of a group that is bound to it.
+
+        The member begins with `lite_topics`, and `add` and `remove` change them. In a wildcard
+        group it names none, and gets all. The other arguments are those of `subscribe` with mode
+        "pop": `concurrency`, `retries_max`, `retry_delay`, `lease_s` …
+
+        Raises as `subscribe` does. Entering also raises `BrokerRefused` if the group does not
+        exist, or is not bound to this parent.
+        """
+        from broker_trio.client.consume.options import make_lite_options  # noqa: PLC0415
+
+        options = make_lite_options(topic, group, lite_topics, named)
+        return self._find_consumers().subscribe_lite(options)
+
+    def subscribe_with(self, options: "ConsumerOptions") -> "Subscription":
+        """A subscription with options that are checked already, for broker_trio itself."""
+        consumers = self._find_consumers()
+        return (
+            consumers.subscribe_lite(options) if options.is_lite else consumers.subscribe(options)
+        )
+
+    def _find_consumers(self) -> "Consumers":
         if self._consumers is None:
             from broker_trio.client.consume.consumers import Consumers  # noqa: PLC0415
 
             self._consumers = Consumers(self.session)
-        return self._consumers.subscribe(options)
+        return self._consumers
 
     def pull(self, group: str) -> "Puller":
         """The pull API: the caller chooses queues and offsets, and commits for `group`.

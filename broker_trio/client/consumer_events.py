@@ -103,6 +103,16 @@ class LeaseUpdateFailed(Event):
 
 
 @dataclass(frozen=True, slots=True)
+class LiteTopicLost(Event):
+    """Another member of an exclusive group has subscribed to the lite topic, so this one no longer
+    has it. A running handler still settles its message."""
+
+    group: str
+    topic: str
+    lite_topic: str
+
+
+@dataclass(frozen=True, slots=True)
 class SubscriptionsDiffer(Event):
     """The group's members subscribe to different topics or filters, so messages are skipped or
     not read. It is reported at every rebalance while they do, and only with our brokers."""

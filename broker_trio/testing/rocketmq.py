@@ -5,6 +5,7 @@
     rocketmq.proxy                               for gRPC clients, with the option proxies=1
     rocketmq.messages("orders")                  what is stored, for assertions
     await rocketmq.create_topic("orders", queues=1)
+    await rocketmq.create_lite_group("bots", "chats")
     await rocketmq.jump()                        to the time of the next timer or retry
 
     await rocketmq.kill_broker(); await rocketmq.restart_broker()
@@ -30,6 +31,14 @@ from broker_trio.broker.assembly import BrokerParts
 from broker_trio.client.connect import Client, connect
 from broker_trio.client.consume.received import Received
 from broker_trio.client.options import OptionNames
+from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.model.lite import (
+    LITE_BIND_TOPIC,
+    LITE_EXCLUSIVE,
+    LITE_SUB_MODEL,
+    LITE_SUB_WILDCARD,
+    LITE_TYPE,
+)
 from broker_trio.model.names import dlq_topic
 from broker_trio.model.parse.times import read_duration
 from broker_trio.model.route import Perm
@@ -145,6 +154,27 @@ class RocketMQ:
         for name in self.options.broker_names:
             self.parts(name).topics.put(config)
             await self.parts(name).registrar.synced()
+
+    async def create_lite_group(
+        self, group: str, topic: str, *, exclusive: bool = False, wildcard: bool = False
+    ) -> None:
+        """Create a group that consumes the lite topics of the parent `topic`, on every broker.
+
+        A parent that does not exist is created, as by `create_topic(topic, message_type="LITE")`.
+        """
+        if exclusive and wildcard:
+            raise ValueError("a wildcard group subscribes to nothing, so it cannot be exclusive")
+        if self.parts().topics.get(topic) is None:
+            await self.create_topic(topic, message_type=LITE_TYPE)
+        attributes = {LITE_BIND_TOPIC: topic}
+        if exclusive:
+            attributes[LITE_SUB_MODEL] = LITE_EXCLUSIVE
+        if wildcard:
+            attributes[LITE_SUB_WILDCARD] = "true"
+        config = SubscriptionGroupConfig(group, consume_message_orderly=True, attributes=attributes)
+        for name in self.options.broker_names:
+            self.parts(name).groups.put(config)
+        await trio.lowlevel.checkpoint()
 
     def parts(self, broker: str | None = None) -> BrokerParts:
         """The internals of a running broker, for tests of broker_trio itself. No stable API."""

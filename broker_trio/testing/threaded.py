@@ -185,6 +185,12 @@ class ThreadedRocketMQ:
         create = self._rocketmq.create_topic
         self._loop.wait(lambda: create(topic, queues=queues, message_type=message_type))
 
+    def create_lite_group(
+        self, group: str, topic: str, *, exclusive: bool = False, wildcard: bool = False
+    ) -> None:
+        create = self._rocketmq.create_lite_group
+        self._loop.wait(lambda: create(group, topic, exclusive=exclusive, wildcard=wildcard))
+
     def now(self) -> datetime:
         return self._rocketmq.now()
 

@@ -15,9 +15,17 @@ import anyio
 
 from broker_trio.client.connect import Client
 from broker_trio.client.consume.error_log import one_line
-from broker_trio.client.consume.options import SubscribeNames
+from broker_trio.client.consume.lite.subscription import LiteSubscription
+from broker_trio.client.consume.options import (
+    ConsumerOptions,
+    LiteNames,
+    SubscribeNames,
+    check_names,
+    make_lite_options,
+)
 from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.consume.subscribe import Subscription
+from broker_trio.client.consume.tag_filter import filters_of
 from broker_trio.client.errors import ClientClosed, ClientError, InvalidArgument
 from broker_trio.client.options import OptionNames, Options
 from broker_trio.client.produce.codecs import Codec
@@ -69,16 +77,56 @@ class Worker:
         """
 
         def declare(function: F) -> F:
-            if self._run is not None:
-                raise InvalidArgument("the worker is running: declare its handlers before that")
-            declared = DeclaredHandler(function, topics, group, filter, codec, named)
-            if group in self.groups:
-                self.groups[group].add(declared)
-            else:
-                self.groups[group] = HandlerGroup(declared)
+            check_names(named)
+            given: SubscribeNames = {"handover": True, **named}
+            options = ConsumerOptions(group=group, filters=filters_of(topics, filter), **given)
+            self._add_handler(DeclaredHandler(function, options, codec))
             return function
 
         return declare
+
+    def lite_handler(
+        self,
+        topic: str,
+        *,
+        group: str,
+        lite_topics: str | Iterable[str] = (),
+        codec: Codec[Any] | None = None,
+        **named: Unpack[LiteNames],
+    ) -> Callable[[F], F]:
+        """Declare the handler of a group that consumes lite topics of the parent `topic`.
+
+        The function is as for `handler`, and the arguments are those of `Client.subscribe_lite`.
+        In a wildcard group it gets all lite topics. In another, `lite_subscription` changes them.
+        """
+
+        def declare(function: F) -> F:
+            options = make_lite_options(topic, group, lite_topics, named)
+            self._add_handler(DeclaredHandler(function, options, codec))
+            return function
+
+        return declare
+
+    def _add_handler(self, declared: DeclaredHandler) -> None:
+        if self._run is not None:
+            raise InvalidArgument("the worker is running: declare its handlers before that")
+        group = declared.options.group
+        if group in self.groups:
+            self.groups[group].add(declared)
+        else:
+            self.groups[group] = HandlerGroup(declared)
+
+    def lite_subscription(self, group: str) -> LiteSubscription:
+        """The subscription of a `lite_handler`, to add and remove lite topics in this process.
+
+        Raises `ClientClosed` unless the worker is running, `InvalidArgument` for another group.
+        """
+        if self._run is None:
+            raise ClientClosed("the worker is not running: use async with app.running(mq)")
+        for handlers, subscription in self._run.subscriptions.items():
+            if handlers.name == group and isinstance(subscription, LiteSubscription):
+                return subscription
+        raise InvalidArgument(f"group {group} has no lite_handler in this worker")
 
     @asynccontextmanager
     async def running(self, mq: Client, *, drain_s: float | None = None) -> AsyncIterator[Self]:

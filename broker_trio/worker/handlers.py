@@ -7,15 +7,15 @@ has their topics, the tags of all of them, and their options, which must be equa
 
 import inspect
 from bisect import bisect_left
-from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass, field
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field, replace
 from functools import partial
 from time import perf_counter
 from typing import Any, Final, final
 
 from broker_trio.client.connect import Client
 from broker_trio.client.consume.error_log import ConsumerLog
-from broker_trio.client.consume.options import ConsumerOptions, SubscribeNames, check_names
+from broker_trio.client.consume.options import ConsumerOptions, SubscribeNames
 from broker_trio.client.consume.queues.delivered import Delivered, Verdict
 from broker_trio.client.consume.queues.retry_delays import read_schedule
 from broker_trio.client.consume.sql_filter import SqlFilter
@@ -47,19 +47,12 @@ class DeclaredHandler:
     def __init__(
         self,
         function: Callable[..., object],
-        topics: str | Iterable[str],
-        group: str,
-        wanted: str | SqlFilter,
+        options: ConsumerOptions,
         codec: Codec[Any] | None,
-        named: SubscribeNames,
     ) -> None:
         self.name = name_handler(function)
-        self.named: SubscribeNames = {"handover": True, **named}
-        check_names(named)
-        self.options = ConsumerOptions(
-            group=group, filters=filters_of(topics, wanted), **self.named
-        )
-        self.schedule = read_schedule(self.named.pop("retry_delay", None))
+        self.options = options
+        self.schedule = read_schedule(options.retry_delay)
         if self.options.on_error != "retry":
             raise refuse_handler(
                 function, "a worker logs and retries every exception: remove on_error"
@@ -150,12 +143,14 @@ class HandlerGroup:
                 handlers.for_all = new
 
     def _check_fits(self, new: DeclaredHandler) -> None:
-        for option in SubscribeNames.__annotations__:
+        for option in ("lite_topics", *SubscribeNames.__annotations__):
             old_value = getattr(self.first.options, option)
             new_value = getattr(new.options, option)
             if old_value != new_value and option != "retry_delay":
                 why = f"have {option}={old_value!r} and {option}={new_value!r}: make them equal"
                 raise self._conflict(self.first, new, why)
+        if new.options.is_lite and self._topics:
+            raise self._conflict(self.first, new, "both want its lite topics: remove one")
         for topic in new.options.filters.keys() & self._topics.keys():
             old = self._topics[topic].find_overlap(new.tags(topic))
             if old is not None:
@@ -169,11 +164,12 @@ class HandlerGroup:
         )
 
     def subscribe(self, mq: Client, drain_s: float | None) -> Subscription:
-        filters = {topic: handlers.join_filters() for topic, handlers in self._topics.items()}
-        named = self.first.named.copy()
+        """The one subscription of all handlers. Each applies its own `retry_delay`."""
+        joined = {topic: handlers.join_filters() for topic, handlers in self._topics.items()}
+        options = replace(self.first.options, filters=filters_of(joined, joined), retry_delay=None)
         if drain_s is not None:
-            named["drain_s"] = drain_s
-        return mq.subscribe(list(filters), group=self.name, filter=filters, **named)
+            options = replace(options, drain_s=drain_s)
+        return mq.subscribe_with(options)
 
     def dispatcher(self, mq: Client) -> Callable[[Delivered], Awaitable[None]]:
         """The function for `Subscription.each`. It runs for every message, so it is flat."""

@@ -30,9 +30,10 @@ The signatures and docstrings of the client and the test fixtures.
 The [client's guide](../client.md) and [Testing](../testing.md) have examples."""
 WIDTH = 88
 INTERNAL = {
-    "Client": {"session"},
+    "Client": {"session", "subscribe_with"},
     "ConsumerOptions": {
         "filters", "broadcast", "hands_over", "topics", "from_where", "subscriptions", "spent",
+        "is_lite",
     },
     "DeadLetters": {"of_queue", "done_with", "mark_returned", "send", "check_not_dead_again"},
     "Delivered": {"entered", "enter", "leave", "settle", "held", "source", "chosen", "schedule"},
@@ -45,7 +46,7 @@ INTERNAL = {
     },
     "RocketMQ": {"parts", "start", "serving"},
     "SqlFilter": {"kind", "only", "subscription"},
-    "Subscription": {"nudge", "reset", "running_info", "end"},
+    "Subscription": {"nudge", "reset", "running_info", "end", "lose_lite_topic"},
     "Worker": {"report", "groups", "options", "abandoned"},
 }  # fmt: skip
 """Members that have no underscore only because other modules of the package use them."""
@@ -148,6 +149,7 @@ def page() -> str:
         ],
         "Blocking client: `broker_trio.client.blocking`": [
             blocking.connect, blocking.BlockingClient, blocking.BlockingSubscription,
+            blocking.BlockingLiteSubscription,
         ],
         "Workers: `broker_trio.worker`": exported(broker_trio.worker),
         "Test fixtures: `broker_trio.testing`": exported(broker_trio.testing),

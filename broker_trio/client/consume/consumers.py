@@ -4,6 +4,7 @@
     RESET_CONSUMER_CLIENT_OFFSET     an operator reset the group: go on at the new offsets
     GET_CONSUMER_STATUS_FROM_CLIENT  the smallest unresolved offset of each queue
     GET_CONSUMER_RUNNING_INFO        subscriptions, queues and the messages that they hold
+    NOTIFY_UNSUBSCRIBE_LITE          another member has taken an exclusive lite topic
 
 A request for a group that this client is not a member of is refused with a text that says so.
 """
@@ -30,13 +31,15 @@ from broker_trio.wire.headers.client import (
     NotifyConsumerIdsChangedRequestHeader,
 )
 from broker_trio.wire.headers.offset import GetConsumerStatusRequestHeader, ResetOffsetRequestHeader
+from broker_trio.wire.lite.headers import NotifyUnsubscribeLiteRequestHeader
 
 if TYPE_CHECKING:
+    from broker_trio.client.consume.lite.subscription import LiteSubscription
     from broker_trio.client.consume.options import ConsumerOptions
     from broker_trio.client.consume.subscribe import Subscription
     from broker_trio.client.routes.session import ClientSession
 
-Answer = Callable[[Command], Command | None]
+Answer = Callable[[str, Command], Command | None]
 
 YES: Final = ResponseCode.SUCCESS
 
@@ -55,6 +58,7 @@ class Consumers:
             (RequestCode.RESET_CONSUMER_CLIENT_OFFSET, self._reset),
             (RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT, self._status),
             (RequestCode.GET_CONSUMER_RUNNING_INFO, self._running),
+            (RequestCode.NOTIFY_UNSUBSCRIBE_LITE, self._lose_lite_topic),
         ):
             session.on_request(code, _careful(answer))
 
@@ -63,6 +67,11 @@ class Consumers:
         from broker_trio.client.consume.subscribe import Subscription  # noqa: PLC0415
 
         return Subscription(self._session, self, options)
+
+    def subscribe_lite(self, options: "ConsumerOptions") -> "LiteSubscription":
+        from broker_trio.client.consume.lite.subscription import LiteSubscription  # noqa: PLC0415
+
+        return LiteSubscription(self._session, self, options)
 
     def join(self, subscription: "Subscription") -> None:
         """Register a subscription. Raises `GroupTaken`, or `ClientClosed` on a closing client."""
@@ -85,13 +94,19 @@ class Consumers:
 
     # ---- requests of brokers
 
-    def _changed(self, command: Command) -> None:
+    def _changed(self, _address: str, command: Command) -> None:
         header = from_ext(command.ext, NotifyConsumerIdsChangedRequestHeader)
         found = self._groups.get(header.consumer_group)
         if found is not None:
             found.nudge()
 
-    def _reset(self, command: Command) -> Command:
+    def _lose_lite_topic(self, address: str, command: Command) -> None:
+        header = from_ext(command.ext, NotifyUnsubscribeLiteRequestHeader)
+        found = self._groups.get(header.consumer_group)
+        if found is not None:
+            found.lose_lite_topic(header.lite_topic, address)
+
+    def _reset(self, _address: str, command: Command) -> Command:
         header = from_ext(command.ext, ResetOffsetRequestHeader)
         found = self._groups.get(header.group)
         if found is None:
@@ -100,7 +115,7 @@ class Consumers:
         found.reset({queue: at for queue, at in offsets.items() if queue.topic == header.topic})
         return Command(YES)
 
-    def _status(self, command: Command) -> Command:
+    def _status(self, _address: str, command: Command) -> Command:
         header = from_ext(command.ext, GetConsumerStatusRequestHeader)
         found = self._groups.get(header.group)
         if found is None:
@@ -109,7 +124,7 @@ class Consumers:
         status = ConsumerStatus({q: at for q, at in positions.items() if q.topic == header.topic})
         return Command(YES, body=encode_body(status, command.serialize))
 
-    def _running(self, command: Command) -> Command:
+    def _running(self, _address: str, command: Command) -> Command:
         header = from_ext(command.ext, GetConsumerRunningInfoRequestHeader)
         found = self._groups.get(header.consumer_group)
         if found is None:
@@ -122,12 +137,12 @@ def _unknown(group: str) -> Command:
     return Command(ResponseCode.SYSTEM_ERROR, remark=f"this client is not in group {group}")
 
 
-def _careful(answer: Answer) -> Callable[[str, Command], Command | None]:
+def _careful(answer: Answer) -> Answer:
     """Refuses malformed requests, so that none ends the connection or the client."""
 
-    def hook(_address: str, command: Command) -> Command | None:
+    def hook(address: str, command: Command) -> Command | None:
         try:
-            return answer(command)
+            return answer(address, command)
         except (msgspec.ValidationError, RemoteProtocolError) as error:
             return Command(ResponseCode.SYSTEM_ERROR, remark=str(error))
 

@@ -1,18 +1,26 @@
 """The options of a subscription, which `mq.subscribe` takes as keyword arguments."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from difflib import get_close_matches
 from typing import Final, Literal, TypedDict
 
-from broker_trio.client.arguments import check_fields, check_whole, whole, wrong
+from broker_trio.client.arguments import (
+    check_fields,
+    check_text,
+    check_whole,
+    texts_of,
+    whole,
+    wrong,
+)
 from broker_trio.client.consume.pop.lease import INVISIBLE_MAX_S
 from broker_trio.client.consume.queues.process_queue import Limits
 from broker_trio.client.consume.queues.retry_delays import RetryDelay, read_schedule
 from broker_trio.client.consume.rebalance import Strategy, average
-from broker_trio.client.consume.tag_filter import EVERYTHING, Filter
+from broker_trio.client.consume.tag_filter import EVERYTHING, Filter, filters_of
 from broker_trio.client.errors import InvalidArgument, InvalidName
+from broker_trio.client.produce.message import check_lite_name
 from broker_trio.model.names import check_group, check_topic, is_retry, retry_topic
 from broker_trio.model.route import MessageQueue
 from broker_trio.model.subscription import SubscriptionData
@@ -32,27 +40,32 @@ CONSUME_FROM: Final = {
 }
 
 
-class SubscribeNames(TypedDict, total=False):
+class LiteNames(TypedDict, total=False):
+    """The other arguments of `subscribe_lite(topic, group=…)`; `ConsumerOptions` explains each."""
+
+    concurrency: int
+    on_error: OnError
+    retries_max: int | None
+    retry_delay: RetryDelay | None
+    handle_timeout_s: float
+    drain_s: float
+    prefetch: Limits
+    hold_s: float
+    wait_for_topic: bool
+    lease_s: float
+
+
+class SubscribeNames(LiteNames, total=False):
     """The other arguments of `subscribe(topics, group=…)`; `ConsumerOptions` explains each."""
 
     ordered: bool
     mode: Mode
     start: Start
-    concurrency: int
-    on_error: OnError
-    retries_max: int | None
-    retry_delay: RetryDelay | None
     suspend_s: float
-    handle_timeout_s: float
-    drain_s: float
     handover: bool
-    prefetch: Limits
     strategy: Strategy
-    hold_s: float
     commit_s: float
     rebalance_s: float
-    wait_for_topic: bool
-    lease_s: float
 
 
 SYNONYMS: Final = {
@@ -75,6 +88,33 @@ def check_names(named: Mapping[str, object]) -> None:
             near = [SYNONYMS[name]] if name in SYNONYMS else get_close_matches(name, known, n=1)
             hint = f"did you mean {near[0]}?" if near else f"there are: {', '.join(sorted(known))}"
             raise TypeError(f"subscribe() has no option {name}; {hint}")
+
+
+def read_lite_topics(given: str | Iterable[str]) -> tuple[str, ...]:
+    """The names without repetitions. Raises `InvalidArgument`."""
+    names = tuple(dict.fromkeys(texts_of("lite_topics", given)))
+    for name in names:
+        check_lite_name(name)
+    return names
+
+
+def make_lite_options(
+    topic: str, group: str, lite_topics: str | Iterable[str], named: LiteNames
+) -> "ConsumerOptions":
+    """The options of `subscribe_lite`. Raises `InvalidArgument`, `TypeError` for an unknown one."""
+    for name in named:
+        if name not in LiteNames.__annotations__:
+            known = ", ".join(sorted([*LiteNames.__annotations__, "group", "lite_topics"]))
+            hint = "give it to add()" if name == "start" else f"there are: {known}"
+            raise TypeError(f"subscribe_lite() has no option {name}; {hint}")
+    check_text("topic", topic)
+    return ConsumerOptions(
+        group=group,
+        filters=filters_of(topic, "*"),
+        mode="pop",
+        lite_topics=read_lite_topics(lite_topics),
+        **named,
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -134,6 +174,8 @@ class ConsumerOptions:
     lease_s: float = 30.0
     """With mode "pop": how long a broker keeps a message from other members. The client renews the
     lease while a handler runs, so this is how long the messages of a crashed member wait."""
+    lite_topics: tuple[str, ...] | None = None
+    """Only of `subscribe_lite`: the lite topics that the member subscribes to when it joins."""
 
     def __post_init__(self) -> None:
         check_fields(self)
@@ -179,6 +221,10 @@ class ConsumerOptions:
         return self.mode == "pop"
 
     @property
+    def is_lite(self) -> bool:
+        return self.lite_topics is not None
+
+    @property
     def hands_over(self) -> bool:
         return self.handover and not self.ordered and self.mode == "cluster"
 
@@ -189,8 +235,8 @@ class ConsumerOptions:
 
     @property
     def topics(self) -> list[str]:
-        """All topics to consume; except in broadcasts, the group's retry topic is one of them."""
-        if self.broadcast:
+        """All topics to consume, with the group's retry topic if it has one."""
+        if self.broadcast or self.is_lite:
             return list(self.filters)
         return [*self.filters, retry_topic(self.group)]
 

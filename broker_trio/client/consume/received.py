@@ -5,10 +5,12 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from broker_trio.client.produce.message import RESERVED
+from broker_trio.model.lite import lite_position
 from broker_trio.model.message import (
     OUR_DLQ_CAUSE,
     OUR_SENDER,
     PROPERTY_CLUSTER,
+    PROPERTY_LITE_TOPIC,
     PROPERTY_REPLY_TO_CLIENT,
     PROPERTY_SHARDING_KEY,
     MessageExt,
@@ -70,6 +72,20 @@ class Received:
     def ordering_key(self) -> str | None:
         """The key that chose its queue; None if it has none."""
         return self.record.properties.get(PROPERTY_SHARDING_KEY)
+
+    @property
+    def lite_topic(self) -> str | None:
+        """The lite topic that it was sent to; None if it was sent to none."""
+        return self.record.properties.get(PROPERTY_LITE_TOPIC)
+
+    @property
+    def lite_offset(self) -> int | None:
+        """Its offset in its lite topic, from 0. None without one, and for a dead letter."""
+        position = lite_position(self.record)
+        if position is None:
+            return None
+        _, offset = position
+        return offset
 
     @property
     def is_request(self) -> bool:

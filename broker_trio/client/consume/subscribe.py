@@ -18,7 +18,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
-from typing import Final, Protocol, Self, final
+from typing import Final, Protocol, Self
 
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
@@ -29,6 +29,7 @@ from broker_trio.client.consume.assignment import Assignment
 from broker_trio.client.consume.batches import Batches
 from broker_trio.client.consume.errors import NotSubscribed
 from broker_trio.client.consume.group_calls import readable
+from broker_trio.client.consume.lite.topics import SubscribedLiteTopics
 from broker_trio.client.consume.membership import Membership
 from broker_trio.client.consume.options import ConsumerOptions
 from broker_trio.client.consume.pop.held import HeldLeases
@@ -79,7 +80,6 @@ class SubscriptionRegistry(Protocol):
     def left(self, subscription: "Subscription") -> None: ...
 
 
-@final
 class Subscription:
     """A member of a consumer group, made by `mq.subscribe`.
 
@@ -112,9 +112,15 @@ class Subscription:
         )
         self._leases: HeldLeases | None = None
         self._pollers: Pollers | None = None
+        self._lite_topics: SubscribedLiteTopics | None = None
         if options.pops:
             self._leases = HeldLeases(self._member)
-            self._pollers = Pollers(self._member, self._leases, self._offsets, self._assignment)
+            if options.is_lite:
+                on_removed = self._leases.release_lite_topic
+                self._lite_topics = SubscribedLiteTopics(self._member, on_removed)
+            self._pollers = Pollers(
+                self._member, self._leases, self._offsets, self._assignment, self._lite_topics
+            )
         self._in_flight = InFlightMessages(
             self._member, self._pulled.poke, self._leases, consumers.gate
         )
@@ -294,8 +300,13 @@ class Subscription:
             if isinstance(wanted, TagFilter) and wanted.warning:
                 self._member.log.advise(wanted.warning, anyio.current_time())
         await self._find_topics()
-        self._session.heartbeat.add_consumer(self._describe_registration())
-        self._check_admitted(await self._session.heartbeat.beat())
+        if self._lite_topics is not None:
+            await self._lite_topics.join()
+        if self._lite_topics is None or self._lite_topics.accepted.is_set():
+            self._session.heartbeat.add_consumer(self._describe_registration())
+            self._check_admitted(await self._session.heartbeat.beat())
+        else:
+            self._start_soon(partial(self._register_after, self._lite_topics.accepted))
         for topic in self.options.topics:
             stop = self._session.routes.watch(topic, lambda _: self.nudge())
             self._stop_watching.append(stop)
@@ -312,6 +323,12 @@ class Subscription:
             await self._pulled.wait_until_begun()
             if self._pollers is not None:
                 await self._pollers.wait_until_begun()
+
+    async def _register_after(self, accepted: anyio.Event) -> None:
+        """A heartbeat would create a missing lite group as a plain one, so it comes later."""
+        await accepted.wait()
+        if not self._stopped:
+            self._session.heartbeat.add_consumer(self._describe_registration())
 
     def _check_admitted(self, failures: list[ClientError]) -> None:
         """Raise the refusal of a heartbeat, unless it names another subscription of this client."""
@@ -395,6 +412,11 @@ class Subscription:
     def reset(self, offsets: Mapping[MessageQueue, int]) -> None:
         """Go on at the offsets to which an operator reset the group; drop fetched messages."""
         self._pulled.reset(offsets)
+
+    def lose_lite_topic(self, lite_topic: str, address: str) -> None:
+        """The master at this address has given an exclusive lite topic to another member."""
+        if self._lite_topics is not None:
+            self._lite_topics.note_lost(lite_topic, address)
 
     def running_info(self) -> RunningInfo:
         """The state of this member, for `broker-trio client` and Apache's tools."""
@@ -483,6 +505,8 @@ class Subscription:
 
     async def _unregister(self) -> None:
         """Commit before unlocking: a queue's next member begins at the committed offset."""
+        if self._lite_topics is not None:  # first, or a waiting pop would get what is given back
+            await self._lite_topics.leave()
         if self._leases is not None:
             await self._leases.give_back()
         await self._pulled.commit_all()

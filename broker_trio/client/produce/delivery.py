@@ -13,6 +13,7 @@ failures of the other attempts are its notes.
 
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from itertools import count
+from shlex import quote
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, final
 
 import anyio
@@ -36,6 +37,7 @@ from broker_trio.client.produce.retry import (
     pause_s,
     queue_of_key,
 )
+from broker_trio.client.routes.lite_queues import LiteQueues
 from broker_trio.client.routes.nameservers import unwritable
 from broker_trio.client.routes.route_table import KnownRoute
 from broker_trio.model.route import MessageQueue
@@ -59,6 +61,7 @@ class _SendTarget(msgspec.Struct, gc=False):
     topic: str
     ordering_key: str | None
     queue: MessageQueue | None
+    lite_topic: str | None
 
 
 class _RoutedQueue(NamedTuple):
@@ -113,6 +116,7 @@ class Deliveries:
         self.masters = MasterSearch(session)
         self._now = session.remoting.now
         self._attempts_max = options.send_attempts_max
+        self._lite_queues = LiteQueues()
         self._turns: dict[str, Iterator[int]] = {}
 
     async def deliver(
@@ -122,18 +126,19 @@ class Deliveries:
         timeout_s: float,
         ordering_key: str | None = None,
         queue: MessageQueue | None = None,
+        lite_topic: str | None = None,
     ) -> T:
         """Returns the result of `carry`.
 
-        The message goes to `queue`, or to the queue of its `ordering_key`; without both the queues
-        take turns.
+        The message goes to `queue`, or to the queue of its `ordering_key` or `lite_topic`. Without
+        any of them the queues take turns.
 
         Raises a `ClientError` within `timeout_s`. Cancelled: the outcome is unknown.
         """
         now = self._now()
         deadline = now + timeout_s
         attempts_max = self._attempts_max
-        target = _SendTarget(topic, ordering_key, queue)
+        target = _SendTarget(topic, ordering_key, queue, lite_topic)
         failed = _FailedAttempts()
         attempt = 1
         while attempts_max is None or attempt <= attempts_max:
@@ -211,8 +216,9 @@ class Deliveries:
         queues = routed.queues
         faults = self.windows.faults
         now = self._now() if faults else 0.0
-        if target.queue is not None:
-            chosen = target.queue
+        fixed = target.queue if target.lite_topic is None else self._find_lite_queue(target, routed)
+        if fixed is not None:
+            chosen = fixed
             if tried and (brokers := unwritable(routed.route, chosen.broker_name)):
                 raise NoPermission(target.topic, "write", brokers)
             if chosen.broker_name not in routed.masters:
@@ -229,6 +235,13 @@ class Deliveries:
         if faults:
             self.windows.probe(chosen.broker_name, now)
         return chosen
+
+    def _find_lite_queue(self, target: _SendTarget, routed: KnownRoute) -> MessageQueue | None:
+        assert target.lite_topic is not None
+        if routed.template:  # the send would create a topic without lite topics
+            create = f"broker-trio topic create {quote(target.topic)} --lite"
+            raise NoRoute(target.topic, f"a parent is not created by a send: {create}")
+        return self._lite_queues.choose(target.topic, routed.route, target.lite_topic, self._now())
 
     def _start_turns(self, topic: str) -> Iterator[int]:
         if len(self._turns) >= self._session.options.topics_max:

@@ -21,13 +21,15 @@ from typing import TYPE_CHECKING, Final, TypedDict, final
 import msgspec
 
 from broker_trio.client.arguments import check_properties, check_text, texts_of
-from broker_trio.client.errors import InvalidName, MessageIllegal, UnsupportedDelay
+from broker_trio.client.errors import InvalidArgument, InvalidName, MessageIllegal, UnsupportedDelay
 from broker_trio.model import message as names
 from broker_trio.model.errors import LocalProtocolError
+from broker_trio.model.lite import check_lite_topic
 from broker_trio.model.message import (
     DELAY_LEVELS_S,
     PROPERTIES_SIZE_MAX,
     PROPERTY_KEYS,
+    PROPERTY_LITE_TOPIC,
     PROPERTY_SHARDING_KEY,
     PROPERTY_TAGS,
     PROPERTY_UNIQ_KEY,
@@ -86,6 +88,7 @@ class BatchNames(TargetNames, total=False):
     """The arguments of `send_batch` beside topic and messages."""
 
     ordering_key: str | None
+    lite_topic: str | None
 
 
 class OnewayNames(PropertyNames, TargetNames, total=False):
@@ -97,6 +100,7 @@ class SendNames(OnewayNames, total=False):
 
     delay: Delay | None
     at: datetime | None
+    lite_topic: str | None
 
 
 def seconds_of(delay: Delay) -> float:
@@ -156,6 +160,27 @@ def check_sendable(topic: str) -> None:
         raise InvalidName(str(error)) from error
     if topic in NOT_SENDABLE:
         raise InvalidName(f"topic {topic} belongs to the brokers; clients may not send to it")
+
+
+def check_lite_name(lite_topic: str) -> None:
+    """Raises `InvalidArgument` for anything but the name of a lite topic."""
+    check_text("lite_topic", lite_topic)
+    try:
+        check_lite_topic(lite_topic)
+    except ValueError as error:
+        raise InvalidName(str(error)) from error
+
+
+def describe_lite_topic(lite_topic: str, **excluded: object) -> dict[str, str]:
+    """The property that sends a message to a lite topic. Raises `InvalidArgument`.
+
+    `excluded` has the other arguments of the send that choose a queue or a time.
+    """
+    check_lite_name(lite_topic)
+    for name, value in excluded.items():
+        if value is not None:
+            raise InvalidArgument(f"lite_topic and {name} exclude each other: give one of them")
+    return {PROPERTY_LITE_TOPIC: lite_topic}
 
 
 def checked_properties(

@@ -28,6 +28,7 @@ from broker_trio.client.produce.message import (
     check_sendable,
     checked_body,
     checked_properties,
+    describe_lite_topic,
     packed,
 )
 from broker_trio.client.produce.receipt import STORED, Receipt, TimerReceipt
@@ -76,47 +77,60 @@ class Producer:
         at: datetime | None = None,
         queue: MessageQueue | None = None,
         timeout_s: float | None = None,
+        lite_topic: str | None = None,
     ) -> Awaitable[Receipt]:
         """Store one message: see `Client.send`. Await the result at once.
 
         This is no coroutine and takes its arguments by position, because both save time.
         """
         check_target(topic, queue)
-        timer_properties = _NO_MARKS
-        if delay is not None or at is not None:
-            timer_properties = timing(delay, at, ordered=ordering_key is not None)
+        marks = _NO_MARKS
+        if lite_topic is not None:
+            marks = describe_lite_topic(
+                lite_topic, ordering_key=ordering_key, delay=delay, at=at, queue=queue
+            )
+        elif delay is not None or at is not None:
+            marks = timing(delay, at, ordered=ordering_key is not None)
         message_id = self._ids.next()
-        if (span := self._span(topic, message_id)) is not NO_SPAN:
-            outgoing = partial(
-                self._encode_message, topic, body, message_id,
-                tag=tag, keys=keys, properties=properties, ordering_key=ordering_key,
-            )  # fmt: skip
+        span = self._span(topic, message_id)
+        if span is not NO_SPAN:
+            encode = partial(
+                self._encode_message,
+                topic,
+                body,
+                message_id,
+                tag=tag,
+                keys=keys,
+                properties=properties,
+                ordering_key=ordering_key,
+            )
             return self._send_in_span(
-                span, outgoing, timer_properties, timeout_s, ordering_key, queue
+                span, encode, marks, timeout_s, ordering_key, queue, lite_topic
             )
         message = self._encode_message(
-            topic, body, message_id, timer_properties, tag, keys, properties, ordering_key
+            topic, body, message_id, marks, tag, keys, properties, ordering_key
         )
         carry = partial(self._send_one, message)
-        return self._deliveries.deliver(
-            topic, carry, timeout_of(timeout_s, self._options.send_timeout_s), ordering_key, queue
-        )
+        timeout_s = timeout_of(timeout_s, self._options.send_timeout_s)
+        return self._deliveries.deliver(topic, carry, timeout_s, ordering_key, queue, lite_topic)
 
     async def _send_in_span(
         self,
         span: AbstractContextManager[Mapping[str, str]],
-        outgoing: Callable[[Mapping[str, str]], OutgoingMessage],
-        timer_properties: Mapping[str, str],
+        encode: Callable[[Mapping[str, str]], OutgoingMessage],
+        marks: Mapping[str, str],
         timeout_s: float | None,
         ordering_key: str | None,
         queue: MessageQueue | None,
+        lite_topic: str | None,
     ) -> Receipt:
-        """The rest of `send` inside a span, whose properties the message carries."""
+        """The rest of `send` inside a span, whose properties the message carries beside `marks`."""
         with span as carried:
-            message = outgoing({**carried, **timer_properties})
+            message = encode({**carried, **marks})
             carry = partial(self._send_one, message)
+            timeout_s = self._choose_timeout_s(timeout_s)
             return await self._deliveries.deliver(
-                message.topic, carry, self._choose_timeout_s(timeout_s), ordering_key, queue
+                message.topic, carry, timeout_s, ordering_key, queue, lite_topic
             )
 
     async def _send_one(
@@ -233,9 +247,13 @@ class Producer:
         ordering_key: str | None = None,
         queue: MessageQueue | None = None,
         timeout_s: float | None = None,
+        lite_topic: str | None = None,
     ) -> list[Receipt]:
         """Store many messages, hundreds in one request: see `Client.send_batch`."""
         check_target(topic, queue)
+        marks = _NO_MARKS
+        if lite_topic is not None:
+            marks = describe_lite_topic(lite_topic, ordering_key=ordering_key, queue=queue)
         is_one_message = isinstance(messages, str | bytes | bytearray | memoryview | Message)
         if is_one_message or not isinstance(messages, Iterable):
             raise wrong("messages", messages, "a list of messages, or use send()")
@@ -244,7 +262,8 @@ class Producer:
         ]
         receipts: list[Receipt] = []
         deadline = anyio.current_time() + self._choose_timeout_s(timeout_s)
-        with self._span(topic, None, len(given)) as carried:
+        with self._span(topic, None, len(given)) as traced:
+            carried = {**traced, **marks}
             outgoing = [
                 self._encode_message(
                     topic,
@@ -263,7 +282,9 @@ class Producer:
             for piece in pieces(outgoing, options.batch_bytes_max, options.batch_messages_max):
                 try:
                     left_s = max(deadline - anyio.current_time(), 0)
-                    receipts += await self._send_piece(topic, piece, ordering_key, queue, left_s)
+                    receipts += await self._send_piece(
+                        topic, piece, ordering_key, queue, lite_topic, left_s
+                    )
                 except ClientError as error:
                     missing = [None] * (len(outgoing) - len(receipts))
                     raise BatchFailed([*receipts, *missing], error) from error
@@ -275,6 +296,7 @@ class Producer:
         piece: Sequence[OutgoingMessage],
         ordering_key: str | None,
         queue: MessageQueue | None,
+        lite_topic: str | None,
         timeout_s: float,
     ) -> list[Receipt]:
         body = body_of(piece)
@@ -300,7 +322,7 @@ class Producer:
             return receipts
 
         return await self._deliveries.deliver(
-            topic, carry, timeout_s=timeout_s, ordering_key=ordering_key, queue=queue
+            topic, carry, timeout_s, ordering_key, queue, lite_topic
         )
 
     async def send_request(

@@ -79,6 +79,7 @@ class PoppedMessage(msgspec.Struct, frozen=True):
     message: MessageExt
     handle: PopHandle
     attempt: int
+    lite_topic: str | None = None
 
 
 def popped_messages(

@@ -21,8 +21,10 @@ from broker_trio.model.message import DELAY_LEVELS_S
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.frames.command import Serialize
+from broker_trio.wire.lite.headers import PopLiteMessageRequestHeader, PopLiteMessageResponseHeader
+from broker_trio.wire.lite.popped import popped_lite_messages
 from broker_trio.wire.pop.bodies import BatchAck, BatchAckRequest, ack_bits
-from broker_trio.wire.pop.handles import PopHandle, popped_messages, stored_topic
+from broker_trio.wire.pop.handles import PopHandle, PoppedMessage, popped_messages, stored_topic
 from broker_trio.wire.pop.headers import (
     ANY_QUEUE,
     FROM_FIRST,
@@ -47,6 +49,7 @@ class AckGroup(NamedTuple):
     """Messages whose handles differ only in the offset share an entry of a batch ack."""
 
     topic: str
+    lite_topic: str | None
     handle: PopHandle
 
 
@@ -58,6 +61,8 @@ class PopCalls:
         self._member = member
         self._calls = member.session.calls
         self._options = member.options
+        retries_max = member.options.retries_max
+        self._attempts_max = None if retries_max is None else retries_max + 1
 
     async def pop(self, topic: str, broker_name: str, count: int, wait_s: float) -> PopResult:
         """Lease up to `count` messages of any queue, and wait up to `wait_s` for the first."""
@@ -74,7 +79,7 @@ class PopCalls:
             init_mode=FROM_FIRST,  # only a queue that is newer than the poller has no offset
             exp_type=wanted.kind,
             exp=wanted.expression,
-            max_attempts=None if options.retries_max is None else options.retries_max + 1,
+            max_attempts=self._attempts_max,
             finds_crashes=True,
         )
         address = await self._member.session.broker_address(broker_name)
@@ -84,26 +89,69 @@ class PopCalls:
         if answer.code != ResponseCode.SUCCESS:
             return PopResult([], has_more=False)
         found = answered(answer, PopMessageResponseHeader)
+        popped = popped_messages(found, answer.body, broker_name)
+        is_apache = answer.serialize is not Serialize.CBOR
+        leases = self._make_leases(topic, broker_name, popped, found.lapsed, is_apache=is_apache)
+        return PopResult(leases, has_more=found.rest_num > 0)
+
+    async def pop_lite(self, topic: str, broker_name: str, count: int, wait_s: float) -> PopResult:
+        """The same for the member's lite topics.
+
+        A broker that does not know them refuses with SUBSCRIPTION_NOT_EXIST.
+        """
+        header = PopLiteMessageRequestHeader(
+            client_id=self._member.session.client_id,
+            consumer_group=self._options.group,
+            topic=topic,
+            max_msg_num=count,
+            invisible_time=int(self._options.lease_s * 1_000),
+            poll_time=int(wait_s * 1_000),
+            born_time=0,
+            max_attempts=self._attempts_max,
+            finds_crashes=True,
+            needs_subscription=True,
+        )
+        address = await self._member.session.broker_address(broker_name)
+        answer = await self._calls.ask(
+            address, RequestCode.POP_LITE_MESSAGE, header, accept=POPPED, longer_s=wait_s
+        )
+        if answer.code != ResponseCode.SUCCESS:
+            return PopResult([], has_more=False)
+        found = answered(answer, PopLiteMessageResponseHeader)
+        popped = popped_lite_messages(found, answer.body, broker_name)
+        leases = self._make_leases(topic, broker_name, popped, found.lapsed, is_apache=False)
+        return PopResult(leases, has_more=bool(found.rest_num))
+
+    def _make_leases(
+        self,
+        topic: str,
+        broker_name: str,
+        popped: list[PoppedMessage],
+        lapsed: str | None,
+        *,
+        is_apache: bool,
+    ) -> list[HeldLease]:
+        """`lapsed` lists the indexes of the messages whose earlier lease has run out."""
         now = anyio.current_time()
-        lapsed = (found.lapsed or "").split(",")
-        leases = [
+        lapsed_indexes = (lapsed or "").split(",")
+        return [
             HeldLease(
                 queue=MessageQueue(topic, broker_name, one.handle.queue_id),
-                held=HeldMessage(one.message, since=now, is_repeat=str(index) in lapsed),
+                held=HeldMessage(one.message, since=now, is_repeat=str(index) in lapsed_indexes),
                 handle=one.handle,
                 attempt=one.attempt,
-                expires=now + options.lease_s,
-                is_apache=answer.serialize is not Serialize.CBOR,
+                expires=now + self._options.lease_s,
+                is_apache=is_apache,
+                lite_topic=one.lite_topic,
             )
-            for index, one in enumerate(popped_messages(found, answer.body, broker_name))
+            for index, one in enumerate(popped)
         ]
-        return PopResult(leases, has_more=found.rest_num > 0)
 
     async def ack(self, address: str, leases: Sequence[HeldLease]) -> None:
         """Acknowledge messages of one broker. What it refuses is gone, so the answer is ignored."""
         offsets: dict[AckGroup, list[int]] = {}
         for lease in leases:
-            key = AckGroup(lease.queue.topic, replace(lease.handle, offset=0))
+            key = AckGroup(lease.queue.topic, lease.lite_topic, replace(lease.handle, offset=0))
             offsets.setdefault(key, []).append(lease.handle.offset)
         acks = [
             BatchAck(
@@ -116,6 +164,7 @@ class PopCalls:
                 revive_qid=key.handle.revive_qid,
                 pop_time=key.handle.pop_time,
                 invisible_time=key.handle.invisible_time,
+                lite_topic=key.lite_topic,
             )
             for key, some in offsets.items()
         ]
@@ -139,9 +188,10 @@ class PopCalls:
             offset=lease.handle.offset,
             invisible_time=int(seconds * 1_000),
             attempt=lease.attempt,
-            suspend=action is LeaseAction.GIVE_BACK,
+            suspend=action in (LeaseAction.GIVE_BACK, LeaseAction.SUSPEND),
             back_off=backs_off,
             extend=action is LeaseAction.RENEW,
+            lite_topic=lease.lite_topic,
         )
         asked = anyio.current_time()
         answer = await self._calls.ask(address, RequestCode.CHANGE_MESSAGE_INVISIBLETIME, header)
@@ -167,6 +217,7 @@ class PopCalls:
             queue_id=lease.handle.queue_id,
             offset=lease.handle.offset,
             cause=lease.cause or None,
+            lite_topic=lease.lite_topic,
         )
         await self._calls.ask(address, RequestCode.POP_DEAD_LETTER, header)
 

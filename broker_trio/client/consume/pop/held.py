@@ -2,6 +2,9 @@
 
 A member pops only for tasks that wait for a message, because a message that waits here is kept from
 idle members. Pops that wait at several brokers can still bring too many; those are given back.
+
+A message of a lite topic is offered to handlers only after the one before it was acknowledged or
+rejected. If that one comes again, those behind it are given back, so that they come again after it.
 """
 
 from collections import deque
@@ -9,6 +12,7 @@ from typing import Final, final
 
 import anyio
 
+from broker_trio.client.consume.lite.sequences import LiteSequences
 from broker_trio.client.consume.membership import Membership
 from broker_trio.client.consume.pop.lease import HeldLease, LeaseAction
 from broker_trio.client.consume.pop.updates import LeaseUpdates
@@ -30,6 +34,7 @@ class HeldLeases:
         self._updates = LeaseUpdates(member, self._forget)
         self._leases: dict[HeldLease, None] = {}
         self._waiting: deque[HeldLease] = deque()
+        self._sequences = LiteSequences()
         self._size = 0  # the bytes of all held messages
         self._wanted = 0  # the messages that tasks wait for
         self._reserved = 0  # those of them that running pops will bring
@@ -92,8 +97,33 @@ class HeldLeases:
             self._end(lease, LeaseAction.ACK)
         elif self.is_closed:
             self._end(lease, LeaseAction.GIVE_BACK)
-        else:
+        elif lease.lite_topic is None:
             self._waiting.append(lease)
+        else:
+            self._add_in_sequence(lease)
+
+    def _add_in_sequence(self, lease: HeldLease) -> None:
+        for outdated in self._sequences.remove_outdated(lease):
+            # A give-back would end the new lease of the same message, so the broker is not told.
+            outdated.action = LeaseAction.FORGET
+            outdated.dropped = True
+            self._updates.put(outdated)
+        if self._sequences.append(lease):
+            self._waiting.append(lease)
+
+    def refuse(self, lease: HeldLease) -> None:
+        """Give back a popped message of a lite topic that the member no longer has."""
+        self._leases[lease] = None
+        self._size += lease.held.message.size
+        self._end(lease, LeaseAction.GIVE_BACK)
+
+    def release_lite_topic(self, lite_topic: str) -> None:
+        """Give back the messages of a lite topic that no handler has."""
+        for follower in self._sequences.remove_followers(lite_topic):
+            self._end(follower, LeaseAction.GIVE_BACK)
+        for head in [lease for lease in self._waiting if lease.lite_topic == lite_topic]:
+            self._waiting.remove(head)
+            self._end(head, LeaseAction.GIVE_BACK)
 
     def take(self, now: float) -> Taken | None:
         if not self._waiting:
@@ -128,6 +158,8 @@ class HeldLeases:
             self._end(lease, LeaseAction.ACK)
         elif outcome.verdict is Verdict.REJECTED:
             self._end(lease, LeaseAction.DEAD_LETTER)
+        elif outcome.is_suspension:
+            self._end(lease, LeaseAction.SUSPEND)
         elif outcome.error is None or is_failure(outcome.error):
             self._fail(lease)
         elif isinstance(outcome.error, SystemExit) and outcome.error.code:
@@ -148,6 +180,26 @@ class HeldLeases:
             lease.dropped = True
             lease.delay_s = None
         self._updates.put(lease)
+        if lease.lite_topic is not None:
+            self._continue_sequence(lease)
+
+    def _continue_sequence(self, ended: HeldLease) -> None:
+        """Offer the next message of the lite topic to handlers, or give all the others back."""
+        following = self._sequences.advance(ended)
+        if following is None:
+            return
+        assert following.lite_topic is not None
+        now = anyio.current_time()
+        is_done = ended.action in (LeaseAction.ACK, LeaseAction.DEAD_LETTER)
+        is_still_leased = not ended.dropped and not following.dropped and now < following.expires
+        if is_done and is_still_leased and not self.is_closed:
+            following.held.since = now
+            self._waiting.append(following)
+            self._member.changed()
+            return
+        for follower in self._sequences.remove_followers(following.lite_topic):
+            self._end(follower, LeaseAction.GIVE_BACK)
+        self._end(following, LeaseAction.GIVE_BACK)
 
     def _forget(self, lease: HeldLease) -> None:
         was_full = self.full

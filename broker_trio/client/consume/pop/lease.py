@@ -19,6 +19,8 @@ class LeaseAction(Enum):
     RETRY = "retry"
     DEAD_LETTER = "dead letter"
     GIVE_BACK = "give back"
+    SUSPEND = "suspend"  # like a retry, but the attempt does not count
+    FORGET = "forget"  # no request: the member has a newer lease of the same message
 
 
 @dataclass(slots=True, eq=False)
@@ -32,6 +34,7 @@ class HeldLease:
     expires: float
     is_apache: bool
     """Apache's broker leaves the back-off and the dead letters to the client."""
+    lite_topic: str | None = None
     action: LeaseAction = LeaseAction.RENEW
     delay_s: float | None = None  # of a retry; None: the group's back-off
     cause: str = ""

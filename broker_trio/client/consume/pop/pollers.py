@@ -13,14 +13,16 @@ from typing import Final, final
 import anyio
 
 from broker_trio.client.consume.assignment import Assignment
+from broker_trio.client.consume.lite.topics import SubscribedLiteTopics
 from broker_trio.client.consume.membership import Backoff, Membership
-from broker_trio.client.consume.pop.calls import PopCalls
+from broker_trio.client.consume.pop.calls import PopCalls, PopResult
 from broker_trio.client.consume.pop.held import HeldLeases
 from broker_trio.client.consume.queues.offsets import MemberOffsets
 from broker_trio.client.consume.queues.queue_puller import IDLE_S, QUICK_S
 from broker_trio.client.consume.tag_filter import EVERYTHING
 from broker_trio.client.consumer_events import PullFailed, PullRecovered
-from broker_trio.client.errors import ClientError
+from broker_trio.client.errors import BrokerRefused, ClientError
+from broker_trio.model.codes import ResponseCode
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.pop.headers import ANY_QUEUE, POP_COUNT_MAX
 
@@ -32,12 +34,18 @@ class Pollers:
     """The pollers of one member. Each is named by a queue with the id -1: all of one broker."""
 
     def __init__(
-        self, member: Membership, leases: HeldLeases, offsets: MemberOffsets, assignment: Assignment
+        self,
+        member: Membership,
+        leases: HeldLeases,
+        offsets: MemberOffsets,
+        assignment: Assignment,
+        lite_topics: SubscribedLiteTopics | None,
     ) -> None:
         self._member = member
         self._leases = leases
         self._offsets = offsets
         self._assignment = assignment
+        self._lite_topics = lite_topics
         self._calls = PopCalls(member)
         self._queues: dict[str, Sequence[MessageQueue]] = {}
         self._begun: dict[MessageQueue, anyio.Event] = {}  # for each poller that runs
@@ -74,8 +82,7 @@ class Pollers:
                 if begun.is_set():
                     has_backlog = await self._pop(source, has_backlog=has_backlog)
                 else:
-                    for queue in queues:
-                        await self._offsets.begin(queue, late=self._assignment.is_late(queue))
+                    await self._begin(queues)
                     begun.set()
             except ClientError as error:
                 if not backoff.failures and not self._leases.is_closed:
@@ -89,6 +96,14 @@ class Pollers:
                 member.emit(PullRecovered(member.group, source))
         self._begun.pop(source).set()
 
+    async def _begin(self, queues: list[MessageQueue]) -> None:
+        """Tell one broker where the group begins, or which lite topics the member has."""
+        if self._lite_topics is not None:
+            await self._lite_topics.sync(queues[0].broker_name)
+            return
+        for queue in queues:
+            await self._offsets.begin(queue, late=self._assignment.is_late(queue))
+
     async def _pop(self, source: MessageQueue, *, has_backlog: bool) -> bool:
         """Pop once; returns whether the broker has more."""
         leases = self._leases
@@ -101,7 +116,10 @@ class Pollers:
         asked = anyio.current_time()
         leases.reserve(reserved)
         try:
-            popped = await self._calls.pop(source.topic, source.broker_name, count, wait_s)
+            if self._lite_topics is None:
+                popped = await self._calls.pop(source.topic, source.broker_name, count, wait_s)
+            else:
+                popped = await self._pop_lite(self._lite_topics, source, count, wait_s)
         finally:
             leases.reserve(-reserved)
         wanted = options.filters.get(source.topic, EVERYTHING)
@@ -114,3 +132,27 @@ class Pollers:
         elif wait_s and anyio.current_time() - asked < QUICK_S:
             await anyio.sleep(IDLE_S)
         return popped.has_more
+
+    async def _pop_lite(
+        self, lite_topics: SubscribedLiteTopics, source: MessageQueue, count: int, wait_s: float
+    ) -> PopResult:
+        broker_name = source.broker_name
+        await lite_topics.sync(broker_name)
+        try:
+            popped = await self._calls.pop_lite(source.topic, broker_name, count, wait_s)
+        except BrokerRefused as refusal:
+            if refusal.code != ResponseCode.SUBSCRIPTION_NOT_EXIST:
+                raise
+            if self._leases.is_closed:
+                return PopResult([], has_more=False)
+            lite_topics.note_outdated(broker_name)  # a new master, or one that has restarted
+            await lite_topics.sync(broker_name)
+            popped = await self._calls.pop_lite(source.topic, broker_name, count, 0.0)
+        wanted = []
+        for lease in popped.leases:
+            if lite_topics.wants(lease.lite_topic or ""):
+                wanted.append(lease)
+            else:
+                self._leases.refuse(lease)
+                lite_topics.note_outdated(broker_name)
+        return PopResult(wanted, popped.has_more)

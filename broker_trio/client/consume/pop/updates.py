@@ -74,13 +74,7 @@ class LeaseUpdates:
         action = first.action
         is_done = True
         try:
-            address = await self._member.session.broker_address(first.queue.broker_name)
-            if action is LeaseAction.ACK:
-                await self._calls.ack(address, leases)
-            elif action is LeaseAction.DEAD_LETTER:
-                await self._calls.dead_letter(address, first)
-            else:
-                await self._calls.change(address, first, action)
+            await self._send_action(action, leases)
         except ClientError as error:
             if isinstance(error, BrokerRefused) and error.code == ResponseCode.NO_MESSAGE:
                 first.dropped = True
@@ -99,3 +93,16 @@ class LeaseUpdates:
                 self._ended(lease)
         if not due:
             self._member.changed()
+
+    async def _send_action(self, action: LeaseAction, leases: Sequence[HeldLease]) -> None:
+        """Only acks come several at a time."""
+        if action is LeaseAction.FORGET:
+            return
+        first = leases[0]
+        address = await self._member.session.broker_address(first.queue.broker_name)
+        if action is LeaseAction.ACK:
+            await self._calls.ack(address, leases)
+        elif action is LeaseAction.DEAD_LETTER:
+            await self._calls.dead_letter(address, first)
+        else:
+            await self._calls.change(address, first, action)

@@ -54,6 +54,7 @@ class Outcome(NamedTuple):
     cause: str = ""
     error: BaseException | None = None
     delay_s: float | None = None
+    is_suspension: bool = False  # a retry that counts no attempt
 
     def delayed(self, seconds: float) -> "Outcome":
         return self._replace(level=level_covering(seconds), delay_s=seconds)
@@ -168,10 +169,20 @@ class Delivered(Received, HandledInBlock[Outcome]):
             outcome = outcome.delayed(retry_seconds(delay))
         self._choose(outcome)
 
+    def suspend(self, delay: Delay) -> None:
+        """Pause its lite topic for `delay`, from 0 to a day. The message then comes again.
+
+        Unlike a retry this is no failure, and counts no attempt. Raises `UnsupportedDelay`.
+        """
+        if not isinstance(self.source, HeldLease) or self.source.lite_topic is None:
+            raise InvalidArgument("suspend() needs subscribe_lite(): else call retry(delay)")
+        self._choose(Outcome(Verdict.RETRY, is_suspension=True).delayed(retry_seconds(delay)))
+
     def extend(self, seconds: float) -> None:
         """Let its handler run for at least so many more seconds, beyond `handle_timeout_s`.
 
-        For mode "pop". Any thread may call it, any number of times; it does not wait.
+        For mode "pop" and lite topics. Any thread may call it, any number of times; it does not
+        wait.
         """
         check_number("seconds", seconds)
         if not isinstance(self.source, HeldLease):

@@ -264,7 +264,7 @@ class InFlightMessages:
 
     def _settle_lease(self, message: Delivered, lease: HeldLease, outcome: Outcome) -> None:
         assert self._leases is not None
-        if outcome.verdict is not Verdict.ACKNOWLEDGED:
+        if outcome.verdict is not Verdict.ACKNOWLEDGED and not outcome.is_suspension:
             self._report_failure(message, outcome)
         self._leases.settle(lease, outcome)
         if self._has_waiting_task or self._closed:

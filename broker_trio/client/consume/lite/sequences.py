@@ -1,0 +1,71 @@
+"""Lets the popped messages of each lite topic reach handlers one after the other; no I/O.
+
+    chat-17   m4  │ m5  m6       m4 is the *head*: a handler has it, or may take it
+    chat-18   m0  │              m5 and m6 are its *followers*
+
+A broker gives nothing more of a lite topic until all of these are settled, so only the order within
+one pop is left to the client.
+"""
+
+from collections import deque
+from typing import final
+
+from broker_trio.client.consume.pop.lease import HeldLease
+
+
+@final
+class LiteSequences:
+    """The unsettled messages of each lite topic, beginning with the head."""
+
+    def __init__(self) -> None:
+        self._sequences: dict[str, deque[HeldLease]] = {}
+
+    def append(self, lease: HeldLease) -> bool:
+        """Add a message, and return whether it is the head."""
+        assert lease.lite_topic is not None
+        sequence = self._sequences.setdefault(lease.lite_topic, deque())
+        sequence.append(lease)
+        return len(sequence) == 1
+
+    def remove_outdated(self, repeated: HeldLease) -> list[HeldLease]:
+        """Remove the followers of an earlier pop, if the broker has begun to repeat its messages.
+
+        Their leases have ended, for example in a failover. A running handler keeps its message.
+        """
+        assert repeated.lite_topic is not None
+        sequence = self._sequences.get(repeated.lite_topic)
+        if not sequence or not _is_repeated_by(sequence[-1], repeated):
+            return []
+        head = sequence.popleft()
+        head.dropped = True
+        followers = list(sequence)
+        sequence.clear()
+        sequence.append(head)
+        return followers
+
+    def advance(self, lease: HeldLease) -> HeldLease | None:
+        """Remove a settled head, and return the next one. Does nothing for any other lease."""
+        if lease.lite_topic is None or not self._is_head(lease):
+            return None
+        sequence = self._sequences[lease.lite_topic]
+        sequence.popleft()
+        if sequence:
+            return sequence[0]
+        del self._sequences[lease.lite_topic]
+        return None
+
+    def remove_followers(self, lite_topic: str) -> list[HeldLease]:
+        sequence = self._sequences.get(lite_topic)
+        if not sequence:
+            return []
+        self._sequences[lite_topic] = deque([sequence.popleft()])
+        return list(sequence)
+
+    def _is_head(self, lease: HeldLease) -> bool:
+        sequence = self._sequences.get(lease.lite_topic or "")
+        return sequence is not None and sequence[0] is lease
+
+
+def _is_repeated_by(old: HeldLease, new: HeldLease) -> bool:
+    is_same_queue = old.queue == new.queue and old.handle.retry == new.handle.retry
+    return is_same_queue and new.handle.offset <= old.handle.offset
