@@ -25,6 +25,7 @@ from broker_trio.proxy.calls.context import CallContext
 from broker_trio.proxy.calls.service import MessagingService
 from broker_trio.proxy.cluster.clients import ClientRoll
 from broker_trio.proxy.cluster.facts import ClusterFacts
+from broker_trio.proxy.cluster.lite_sets import ClientLiteSets
 from broker_trio.proxy.cluster.masters import BrokerMasters
 from broker_trio.proxy.cluster.presence import announce
 from broker_trio.proxy.config import ProxyConfig, check
@@ -96,13 +97,17 @@ class ProxyApp:
             through(self._network),
             sign=self.access.inner.sign if config.auth.is_on else None,
             on_request=self._on_request,
-            on_connect=lambda _address: self._clients.name_soon(),
+            on_connect=self._on_connect,
         )
         self._masters = BrokerMasters(self._remoting, config.nameservers, self.stats)
         self._clients, self._tasks, self.lag = ClientRoll(self._masters), TaskPool(), LoopLag()
         facts = ClusterFacts(self._masters, config.nameservers, self._tasks)
         access = CallAccess(self.access, self._port)
-        context = CallContext(access, self._masters, facts, self._clients, self._tasks, self.stats)
+        self._lite_sets = ClientLiteSets(self._masters, facts, clock)
+        self._masters.on_new_master = self._lite_sets.check_soon
+        context = CallContext(
+            access, self._masters, facts, self._clients, self._lite_sets, self._tasks, self.stats
+        )
         self._service = MessagingService(context, clock, self.problems)
         self.server = GrpcServer(self._port, self._service, config.grpc, self.stats)
         self._is_serving = False
@@ -118,6 +123,7 @@ class ProxyApp:
             self._masters.start(services)
             services.start_soon(self.access.start, services)
             services.start_soon(self._clients.run)
+            services.start_soon(self._lite_sets.run)
             services.start_soon(self._service.telemetry.run)
             for network in (self._network, self._port) if self._config.tls.is_on else ():
                 services.start_soon(network.watch, self._clock)
@@ -148,6 +154,11 @@ class ProxyApp:
                 await trio.sleep(LAST_WORK_S)  # messages are being given back
             services.cancel_scope.cancel()
         log.info("proxy.stopped", address=self.address)
+
+    def _on_connect(self, address: str) -> None:
+        """A master knows nothing of what an earlier connection has told it."""
+        self._clients.name_soon()
+        self._lite_sets.check_soon(address)
 
     def _on_request(self, address: str, command: Command) -> Command | None:
         return self._service.telemetry.on_request(address, command)

@@ -17,7 +17,6 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import encode_host
 from broker_trio.namesrv.app import NameserverApp
 from broker_trio.namesrv.config import NameserverConfig
-from broker_trio.proxy.calls.messages import NO_LITE
 from broker_trio.proxy.calls.service import NO_PULL
 from broker_trio.proxy.grpc.schema import POOL, SERVICE
 from broker_trio.remoting.bridge import through
@@ -49,16 +48,17 @@ WHY_REFUSED: Final = {
 GRPC_CALLS: Final = {
     "QueryRoute": "routes repeat the client's own endpoints; no topic is created",
     "Heartbeat": "",
-    "SendMessage": "normal, FIFO, delayed, transactional and priority messages",
+    "SendMessage": "normal, FIFO, delayed, transactional, priority and lite messages",
     "QueryAssignment": "",
     "ReceiveMessage": "a simple consumer gets messages of all masters, whichever queue it names",
     "AckMessage": "a receipt handle does not expire, and works at any proxy",
     "ForwardMessageToDeadLetterQueue": "",
     "EndTransaction": "a transaction id works at any proxy",
-    "Telemetry": "settings, and checks of transactions; no other call depends on it",
+    "Telemetry": "settings, checks of transactions and lost lite topics; no other call depends on it",
     "NotifyClientTermination": "",
     "ChangeInvisibleDuration": "the handle stays the same",
     "RecallMessage": "",
+    "SyncLiteSubscription": "the proxy repeats a client's set to a new master at once",
 }
 """The calls that the proxy serves, with their notes."""
 
@@ -66,7 +66,7 @@ GRPC_CALLS: Final = {
 def grpc_row(method: Any) -> list[str]:
     if method.name in GRPC_CALLS:
         return [method.name, "full", GRPC_CALLS[method.name]]
-    return [method.name, "refused", NO_LITE if "Lite" in method.name else NO_PULL]
+    return [method.name, "refused", NO_PULL]
 
 
 HEAD: Final = f"""# Compatibility with Apache RocketMQ

@@ -8,6 +8,7 @@ from broker_trio.model.subscription import SQL92, TAG
 from broker_trio.proxy.calls.access import CallAccess, CallSender
 from broker_trio.proxy.cluster.clients import ClientRoll
 from broker_trio.proxy.cluster.facts import ClusterFacts, GroupAndTopic
+from broker_trio.proxy.cluster.lite_sets import ClientLiteSets
 from broker_trio.proxy.cluster.masters import BrokerMasters
 from broker_trio.proxy.grpc.call import GrpcCall
 from broker_trio.proxy.grpc.schema import Proto, pb
@@ -37,6 +38,7 @@ class CallContext:
     masters: BrokerMasters
     facts: ClusterFacts
     clients: ClientRoll
+    lite_sets: ClientLiteSets
     tasks: TaskPool
     stats: ProxyStats
 

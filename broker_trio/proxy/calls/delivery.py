@@ -82,6 +82,7 @@ def make_handle(popped: PoppedMessage, *, is_push: bool) -> ReceiptHandle:
         attempt=popped.attempt,
         pop_time=popped.handle.pop_time,
         broker_name=popped.handle.broker_name,
+        lite_topic=popped.lite_topic,
     )
 
 

@@ -33,7 +33,11 @@ from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.base import Header
 from broker_trio.wire.pop.bodies import BatchAck, BatchAckRequest, BatchAckResult
 from broker_trio.wire.pop.handles import stored_topic
-from broker_trio.wire.pop.headers import ChangeInvisibleTimeRequestHeader, DeadLetterRequestHeader
+from broker_trio.wire.pop.headers import (
+    ORDERED_REVIVE_QID,
+    ChangeInvisibleTimeRequestHeader,
+    DeadLetterRequestHeader,
+)
 
 INVISIBLE_MS_MAX: Final = 12 * 3_600_000
 ENTRIES_MAX: Final = 1_024  # of one call, and of one request to a master
@@ -110,7 +114,9 @@ class LeaseCalls:
                 queue_id=handle.queue_id,
                 start_offset=handle.offset,
                 retry=handle.retry,
+                revive_qid=_choose_revive_qid(handle),
                 pop_time=handle.pop_time,
+                lite_topic=handle.lite_topic,
             )
             batch = self._find_open_batch(AckBatchKey(handle.broker_name, names))
             batch.append(WaitingAck(ack_call, entry, ack))
@@ -199,6 +205,11 @@ def _read_refused_acks(broker: str, response: Command) -> dict[int, CallRefused]
     }
 
 
+def _choose_revive_qid(handle: ReceiptHandle) -> int:
+    """A lite topic is ordered in any group, and masters must make changes of its leases durable."""
+    return 0 if handle.lite_topic is None else ORDERED_REVIVE_QID
+
+
 def _make_change(
     names: GroupAndTopic, handle: ReceiptHandle, invisible_ms: int, *, suspend: bool
 ) -> ChangeInvisibleTimeRequestHeader:
@@ -208,13 +219,14 @@ def _make_change(
         consumer_group=names.group,
         topic=stored_topic(names.group, names.topic, handle.retry),
         queue_id=handle.queue_id,
-        extra_info=f"0 {handle.pop_time}",
+        extra_info=f"0 {handle.pop_time} 0 {_choose_revive_qid(handle)}",
         offset=handle.offset,
         invisible_time=invisible_ms,
         suspend=suspend,
         attempt=handle.attempt,
         extend=not handle.is_push and not suspend,
         back_off=has_failed and invisible_ms < BACK_OFF_BELOW_MS,
+        lite_topic=handle.lite_topic,
     )
 
 
@@ -227,6 +239,7 @@ def _make_dead_letter(
         queue_id=handle.queue_id,
         offset=handle.offset,
         cause=cause,
+        lite_topic=handle.lite_topic,
     )
 
 

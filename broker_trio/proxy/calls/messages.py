@@ -10,6 +10,7 @@ import msgspec
 from broker_trio.model import message as stored
 from broker_trio.model.compression import UNPACKED_MAX
 from broker_trio.model.errors import BodyUnreadable
+from broker_trio.model.lite import LITE_TYPE, check_lite_topic
 from broker_trio.model.message import MessageExt, SysFlag
 from broker_trio.model.parse.numbers import whole_number
 from broker_trio.proxy.grpc.schema import Proto, milliseconds, pb, set_time
@@ -26,7 +27,6 @@ PROPERTY_BYTES_MAX: Final = 16 << 10
 GROUP_BYTES_MAX: Final = 63
 ID_CHARS_MAX: Final = 255
 GZIP_MAGIC: Final = b"\x1f\x8b"
-NO_LITE: Final = "lite topics are not supported: use a normal topic"
 TYPE_NUMBERS: Final[dict[str, int]] = vars(pb.MessageType)
 _GZIP: Final = pb.Encoding.GZIP
 _IDENTITY: Final = pb.Encoding.IDENTITY
@@ -43,7 +43,7 @@ class BrokerMessage(msgspec.Struct, frozen=True, gc=False):
     properties: str
     sys_flag: int
     born_ms: int
-    group: str
+    queue_key: str  # its message group or lite topic, which decides on its queue
     priority: int | None
 
 
@@ -92,7 +92,7 @@ def to_broker(
         properties=properties,
         sys_flag=sys_flag,
         born_ms=born_ms if 0 <= born_ms < 1 << 63 else 0,
-        group=system.message_group,
+        queue_key=system.message_group or system.lite_topic,
         priority=system.priority if kind == "PRIORITY" else None,
     )
 
@@ -163,12 +163,22 @@ def _add_labels(pairs: dict[str, str], system: Proto) -> None:
         raise CallRefused(StatusCode.ILLEGAL_MESSAGE_PROPERTY_KEY, text)
 
 
+def read_lite_topic(name: str) -> str:
+    """Raises `CallRefused` for an illegal name."""
+    try:
+        check_lite_topic(name)
+    except ValueError as error:
+        raise CallRefused(StatusCode.ILLEGAL_LITE_TOPIC, str(error)) from None
+    return name
+
+
 def _add_type(pairs: dict[str, str], system: Proto, topic: str) -> str:
     """Add the properties of the message's type, and return that."""
     kinds = []
     declared = system.message_type
-    if declared == TYPE_NUMBERS["LITE"] or system.lite_topic:
-        raise CallRefused(StatusCode.NOT_IMPLEMENTED, NO_LITE)
+    if declared == TYPE_NUMBERS[LITE_TYPE] or system.lite_topic:
+        pairs[stored.PROPERTY_LITE_TOPIC] = read_lite_topic(system.lite_topic)
+        kinds.append(LITE_TYPE)
     if group := system.message_group:
         if len(group.encode()) > GROUP_BYTES_MAX or _has_control(group) or not group.strip():
             text = f"a message group must be 1 to {GROUP_BYTES_MAX} bytes of printable characters"
@@ -262,4 +272,7 @@ def _set_type(system: Proto, properties: dict[str, str]) -> str:
         kind = "DELAY"
     if properties.get(stored.PROPERTY_TRAN_MSG) == "true":
         kind = "TRANSACTION"
+    if lite_topic := properties.get(stored.PROPERTY_LITE_TOPIC):
+        system.lite_topic = lite_topic
+        kind = LITE_TYPE
     return kind

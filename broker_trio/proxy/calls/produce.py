@@ -8,7 +8,6 @@ from typing import Final, final
 from broker_trio.client.routes.calls import number_of
 from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.model.hashes import jump_hash
 from broker_trio.model.hosts import decode_message_id
 from broker_trio.model.message import SysFlag
 from broker_trio.proxy.calls.access import CallSender
@@ -100,6 +99,8 @@ class ProduceCalls:
             message = to_broker(one, topic, host, client_id, room)
             if not facts.accepts(message.type):
                 text = f"topic {topic} takes messages of type {facts.type}, not {message.type}"
+                if not facts.type:
+                    text = f"topic {topic} has no lite topics: its message.type must be LITE"
                 raise CallRefused(StatusCode.MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, text)
             messages.append(message)
             room -= len(message.body)
@@ -140,12 +141,12 @@ class ProduceCalls:
             entry.recall_handle = str(response.ext.get("recallHandle", ""))
 
     def _choose_queue(self, topic: str, facts: KnownTopic, message: BrokerMessage) -> BrokerQueue:
-        """The queue of the message's group. Without one, the next at a broker that responds."""
+        """The queue of the message's key. Without one, the next at a broker that responds."""
         queues = facts.write_queues
         if not queues:
             raise CallRefused(StatusCode.FORBIDDEN, f"no broker allows writing to topic {topic}")
-        if message.group:
-            return queues[jump_hash(message.group, len(queues))]
+        if message.queue_key:
+            return facts.find_queue_of_key(message.queue_key)
         queue = facts.take_turn()
         for _ in queues:
             if not self._masters.is_avoided(queue.broker_name):

@@ -6,6 +6,8 @@
 
 A push consumer receives from the broker that it names. A simple consumer names one queue after the
 other, and would wait at an empty one while another has messages, so it receives from all.
+
+In a group that is bound to a parent, the same steps pop the client's lite topics.
 """
 
 from contextlib import suppress
@@ -14,24 +16,31 @@ from functools import partial
 from itertools import count
 from typing import Final, final
 
+import msgspec
 import trio
 
 from broker_trio.client.routes.calls import answered
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.lite import bound_parent
 from broker_trio.proxy.calls.access import CallSender
 from broker_trio.proxy.calls.context import CallContext, deadline_of, read_filter
 from broker_trio.proxy.calls.delivery import MessageDelivery, make_handle
 from broker_trio.proxy.calls.leases import GIVE_BACK_S, INVISIBLE_MS_MAX, give_back
+from broker_trio.proxy.calls.lite import check_consumer_kind
 from broker_trio.proxy.cluster.arrivals import MessageArrivals, PopTarget
 from broker_trio.proxy.cluster.clients import DELIVERED_S, KnownClient
 from broker_trio.proxy.cluster.facts import GroupAndTopic
-from broker_trio.proxy.cluster.masters import SEARCH_S, MasterAway
+from broker_trio.proxy.cluster.lite_sets import ClientLiteSet, LiteClientKey
+from broker_trio.proxy.cluster.masters import NOT_DURABLE, SEARCH_S, MasterAway
 from broker_trio.proxy.grpc.call import GrpcCall
 from broker_trio.proxy.grpc.schema import Proto, milliseconds, pb
 from broker_trio.proxy.status import CallRefused, StatusCode, refusal_of
 from broker_trio.runtime.seams import Clock
 from broker_trio.wire.access.rights import SUB, on_group, on_topic
+from broker_trio.wire.frames.command import Command
+from broker_trio.wire.lite.headers import PopLiteMessageRequestHeader, PopLiteMessageResponseHeader
+from broker_trio.wire.lite.popped import popped_lite_messages
 from broker_trio.wire.pop.handles import PoppedMessage, popped_messages
 from broker_trio.wire.pop.headers import (
     ANY_QUEUE,
@@ -50,13 +59,8 @@ POP_S: Final = 3.0
 FALSE_WAKE_UP_S: Final = 0.02  # the pause after a wake-up without a message
 ATTEMPT_ID_CHARS_MAX: Final = 128
 BROKER_NAME_CHARS_MAX: Final = 255
-NOT_DURABLE: Final = frozenset(
-    {
-        ResponseCode.FLUSH_DISK_TIMEOUT,
-        ResponseCode.SLAVE_NOT_AVAILABLE,
-        ResponseCode.FLUSH_SLAVE_TIMEOUT,
-    }
-)
+
+PopHeader = PopMessageRequestHeader | PopLiteMessageRequestHeader
 
 
 @dataclass(slots=True)
@@ -66,8 +70,7 @@ class OpenReceive:
     call: GrpcCall
     sender: CallSender
     brokers: list[str]
-    header: PopMessageRequestHeader
-    target: PopTarget
+    header: PopHeader
     until: float
     maybe_leased: set[str] = field(default_factory=set)
     """The brokers whose last pop got no response. They may have leased messages to this call."""
@@ -94,11 +97,12 @@ class ReceiveCalls:
         brokers = await self._choose_brokers(request, names.topic, deadline)
         config = await context.facts.groups.get(names, deadline)
         client = context.clients.seen(sender.user, sender.client_id, call, names.group)
+        check_consumer_kind(client, names, config)
         context.clients.subscribe(client, names.topic, wanted.kind, wanted.expression)
 
         is_ordered = config.consume_message_orderly
         queue_id = max(request.message_queue.id, ANY_QUEUE) if is_push and is_ordered else ANY_QUEUE
-        header = PopMessageRequestHeader(
+        plain_header = PopMessageRequestHeader(
             consumer_group=names.group,
             topic=names.topic,
             queue_id=queue_id,
@@ -113,9 +117,10 @@ class ReceiveCalls:
             attempt_id=self._choose_attempt_id(call, request, client) if is_push else None,
             holder=client.id if is_push else None,
         )
-        target = PopTarget(names.group, names.topic, queue_id, is_ordered)
+        is_lite = bound_parent(config) is not None
+        header = _make_lite_header(plain_header, client.id) if is_lite else plain_header
         until = call.began + _read_poll_s(call, request, client)
-        receive = OpenReceive(call, sender, brokers, header, target, until)
+        receive = OpenReceive(call, sender, brokers, header, until)
 
         client.receives += 1
         try:
@@ -154,7 +159,7 @@ class ReceiveCalls:
     async def _pop_until_found(self, receive: OpenReceive) -> list[PoppedMessage]:
         """The first messages that any broker has. None if the time is up, or the call is lost."""
         call = receive.call
-        target = receive.target
+        header = receive.header
         brokers = receive.brokers
         is_first_round = True
         while True:
@@ -171,10 +176,13 @@ class ReceiveCalls:
             if receive.maybe_leased:
                 brokers = receive.brokers  # no notification comes for messages that are leased
             else:
+                target = self._describe_target(header)
                 brokers = await self.arrivals.wait(call, receive.brokers, target, receive.until)
             if not brokers or call.is_lost:
                 return []
-            if not receive.sender.may(on_topic(SUB, target.topic), on_group(SUB, target.group)):
+            if not receive.sender.may(
+                on_topic(SUB, header.topic), on_group(SUB, header.consumer_group)
+            ):
                 raise CallRefused(StatusCode.FORBIDDEN, "the account has lost its right meanwhile")
 
     async def _pop_at_any(self, receive: OpenReceive, brokers: list[str]) -> list[PoppedMessage]:
@@ -191,20 +199,64 @@ class ReceiveCalls:
                 return popped
         return []
 
-    async def _pop(self, broker: str, header: PopMessageRequestHeader) -> list[PoppedMessage]:
+    async def _pop(self, broker: str, header: PopHeader) -> list[PoppedMessage]:
         """Pop once, without waiting. Raises `MasterAway`, or `CallRefused`."""
-        deadline = trio.current_time() + POP_S
-        masters = self._context.masters
-        response = await masters.attempt(broker, RequestCode.POP_MESSAGE, header, deadline)
-        if response.code == ResponseCode.POLLING_TIMEOUT:
+        if isinstance(header, PopLiteMessageRequestHeader):
+            return await self._pop_lite(broker, header)
+        response = await self._send_pop(broker, RequestCode.POP_MESSAGE, header)
+        if not _has_messages(broker, response):
             return []
-        if response.code in NOT_DURABLE:
-            raise MasterAway(broker, response.remark or "the pop is not durable", is_unknown=True)
-        if response.code:
-            raise refusal_of(broker, response)
         return popped_messages(answered(response, PopMessageResponseHeader), response.body, broker)
 
-    async def _reclaim(self, broker: str, header: PopMessageRequestHeader) -> None:
+    async def _pop_lite(
+        self, broker: str, header: PopLiteMessageRequestHeader
+    ) -> list[PoppedMessage]:
+        """A master that lacks the client's set gets it first, if this worker has all of it."""
+        code = RequestCode.POP_LITE_MESSAGE
+        lite_sets = self._context.lite_sets
+        lite_set = self._find_complete_set(header)
+        if lite_set is None:
+            response = await self._send_pop(broker, code, header)
+        else:
+            if broker in lite_set.outdated_at:
+                await lite_sets.repeat(lite_set, broker)
+            checked = msgspec.structs.replace(header, needs_subscription=True)
+            response = await self._send_pop(broker, code, checked)
+            if response.code == ResponseCode.SUBSCRIPTION_NOT_EXIST:
+                lite_set.outdated_at.add(broker)
+                await lite_sets.repeat(lite_set, broker)
+                response = await self._send_pop(broker, code, header)
+        if response.code == ResponseCode.SYSTEM_BUSY:  # a new master still reads its index
+            raise MasterAway(broker, response.remark or "it is busy")
+        if not _has_messages(broker, response):
+            return []
+        found = answered(response, PopLiteMessageResponseHeader)
+        return popped_lite_messages(found, response.body, broker)
+
+    async def _send_pop(self, broker: str, code: RequestCode, header: PopHeader) -> Command:
+        deadline = trio.current_time() + POP_S
+        return await self._context.masters.attempt(broker, code, header, deadline)
+
+    def _find_complete_set(self, header: PopLiteMessageRequestHeader) -> ClientLiteSet | None:
+        found = self._context.lite_sets.find(LiteClientKey(header.consumer_group, header.client_id))
+        if found is None or not found.is_complete or found.parent != header.topic:
+            return None
+        return found
+
+    def _describe_target(self, header: PopHeader) -> PopTarget:
+        """What a receive with this pop waits for."""
+        if isinstance(header, PopMessageRequestHeader):
+            return PopTarget(header.consumer_group, header.topic, header.queue_id, header.order)
+        return PopTarget(
+            header.consumer_group,
+            header.topic,
+            ANY_QUEUE,
+            is_ordered=True,
+            lite_client_id=header.client_id,
+            knows_lite_set=self._find_complete_set(header) is not None,
+        )
+
+    async def _reclaim(self, broker: str, header: PopHeader) -> None:
         """Give back what a pop without a response has leased, or its holder keeps it for hours."""
         context = self._context
         deadline = trio.current_time() + GIVE_BACK_S
@@ -213,6 +265,34 @@ class ReceiveCalls:
             popped = await context.masters.retry(partial(self._pop, broker, header), deadline)
             handles = [make_handle(one, is_push=True) for one in popped]
             await give_back(context, GroupAndTopic(header.consumer_group, header.topic), handles)
+
+
+def _make_lite_header(
+    plain: PopMessageRequestHeader, client_id: str
+) -> PopLiteMessageRequestHeader:
+    """The same pop for a client's lite topics, which have no filter and no choice of queues."""
+    return PopLiteMessageRequestHeader(
+        client_id=client_id,
+        consumer_group=plain.consumer_group,
+        topic=plain.topic,
+        max_msg_num=plain.max_msg_nums,
+        invisible_time=plain.invisible_time,
+        poll_time=plain.poll_time,
+        born_time=plain.born_time,
+        attempt_id=plain.attempt_id,
+        holder=plain.holder,
+    )
+
+
+def _has_messages(broker: str, response: Command) -> bool:
+    """Whether a pop has found any. Raises `MasterAway`, or `CallRefused`."""
+    if response.code == ResponseCode.POLLING_TIMEOUT:
+        return False
+    if response.code in NOT_DURABLE:
+        raise MasterAway(broker, response.remark or "the pop is not durable", is_unknown=True)
+    if response.code:
+        raise refusal_of(broker, response)
+    return True
 
 
 def _read_invisible_ms(request: Proto) -> int:

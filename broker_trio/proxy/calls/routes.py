@@ -6,6 +6,7 @@ right behind any balancer, and does not change when a master does.
 
 from typing import Final, final
 
+from broker_trio.model.lite import bound_parent
 from broker_trio.model.route import QueueData
 from broker_trio.proxy.calls.access import CallSender
 from broker_trio.proxy.calls.context import CallContext, deadline_of, read_topic, succeed
@@ -51,7 +52,7 @@ class RouteCalls:
         response = pb.QueryAssignmentResponse()
         for broker in facts.readable:
             data = facts.brokers[broker]
-            by_queue = config.consume_message_orderly
+            by_queue = config.consume_message_orderly and bound_parent(config) is None
             for queue_id in range(data.read_queue_nums) if by_queue else [ANY_QUEUE]:
                 queue = response.assignments.add().message_queue
                 _fill_queue(queue, request, facts, data, queue_id)

@@ -22,7 +22,7 @@ from broker_trio.proxy.calls.health import (
     check_health,
 )
 from broker_trio.proxy.calls.leases import LeaseCalls
-from broker_trio.proxy.calls.messages import NO_LITE
+from broker_trio.proxy.calls.lite import LiteCalls
 from broker_trio.proxy.calls.produce import ProduceCalls
 from broker_trio.proxy.calls.receive import ReceiveCalls
 from broker_trio.proxy.calls.routes import RouteCalls
@@ -55,11 +55,8 @@ class ServedMethod(NamedTuple):
     waits: bool
 
 
-def _unsupported(text: str) -> Handler:
-    def refuse(_call: GrpcCall, _sender: CallSender, _request: Proto) -> None:
-        raise CallRefused(StatusCode.NOT_IMPLEMENTED, text)
-
-    return refuse
+def _refuse_pull(_call: GrpcCall, _sender: CallSender, _request: Proto) -> None:
+    raise CallRefused(StatusCode.NOT_IMPLEMENTED, NO_PULL)
 
 
 @final
@@ -90,11 +87,11 @@ class MessagingService:
             "Telemetry": self.telemetry.telemetry,
             "Heartbeat": self.telemetry.heartbeat,
             "NotifyClientTermination": self.telemetry.terminate,
-            "SyncLiteSubscription": _unsupported(NO_LITE),
+            "SyncLiteSubscription": LiteCalls(context).sync,
         }
         self._methods: dict[str, ServedMethod] = {}
         for one in POOL.FindServiceByName(SERVICE).methods:
-            handler = handlers.get(one.name) or _unsupported(NO_PULL)
+            handler = handlers.get(one.name) or _refuse_pull
             self._methods[one.name] = ServedMethod(
                 name=one.name,
                 request=getattr(pb, one.input_type.name),

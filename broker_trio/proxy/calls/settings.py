@@ -3,6 +3,7 @@
 from typing import Final
 
 from broker_trio.model.group import ExponentialRetryPolicy, SubscriptionGroupConfig, retry_delay_ms
+from broker_trio.model.lite import LITE_NAME_LENGTH_MAX, bound_parent, lite_client_quota
 from broker_trio.model.message import DELAY_LEVELS_S
 from broker_trio.proxy.calls.leases import INVISIBLE_MS_MAX
 from broker_trio.proxy.grpc.schema import Proto, pb, set_time
@@ -12,6 +13,7 @@ SEND_ATTEMPTS: Final = 3
 SEND_BACK_OFF: Final = ExponentialRetryPolicy(initial=10, max=1_000)
 POLL_MS: Final = 20_000
 STEPS_MAX: Final = 1_024
+LITE_CONSUMERS: Final = (pb.ClientType.LITE_PUSH_CONSUMER, pb.ClientType.LITE_SIMPLE_CONSUMER)
 
 
 def complete_settings(
@@ -34,6 +36,9 @@ def complete_settings(
     subscription.fifo = group.consume_message_orderly
     subscription.receive_batch_size = POP_COUNT_MAX
     set_time(subscription.long_polling_timeout, POLL_MS)
+    if given.client_type in LITE_CONSUMERS or bound_parent(group) is not None:
+        subscription.lite_subscription_quota = min(lite_client_quota(group), (1 << 31) - 1)
+        subscription.max_lite_topic_size = LITE_NAME_LENGTH_MAX
     _set_retries(policy, group, given.user_agent.language)
     return settings
 

@@ -1,4 +1,4 @@
-"""Handles Telemetry, Heartbeat and NotifyClientTermination, and passes on checks of transactions.
+"""Handles Telemetry, Heartbeat and NotifyClientTermination, and passes on requests of brokers.
 
 No other call depends on these: after a proxy's restart some clients open no new stream for minutes.
 None of them refuses either, since clients hide such a refusal. A client without the right gets
@@ -29,16 +29,18 @@ from broker_trio.proxy.calls.context import (
     succeed,
 )
 from broker_trio.proxy.calls.messages import to_client
-from broker_trio.proxy.calls.settings import complete_settings
+from broker_trio.proxy.calls.settings import LITE_CONSUMERS, complete_settings
 from broker_trio.proxy.calls.tokens import TransactionId
 from broker_trio.proxy.cluster.clients import KnownClient
 from broker_trio.proxy.cluster.facts import GroupAndTopic
+from broker_trio.proxy.cluster.lite_sets import ClientLiteSet, LiteClientKey
 from broker_trio.proxy.grpc.call import GrpcCall
 from broker_trio.proxy.grpc.schema import Proto, milliseconds, pb
 from broker_trio.proxy.status import CallRefused, StatusCode
 from broker_trio.wire.access.rights import PUB, SUB, on_group, on_topic
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.transaction import CheckTransactionStateRequestHeader
+from broker_trio.wire.lite.headers import NotifyUnsubscribeLiteRequestHeader
 from broker_trio.wire.records.record import decode_record
 
 SWEEP_S: Final = 2.0
@@ -48,6 +50,8 @@ REPEATS: Final = 5
 """Sweeps that repeat the settings to a Node client. It fetches all its routes before it listens for
 them, so with several topics it may miss the first response and not start for five minutes."""
 NOT_FOUND: Final = (StatusCode.TOPIC_NOT_FOUND, StatusCode.CONSUMER_GROUP_NOT_FOUND)
+SIMPLE_CONSUMERS: Final = (pb.ClientType.SIMPLE_CONSUMER, pb.ClientType.LITE_SIMPLE_CONSUMER)
+PLAIN_CONSUMERS: Final = (pb.ClientType.SIMPLE_CONSUMER, pb.ClientType.PUSH_CONSUMER)
 
 log = structlog.get_logger("proxy")
 
@@ -69,6 +73,7 @@ class TelemetryStream:
         self.settings: Proto = None
         self.needs: list[Need] = []  # those of its settings that the account has met
         self.client: KnownClient | None = None
+        self.lite_key: LiteClientKey | None = None
         self.group_key: GroupAndTopic | None = None
         self.sent_facts: SettingsFacts | None = None  # None while a response is owed
         self.is_looking_up = False
@@ -92,19 +97,32 @@ class TelemetryCalls:
     def __init__(self, context: CallContext) -> None:
         self._context = context
         self._streams: dict[GrpcCall, TelemetryStream] = {}
+        self._lite_streams: dict[LiteClientKey, TelemetryStream] = {}  # each client's latest
         self._turns = count()
 
     def heartbeat(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
         with suppress(CallRefused):  # a producer names no group
             group = read_group(request.group)
             if sender.may(on_group(SUB, group)):
-                self._context.clients.seen(sender.user, sender.client_id, call, group)
+                client = self._context.clients.seen(sender.user, sender.client_id, call, group)
+                _note_kind(client, request.client_type)
         succeed(call, pb.HeartbeatResponse())
 
-    def terminate(self, call: GrpcCall, sender: CallSender, _request: Proto) -> None:
+    def terminate(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
+        context = self._context
         if sender.may():
-            self._context.clients.remove(sender.user, sender.client_id)
+            context.clients.remove(sender.user, sender.client_id)
+            key = LiteClientKey(request.group.name, sender.client_id)
+            lite_set = context.lite_sets.find(key)
+            if lite_set is not None and sender.may(on_group(SUB, key.group)):
+                context.tasks.run(self._remove_lite_set, lite_set)
         succeed(call, pb.NotifyClientTerminationResponse())
+
+    async def _remove_lite_set(self, lite_set: ClientLiteSet) -> None:
+        with suppress(CallRefused):  # then the masters forget it after some minutes
+            deadline = trio.current_time() + LOOKUP_S
+            topic = await self._context.facts.topics.get(lite_set.parent, deadline)
+            await self._context.lite_sets.remove(lite_set, topic)
 
     def telemetry(self, call: GrpcCall, sender: CallSender, command: Proto) -> None:
         stream = self._streams.get(call)
@@ -135,6 +153,8 @@ class TelemetryCalls:
             self._detach(stream)
 
     def _detach(self, stream: TelemetryStream) -> None:
+        if stream.lite_key is not None and self._lite_streams.get(stream.lite_key) is stream:
+            del self._lite_streams[stream.lite_key]
         client = stream.client
         stream.client = None
         if client is not None:
@@ -176,7 +196,11 @@ class TelemetryCalls:
         if not stream.note_need(on_group(SUB, group)):
             return
         client = clients.seen(sender.user, sender.client_id, stream.call, group)
-        is_simple = stream.settings.client_type == pb.ClientType.SIMPLE_CONSUMER
+        _note_kind(client, stream.settings.client_type)
+        if client.is_lite:
+            stream.lite_key = LiteClientKey(group, client.id)
+            self._lite_streams[stream.lite_key] = stream
+        is_simple = stream.settings.client_type in SIMPLE_CONSUMERS
         if stream.is_first_settings and not is_simple:
             stream.is_restart = client.may_be_new_process
         stream.is_first_settings = False
@@ -262,14 +286,33 @@ class TelemetryCalls:
 
     def on_request(self, address: str, command: Command) -> Command | None:
         """Serve a broker's request."""
-        if command.code != RequestCode.CHECK_TRANSACTION_STATE:
-            remark = f"a proxy does not pass request code {command.code} on to its clients"
-            return Command(ResponseCode.REQUEST_CODE_NOT_SUPPORTED, remark=remark)
         try:
-            self._check_transaction(command)
+            if command.code == RequestCode.CHECK_TRANSACTION_STATE:
+                self._check_transaction(command)
+            elif command.code == RequestCode.NOTIFY_UNSUBSCRIBE_LITE:
+                self._report_lost_lite_topic(address, command)
+            else:
+                remark = f"a proxy does not pass request code {command.code} on to its clients"
+                return Command(ResponseCode.REQUEST_CODE_NOT_SUPPORTED, remark=remark)
         except RemoteProtocolError as error:
-            log.warning("transaction.check_unreadable", broker=address, problem=str(error))
+            is_check = command.code == RequestCode.CHECK_TRANSACTION_STATE
+            event = "transaction.check_unreadable" if is_check else "lite.notice_unreadable"
+            log.warning(event, broker=address, problem=str(error))
         return None
+
+    def _report_lost_lite_topic(self, address: str, command: Command) -> None:
+        """Tell a client that another member has taken an exclusive lite topic.
+
+        If its stream is at another proxy it is not told, but the masters give it no more of it.
+        """
+        header = answered(command, NotifyUnsubscribeLiteRequestHeader)
+        key = LiteClientKey(header.consumer_group, header.client_id)
+        is_lost = self._context.lite_sets.note_lost(key, header.lite_topic, address)
+        stream = self._lite_streams.get(key)
+        if is_lost and stream is not None:
+            message = pb.TelemetryCommand()
+            message.notify_unsubscribe_lite_command.lite_topic = header.lite_topic
+            stream.call.send(message)
 
     def _check_transaction(self, command: Command) -> None:
         """Ask the sender, or else one producer of the topic. The broker asks until one decides."""
@@ -294,3 +337,10 @@ class TelemetryCalls:
                 check.transaction_id = str(transaction_id)
                 stream.call.send(message)
                 return
+
+
+def _note_kind(client: KnownClient, client_type: int) -> None:
+    if client_type in LITE_CONSUMERS:
+        client.is_lite = True
+    elif client_type in PLAIN_CONSUMERS:
+        client.is_lite = False

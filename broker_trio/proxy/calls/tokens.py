@@ -1,6 +1,7 @@
 """Writes and reads receipt handles and transaction ids, which hold all that any proxy needs.
 
     receipt handle   1 p|s retry queue offset attempt pop_time broker      p: of a push consumer
+    of a lite topic  2 lite_topic p|s retry queue offset attempt pop_time broker
     transaction id   1 offset position broker
 
 Neither is signed. A broker looks a lease up under the group and the topic of the request, and
@@ -15,7 +16,8 @@ import msgspec
 from broker_trio.proxy.status import CallRefused, StatusCode
 
 _HANDLE: Final = re.compile(
-    r"1 (?P<kind>[ps]) (?P<retry>[012]) (?P<queue>\d{1,9}) (?P<offset>\d{1,18}) "
+    r"(?:1|2 (?P<lite_topic>[\w-]{1,64})) "
+    r"(?P<kind>[ps]) (?P<retry>[012]) (?P<queue>\d{1,9}) (?P<offset>\d{1,18}) "
     r"(?P<attempt>\d{1,9}) (?P<pop_time>\d{1,18}) (?P<broker>.{1,255})",
     re.ASCII,
 )
@@ -37,11 +39,13 @@ class ReceiptHandle(msgspec.Struct, frozen=True, gc=False):
     attempt: int
     pop_time: int
     broker_name: str
+    lite_topic: str | None = None
 
     def __str__(self) -> str:
+        version = "1" if self.lite_topic is None else f"2 {self.lite_topic}"
         kind = "p" if self.is_push else "s"
         lease = f"{self.retry} {self.queue_id} {self.offset} {self.attempt} {self.pop_time}"
-        return f"1 {kind} {lease} {self.broker_name}"
+        return f"{version} {kind} {lease} {self.broker_name}"
 
 
 def read_handle(text: str) -> ReceiptHandle:
@@ -58,6 +62,7 @@ def read_handle(text: str) -> ReceiptHandle:
         attempt=int(found["attempt"]),
         pop_time=int(found["pop_time"]),
         broker_name=found["broker"],
+        lite_topic=found["lite_topic"],
     )
 
 

@@ -29,6 +29,8 @@ class PopTarget(NamedTuple):
     topic: str
     queue_id: int
     is_ordered: bool
+    lite_client_id: str | None = None  # a lite consumer waits only for its own lite topics
+    knows_lite_set: bool = False  # whether the proxy can repeat that set to a master that lacks it
 
 
 class WatchedSource(NamedTuple):
@@ -115,6 +117,9 @@ class MessageArrivals:
             born_time=0,
             order=target.is_ordered,
             init_mode=FROM_LAST,
+            is_lite_consumer=None if target.lite_client_id is None else True,
+            client_id=target.lite_client_id,
+            needs_subscription=target.knows_lite_set or None,
         )
         began = trio.current_time()
         try:

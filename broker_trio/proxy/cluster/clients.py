@@ -64,6 +64,7 @@ class KnownClient:
         self.is_cut = False  # its last long call has ended without a response
         self.language = LANGUAGES.get(call.header(b"x-mq-language"), LanguageCode.OTHER)
         self.group: str | None = None
+        self.is_lite: bool | None = None  # None until a call has shown its kind
         self.subscriptions: dict[str, SubscriptionData] = {}
         self.topics: tuple[str, ...] = ()
         self.streams = 0  # open Telemetry streams

@@ -14,6 +14,8 @@ from broker_trio.client.errors import ClientError, NoRoute
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.model.hashes import jump_hash
+from broker_trio.model.lite import LITE_TYPE
 from broker_trio.model.parse.numbers import whole_number
 from broker_trio.model.route import QueueData
 from broker_trio.proxy.cluster.cache import FactCache
@@ -25,7 +27,7 @@ from broker_trio.wire.bodies.topic_config import TopicConfigAndQueueMapping
 from broker_trio.wire.files.java_properties import parse_config
 from broker_trio.wire.frames.command import Command, Ext
 
-TYPES: Final = ("NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY")
+TYPES: Final = ("NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", LITE_TYPE)
 BODY_BYTES: Final = 4 << 20  # until a broker has said its own limit
 BODY_BYTES_MAX: Final = 15 << 20  # a larger frame would end the connection that all clients share
 ABSENT_S: Final = 300.0  # a broker that no nameserver knows stays in a route for so long
@@ -55,7 +57,7 @@ class BrokerResponse(NamedTuple):
 
 @final
 class KnownTopic:
-    """A topic's queues, sorted by broker name. `type` is empty if it accepts all types."""
+    """A topic's queues, sorted by broker name. `type` is empty if it was given none."""
 
     def __init__(
         self,
@@ -81,7 +83,18 @@ class KnownTopic:
         self.turns = turns
 
     def accepts(self, message_type: str) -> bool:
-        return self.type in ("", message_type)
+        """A topic without a type accepts all messages but those for lite topics."""
+        return message_type == self.type if self.type else message_type != LITE_TYPE
+
+    def find_queue_of_key(self, key: str) -> BrokerQueue:
+        """The queue of a message group or a lite topic. There must be a writable one."""
+        return self.write_queues[jump_hash(key, len(self.write_queues))]
+
+    def find_lite_home(self, lite_topic: str) -> str:
+        """The broker that gets a lite topic's messages; the first, while none accepts any."""
+        if not self.write_queues:
+            return next(iter(self.brokers))
+        return self.find_queue_of_key(lite_topic).broker_name
 
     def take_turn(self) -> BrokerQueue:
         """The queue for the next send. The brokers alternate: 0 of a, 0 of b, 1 of a, and so on."""
@@ -229,6 +242,12 @@ class ClusterFacts:
                 raise refusal_of(name, response)
             elif found is None:
                 found = decode_body(response.body, response.serialize, SubscriptionGroupConfig)
+        if found is None and facts.type == LITE_TYPE:  # no call says which kind of group it needs
+            advice = shlex.join(
+                ["broker-trio", "group", "create", group, "--lite-parent", names.topic]
+            )
+            text = f"group {group} does not exist. For lite consumers: {advice}"
+            raise CallRefused(StatusCode.CONSUMER_GROUP_NOT_FOUND, text)
         is_fifo = facts.type == "FIFO"
         config = found or SubscriptionGroupConfig(group, consume_message_orderly=is_fifo)
         created = [await self._create_group(name, config, deadline) for name in lacking]

@@ -39,6 +39,13 @@ DOUBT_S: Final = 0.25  # for the nameservers to say whether a refusing broker is
 AVOIDED_S_MAX: Final = 0.4
 AWAY: Final = frozenset({ResponseCode.SERVICE_NOT_AVAILABLE, ResponseCode.GO_AWAY})
 MAYBE_AWAY: Final = frozenset({ResponseCode.NO_PERMISSION, ResponseCode.SLAVE_NOT_AVAILABLE})
+NOT_DURABLE: Final = frozenset(
+    {
+        ResponseCode.FLUSH_DISK_TIMEOUT,
+        ResponseCode.SLAVE_NOT_AVAILABLE,
+        ResponseCode.FLUSH_SLAVE_TIMEOUT,
+    }
+)
 
 T = TypeVar("T")
 
@@ -71,6 +78,7 @@ class BrokerMasters:
         self._connecting: dict[str, trio.Event] = {}
         self._doubt, self._moved = trio.Event(), trio.Event()
         self._nursery: trio.Nursery | None = None
+        self.on_new_master: Callable[[str], None] = lambda _address: None
 
     @property
     def has_nameserver(self) -> bool:
@@ -85,6 +93,10 @@ class BrokerMasters:
         for data in brokers:
             if data.master:
                 self._addresses.setdefault(data.broker_name, data.master)
+
+    def find_broker_at(self, address: str) -> str | None:
+        """The name of the broker whose master has this address."""
+        return next((name for name, known in self._addresses.items() if known == address), None)
 
     def is_avoided(self, broker_name: str) -> bool:
         """Whether a request that may go elsewhere should do so."""
@@ -135,6 +147,7 @@ class BrokerMasters:
                 self._remoting.drop_silent(old, self.now() - SILENT_S)
                 if old in self._connecting:  # a host without power lets that take its full time
                     self._connecting[old].set()
+                self.on_new_master(address)
                 self._moved.set()
                 self._moved = trio.Event()
 

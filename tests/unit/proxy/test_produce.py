@@ -113,7 +113,9 @@ ILLEGAL = [
     (41302, {"body": b""}),
     (43101, {"properties": {str(number): "v" for number in range(129)}}),
     (43101, {"properties": {"a": "ü" * 9_000}}),
-    (50100, {"message_type": "LITE"}),
+    (40020, {"message_type": "LITE"}),
+    (40020, {"lite_topic": "a b"}),
+    (40014, {"lite_topic": "chat-17"}),
 ]
 
 
@@ -236,5 +238,3 @@ async def test_calls_that_are_left_out_say_so(rig):
     caller = await rig.caller()
     for method in ("PullMessage", "GetOffset", "UpdateOffset", "QueryOffset"):
         assert (await caller.status(method, getattr(pb, f"{method}Request")())).code == 50100
-    status = await caller.status("SyncLiteSubscription", pb.SyncLiteSubscriptionRequest())
-    assert (status.code, "lite topics" in status.message) == (50100, True)
