@@ -54,7 +54,7 @@ GRPC_CALLS: Final = {
     "AckMessage": "a receipt handle does not expire, and works at any proxy",
     "ForwardMessageToDeadLetterQueue": "",
     "EndTransaction": "a transaction id works at any proxy",
-    "Telemetry": "settings, checks of transactions and lost lite topics; no other call depends on it",
+    "Telemetry": "settings, transaction checks, lost lite topics; no other call depends on it",
     "NotifyClientTermination": "",
     "ChangeInvisibleDuration": "the handle stays the same",
     "RecallMessage": "",
