@@ -1,21 +1,22 @@
 """Holds pulls that found no message until one arrives (long polling).
 
-    hold     keeps a pull under (topic, queue id), with the offset and tags that it wants
-    arrived  wakes the pulls that want a dispatched message, oldest first
-    expired  answers a pull at its deadline, possibly without messages
+    hold              keeps a pull under its topic and queue id, with the offset and tags it wants
+    arrived           resumes the pulls that want a dispatched message, oldest first
+    _resume_overdue   resumes a pull at its deadline, possibly without messages
 
 A pull reads and is held in one synchronous step, so no message can arrive in between (the lost
-wake-up of RocketMQ #7358). A woken pull runs once more and is not held again. One task watches a
+wake-up of RocketMQ #7358). A resumed pull runs once more and is not held again. One task watches a
 heap of the deadlines. A pull whose connection closes is dropped.
 
-Thousands of pulls may be due at once. A step answers `ANSWERED_A_STEP`, and that task the others.
+Thousands of pulls may be due at once. So whoever makes them due resumes only `ANSWERED_A_STEP` of
+them, and that task resumes the others.
 """
 
 import heapq
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import islice
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 import trio
 
@@ -33,13 +34,14 @@ from broker_trio.runtime.seams import Clock
 from broker_trio.runtime.slices import for_each, in_slices
 from broker_trio.store.entry import Entry
 
-CODES_MAX: Final = 2_000_000  # tag codes of all held pulls together
-CODE_BYTES: Final = 70  # the memory of one; an SQL92 expression counts by its length
+CODES_MAX: Final = 2_000_000  # All held pulls together may want so many tag codes.
+CODE_BYTES: Final = 70  # A code takes so much memory. An SQL92 expression counts by its length.
 ANSWERED_A_STEP: Final = 16
-PAUSED_OFFSET: Final = 1 << 63  # of a paused group's pull: no message has it, so none wakes it
-DROPPED_A_STEP: Final = 500  # pulls of a closed connection, or deadlines
+PAUSED_OFFSET: Final = 1 << 63  # A paused group's pull waits for this offset, which no message has.
+DROPPED_A_STEP: Final = 500  # One step drops so many pulls of a closed connection, or deadlines.
+IDLE_S: Final = 3600.0
 
-Rerun = Callable[[], Response | Parked | Later]
+Resume = Callable[[], Response | Parked | Later]
 
 
 @dataclass(slots=True, eq=False)
@@ -52,10 +54,18 @@ class HeldPull:
     offset: int
     codes: frozenset[int] | None
     deadline: float
-    rerun: Rerun
-    may_match: Callable[[bytes], bool] | None = None  # of an SQL92 filter; takes the properties
+    resume: Resume  # It is `PullRequests._resume_pull`, unless the group is paused.
+    may_match: Callable[[bytes], bool] | None = None  # An SQL92 filter judges the properties.
     sql_length: int = 0
-    number: int = 0  # given by `hold`
+    number: int = 0  # `hold` assigns it.
+    cost: int = 0  # `hold` sets how much the pull counts against `CODES_MAX`.
+
+
+class _DiskRead(NamedTuple):
+    """A resumed pull whose messages are not in the page cache."""
+
+    request: Request
+    read: Later
 
 
 @final
@@ -63,19 +73,22 @@ class HeldPulls:
     """All waiting pulls of one broker."""
 
     def __init__(self, clock: Clock, held_max: int) -> None:
-        self.held_max, self.codes_max = held_max, CODES_MAX
+        self.held_max = held_max
+        self.codes_max = CODES_MAX
         self.codes = 0
         self.woken = 0
         self._clock = clock
-        self._all: dict[int, HeldPull] = {}  # by number, like the next three
+        # In each of these four tables, the key of a pull is its number.
+        self._all: dict[int, HeldPull] = {}
         self._due: dict[int, HeldPull] = {}
         self._by_queue: dict[tuple[str, int], dict[int, HeldPull]] = {}
         self._by_session: dict[int, dict[int, HeldPull]] = {}
-        self._deadlines: list[tuple[float, int]] = []  # numbers, so that answered pulls are freed
-        self._sequence = 0
-        self._sooner = trio.Event()
-        self._cold: list[tuple[Request, Later]] = []
-        self._cold_work = trio.Event()
+        # This heap has the deadline and number of each pull, so it keeps no finished pull alive.
+        self._deadlines: list[tuple[float, int]] = []
+        self._last_number = 0
+        self._wake_task = trio.Event()
+        self._disk_reads: list[_DiskRead] = []
+        self._has_disk_reads = trio.Event()
 
     @property
     def count(self) -> int:
@@ -87,24 +100,28 @@ class HeldPulls:
 
     def hold(self, held: HeldPull) -> None:
         """Hold a pull until a message arrives, its deadline passes or its connection closes."""
-        self.codes += len(held.codes or ()) + held.sql_length // CODE_BYTES
-        number = held.number = self._sequence = self._sequence + 1
+        held.cost = len(held.codes or ()) + held.sql_length // CODE_BYTES
+        self.codes += held.cost
+        self._last_number += 1
+        number = self._last_number
+        held.number = number
         self._all[number] = held
         self._by_queue.setdefault((held.topic, held.queue_id), {})[number] = held
         self._by_session.setdefault(held.request.session.id, {})[number] = held
-        if not self._deadlines or held.deadline < self._deadlines[0][0]:
-            self._sooner.set()
-        heapq.heappush(self._deadlines, (held.deadline, number))
+        entry = (held.deadline, number)
+        if not self._deadlines or entry < self._deadlines[0]:
+            self._wake_task.set()
+        heapq.heappush(self._deadlines, entry)
 
     def has_filter(self, topic: str, queue_id: int) -> bool:
-        """Whether a pull waits at this queue that not every new message wakes."""
+        """Return whether a pull waits at this queue that not every new message wakes."""
         waiting = self._by_queue.get((topic, queue_id))
         return waiting is not None and any(
             held.codes is not None or held.may_match is not None for held in waiting.values()
         )
 
     def arrived(self, entries: list[Entry]) -> None:
-        """Wake the pulls that want these messages; an unwanted one costs one dict look-up."""
+        """Resume the pulls that want these messages. An unwanted one costs one dict look-up."""
         table = self._by_queue
         if not table:
             return
@@ -112,133 +129,148 @@ class HeldPulls:
             waiting = table.get((entry.topic, entry.queue_id))
             if waiting is None:
                 continue
-            for number in [number for number, held in waiting.items() if wants(held, entry)]:
+            wanting = [number for number, held in waiting.items() if wants(held, entry)]
+            for number in wanting:
                 self.woken += 1
                 self._due[number] = waiting.pop(number)
         if self._due:
-            self._answer_some()
+            self._resume_some_due()
 
     def wake_all(self) -> None:
-        """Answer every held pull soon, for example because its slave has a master again."""
+        """Resume every held pull soon, for example because its slave has a master again."""
         self._due.update(self._all)
-        self._answer_some()
+        self._resume_some_due()
 
     def wake_paused(self) -> None:
-        """Answer the pulls of paused groups soon, because one of these groups was resumed."""
+        """Resume the pulls of paused groups soon, because one of these groups was resumed."""
         for number, held in self._all.items():
             if held.offset == PAUSED_OFFSET:
                 self._due[number] = held
-        self._answer_some()
+        self._resume_some_due()
 
     def wake_queue(self, topic: str, queue_id: int) -> None:
-        """Answer the pulls at one queue soon, so that a group that was reset pulls again."""
+        """Resume the pulls at one queue soon, so that a group that was reset pulls again."""
         self._due.update(self._by_queue.get((topic, queue_id), {}))
-        self._answer_some()
+        self._resume_some_due()
 
     def wake_topic(self, topic: str) -> None:
-        """Answer the pulls of a deleted topic soon, so that their consumers commit again."""
+        """Resume the pulls of a deleted topic soon, so that their consumers commit again."""
         for (held_topic, _), waiting in self._by_queue.items():
             if held_topic == topic:
                 self._due.update(waiting)
-        self._answer_some()
+        self._resume_some_due()
 
     def wake_session(self, session: Session) -> None:
-        """Answer the pulls of one connection soon, because its client has changed a filter."""
+        """Resume the pulls of one connection soon, because its client has changed a filter."""
         self._due.update(self._by_session.get(session.id, {}))
-        self._answer_some()
+        self._resume_some_due()
 
     async def answer_all(self) -> None:
-        """Answer the pulls that are held now, because the broker stops."""
-        await in_slices(for_each(self._all.values(), self._release, ANSWERED_A_STEP))
+        """Resume the pulls that are held now, because the broker stops."""
+        await in_slices(for_each(self._all.values(), self._resume_pull, ANSWERED_A_STEP))
 
     def session_closed(self, session: Session) -> None:
         """Drop the pulls of a connection that has ended."""
-        mine = self._by_session.get(session.id, {})
-        for held in list(islice(mine.values(), DROPPED_A_STEP)):
-            self._remove(held)
-        if mine:
-            self._due.update(mine)
-            self._sooner.set()
+        of_session = self._by_session.get(session.id, {})
+        for held in list(islice(of_session.values(), DROPPED_A_STEP)):
+            self._remove_pull(held)
+        if of_session:  # The task drops the rest.
+            self._due.update(of_session)
+            self._wake_task.set()
 
-    def _answer_some(self) -> None:
+    def _resume_some_due(self) -> None:
         for held in list(islice(self._due.values(), ANSWERED_A_STEP)):
-            self._release(held)
+            self._resume_pull(held)
         if self._due:
-            self._sooner.set()
+            self._wake_task.set()
         else:
-            self._due.clear()  # a dict keeps the slots of removed keys, and iterating passes them
+            self._due.clear()  # Otherwise each iteration would pass the slots of removed keys.
 
-    def _remove(self, held: HeldPull) -> None:
+    def _remove_pull(self, held: HeldPull) -> None:
         del self._all[held.number]
         self._due.pop(held.number, None)
-        self.codes -= len(held.codes or ()) + held.sql_length // CODE_BYTES
-        key = (held.topic, held.queue_id)
-        if (waiting := self._by_queue.get(key)) is not None:
-            waiting.pop(held.number, None)
-            if not waiting:
-                del self._by_queue[key]
-        mine = self._by_session[held.request.session.id]
-        del mine[held.number]
-        if not mine:
-            del self._by_session[held.request.session.id]
+        self.codes -= held.cost
+        queue = (held.topic, held.queue_id)
+        of_queue = self._by_queue.get(queue)
+        if of_queue is not None:
+            of_queue.pop(held.number, None)
+            if not of_queue:
+                del self._by_queue[queue]
+        session_id = held.request.session.id
+        of_session = self._by_session[session_id]
+        del of_session[held.number]
+        if not of_session:
+            del self._by_session[session_id]
 
-    def _release(self, held: HeldPull) -> None:
+    def _resume_pull(self, held: HeldPull) -> None:
+        """Run a pull once more and respond, unless it is gone or its connection is closed."""
         if held.number not in self._all:
             return
-        self._remove(held)
+        self._remove_pull(held)
         if held.request.session.closed:
             return
         try:
-            held.request.require()  # its account may have lost the right meanwhile
-            result = held.rerun()
+            held.request.require()  # Its account may have lost the right meanwhile.
+            result = held.resume()
         except Refused as refusal:
             result = answer_to(refusal)
         if isinstance(result, Response):
             held.request.answer(result)
         else:
             assert not isinstance(result, Parked), "a pull is held once"
-            self._cold.append((held.request, result))
-            self._cold_work.set()
+            self._disk_reads.append(_DiskRead(held.request, result))
+            self._has_disk_reads.set()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Expire pulls at their deadline, and finish woken pulls that must read from disk."""
+        """Resume pulls at their deadline, and finish resumed pulls that must read from disk."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._expire)
-            nursery.start_soon(self._finish_cold, nursery)
+            nursery.start_soon(self._resume_overdue)
+            nursery.start_soon(self._start_disk_reads, nursery)
             task_status.started()
 
-    async def _expire(self) -> None:
+    async def _resume_overdue(self) -> None:
         while True:
-            heap = self._deadlines
             now = self._clock.monotonic()
-            for _ in range(DROPPED_A_STEP):
-                if not heap or (heap[0][0] > now and heap[0][1] in self._all):
-                    break
-                if (held := self._all.get(heapq.heappop(heap)[1])) is not None:
-                    self._due[held.number] = held
-            self._sooner = trio.Event()
-            self._answer_some()
-            wait = max(0.0, heap[0][0] - now) if heap else 3600.0
-            with trio.move_on_after(wait):
-                await self._sooner.wait()
+            self._mark_overdue(now)
+            self._wake_task = trio.Event()
+            self._resume_some_due()
+            wait_s = IDLE_S
+            if self._deadlines:
+                next_deadline, _ = self._deadlines[0]
+                wait_s = max(0.0, next_deadline - now)
+            with trio.move_on_after(wait_s):
+                await self._wake_task.wait()
 
-    async def _finish_cold(self, nursery: trio.Nursery) -> None:
+    def _mark_overdue(self, now: float) -> None:
+        """Make the overdue pulls due, and drop the leading deadlines of pulls that are gone."""
+        for _ in range(DROPPED_A_STEP):
+            if not self._deadlines:
+                return
+            deadline, number = self._deadlines[0]
+            held = self._all.get(number)
+            if held is not None and deadline > now:
+                return
+            heapq.heappop(self._deadlines)
+            if held is not None:
+                self._due[number] = held
+
+    async def _start_disk_reads(self, nursery: trio.Nursery) -> None:
         while True:
-            await self._cold_work.wait()
-            self._cold_work = trio.Event()
-            work, self._cold = self._cold, []
-            for request, later in work:
-                nursery.start_soon(_finish, request, later)
+            await self._has_disk_reads.wait()
+            self._has_disk_reads = trio.Event()
+            for disk_read in self._disk_reads:
+                nursery.start_soon(_respond_from_disk, disk_read)
+            self._disk_reads = []
 
 
-async def _finish(request: Request, later: Later) -> None:
-    result = await settle(later)
+async def _respond_from_disk(disk_read: _DiskRead) -> None:
+    result = await settle(disk_read.read)
     assert isinstance(result, Response), "a pull is held once"
-    request.answer(result)
+    disk_read.request.answer(result)
 
 
 def wants(held: HeldPull, entry: Entry) -> bool:
-    """Whether this arrival is one that the pull waits for."""
+    """Return whether this arrival is one that the pull waits for."""
     if entry.queue_offset < held.offset:
         return False
     if held.may_match is not None:

@@ -1,22 +1,25 @@
-"""Answers PULL_MESSAGE (11) and LITE_PULL_MESSAGE (361), or holds them until a message arrives.
+"""Responds to PULL_MESSAGE (11) and LITE_PULL_MESSAGE (361), or holds them for a message.
 
-The checks and the reading are in reading.py. A pull's first attempt may commit an
-offset and may be held; the attempt after a wake-up does neither. Records are sent undecoded, as the
-commit log has them. *Cold* messages, which are not in the page cache, are read off the event loop.
-If that read finds nothing, the pull is held, unless a message arrived meanwhile.
+    handle_pull ─▶ _read_messages ─┬─ messages ──────────────▶ _respond_with_messages
+                        ▲          ├─ not in the page cache ─▶ _read_from_disk, in a task
+                        │          └─ none ──────────────────▶ _hold_pull, or an empty response
+                   _resume_pull ◀── a message or the deadline ◀─ HeldPulls
 
-A pull that waited, held or cold, while its group changed a filter is sent back to its own offset.
-An answer by the old filter would move the consumer past messages that the new one wants.
+The checks and the reading are in reading.py. A pull's first attempt may commit an offset and may be
+held. The attempt after a wake-up does neither. Records are sent undecoded, as the commit log has
+them. If a read from the disk finds nothing, the pull is held, unless a message arrived meanwhile.
+
+If a group changed a filter while its pull waited, the consumer is told to pull the same offset
+again. A response by the old filter would move it past messages that the new one wants.
 
 The pull of a paused group commits its offset, and is held as if its queue had no more messages. It
 never reads afterwards, so that the next pull obeys a reset that was made during the pause.
 
-Each answer names the replica for the next pull (`suggestWhichBrokerId`). That is the master, or an
-in-sync slave if the consumer is far behind or the master is loaded, to spare the master cold reads
-(`pull.slave_read_enable`). The limits and the rules for a slave are in slave_reads.py.
+Each response names the replica for the next pull (`suggestWhichBrokerId`). That is the master,
+unless the consumer is far behind or the master is loaded. Then it is a slave that is in sync, which
+spares the master reads from the disk (`pull.slave_read_enable`). slave_reads.py has those rules.
 """
 
-from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final, final
 
@@ -61,15 +64,17 @@ from broker_trio.wire.headers.pull import PullMessageRequestHeader
 
 LITE_PULL: Final = int(RequestCode.LITE_PULL_MESSAGE)
 PULL_CODES: Final = frozenset({int(RequestCode.PULL_MESSAGE), LITE_PULL})
+# These are the bits of a pull's sysFlag.
 COMMIT_OFFSET: Final = 1
 SUSPEND: Final = 2
 SUBSCRIPTION: Final = 4
+
 MASTER: Final = "0"
 COUNT_MAX: Final = 1_024
-SHORT_POLL_MS: Final = 1_000  # the longest hold without long polling
-COLD_NOW_LOADED: Final = 8  # with so many pulls waiting for the disk, the broker counts as loaded
+SHORT_POLL_MS: Final = 1_000  # Without long polling, a pull is held at most so long.
+DISK_READS_WHEN_LOADED: Final = 8  # With so many pulls waiting for the disk, a broker is loaded.
 
-_CODE_OF: Final = {
+_CODE_BY_STATUS: Final = {
     GetStatus.NO_MATCHED_MESSAGE: ResponseCode.PULL_RETRY_IMMEDIATELY,
     GetStatus.MESSAGE_WAS_REMOVING: ResponseCode.PULL_RETRY_IMMEDIATELY,
     GetStatus.OFFSET_TOO_SMALL: ResponseCode.PULL_OFFSET_MOVED,
@@ -79,7 +84,7 @@ _CODE_OF: Final = {
     GetStatus.OFFSET_FOUND_NULL: ResponseCode.PULL_NOT_FOUND,
 }
 """The codes of pulls without messages. That of an empty queue depends on the offset asked for."""
-_NO_PLACE: Final = frozenset(
+_OUTSIDE_THE_QUEUE: Final = frozenset(
     {
         GetStatus.OFFSET_TOO_SMALL,
         GetStatus.OFFSET_OVERFLOW_BADLY,
@@ -111,10 +116,20 @@ class PullRequests:
         settings: Settings,
         lag: LoopLag,
     ) -> None:
-        self._store, self._clock, self._reader, self._groups = store, clock, reader, groups
-        self._offsets, self._sessions, self._held, self._stats = offsets, sessions, held, stats
-        self._config, self._settings, self._sql = config.pull, settings, sql
-        self._role, self._lag, self._cold_now = role, lag, 0
+        self._store = store
+        self._role = role
+        self._clock = clock
+        self._reader = reader
+        self._groups = groups
+        self._offsets = offsets
+        self._sessions = sessions
+        self._held = held
+        self._sql = sql
+        self._stats = stats
+        self._config = config.pull
+        self._settings = settings
+        self._lag = lag
+        self._disk_reads = 0  # So many pulls wait for the disk now.
 
     def routes(self) -> tuple[Route[PullMessageRequestHeader], ...]:
         rights = named(SUB, "topic", "consumerGroup")
@@ -132,241 +147,33 @@ class PullRequests:
             raise forbidden(
                 BROKER, "lite pull is switched off on this broker (pull.lite_pull_enable)"
             )
-        group, topic, queue_id = header.consumer_group, header.topic, header.queue_id
-        config = self._reader.check(group, topic, queue_id, create=True)
-        wanted = wanted_by(self._subscription(header, broadcast=config.consume_broadcast_enable))
-        reset = self._offsets.redirect_pull(group, topic, queue_id, header.queue_offset)
-        if reset is not None:
-            return self._moved(header, reset)
-        end = self._store.queues.max_offset(topic, queue_id)
-        self._commit(header, end)
-        hold = header.sys_flag & SUSPEND != 0 and header.suspend_timeout_millis > 0
-        if is_paused(config):
-            return (
-                self._hold(request, header, None, paused=True) if hold else self._withhold(header)
-            )
-        # Most pulls of a consumer that keeps up find nothing. Reading compiles an SQL92 filter.
-        if hold and header.queue_offset == end and not isinstance(wanted, str):
-            self._stats.totals.get_misses += 1
-            return self._hold(request, header, wanted)
-        return self._attempt(request, header, wanted, hold=hold)
-
-    def _commit(self, header: PullMessageRequestHeader, end: int) -> None:
-        """Commit the offset that the pull brings, if any; more than `end` would skip messages."""
-        if header.sys_flag & COMMIT_OFFSET and (offset := header.commit_offset) >= 0:
-            group, topic = header.consumer_group, header.topic
-            self._offsets.commit_within(group, topic, header.queue_id, offset, end)
-        elif header.queue_offset == end:
-            self._offsets.waits_at(header.consumer_group, header.topic, header.queue_id, end)
-
-    def _attempt(
-        self,
-        request: Request,
-        header: PullMessageRequestHeader,
-        wanted: Wanted,
-        *,
-        hold: bool,
-    ) -> Response | Parked | Later:
-        count, size = _count_of(header), header.max_msg_bytes
-        place = header.topic, header.queue_id, header.queue_offset
-        try:
-            result = self._reader.get_nowait(wanted, place, count, size, joined=True)
-        except trio.WouldBlock:
-            cold = partial(self._reader.get, wanted, place, count, size)
-            revision = self._sessions.revision(header.consumer_group)
-            return partial(self._finish_cold, request, header, wanted, revision, cold, hold=hold)
-        if result.count:
-            return self._found(header, result, wanted)
-        response = self._missed(header, result, wanted)
-        elsewhere = self._redirects and result.status is GetStatus.OFFSET_TOO_SMALL
-        if response.code != ResponseCode.PULL_NOT_FOUND or not hold or elsewhere:
-            return self._placed(response)
-        return self._hold(request, header, wanted)
-
-    async def _finish_cold(
-        self,
-        request: Request,
-        header: PullMessageRequestHeader,
-        wanted: Wanted,
-        revision: int,
-        cold: Callable[[], Awaitable[GetResult]],
-        *,
-        hold: bool,
-    ) -> Response | Parked:
-        self._cold_now += 1
-        try:
-            result = await cold()
-        finally:
-            self._cold_now -= 1
-        if revision != self._sessions.revision(header.consumer_group):
-            return self._ask_again(header)
-        if result.count:
-            return self._found(header, result, wanted)
-        response = self._missed(header, result, wanted)
-        if response.code != ResponseCode.PULL_NOT_FOUND or not hold or request.session.closed:
-            return self._placed(response)
-        if self._store.queues.max_offset(header.topic, header.queue_id) != result.max_offset:
-            return self._placed(response)  # a message arrived meanwhile, so no wake-up would come
-        return self._hold(request, header, wanted)
-
-    def _hold(
-        self,
-        request: Request,
-        header: PullMessageRequestHeader,
-        wanted: Wanted,
-        *,
-        paused: bool = False,
-    ) -> Parked:
-        held, config = self._held, self._config
-        if held.full or request.session.parked_full:
-            raise Refused(
-                ResponseCode.SYSTEM_BUSY,
-                f"[OVERLOAD]{held.count} pulls are held, limit {held.held_max} "
-                f"(pull.held_pulls_max), for {held.codes} tags, limit {held.codes_max} "
-                "(CODES_MAX), or remoting.parked_max of this connection",
-            )
-        wait_ms = min(header.suspend_timeout_millis, config.hold_ms_max)
-        if not self._settings.long_polling_enable:
-            wait_ms = min(wait_ms, SHORT_POLL_MS)
-        if self._redirects:
-            wait_ms = min(wait_ms, REDIRECT_MS)
-        deadline = self._clock.monotonic() + wait_ms / 1_000
-        header = msgspec.structs.replace(
-            header,
-            subscription=None,
-            expression_type=None,
-            proxy_forward_client_id=None,
-            bname=None,
-        )
-        revision = self._sessions.revision(header.consumer_group)
-        rerun = partial(self._resume_pull, request, header, wanted, revision)
-        command = request.command  # a held pull keeps no field that a client can make large
-        command.ext, command.body, command.remark = {}, b"", None
-        place = (header.topic, header.queue_id, header.queue_offset)
-        if paused:
-            nowhere = (header.topic, header.queue_id, PAUSED_OFFSET)
-            held.hold(HeldPull(request, *nowhere, None, deadline, partial(self._withhold, header)))
-        elif isinstance(wanted, str):
-            may_match = partial(self._sql.may_match, wanted)
-            held.hold(HeldPull(request, *place, None, deadline, rerun, may_match, len(wanted)))
-        else:
-            held.hold(HeldPull(request, *place, wanted, deadline, rerun))
-        return PARKED
-
-    def _resume_pull(
-        self, request: Request, header: PullMessageRequestHeader, wanted: Wanted, revision: int
-    ) -> Response | Parked | Later:
-        """Run a held pull once more. Its permissions and its filter may have changed."""
-        if is_paused(self._reader.check(header.consumer_group, header.topic, header.queue_id)):
-            return self._withhold(header)
-        if revision != self._sessions.revision(header.consumer_group):
-            return self._ask_again(header)
-        return self._attempt(request, header, wanted, hold=False)
-
-    def _withhold(self, header: PullMessageRequestHeader) -> Response:
-        """Answer the pull of a paused group: no message, and the same offset again."""
-        ext = self._continue_at(header, header.queue_offset)
-        return self._placed(Response(ResponseCode.PULL_NOT_FOUND, "the group is paused", ext))
-
-    def _ask_again(self, header: PullMessageRequestHeader) -> Response:
-        ext = self._continue_at(header, header.queue_offset)
-        return Response(ResponseCode.PULL_RETRY_IMMEDIATELY, "the subscription has changed", ext)
-
-    @property
-    def _redirects(self) -> bool:
-        return self._role.replica is not None and self._role.replica.redirects
-
-    def _found(
-        self, header: PullMessageRequestHeader, result: GetResult, wanted: Wanted
-    ) -> Response:
-        """Count the messages as delivered, and answer with them."""
-        group, topic, next_begin = header.consumer_group, header.topic, result.next_begin_offset
-        self._stats.got(topic, group, result.count, result.bytes)
-        self._offsets.pulled(group, topic, header.queue_id, next_begin, header.queue_offset)
-        if wanted is not None or next_begin - header.queue_offset > result.count:
-            self._note_undelivered(header, result, wanted)
-        service = self._role.replica
-        suggested = MASTER if service is None else self._suggest(service, header, result)
-        ext = _ext(suggested, next_begin, result.min_offset, result.max_offset)
-        return Response(ext=ext, body=result.records)
-
-    def _missed(
-        self, header: PullMessageRequestHeader, result: GetResult, wanted: Wanted
-    ) -> Response:
-        status, next_begin = result.status, result.next_begin_offset
-        code = _CODE_OF.get(status)
-        service = self._role.replica
-        if service is not None and not service.owns and status in _NO_PLACE:
-            code, next_begin = ResponseCode.PULL_NOT_FOUND, header.queue_offset
-        elif code is None:
-            first = header.queue_offset == 0
-            code = ResponseCode.PULL_NOT_FOUND if first else ResponseCode.PULL_OFFSET_MOVED
-        elif next_begin > header.queue_offset:
-            self._note_passed(header, result, wanted)
-        self._stats.totals.get_misses += 1
-        ext = _ext(MASTER, next_begin, result.min_offset, result.max_offset)
-        return Response(code, status.name, ext)
-
-    def _note_passed(
-        self, header: PullMessageRequestHeader, result: GetResult, wanted: Wanted
-    ) -> None:
-        """Note a pull that moves its consumer forward without a message."""
         group = header.consumer_group
-        if header.queue_offset < 0:
-            return  # no message ever had such an offset
-        if result.status is GetStatus.OFFSET_TOO_SMALL:
-            if self._offsets.query(group, header.topic, header.queue_id) == NONE:
-                return  # the group is looking for its start
-            wanted = None
-        reads = self._offsets.tallies.note_read(
-            f"{header.topic}@{group}",
-            header.queue_id,
-            header.queue_offset,
-            result.next_begin_offset,
-        )
-        reads.is_held = True
-        self._note_undelivered(header, result, wanted)
+        topic = header.topic
+        queue_id = header.queue_id
+        config = self._reader.check(group, topic, queue_id, create=True)
+        subscription = self._find_subscription(header, broadcast=config.consume_broadcast_enable)
+        wanted = wanted_by(subscription)
+        reset_offset = self._offsets.redirect_pull(group, topic, queue_id, header.queue_offset)
+        if reset_offset is not None:
+            return self._respond_with_reset(header, reset_offset)
+        queue_end = self._store.queues.max_offset(topic, queue_id)
+        self._commit_offset(header, queue_end)
+        may_hold = header.sys_flag & SUSPEND != 0 and header.suspend_timeout_millis > 0
+        if is_paused(config):
+            if may_hold:
+                return self._hold_pull(request, header, None, paused=True)
+            return self._respond_while_paused(header)
+        # Most pulls of a consumer that keeps up find nothing, so they are held without a read. One
+        # with an SQL92 filter is read anyway, because that compiles the filter.
+        if may_hold and header.queue_offset == queue_end and not isinstance(wanted, str):
+            self._stats.totals.get_misses += 1
+            return self._hold_pull(request, header, wanted)
+        return self._read_messages(request, header, wanted, may_hold=may_hold)
 
-    def _note_undelivered(
-        self, header: PullMessageRequestHeader, result: GetResult, wanted: Wanted
-    ) -> None:
-        key = f"{header.topic}@{header.consumer_group}"
-        read = range(header.queue_offset, result.next_begin_offset)
-        note_undelivered(self._offsets.tallies, key, header.queue_id, read, result, wanted)
-
-    def _placed(self, response: Response) -> Response:
-        """On a slave without messages, make the consumer retry at once at the live master."""
-        if response.code == ResponseCode.PULL_NOT_FOUND and self._redirects:
-            response.code = ResponseCode.PULL_RETRY_IMMEDIATELY
-        return response
-
-    def _suggest(
-        self, service: SlaveService, header: PullMessageRequestHeader, result: GetResult
-    ) -> str:
-        """The broker id from which the consumer should pull next."""
-        config, group = self._config, self._groups.get(header.consumer_group)
-        if group is None or not config.slave_read_enable:
-            return MASTER
-        behind = self._store.log.max_offset - result.last_physical_offset
-        if behind <= config.far_behind_bytes // STAY_SHARE:
-            return str(group.broker_id)
-        loaded = self._cold_now >= COLD_NOW_LOADED or self._lag.is_late
-        return str(service.reads_at(behind, config.far_behind_bytes, group, loaded=loaded))
-
-    def _moved(self, header: PullMessageRequestHeader, offset: int) -> Response:
-        """Answer a pull with a pending reset: the client continues at `offset`."""
-        name = GetStatus.OFFSET_RESET.name
-        return Response(ResponseCode.PULL_OFFSET_MOVED, name, self._continue_at(header, offset))
-
-    def _continue_at(self, header: PullMessageRequestHeader, offset: int) -> Ext:
-        queues = self._store.queues
-        low = queues.min_offset(header.topic, header.queue_id)
-        high = queues.max_offset(header.topic, header.queue_id)
-        return _ext(MASTER, offset, low, high)
-
-    def _subscription(
+    def _find_subscription(
         self, header: PullMessageRequestHeader, *, broadcast: bool
     ) -> SubscriptionData:
+        """Return the subscription that the pull brings, or else that of the group's heartbeats."""
         if header.sys_flag & SUBSCRIPTION:
             return parse_subscription(header.topic, header.subscription, header.expression_type)
         group = self._sessions.consumer_group(header.consumer_group)
@@ -381,30 +188,278 @@ class PullRequests:
                 f"group {header.consumer_group} may not broadcast (consumeBroadcastEnable)",
             )
         group.shares_filter = True
-        found = group.subscriptions.get(header.topic)
-        if found is None:
+        subscription = group.subscriptions.get(header.topic)
+        if subscription is None:
             raise Refused(
                 ResponseCode.SUBSCRIPTION_NOT_EXIST,
                 f"group {header.consumer_group} has not subscribed to {header.topic}",
             )
-        if found.sub_version < header.sub_version:
+        if subscription.sub_version < header.sub_version:
             raise Refused(
                 ResponseCode.SUBSCRIPTION_NOT_LATEST,
                 "the subscription known here is older than the request's",
             )
-        return found
+        return subscription
+
+    def _commit_offset(self, header: PullMessageRequestHeader, queue_end: int) -> None:
+        """Commit the offset that the pull brings, if any. One past the end would skip messages."""
+        if header.sys_flag & COMMIT_OFFSET and header.commit_offset >= 0:
+            self._offsets.commit_within(
+                header.consumer_group,
+                header.topic,
+                header.queue_id,
+                header.commit_offset,
+                queue_end,
+            )
+        elif header.queue_offset == queue_end:
+            self._offsets.waits_at(header.consumer_group, header.topic, header.queue_id, queue_end)
+
+    # -- reading ----------------------------------------------------------------------------------
+
+    def _read_messages(
+        self, request: Request, header: PullMessageRequestHeader, wanted: Wanted, *, may_hold: bool
+    ) -> Response | Parked | Later:
+        """Read from the page cache, or return a task that reads from the disk."""
+        position = (header.topic, header.queue_id, header.queue_offset)
+        count = _clamp_count(header.max_msg_nums)
+        try:
+            result = self._reader.get_nowait(
+                wanted, position, count, header.max_msg_bytes, joined=True
+            )
+        except trio.WouldBlock:
+            revision = self._sessions.revision(header.consumer_group)
+            return partial(
+                self._read_from_disk, request, header, wanted, revision, may_hold=may_hold
+            )
+        if result.count:
+            return self._respond_with_messages(header, result, wanted)
+        response = self._build_empty_response(header, result, wanted)
+        only_master_has_it = result.status is GetStatus.OFFSET_TOO_SMALL and self._redirects
+        if may_hold and response.code == ResponseCode.PULL_NOT_FOUND and not only_master_has_it:
+            return self._hold_pull(request, header, wanted)
+        return self._redirect_to_master(response)
+
+    async def _read_from_disk(
+        self,
+        request: Request,
+        header: PullMessageRequestHeader,
+        wanted: Wanted,
+        revision: int,
+        *,
+        may_hold: bool,
+    ) -> Response | Parked:
+        """`revision` is that of the group's subscriptions, from which `wanted` was taken."""
+        position = (header.topic, header.queue_id, header.queue_offset)
+        count = _clamp_count(header.max_msg_nums)
+        self._disk_reads += 1
+        try:
+            result = await self._reader.get(wanted, position, count, header.max_msg_bytes)
+        finally:
+            self._disk_reads -= 1
+        if revision != self._sessions.revision(header.consumer_group):
+            return self._respond_after_filter_change(header)
+        if result.count:
+            return self._respond_with_messages(header, result, wanted)
+        response = self._build_empty_response(header, result, wanted)
+        if response.code != ResponseCode.PULL_NOT_FOUND or not may_hold or request.session.closed:
+            return self._redirect_to_master(response)
+        if self._store.queues.max_offset(header.topic, header.queue_id) != result.max_offset:
+            # A message arrived during the read, so no wake-up would come for it.
+            return self._redirect_to_master(response)
+        return self._hold_pull(request, header, wanted)
+
+    # -- long polling -----------------------------------------------------------------------------
+
+    def _hold_pull(
+        self,
+        request: Request,
+        header: PullMessageRequestHeader,
+        wanted: Wanted,
+        *,
+        paused: bool = False,
+    ) -> Parked:
+        """Give the pull to `HeldPulls`, which calls `_resume_pull`. Raises `Refused` at a limit."""
+        held = self._held
+        if held.full or request.session.parked_full:
+            raise Refused(
+                ResponseCode.SYSTEM_BUSY,
+                f"[OVERLOAD]{held.count} pulls are held, limit {held.held_max} "
+                f"(pull.held_pulls_max), for {held.codes} tags, limit {held.codes_max} "
+                "(CODES_MAX), or remoting.parked_max of this connection",
+            )
+        wait_ms = min(header.suspend_timeout_millis, self._config.hold_ms_max)
+        if not self._settings.long_polling_enable:
+            wait_ms = min(wait_ms, SHORT_POLL_MS)
+        if self._redirects:
+            wait_ms = min(wait_ms, REDIRECT_MS)
+        # A held pull keeps no field that a client can make large.
+        header = msgspec.structs.replace(
+            header,
+            subscription=None,
+            expression_type=None,
+            proxy_forward_client_id=None,
+            bname=None,
+        )
+        request.command.ext = {}
+        request.command.body = b""
+        request.command.remark = None
+        revision = self._sessions.revision(header.consumer_group)
+        pull = HeldPull(
+            request=request,
+            topic=header.topic,
+            queue_id=header.queue_id,
+            offset=header.queue_offset,
+            codes=None,
+            deadline=self._clock.monotonic() + wait_ms / 1_000,
+            resume=partial(self._resume_pull, request, header, wanted, revision),
+        )
+        if paused:
+            pull.offset = PAUSED_OFFSET
+            pull.resume = partial(self._respond_while_paused, header)
+        elif isinstance(wanted, str):
+            pull.may_match = partial(self._sql.may_match, wanted)
+            pull.sql_length = len(wanted)
+        else:
+            pull.codes = wanted
+        held.hold(pull)
+        return PARKED
+
+    def _resume_pull(
+        self, request: Request, header: PullMessageRequestHeader, wanted: Wanted, revision: int
+    ) -> Response | Parked | Later:
+        """Run a held pull once more. Its permissions and its filter may have changed."""
+        config = self._reader.check(header.consumer_group, header.topic, header.queue_id)
+        if is_paused(config):
+            return self._respond_while_paused(header)
+        if revision != self._sessions.revision(header.consumer_group):
+            return self._respond_after_filter_change(header)
+        return self._read_messages(request, header, wanted, may_hold=False)
+
+    # -- responding -------------------------------------------------------------------------------
+
+    def _respond_with_messages(
+        self, header: PullMessageRequestHeader, result: GetResult, wanted: Wanted
+    ) -> Response:
+        """Count the messages as delivered, and return the response that carries them."""
+        group = header.consumer_group
+        next_offset = result.next_begin_offset
+        self._stats.got(header.topic, group, result.count, result.bytes)
+        self._offsets.pulled(group, header.topic, header.queue_id, next_offset, header.queue_offset)
+        if wanted is not None or next_offset - header.queue_offset > result.count:
+            self._count_undelivered(header, result, wanted)
+        replica = self._role.replica
+        suggested = MASTER if replica is None else self._suggest_broker(replica, header, result)
+        ext = _build_ext(suggested, next_offset, result.min_offset, result.max_offset)
+        return Response(ext=ext, body=result.records)
+
+    def _build_empty_response(
+        self, header: PullMessageRequestHeader, result: GetResult, wanted: Wanted
+    ) -> Response:
+        """Count a read that found no message, and tell the consumer where to go on."""
+        next_offset = result.next_begin_offset
+        code = _CODE_BY_STATUS.get(result.status)
+        replica = self._role.replica
+        is_slave = replica is not None and not replica.owns
+        if is_slave and result.status in _OUTSIDE_THE_QUEUE:
+            code = ResponseCode.PULL_NOT_FOUND
+            next_offset = header.queue_offset
+        elif code is None:  # The queue is empty.
+            is_at_start = header.queue_offset == 0
+            code = ResponseCode.PULL_NOT_FOUND if is_at_start else ResponseCode.PULL_OFFSET_MOVED
+        elif next_offset > header.queue_offset:
+            self._count_skipped(header, result, wanted)
+        self._stats.totals.get_misses += 1
+        ext = _build_ext(MASTER, next_offset, result.min_offset, result.max_offset)
+        return Response(code, result.status.name, ext)
+
+    def _respond_while_paused(self, header: PullMessageRequestHeader) -> Response:
+        """Give a paused group no message, and the same offset again."""
+        ext = self._build_ext_at(header, header.queue_offset)
+        response = Response(ResponseCode.PULL_NOT_FOUND, "the group is paused", ext)
+        return self._redirect_to_master(response)
+
+    def _respond_after_filter_change(self, header: PullMessageRequestHeader) -> Response:
+        ext = self._build_ext_at(header, header.queue_offset)
+        return Response(ResponseCode.PULL_RETRY_IMMEDIATELY, "the subscription has changed", ext)
+
+    def _respond_with_reset(self, header: PullMessageRequestHeader, offset: int) -> Response:
+        """Make the consumer continue at the offset of a pending reset."""
+        ext = self._build_ext_at(header, offset)
+        return Response(ResponseCode.PULL_OFFSET_MOVED, GetStatus.OFFSET_RESET.name, ext)
+
+    def _build_ext_at(self, header: PullMessageRequestHeader, next_offset: int) -> Ext:
+        min_offset = self._store.queues.min_offset(header.topic, header.queue_id)
+        max_offset = self._store.queues.max_offset(header.topic, header.queue_id)
+        return _build_ext(MASTER, next_offset, min_offset, max_offset)
+
+    # -- master or slave --------------------------------------------------------------------------
+
+    @property
+    def _redirects(self) -> bool:
+        """Whether this is a slave whose master is attached, and should serve the consumers."""
+        return self._role.replica is not None and self._role.replica.redirects
+
+    def _redirect_to_master(self, response: Response) -> Response:
+        """On such a slave, change "no message" so that the consumer asks the master at once."""
+        if response.code == ResponseCode.PULL_NOT_FOUND and self._redirects:
+            response.code = ResponseCode.PULL_RETRY_IMMEDIATELY
+        return response
+
+    def _suggest_broker(
+        self, replica: SlaveService, header: PullMessageRequestHeader, result: GetResult
+    ) -> str:
+        """Return the broker id from which the consumer should pull next."""
+        group = self._groups.get(header.consumer_group)
+        if group is None or not self._config.slave_read_enable:
+            return MASTER
+        far_behind_bytes = self._config.far_behind_bytes
+        behind_bytes = self._store.log.max_offset - result.last_physical_offset
+        if behind_bytes <= far_behind_bytes // STAY_SHARE:
+            return str(group.broker_id)
+        is_loaded = self._disk_reads >= DISK_READS_WHEN_LOADED or self._lag.is_late
+        return str(replica.reads_at(behind_bytes, far_behind_bytes, group, loaded=is_loaded))
+
+    # -- counting what a consumer does not get ----------------------------------------------------
+
+    def _count_skipped(
+        self, header: PullMessageRequestHeader, result: GetResult, wanted: Wanted
+    ) -> None:
+        """Count the messages that a pull moves its consumer past without delivering any."""
+        group = header.consumer_group
+        if header.queue_offset < 0:
+            return  # No message ever had such an offset.
+        if result.status is GetStatus.OFFSET_TOO_SMALL:
+            if self._offsets.query(group, header.topic, header.queue_id) == NONE:
+                return  # The group is looking for its start.
+            wanted = None  # Retention has deleted them, so no filter has seen them.
+        reads = self._offsets.tallies.note_read(
+            f"{header.topic}@{group}",
+            header.queue_id,
+            header.queue_offset,
+            result.next_begin_offset,
+        )
+        reads.is_held = True
+        self._count_undelivered(header, result, wanted)
+
+    def _count_undelivered(
+        self, header: PullMessageRequestHeader, result: GetResult, wanted: Wanted
+    ) -> None:
+        key = f"{header.topic}@{header.consumer_group}"
+        read = range(header.queue_offset, result.next_begin_offset)
+        note_undelivered(self._offsets.tallies, key, header.queue_id, read, result, wanted)
 
 
-def _count_of(header: PullMessageRequestHeader) -> int:
-    count = header.max_msg_nums  # a comparison is faster than the two calls
-    return count if 1 <= count <= COUNT_MAX else min(max(count, 1), COUNT_MAX)
+def _clamp_count(count: int) -> int:
+    if 1 <= count <= COUNT_MAX:  # This is faster than the two calls below.
+        return count
+    return min(max(count, 1), COUNT_MAX)
 
 
-def _ext(suggested: str, next_begin: int, low: int, high: int) -> Ext:
-    """The fields that every answer needs, since clients do not check them for null."""
+def _build_ext(suggested: str, next_offset: int, min_offset: int, max_offset: int) -> Ext:
+    """Return the fields that every response needs, since clients do not check them for null."""
     return {
         "suggestWhichBrokerId": suggested,
-        "nextBeginOffset": str(next_begin),
-        "minOffset": str(low),
-        "maxOffset": str(high),
+        "nextBeginOffset": str(next_offset),
+        "minOffset": str(min_offset),
+        "maxOffset": str(max_offset),
     }

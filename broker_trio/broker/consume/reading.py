@@ -14,12 +14,20 @@ from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig, is_paused
+from broker_trio.model.route import Perm
 from broker_trio.model.subscription import TAG, SubscriptionData, build_subscription
 from broker_trio.store.log.reader import GetResult, GetStatus, StoreReader
 from broker_trio.wire.records.record import queue_offset_of
 
-KEPT_CHARS_MAX: Final = 256  # of an expression that is parsed once for many requests
-BROKER, GROUP, TOPIC, BROADCASTING, SUBSCRIBED = 1, 2, 3, 4, 5  # forbiddenType of NO_PERMISSION
+KEPT_CHARS_MAX: Final = 256  # An expression up to this length is parsed once for many requests.
+READ_PERMISSION: Final = int(Perm.READ)
+
+# These are the values of forbiddenType in a NO_PERMISSION response.
+BROKER: Final = 1
+GROUP: Final = 2
+TOPIC: Final = 3
+BROADCASTING: Final = 4
+SUBSCRIBED: Final = 5
 
 Wanted = frozenset[int] | str | None
 """A filter: tag codes, an SQL92 expression, or None for all messages."""
@@ -39,19 +47,25 @@ class ConsumerReader:
         groups: BrokerGroups,
         settings: Settings,
     ) -> None:
-        self._reader, self._sql, self._topics = reader, sql, topics
-        self._groups, self._settings = groups, settings
+        self._reader = reader
+        self._sql = sql
+        self._topics = topics
+        self._groups = groups
+        self._settings = settings
 
     def check(
         self, name: str, topic: str, queue_id: int | None, *, create: bool = False
     ) -> SubscriptionGroupConfig:
-        """Return the group if it may read the queue now, or with None any. Raises `Refused`.
+        """Return the group if it may read the queue now. Raises `Refused`.
 
-        A paused group passes: the caller must give it no messages.
+        A `queue_id` of None stands for any queue. A paused group passes, and the caller must give
+        it no messages.
         """
         if not self._settings.readable:
             raise forbidden(BROKER, "this broker is not readable (brokerPermission)")
-        group = self._groups.get(name) or (self._groups.find_or_create(name) if create else None)
+        group = self._groups.get(name)
+        if group is None and create:
+            group = self._groups.find_or_create(name)
         if group is None:
             raise Refused(
                 ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST,
@@ -60,7 +74,7 @@ class ConsumerReader:
         if not group.consume_enable and not is_paused(group):
             raise forbidden(GROUP, f"group {name} may not consume (consumeEnable)")
         config = self._topics.get(topic) or self._topics.require(topic)
-        if not config.perm & 4:
+        if not config.perm & READ_PERMISSION:
             raise forbidden(TOPIC, f"topic {topic} is not readable (perm {config.perm})")
         if self._groups.forbidden and not self._groups.may_read(name, topic):
             raise forbidden(SUBSCRIBED, f"group {name} may not read {topic}")
@@ -84,10 +98,13 @@ class ConsumerReader:
         )
 
     async def get(self, wanted: Wanted, place: Place, count: int, size: int | None) -> GetResult:
-        """The same, but waits for the device. Raises `Refused` and `OSError`."""
+        """Read as `get_nowait` does, but wait for the disk. Raises `Refused` and `OSError`."""
         if isinstance(wanted, str):
             return await self._sql.get(wanted, place, count, size)
-        return await self._reader.get(*place, count_max=count, bytes_max=size, codes=wanted)
+        topic, queue_id, offset = place
+        return await self._reader.get(
+            topic, queue_id, offset, count_max=count, bytes_max=size, codes=wanted
+        )
 
 
 def note_undelivered(
@@ -111,7 +128,7 @@ def note_undelivered(
 
 
 def parse_subscription(topic: str, expression: str | None, kind: str | None) -> SubscriptionData:
-    """The subscription that a request brings. Raises `Refused`."""
+    """Return the subscription that a request brings. Raises `Refused`."""
     build = _kept_subscription if len(expression or "") <= KEPT_CHARS_MAX else build_subscription
     try:
         return build(topic, expression, kind)
@@ -120,14 +137,16 @@ def parse_subscription(topic: str, expression: str | None, kind: str | None) -> 
 
 
 def wanted_by(subscription: SubscriptionData) -> Wanted:
-    """The filter of a subscription. Raises `Refused`."""
-    if subscription.expression_type == TAG or (text := sql_of(subscription)) is None:
-        return codes_of(subscription)
-    return text
+    """Return the filter of a subscription. Raises `Refused`."""
+    if subscription.expression_type != TAG:
+        expression = sql_of(subscription)
+        if expression is not None:
+            return expression
+    return codes_of(subscription)
 
 
 def codes_of(subscription: SubscriptionData) -> frozenset[int] | None:
-    """The tag codes that the subscription matches, or None for all tags."""
+    """Return the tag codes that the subscription matches, or None for all tags."""
     if not subscription.code_set or subscription.sub_string in {"", "*"}:
         return None
     return frozenset(subscription.code_set)
