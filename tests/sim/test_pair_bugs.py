@@ -23,7 +23,7 @@ from broker_trio.broker.pair.lease import Lease
 from broker_trio.broker.pair.machine import NEVER, Machine
 from broker_trio.broker.pair.stream import slave as slaves
 from broker_trio.broker.pair.stream.followers import Follower
-from broker_trio.broker.pair.stream.slave import Slave
+from broker_trio.broker.pair.stream.slave_attach import SlaveAttachment
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.model import pair
 from broker_trio.model.errors import RemoteProtocolError, StoreCorrupt
@@ -214,10 +214,10 @@ def counts_anybodys_acks(patch: pytest.MonkeyPatch) -> None:
 def keeps_its_tail(patch: pytest.MonkeyPatch) -> None:
     """An old master that comes back does not cut what the new one never had (rule 10)."""
 
-    async def keep(_self: Slave, _common: int, _begin: int) -> None:
+    async def keep(_self: SlaveAttachment, _common: int, _begin: int) -> None:
         pass
 
-    patch.setattr(Slave, "_cut", keep)
+    patch.setattr(SlaveAttachment, "_cut_diverged_tail", keep)
 
 
 def does_not_clamp(patch: pytest.MonkeyPatch) -> None:

@@ -1,18 +1,18 @@
-"""Decides when a send is answered and how much consumers may read (failover rules 6 and 7).
+"""Decides when a send is confirmed and how much consumers may read (failover rules 6 and 7).
 
-    append ─▶ wait(end) ─▶ [ end, deadline, done ] ─▶ …         in the order of the log
-    run ────▶ wait_run ──▶ one entry for all, answered in as many parts as acks cut it into
+    append ─▶ wait_run ─▶ waiters, in the order of the log
     own copy ────────┐
-                     ├─ min ─▶ confirm ─▶ readers' bound, then every waiter at or below it
+                     ├─ the lower one ─▶ release ─▶ consumers may read, then waiters are resolved
     slave's ack ─────┘
 
-With `min_copies` 2 a message is confirmed when both members hold it. With 1 it is confirmed when
+With `min_copies` 2 a message is confirmed when both replicas hold it. With 1 it is confirmed when
 this replica holds it and still has its lease. The flush mode says whether a copy must be on disk.
-Waiters are in log order and have equal timeouts, so only the first one needs to be checked.
+Waiters are in log order and have equal timeouts, so only the first one needs to be checked. A burst
+has one waiter, which is resolved in as many parts as the acks cut it into.
 
 A late send is stored but not known to be safe. It gets FLUSH_DISK_TIMEOUT (10) if this disk was
-slow, SLAVE_NOT_AVAILABLE (11) if no slave is in sync, and FLUSH_SLAVE_TIMEOUT (12) if the slave
-answered too late or this replica lost the right to answer.
+slow, SLAVE_NOT_AVAILABLE (11) if no slave is in sync, and FLUSH_SLAVE_TIMEOUT (12) if the slave's
+ack came too late or this replica lost the right to confirm.
 """
 
 from bisect import bisect_right
@@ -20,8 +20,9 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from enum import IntEnum
 from itertools import groupby
-from typing import Final, NamedTuple, Protocol, final
+from typing import Final, Protocol, final
 
+import msgspec
 import trio
 
 from broker_trio.broker.pair.role import PairRole
@@ -45,9 +46,14 @@ class AckOutcome(IntEnum):
     SLAVE_LATE = ResponseCode.FLUSH_SLAVE_TIMEOUT
 
 
+OK: Final = AckOutcome.OK  # Python 3.11 looks up the members of an enum slowly.
+
 Done = Callable[[AckOutcome], None]
 RunDone = Callable[[AckOutcome, int], None]
-"""Receives the outcome of the next `count` messages of a run."""
+"""Receives an outcome, and the number of the next messages of a waiter that have it.
+
+For sends it is `SendReceipts._respond_to_send` or `SendReceipts._respond_to_burst`.
+"""
 
 REMARKS: Final = {
     AckOutcome.NOT_FLUSHED: "stored, but not known to be on disk within store.flush_timeout_ms",
@@ -88,10 +94,10 @@ class Copy(Protocol):
     def raise_bound(self, physical_end: int) -> None: ...
 
 
-class AckWaiter(NamedTuple):
-    """Waits for a run of messages, each of which is answered once it is confirmed."""
+class AckWaiter(msgspec.Struct):
+    """Messages that were appended together, and wait to be confirmed."""
 
-    ends: Sequence[int]  # where the unanswered messages end in the commit log
+    ends: Sequence[int]  # The unresolved messages end at these offsets of the commit log.
     deadline: float
     done: RunDone
     began: float
@@ -121,20 +127,26 @@ class Acks:
         forwards_sends: bool = False,
     ) -> None:
         """With `forwards_sends`, a send that rule 5 forbids raises `MustForward`."""
-        self._store, self._role, self._followers, self._clock = store, role, followers, clock
-        self._slave_timeout_s, self._flush_timeout_s = slave_timeout_s, flush_timeout_s
-        self._waiters: deque[AckWaiter] = deque()
-        self.waiting_count = 0  # messages
-        self._commit_end = 0  # of the last transaction commit, in the commit log
-        self._inherited_end = 0  # of the commit log when this replica began to lead
-        self._some = trio.Event()
-        self._led = False
-        self.expects_degrade = False  # a send that waits makes this master go on alone
+        self._store = store
+        self._role = role
+        self._followers = followers
+        self._clock = clock
+        self._slave_timeout_s = slave_timeout_s
+        self._flush_timeout_s = flush_timeout_s
         self._forwards_sends = forwards_sends
+        self._waiters: deque[AckWaiter] = deque()
+        self._has_waiters = trio.Event()
+        self._commit_end = 0  # The last transaction commit ends here in the commit log.
+        self._inherited_end = 0  # The commit log ended here when this replica began to lead.
+        self._was_leading = False
+        self._reported_offset = -1  # The role was last told this confirm offset.
+        self.expects_degrade = False  # If it is set, a waiting send makes this master run degraded.
+        self.waiting_count = 0  # It counts messages, not waiters.
         self.outcomes = dict.fromkeys(AckOutcome, 0)
-        self.refused_no_slave = self.refused_role = self.refused_busy = 0
-        self.waits_s = Histogram(PUT_SECONDS)  # how long sends waited for a second copy
-        self._confirmed = -1
+        self.refused_no_slave = 0
+        self.refused_role = 0
+        self.refused_busy = 0
+        self.waits_s = Histogram(PUT_SECONDS)  # Sends waited so long for a second copy.
 
     # -- before an append -------------------------------------------------------------------------
 
@@ -151,10 +163,12 @@ class Acks:
             self.refused_role += refusals
             raise Refused(refusal.code, refusal.remark)
         if self._role.min_copies > 1:
-            missing = self._followers.missing(self._store.log.max_offset, now)
-            if missing >= self._slave_timeout_s and not self.expects_degrade:
+            missing_s = self._followers.missing(self._store.log.max_offset, now)
+            if missing_s >= self._slave_timeout_s and not self.expects_degrade:
                 self.refused_no_slave += refusals
-                raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, self._no_slave(missing))
+                raise Refused(
+                    ResponseCode.SERVICE_NOT_AVAILABLE, self._describe_missing_slave(missing_s)
+                )
         if self.waiting_count + count > WAITERS_MAX:
             self.refused_busy += refusals
             raise Refused(
@@ -162,12 +176,12 @@ class Acks:
                 f"[OVERLOAD]{self.waiting_count} sends wait for a second copy, limit {WAITERS_MAX}",
             )
 
-    def _no_slave(self, missing: float) -> str:
+    def _describe_missing_slave(self, missing_s: float) -> str:
         attached = len(self._followers)
         what = f"{attached} attached, none in sync" if attached else "none is attached"
         return (
             "SLAVE_NOT_AVAILABLE: two copies are needed and no slave has been in sync for "
-            f"{missing:.1f} s ({what}); start it, or let this master run degraded: broker-trio "
+            f"{missing_s:.1f} s ({what}); start it, or let this master run degraded: broker-trio "
             "degrade NAME/ID"
         )
 
@@ -204,8 +218,9 @@ class Acks:
 
     def uncopied_s(self, now: float) -> float:
         """Return how long the oldest waiter has waited, or 0 if the slave holds its message."""
-        lacks = self._waiters and self._followers.held() < self._waiters[0].first_end
-        return self.oldest_wait_s(now) if lacks else 0.0
+        if self._waiters and self._followers.held() < self._waiters[0].first_end:
+            return self.oldest_wait_s(now)
+        return 0.0
 
     def wait(self, end: int, done: Done) -> None:
         """Call `done` once, later: when `end` is confirmed, or at the deadline of this mode."""
@@ -215,67 +230,69 @@ class Acks:
         """Wait for the messages that end at these ascending offsets.
 
         `done` is called once for neighbouring messages with the same outcome. Confirmed messages
-        never wait for the rest of their run.
+        never wait for the rest of their burst.
         """
-        two = self._role.min_copies > 1
-        timeout_s = self._slave_timeout_s if two else self._flush_timeout_s
+        needs_slave = self._role.min_copies > 1
+        timeout_s = self._slave_timeout_s if needs_slave else self._flush_timeout_s
         now = self._clock.monotonic()
         self._waiters.append(AckWaiter(ends, now + timeout_s, done, now))
         self.waiting_count += len(ends)
-        self._some.set()
+        self._has_waiters.set()
 
     async def confirmed(self, end: int) -> AckOutcome:
         """Wait in a task until `end` is confirmed or late. Cancelling discards the outcome."""
-        event, result = trio.Event(), [AckOutcome.SLAVE_LATE]
+        is_resolved = trio.Event()
+        result = AckOutcome.SLAVE_LATE
 
-        def done(outcome: AckOutcome) -> None:
-            result[0] = outcome
-            event.set()
+        def resolve(outcome: AckOutcome) -> None:
+            nonlocal result
+            result = outcome
+            is_resolved.set()
 
-        self.wait(end, done)
+        self.wait(end, resolve)
         self.release()
-        await event.wait()
-        return result[0]
+        await is_resolved.wait()
+        return result
 
     async def drained(self) -> None:
-        """Wait until the sends that wait now have their answers."""
+        """Wait until the sends that wait now have their responses."""
         if self._waiters:
             await self.confirmed(self._waiters[-1].end)
 
     # -- the confirm offset -----------------------------------------------------------------------
 
     def release(self) -> None:
-        """Advance the confirm offset and answer sends, after a write, flush, ack or new role."""
-        role, store = self._role, self._store
+        """Advance the confirm offset and resolve waiters. Call it after a write, fsync or ack."""
+        role = self._role
+        store = self._store
         if not role.owns:
             return
         if role.min_copies > 1:
-            confirm = min(store.own_end, self._followers.held())
-            if confirm > store.bound:
-                store.raise_bound(confirm)
-            self._answer(confirm)
-        else:
-            confirm = store.own_end
-            if self._waiters and self._waiters[0].first_end <= confirm:
-                alone = role.may_answer_alone(self._clock.monotonic())
-                self._answer(confirm, AckOutcome.OK if alone else AckOutcome.SLAVE_LATE)
-        if store.confirm_offset != self._confirmed:
-            self._confirmed = store.confirm_offset
-            role.confirm(self._confirmed)
+            copied_end = min(store.own_end, self._followers.held())
+            if copied_end > store.bound:
+                store.raise_bound(copied_end)  # This dispatches the records, and wakes held pulls.
+            self._resolve_up_to(copied_end, OK)
+        elif self._waiters and self._waiters[0].first_end <= store.own_end:
+            has_lease = role.may_answer_alone(self._clock.monotonic())
+            self._resolve_up_to(store.own_end, OK if has_lease else AckOutcome.SLAVE_LATE)
+        confirm_offset = store.confirm_offset
+        if confirm_offset != self._reported_offset:
+            self._reported_offset = confirm_offset
+            role.confirm(confirm_offset)
 
-    def _answer(self, confirm: int, outcome: AckOutcome = AckOutcome.OK) -> None:
-        """Answer every message that ends at or before `confirm`."""
+    def _resolve_up_to(self, log_offset: int, outcome: AckOutcome) -> None:
+        """Give this outcome to every message that ends at or before the offset."""
         waiters = self._waiters
-        while waiters and waiters[0].end <= confirm:
+        while waiters and waiters[0].end <= log_offset:
             waiter = waiters.popleft()
-            self._tell(waiter, outcome, len(waiter.ends))
-        if waiters and waiters[0].first_end <= confirm:  # an ack in the middle of a run
+            self._resolve_messages(waiter, outcome, len(waiter.ends))
+        if waiters and waiters[0].first_end <= log_offset:  # The offset is inside a burst.
             waiter = waiters[0]
-            count = bisect_right(waiter.ends, confirm)
-            waiters[0] = waiter._replace(ends=waiter.ends[count:])
-            self._tell(waiter, outcome, count)
+            count = bisect_right(waiter.ends, log_offset)
+            waiter.ends = waiter.ends[count:]
+            self._resolve_messages(waiter, outcome, count)
 
-    def _tell(self, waiter: AckWaiter, outcome: AckOutcome, count: int) -> None:
+    def _resolve_messages(self, waiter: AckWaiter, outcome: AckOutcome, count: int) -> None:
         self.outcomes[outcome] += count
         self.waiting_count -= count
         if self._role.min_copies > 1:
@@ -283,47 +300,49 @@ class Acks:
         waiter.done(outcome, count)
 
     def role_changed(self) -> None:
-        """Adapt to a new record. A replica that no longer leads fails all waiting sends."""
-        role, store = self._role, self._store
+        """Adapt to a new epoch record. A replica that no longer leads fails all waiting sends."""
+        role = self._role
+        store = self._store
         if role.owns and role.min_copies == 1:
             store.raise_bound(NO_BOUND)
         elif store.bound == NO_BOUND:
-            store.bound = store.confirm_offset  # visible messages stay visible
-        if role.leads and not self._led:
+            store.bound = store.confirm_offset  # Visible messages stay visible.
+        if role.leads and not self._was_leading:
             self._followers.begin(self._clock.monotonic())
             self._inherited_end = store.log.max_offset
-        self._led = role.leads
+        self._was_leading = role.leads
         if not role.leads:
-            self._commit_end = 0  # a slave's log may be cut
+            self._commit_end = 0  # A slave's log may be cut.
             self._inherited_end = 0
-            self._answer(NO_BOUND, AckOutcome.SLAVE_LATE)
+            self._resolve_up_to(NO_BOUND, AckOutcome.SLAVE_LATE)
         self.release()
 
     # -- deadlines --------------------------------------------------------------------------------
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Answer the sends that time out, until cancelled."""
+        """Resolve the sends that time out, until cancelled."""
         task_status.started()
         while True:
             if not self._waiters:
-                self._some = trio.Event()
-                await self._some.wait()
+                self._has_waiters = trio.Event()
+                await self._has_waiters.wait()
                 continue
             await trio.sleep_until(self._waiters[0].deadline)
             self.expire()
 
     def expire(self) -> None:
-        """Answer each send whose deadline has passed with the cause of its delay."""
+        """Resolve each send whose deadline has passed with the cause of its delay."""
         now = self._clock.monotonic()
         while self._waiters and self._waiters[0].deadline <= now:
             waiter = self._waiters.popleft()
-            for outcome, same in groupby([self._why(end, now) for end in waiter.ends]):
-                self._tell(waiter, outcome, len(list(same)))
+            outcomes = [self._explain_delay(end, now) for end in waiter.ends]
+            for outcome, neighbours in groupby(outcomes):
+                self._resolve_messages(waiter, outcome, len(list(neighbours)))
 
-    def _why(self, end: int, now: float) -> AckOutcome:
+    def _explain_delay(self, end: int, now: float) -> AckOutcome:
         if self._role.min_copies == 1:
-            late = self._store.own_end < end
-            return AckOutcome.NOT_FLUSHED if late else AckOutcome.SLAVE_LATE
+            is_disk_late = self._store.own_end < end
+            return AckOutcome.NOT_FLUSHED if is_disk_late else AckOutcome.SLAVE_LATE
         if self._followers.held() >= end:
             return AckOutcome.NOT_FLUSHED
         in_sync = self._followers.look(self._store.log.max_offset, now)

@@ -36,8 +36,10 @@ class Confirmed:
 
     def __init__(self, disk: Disk, visible: Callable[[], int]) -> None:
         """`visible` returns the offset up to which consumers may read now."""
-        self._disk, self._visible = disk, visible
-        self._saving, self._closed = trio.Lock(), False
+        self._disk = disk
+        self._visible = visible
+        self._saving = trio.Lock()
+        self._closed = False
         self.offset = NOTHING
 
     def load(self) -> None:
@@ -50,7 +52,7 @@ class Confirmed:
         """Save the current offset; a full disk keeps the old one. Raises `StoreFailed`."""
         async with self._saving:
             if not self._closed:
-                with suppress(OSError):  # the disk is full; the next save follows in a moment
+                with suppress(OSError):  # The disk is full, and the next save follows soon.
                     await self._write(self._visible())
 
     async def lower(self, offset: int) -> None:

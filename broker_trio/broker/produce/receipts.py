@@ -44,7 +44,7 @@ class StoredSend(msgspec.Struct, gc=False):
     wait: bool  # It is False if the sender has set WAIT=false.
 
 
-class StoredBurst(msgspec.Struct, gc=False):
+class StoredBurst(msgspec.Struct):
     """The sends of an appended burst. Each sequence has one item for each send."""
 
     burst: Burst

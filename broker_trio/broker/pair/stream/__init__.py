@@ -1,8 +1,15 @@
 """The replication stream carries the commit log and the tables to slaves, and their acks back.
 
-streams.py       connects both sides to the store; limits.py: their limits and counters
-master.py        serves slaves; followers.py: tracks how far each of them is
-slave.py         follows a master; common_point.py: finds where two logs diverge
-connection.py    frames and authenticates; refusals.py: counts the refused peers
-table_sync.py    replicates topics, groups, consumer offsets and delay offsets
+streams.py         connects both sides to the store and the role
+master.py          sends the log to the slaves, and applies their acks
+master_attach.py   decides whether a slave may attach, and from which offset
+followers.py       tracks how far each slave has copied
+slave.py           finds a master, appends its chunks, and sends acks
+slave_attach.py    attaches, and cuts what has diverged
+common_point.py    finds where two logs diverge
+connection.py      frames and authenticates a connection
+keys.py            reads the keys of the pair
+refusals.py        counts the refused peers
+limits.py          has the limits and counters of both sides
+table_sync.py      replicates topics, groups, consumer offsets and delay offsets
 """

@@ -11,7 +11,8 @@ have no epoch, and are compared by the checksum only.
 
 from collections.abc import Sequence
 
-from broker_trio.model.pair import NO_EPOCH, Epoch, EpochStart
+from broker_trio.model.pair import NO_EPOCH, Epoch, EpochStart, StoreId
+from broker_trio.wire.replication import EPOCHS_MAX
 
 
 def common_point(
@@ -37,3 +38,13 @@ def _ends(lines: Sequence[EpochStart], log_end: int) -> dict[EpochStart, int]:
     table = [EpochStart(NO_EPOCH, 0), *written]
     starts = [line.start for line in written]
     return dict(zip(table, [*starts, log_end], strict=True))
+
+
+def encode_epochs(entries: Sequence[EpochStart]) -> list[tuple[int, StoreId, int]]:
+    """Return the newest entries of an epoch list, as ATTACH and ATTACHED carry them."""
+    return [(*entry.epoch, entry.start) for entry in entries[-EPOCHS_MAX:]]
+
+
+def decode_epochs(rows: Sequence[tuple[int, StoreId, int]]) -> list[EpochStart]:
+    """Return the epoch list that ATTACH or ATTACHED carries."""
+    return [EpochStart(Epoch(counter, store_id), start) for counter, store_id, start in rows]

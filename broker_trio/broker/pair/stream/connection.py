@@ -13,6 +13,7 @@ from collections.abc import Callable
 from math import inf
 from typing import Final, NamedTuple, TypeVar, final
 
+import msgspec
 import trio
 
 from broker_trio.broker.pair.stream.keys import PairKeys
@@ -29,7 +30,7 @@ from broker_trio.wire.replication import Buffer, Challenge, Hello, Message, Reje
 READ_BYTES: Final = 256 << 10
 JOIN_BYTES_MAX: Final = 64 << 10
 HANDSHAKE_S: Final = 5.0
-TLS_WAIT_S: Final = 0.3  # a slave without TLS sends nothing before the master has spoken
+TLS_WAIT_S: Final = 0.3  # A slave without TLS sends nothing before the master has spoken.
 
 T = TypeVar("T")
 
@@ -51,7 +52,7 @@ class ReplicationConnection:
         self._stream = stream
         self._frames = wire.ReplicationFrames()
         self._is_new = True
-        self._waits_since = inf  # for the next message
+        self._waits_since = inf  # `receive_watched` has waited for a message since then.
         self._send_nowait: Callable[[bytes], int] | None = getattr(stream, "send_nowait", None)
         self.peer_address: str = getattr(stream, "peer_address", "unknown:0")
 
@@ -59,7 +60,8 @@ class ReplicationConnection:
         """Go on inside TLS if the slave begins it. Raises `RefusedPeerError` if it has to."""
         if not network.settings.is_on:
             return
-        allows_plaintext, first = network.settings.allows_plaintext(self.peer_address), b""
+        allows_plaintext = network.settings.allows_plaintext(self.peer_address)
+        first = b""
         with trio.move_on_after(TLS_WAIT_S if allows_plaintext else HANDSHAKE_S / 2):
             first = bytes(await self._stream.receive_some(HANDSHAKE_READ_BYTES))
             if not first:
@@ -85,12 +87,12 @@ class ReplicationConnection:
         while (message := self._frames.next_message()) is None:
             data = await self._stream.receive_some(READ_BYTES)
             if not data or (self._is_new and data.startswith(HELLO)):
-                return None  # a slave that tries TLS in vain comes again without it
+                return None  # A slave whose attempt at TLS fails connects again without it.
             self._is_new = False
             self._frames.receive_data(data)
         return message
 
-    async def hear(self) -> Message | None:
+    async def receive_watched(self) -> Message | None:
         """Receive a message, within the time that `watch` allows."""
         self._waits_since = trio.current_time()
         message = await self.receive()
@@ -98,9 +100,14 @@ class ReplicationConnection:
         return message
 
     async def watch(self, within_s: float) -> None:
-        """Raise `RefusedPeerError` once a `hear` has waited so long. That needs no timer each."""
-        while (now := trio.current_time()) < self._waits_since + within_s:  # noqa: ASYNC110
+        """Raise `RefusedPeerError` once `receive_watched` has waited so long for one message.
+
+        This task costs less than a timeout for each message.
+        """
+        now = trio.current_time()
+        while now < self._waits_since + within_s:
             await trio.sleep_until(min(now, self._waits_since) + within_s)
+            now = trio.current_time()
         raise RefusedPeerError("timeout", f"nothing was received from it for {within_s:g} s")
 
     async def expect(self, kind: type[T]) -> T:
@@ -124,11 +131,14 @@ class ReplicationConnection:
                 await self._stream.send_all(part)
 
     async def push(self, *parts: Buffer) -> None:
-        """As `send`, but no checkpoint if the kernel takes all at once, which is the usual case."""
+        """Send all parts, without a checkpoint in the usual case that the kernel takes them all."""
         if self._send_nowait is None or sum(map(len, parts)) > JOIN_BYTES_MAX:
             await self.send(*parts)
-        elif rest := (data := b"".join(parts))[self._send_nowait(data) :]:
-            await self._stream.send_all(rest)
+            return
+        data = b"".join(parts)
+        sent = self._send_nowait(data)
+        if sent < len(data):
+            await self._stream.send_all(data[sent:])
 
     async def reject(self, text: str) -> None:
         """Send the reason for a refusal, if the peer is still there."""
@@ -149,18 +159,14 @@ def nonce(entropy: Entropy, key: bytes, salt: bytes) -> bytes:
 
 
 async def greet_slave(
-    line: ReplicationConnection, keys: PairKeys, who: Who, entropy: Entropy
+    connection: ReplicationConnection, keys: PairKeys, who: Who, entropy: Entropy
 ) -> Hello:
     """Authenticate a slave. Raises `RefusedPeerError`, `RemoteProtocolError`."""
-    challenge = Challenge(wire.VERSION, nonce(entropy, keys.in_use, line.peer_address.encode()))
-    await line.send(wire.encode(challenge))
-    hello = await line.expect(Hello)
-    if hello.version != wire.VERSION:
-        text = (
-            f"it uses version {hello.version} of the replication protocol, this broker "
-            f"{wire.VERSION}"
-        )
-        raise RefusedPeerError("version", text)
+    own_nonce = nonce(entropy, keys.in_use, connection.peer_address.encode())
+    challenge = Challenge(wire.VERSION, own_nonce)
+    await connection.send(wire.encode(challenge))
+    hello = await connection.expect(Hello)
+    _check_version(hello.version)
     for key in keys.all:
         if wire.is_equal(hello.proof, wire.slave_proof(key, challenge, hello)):
             break
@@ -172,25 +178,36 @@ async def greet_slave(
             f"this is {who.cluster}/{who.broker_name}"
         )
         raise RefusedPeerError("cluster", text)
-    await line.send(wire.encode(Welcome(wire.master_proof(key, challenge, hello))))
-    line.trust()
+    await connection.send(wire.encode(Welcome(wire.master_proof(key, challenge, hello))))
+    connection.trust()
     return hello
 
 
-async def greet_master(line: ReplicationConnection, key: bytes, who: Who, entropy: Entropy) -> None:
+async def greet_master(
+    connection: ReplicationConnection, key: bytes, who: Who, entropy: Entropy
+) -> None:
     """Identify this slave to a master, and check that the master has the key too."""
-    challenge = await line.expect(Challenge)
-    if challenge.version != wire.VERSION:
-        text = (
-            f"it uses version {challenge.version} of the replication protocol, this broker "
-            f"{wire.VERSION}"
-        )
-        raise RefusedPeerError("version", text)
-    own = nonce(entropy, key, who.store_id.encode())
-    blank = Hello(wire.VERSION, *who, own, bytes(wire.PROOF_BYTES))
-    hello = Hello(wire.VERSION, *who, own, wire.slave_proof(key, challenge, blank))
-    await line.send(wire.encode(hello))
-    welcome = await line.expect(Welcome)
+    challenge = await connection.expect(Challenge)
+    _check_version(challenge.version)
+    own_nonce = nonce(entropy, key, who.store_id.encode())
+    unsigned = Hello(
+        wire.VERSION,
+        who.cluster,
+        who.broker_name,
+        who.replica_id,
+        who.store_id,
+        own_nonce,
+        bytes(wire.PROOF_BYTES),
+    )
+    hello = msgspec.structs.replace(unsigned, proof=wire.slave_proof(key, challenge, unsigned))
+    await connection.send(wire.encode(hello))
+    welcome = await connection.expect(Welcome)
     if not wire.is_equal(welcome.proof, wire.master_proof(key, challenge, hello)):
         raise RefusedPeerError("key", "the master did not authenticate with this pair's key")
-    line.trust()
+    connection.trust()
+
+
+def _check_version(version: int) -> None:
+    if version != wire.VERSION:
+        text = f"it uses version {version} of the replication protocol, this broker {wire.VERSION}"
+        raise RefusedPeerError("version", text)

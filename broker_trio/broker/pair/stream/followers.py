@@ -20,7 +20,7 @@ FOLLOWERS_MAX: Final = 8
 LEVEL_BYTES: Final = 8 << 20  # a slave that lacks less is level: it may count again, or take over
 SLAVE_TIMEOUT_S: Final = 3.0
 GAP_BYTES_MAX: Final = 256 << 20
-PAIR_IDS_MAX: Final = 2  # replicas 1 and 2 are the pair, further ones are learners
+PAIR_IDS_MAX: Final = 2  # Replicas 1 and 2 are the pair, and further ones are learners.
 FRESH_S: Final = 0.01
 NEVER: Final = float("-inf")
 
@@ -32,15 +32,22 @@ class Follower:
     def __init__(
         self, store_id: StoreId, replica_id: int, address: str, epoch: Epoch, now: float
     ) -> None:
-        self.store_id, self.replica_id, self.address = store_id, replica_id, address
+        self.store_id = store_id
+        self.replica_id = replica_id
+        self.address = address
         self.epoch = epoch
-        self.written = self.fsynced = 0
+        self.written = 0
+        self.fsynced = 0
         self.settled = False
-        self.attached_at = self.seen_at = self.moved_at = now
+        self.attached_at = now
+        self.seen_at = now
+        self.moved_at = now
         self.level_at = NEVER
-        self.level_since: float | None = None  # never more than `LEVEL_BYTES` behind since then
-        self.sent_offset = self.acks = 0
-        self._mark_end, self._mark_at = -1, now
+        self.level_since: float | None = None  # It was never `LEVEL_BYTES` behind since then.
+        self.sent_offset = 0
+        self.acks = 0
+        self._mark_end = -1  # The master's log ended here at `_mark_at`.
+        self._mark_at = now
         self._moved_to = -1
 
     def problem(self, ack: Ack, log_end: int) -> str:
@@ -57,7 +64,9 @@ class Follower:
 
     def acked(self, ack: Ack, log_end: int, now: float) -> None:
         """Apply a valid ack."""
-        self.written, self.fsynced, self.settled = ack.written, ack.fsynced, ack.settled
+        self.written = ack.written
+        self.fsynced = ack.fsynced
+        self.settled = ack.settled
         self.seen_at = now
         self.acks += 1
         if ack.written >= log_end:
@@ -65,7 +74,8 @@ class Follower:
         elif self._mark_end >= 0 and ack.written >= self._mark_end:
             self.level_at = max(self.level_at, self._mark_at)
         if ack.written >= self._mark_end:
-            self._mark_end, self._mark_at = log_end, now
+            self._mark_end = log_end
+            self._mark_at = now
 
     def held(self, *, fsynced: bool) -> int:
         return self.fsynced if fsynced else self.written
@@ -73,7 +83,8 @@ class Follower:
     def moved(self, held: int, log_end: int, now: float) -> None:
         """Set `moved_at` if the slave holds more than before, or the whole log."""
         if held > self._moved_to or held >= log_end:
-            self._moved_to, self.moved_at = held, now
+            self._moved_to = held
+            self.moved_at = now
 
 
 @final
@@ -89,10 +100,12 @@ class Followers:
         gap_bytes_max: int = GAP_BYTES_MAX,
     ) -> None:
         """With `fsynced`, an ack counts only for the bytes that are on the slave's disk."""
-        self._role, self.fsynced = role, fsynced
-        self._timeout_s, self._gap_bytes_max = slave_timeout_s, gap_bytes_max
+        self._role = role
+        self.fsynced = fsynced
+        self._timeout_s = slave_timeout_s
+        self._gap_bytes_max = gap_bytes_max
         self.table: dict[StoreId, Follower] = {}
-        self._in_sync_at = NEVER  # when a slave was last in sync
+        self._in_sync_at = NEVER  # A slave was last in sync at this time.
 
     def __len__(self) -> int:
         return len(self.table)
@@ -174,5 +187,7 @@ class Followers:
 
     def missing(self, log_end: int, now: float) -> float:
         """Return for how many seconds no slave has been in sync, or 0 while one is."""
-        is_fresh = now - self._in_sync_at < FRESH_S  # each send asks, and acks have just looked
-        return 0.0 if is_fresh or self.look(log_end, now) else now - self._in_sync_at
+        # Each send asks this, and under load an ack has just made the check.
+        if now - self._in_sync_at < FRESH_S or self.look(log_end, now):
+            return 0.0
+        return now - self._in_sync_at

@@ -1,0 +1,114 @@
+"""Decides at the master whether a slave may attach, and from which offset it follows.
+
+    ATTACH ─▶ check_slave: role, ids, epoch, log ─▶ build_attached: common point ─▶ ATTACHED
+
+slave_attach.py is the other side.
+"""
+
+from typing import final
+
+from broker_trio.broker.pair.role import Claim, PairRole
+from broker_trio.broker.pair.stream.common_point import common_point, decode_epochs, encode_epochs
+from broker_trio.broker.pair.stream.refusals import RefusedPeerError
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.pair import Epoch, StoreId
+from broker_trio.store.replica import CRC_BYTES, ReplicaLog
+from broker_trio.store.store import Store
+from broker_trio.wire.replication import Attach, Attached, Hello
+
+
+@final
+class SlaveAdmission:
+    """Checks the slaves of one master. Each method raises `RefusedPeerError` to refuse one."""
+
+    def __init__(
+        self, store: Store, replica_log: ReplicaLog, role: PairRole, replica_id: int
+    ) -> None:
+        """`replica_id` is the master's own."""
+        self._store = store
+        self._replica_log = replica_log
+        self._role = role
+        self._replica_id = replica_id
+        self.acknowledged: dict[StoreId, int] = {}
+        """Each slave has acknowledged so much of the log to this master, and must still hold it."""
+
+    def check_slave(self, hello: Hello, attach: Attach) -> None:
+        """Check the role of this replica, and the ids, the epoch and the log of the slave."""
+        role = self._role
+        if not role.leads:
+            raise RefusedPeerError("role", f"this replica is not the master (epoch {role.epoch})")
+        if hello.store_id == role.store_id or hello.replica_id == self._replica_id:
+            text = f"replica id {hello.replica_id}, store {hello.store_id}: those are this broker's"
+            raise RefusedPeerError("duplicate", text)
+        self._check_epoch(hello.store_id, attach)
+        self._check_log(hello.store_id, attach)
+
+    def _check_epoch(self, store_id: StoreId, attach: Attach) -> None:
+        epoch = self._role.epoch
+        claim = Claim(
+            store_id=store_id,
+            settled=Epoch(*attach.settled),
+            promised=Epoch(*attach.promised),
+            written_end=attach.written_end,
+            fsynced_end=attach.fsynced_end,
+        )
+        reason = self._role.refuse_attach(claim)
+        if reason:
+            raise RefusedPeerError("epoch", reason)
+        if claim.promised > epoch:
+            text = f"it promised epoch {claim.promised}, this master leads in {epoch}"
+            raise RefusedPeerError("epoch", text)
+
+    def _check_log(self, store_id: StoreId, attach: Attach) -> None:
+        segment_bytes = self._store.log.segments.segment_bytes
+        if attach.segment_bytes != segment_bytes:
+            text = (
+                f"its segments have {attach.segment_bytes} bytes, here {segment_bytes}: "
+                "store.commit_log_segment_bytes must be equal in a pair"
+            )
+            raise RefusedPeerError("segment", text)
+        held = attach.fsynced_end if self._store.is_sync else attach.written_end
+        acknowledged = self.acknowledged.get(store_id, 0)
+        # Such a slave acknowledges what is in its page cache, and a power loss may take that away.
+        may_have_lost = not self._store.is_sync and self._role.min_copies == 1
+        if held < acknowledged and not may_have_lost:
+            text = (
+                f"store {store_id} holds {held} bytes, but it acknowledged {acknowledged}: an old "
+                "copy of its disk? Start it with an empty data directory"
+            )
+            raise RefusedPeerError("log", text)
+
+    async def build_attached(self, attach: Attach) -> Attached:
+        """Find the offset up to which both logs agree, and return the response to ATTACH."""
+        role = self._role
+        epoch = role.epoch
+        self._store.write_out()
+        own_end = self._store.log.written_offset
+        slave_epochs = decode_epochs(attach.epochs)
+        common = common_point(role.epochs, own_end, slave_epochs, attach.written_end)
+        await self._verify_checksum(attach, common)
+        crc_from, crc = await self._replica_log.tail_crc(common)
+        if not role.leads or role.epoch != epoch:
+            raise RefusedPeerError("role", "the epoch changed meanwhile, reconnect")
+        return Attached(
+            epoch=epoch,
+            record=role.record,
+            epochs=encode_epochs(role.epochs),
+            common=common,
+            begin=self._store.log.min_offset,
+            confirm=self._store.confirm_offset,
+            crc_from=crc_from,
+            crc=crc,
+        )
+
+    async def _verify_checksum(self, attach: Attach, common: int) -> None:
+        """Verify the checksum of the slave's last bytes, if its log ends at the common point."""
+        begin = attach.crc_from
+        end = attach.written_end
+        if end - begin > CRC_BYTES:
+            raise RemoteProtocolError(f"a checksum of {end - begin} bytes, limit {CRC_BYTES}")
+        if end == common and self._store.log.min_offset <= begin < end:
+            _, crc = await self._replica_log.tail_crc(common, begin)
+            if crc != attach.crc:
+                text = f"the logs differ within [{begin}, {end}), although their epochs agree"
+                raise RefusedPeerError("log", text)

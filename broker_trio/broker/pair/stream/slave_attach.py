@@ -1,0 +1,139 @@
+"""Attaches a slave to its master, and makes its commit log a prefix of the master's.
+
+    ATTACH ─▶ ATTACHED ─▶ accept the epoch record ─▶ same checksum? ─▶ save the tail, and cut it
+
+master_attach.py is the other side.
+"""
+
+from typing import final
+
+import structlog
+
+from broker_trio.broker.pair.confirmed import Confirmed
+from broker_trio.broker.pair.role import PairRole
+from broker_trio.broker.pair.stream.common_point import encode_epochs
+from broker_trio.broker.pair.stream.connection import ReplicationConnection
+from broker_trio.broker.pair.stream.limits import StreamStats
+from broker_trio.broker.pair.stream.refusals import RefusedPeerError
+from broker_trio.broker.pair.stream.table_sync import Tables
+from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.pair import Epoch
+from broker_trio.store.replica import CRC_BYTES, ReplicaLog
+from broker_trio.store.store import Store
+from broker_trio.wire import replication as wire
+from broker_trio.wire.replication import Attach, Attached
+
+log = structlog.get_logger("replication")
+
+
+@final
+class SlaveAttachment:
+    """Takes the steps of a slave between the handshake and the first chunk."""
+
+    def __init__(
+        self,
+        store: Store,
+        replica_log: ReplicaLog,
+        role: PairRole,
+        tables: Tables,
+        confirmed: Confirmed,
+        stats: StreamStats,
+    ) -> None:
+        self._store = store
+        self._replica_log = replica_log
+        self._role = role
+        self._tables = tables
+        self._confirmed = confirmed
+        self._stats = stats
+
+    async def request_attach(self, connection: ReplicationConnection) -> Attached:
+        """Describe this log to the master, and accept its epoch. Raises `RefusedPeerError`."""
+        role = self._role
+        commit_log = self._store.log
+        self._store.write_out()
+        end = commit_log.max_offset
+        crc_from, crc = await self._replica_log.tail_crc(end)
+        await role.persisted()  # No await may follow, because ATTACH must state what is on disk.
+        attach = Attach(
+            settled=role.settled,
+            promised=role.epoch,
+            epochs=encode_epochs(role.epochs),
+            written_end=end,
+            fsynced_end=commit_log.flushed_offset,
+            segment_bytes=commit_log.segments.segment_bytes,
+            crc_from=crc_from,
+            crc=crc,
+        )
+        await connection.send(wire.encode(attach))
+        attached = await connection.expect(Attached)
+        reason = await role.take(attached.record)
+        if reason:
+            raise RefusedPeerError("record", reason)
+        if role.leads or role.epoch != attached.epoch:
+            text = f"it leads in {Epoch(*attached.epoch)}, promised here is {role.epoch}"
+            raise RefusedPeerError("epoch", text)
+        return attached
+
+    async def align_log(self, attached: Attached) -> None:
+        """Make this log a prefix of the master's. Raises `RefusedPeerError` and `OSError`."""
+        store = self._store
+        common = attached.common
+        end = store.log.max_offset
+        if common > end:
+            raise RemoteProtocolError(f"a common point {common} beyond this log's end {end}")
+        await self._verify_checksum(attached)
+        if common < end:
+            await self._cut_diverged_tail(common, attached.begin)
+        else:
+            # An earlier master may have reported deliveries behind this end.
+            await self._tables.rewind(self._replica_log, end)
+        if attached.begin > common:  # The master has deleted what would come next, so start anew.
+            await self._hide_from(0)
+            await self._role.cut(0)
+            await self._replica_log.begin_at(attached.begin)
+        await self._role.cut(store.log.max_offset)  # This drops the epochs that wrote nothing.
+        self._tables.offsets.clamp(store.queues.next_offset)
+        store.bound = attached.confirm
+        store.dispatch()
+
+    async def _verify_checksum(self, attached: Attached) -> None:
+        """Compare the last bytes before the common point with the master's checksum of them."""
+        begin = attached.crc_from
+        end = attached.common
+        if end - begin > CRC_BYTES:
+            raise RemoteProtocolError(f"a checksum of {end - begin} bytes")
+        if self._store.log.min_offset <= begin < end:
+            _, crc = await self._replica_log.tail_crc(end, begin)
+            if crc != attached.crc:
+                text = (
+                    f"the logs differ within [{begin}, {end}), although their "
+                    "epochs agree: follow it with an empty data directory"
+                )
+                raise RefusedPeerError("log", text)
+
+    async def _cut_diverged_tail(self, common: int, master_begin: int) -> None:
+        """Cut the epoch list, and then the log.
+
+        The order matters after a crash. The master sends a missing entry of the list again, but an
+        extra one would describe bytes that this log no longer has.
+        """
+        own_begin = self._store.log.min_offset
+        end = self._store.log.max_offset
+        if master_begin <= common < own_begin:
+            text = (
+                f"the logs diverged at {common}, before this one begins ({own_begin}): follow the "
+                "master with an empty data directory"
+            )
+            raise RefusedPeerError("log", text)
+        log.warning("replication.diverged", common=common, end=end, bytes=end - common)
+        new_end = max(common, own_begin)
+        await self._tables.rewind(self._replica_log, new_end)
+        await self._hide_from(common)
+        await self._role.cut(common)
+        await self._replica_log.cut(new_end)
+        self._stats.cut_bytes += end - new_end
+
+    async def _hide_from(self, offset: int) -> None:
+        """Hide the log from this offset on, also across a crash, before it is cut there."""
+        self._store.bound = min(self._store.bound, offset)
+        await self._confirmed.lower(offset)
