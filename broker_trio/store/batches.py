@@ -8,8 +8,6 @@ each of its messages, and reading that twice, would take longer than all of this
 asks for entries only where a batch cannot be handled as a whole.
 """
 
-import sys
-from array import array
 from collections.abc import Sequence
 from itertools import count, repeat
 from typing import Final, NamedTuple
@@ -21,12 +19,12 @@ from broker_trio.native import compiled
 from broker_trio.store.entry import Entry
 from broker_trio.store.index.key_hash import topic_key_hash
 from broker_trio.store.index.rows import rows_of
-from broker_trio.store.queues.units import UNIT, UNIT_BYTES
+from broker_trio.store.queues.units import UNIT, UNIT_BYTES, decode_sizes
 from broker_trio.wire.records.batch import decode_batch
 from broker_trio.wire.records.properties import find_property, tags_code_of
 from broker_trio.wire.records.record import record_parts, topic_field
 
-_new: Final = tuple.__new__  # a named tuple's own constructor costs twice as much
+_new_tuple: Final = tuple.__new__  # A named tuple's own constructor costs twice as much.
 
 
 class BatchHead(NamedTuple):
@@ -51,48 +49,66 @@ class PackedBatch(msgspec.Struct, gc=False):
     end: int
     units: bytes
     rows: bytes
-    properties: Sequence[bytes]  # of each record, as stored
-    last: Entry  # that of its last record
+    properties: Sequence[bytes]  # Each record has its properties here, as they are stored.
+    last: Entry  # This is the entry of its last record.
 
     @classmethod
     def of(
         cls, head: BatchHead, units: bytes, rows: bytes, properties: Sequence[bytes]
     ) -> "PackedBatch":
-        topic, queue_id, first, _, sys_flag, _, _, stored_ms, _, _ = head
-        at, text = len(properties) - 1, properties[-1]
-        position, size, code = UNIT.unpack_from(units, at * UNIT_BYTES)
-        last = topic, queue_id, first + at, position, size, code, stored_ms, sys_flag, text
-        return cls(head, position + size, units, rows, properties, _new(Entry, last))
+        """Combine the results of `pack_batch`."""
+        last_index = len(properties) - 1
+        position, size, tags_code = UNIT.unpack_from(units, last_index * UNIT_BYTES)
+        last_fields = (
+            head.topic,
+            head.queue_id,
+            head.queue_offset + last_index,
+            position,
+            size,
+            tags_code,
+            head.store_timestamp_ms,
+            head.sys_flag,
+            properties[last_index],
+        )
+        last: Entry = _new_tuple(Entry, last_fields)
+        return cls(head, position + size, units, rows, properties, last)
 
     def entries(self) -> list[Entry]:
-        return _entries(self.head, self.units, self.properties)
+        return _build_entries(self.head, self.units, self.properties)
 
     def sizes(self) -> list[int]:
-        sizes = array("I", self.units)[2::5]  # of a unit's five words, the third
-        if sys.byteorder == "little":
-            sizes.byteswap()
-        return sizes.tolist()
+        return decode_sizes(self.units)
 
 
-def _entries(head: BatchHead, units: bytes, properties: Sequence[bytes]) -> list[Entry]:
+def _build_entries(head: BatchHead, units: bytes, properties: Sequence[bytes]) -> list[Entry]:
+    """Return the entry of each record. Zipping whole columns keeps the loop out of Python."""
+    positions, sizes, tags_codes = zip(*UNIT.iter_unpack(units), strict=True)
     fields = zip(
-        repeat(head.topic), repeat(head.queue_id), count(head.queue_offset),
-        *zip(*UNIT.iter_unpack(units), strict=True), repeat(head.store_timestamp_ms),
-        repeat(head.sys_flag), properties, strict=False,
-    )  # fmt: skip
-    return list(map(_new, repeat(Entry), fields))
+        repeat(head.topic),
+        repeat(head.queue_id),
+        count(head.queue_offset),
+        positions,
+        sizes,
+        tags_codes,
+        repeat(head.store_timestamp_ms),
+        repeat(head.sys_flag),
+        properties,
+        strict=False,
+    )
+    return list(map(_new_tuple, repeat(Entry), fields))
 
 
-def _stored(properties: bytes, added: bytes) -> bytes:
-    is_closed = not added or properties.endswith(b"\x02")
-    return properties + (added if is_closed else b"\x02" + added)
+def _join_properties(properties: bytes, added: bytes) -> bytes:
+    if added and not properties.endswith(b"\x02"):  # The last pair lacks its separator.
+        return properties + b"\x02" + added
+    return properties + added
 
 
 @compiled()
 def batch_size(body: bytes, added: bytes, empty_size: int) -> int:
-    """The bytes of all records; one without any content has `empty_size`."""
+    """Return the bytes of all records. A record without any content has `empty_size`."""
     return sum(
-        empty_size + len(item.body) + len(_stored(item.properties, added))
+        empty_size + len(item.body) + len(_join_properties(item.properties, added))
         for item in decode_batch(body)
     )
 
@@ -101,27 +117,45 @@ def batch_size(body: bytes, added: bytes, empty_size: int) -> int:
 def pack_batch(
     head: BatchHead, body: bytes, added: bytes
 ) -> tuple[bytes, bytes, bytes, list[bytes]]:
-    """The records, units, rows and stored properties of a valid batch that is not empty.
+    """Return the records, units, rows and stored properties of a valid batch that is not empty.
 
     `added` is stored behind the properties of each message.
     """
-    topic, queue_id, first, position, sys_flag, born_ms, born_host, now, store_host, times = head
-    records, units, properties = [], bytearray(), []
-    for offset, item in enumerate(decode_batch(body), first):
-        properties.append(stored := _stored(item.properties, added))
+    records = []
+    units = bytearray()
+    properties = []
+    position = head.physical_offset
+    for queue_offset, item in enumerate(decode_batch(body), head.queue_offset):
+        stored = _join_properties(item.properties, added)
         parts = record_parts(
-            topic, queue_id, offset, position, item.flag, sys_flag, born_ms, born_host, now,
-            store_host, times, 0, item.body, stored,
-        )  # fmt: skip
-        records.append(record := b"".join(parts))
+            head.topic,
+            head.queue_id,
+            queue_offset,
+            position,
+            item.flag,
+            head.sys_flag,
+            head.born_timestamp_ms,
+            head.born_host,
+            head.store_timestamp_ms,
+            head.store_host,
+            head.reconsume_times,
+            0,
+            item.body,
+            stored,
+        )
+        record = b"".join(parts)
         tags = find_property(stored, b"TAGS")
-        units += UNIT.pack(position, len(record), 0 if tags is None else tags_code_of(tags))
+        tags_code = 0 if tags is None else tags_code_of(tags)
+        records.append(record)
+        units += UNIT.pack(position, len(record), tags_code)
+        properties.append(stored)
         position += len(record)
-    rows = rows_of(_entries(head, bytes(units), properties))
+    rows = rows_of(_build_entries(head, bytes(units), properties))
     return b"".join(records), bytes(units), rows, properties
 
 
 @compiled()
 def message_ids(prefix: bytes, units: bytes) -> str:
-    """The ids of the records with these units, as the reply to a batch lists them."""
-    return b",".join([b"%b%016X" % (prefix, unit[0]) for unit in UNIT.iter_unpack(units)]).decode()
+    """Return the ids of the records with these units, as the response to a batch lists them."""
+    ids = [b"%b%016X" % (prefix, position) for position, _size, _code in UNIT.iter_unpack(units)]
+    return b",".join(ids).decode()

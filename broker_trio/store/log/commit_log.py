@@ -29,6 +29,8 @@ import struct
 from collections.abc import Sequence
 from typing import Final, final
 
+import msgspec
+
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused, StoreFailed
 from broker_trio.runtime.seams import Buffer, Disk
@@ -55,25 +57,37 @@ def filler(bytes_left: int) -> bytes:
     return _FILLER.pack(bytes_left, FILLER_MAGIC)
 
 
+class DirtyFiles(msgspec.Struct, frozen=True):
+    """The files that have changed since the last flush began."""
+
+    segments: list[Segment]
+    has_directory: bool  # The directory has changed too.
+
+
 @final
 class CommitLog:
-    """The log as bytes and offsets; the content of records does not matter here."""
+    """The log as bytes and offsets. The content of records does not matter here."""
 
     def __init__(self, disk: Disk, config: StoreConfig, stats: StoreStats) -> None:
-        self._disk, self._config, self._stats = disk, config, stats
+        self._disk = disk
+        self._config = config
+        self._stats = stats
         self.segments = Segments(disk, COMMIT_LOG_FOLDER, config.commit_log_segment_bytes)
-        self.max_offset = self.written_offset = self.flushed_offset = 0
-        self.openings = 0  # grows with each cut, after which offsets name other records
+        self.max_offset = 0
+        self.written_offset = 0
+        self.flushed_offset = 0
+        self.openings = 0  # It grows with each cut, after which offsets name other records.
         self.failure: StoreFailed | None = None
-        self.newest: Entry | None = None  # the last record appended
+        self.newest: Entry | None = None  # This record was appended last.
         self.newest_flushed: Entry | None = None
         opening = Refused(ResponseCode.SERVICE_NOT_AVAILABLE, f"{disk.root} is being recovered")
         self._refusals: dict[str, Refused] = {"opening": opening}
         self._active: Segment | None = None
-        self._parts: list[Buffer] = []
-        self._reserved_end = self._room_end = 0
-        self._dirty: dict[int, Segment] = {}  # written since the last flush began
-        self._folder_dirty = False  # a segment was created since the folder was synced
+        self._staged: list[Buffer] = []
+        self._reserved_end = 0
+        self._room_end = 0
+        self._dirty: dict[int, Segment] = {}  # These were written since the last flush began.
+        self._folder_dirty = False  # A segment was created or deleted since the directory's fsync.
 
     # -- positions ------------------------------------------------------------------------------
 
@@ -87,15 +101,18 @@ class CommitLog:
         return self.max_offset - self.flushed_offset
 
     def open_at(self, physical_end: int, newest: Entry | None) -> None:
-        """Begin to append at the end that recovery found; everything before it is durable."""
+        """Begin to append at the end that recovery found. Everything before it is durable."""
         self.openings += 1
-        self.newest = self.newest_flushed = newest
-        self.max_offset = self.written_offset = self.flushed_offset = physical_end
+        self.newest = newest
+        self.newest_flushed = newest
+        self.max_offset = physical_end
+        self.written_offset = physical_end
+        self.flushed_offset = physical_end
         self._active = self.segments.find(physical_end)
         self._reserved_end = physical_end
         self.refuse("opening", None)
 
-    def _set_room(self) -> None:
+    def _update_room_end(self) -> None:
         if self._active is None or self._refusals or self.failure is not None:
             self._room_end = -1
         else:
@@ -108,7 +125,7 @@ class CommitLog:
     # -- appending ------------------------------------------------------------------------------
 
     def place(self, size: int) -> int:
-        """The physical offset of the next `size` bytes to stage.
+        """Make room for `size` bytes, and return the offset at which `stage` will put them.
 
         Raises `Refused` or `StoreFailed`, and changes nothing then.
         """
@@ -121,7 +138,7 @@ class CommitLog:
 
         `parts` are not copied and must not change before `write_out`.
         """
-        self._parts += parts
+        self._staged += parts
         self.max_offset += size
 
     def _make_room(self, size: int) -> None:
@@ -135,11 +152,11 @@ class CommitLog:
                 "bytes (store.commit_log_segment_bytes)",
             )
         if self._active is None or self.max_offset + size + FILLER_BYTES > self._active.end:
-            self._roll(size)
+            self._roll_segment(size)
         elif self.max_offset + size + FILLER_BYTES > self._reserved_end:
             end = self.max_offset + size
-            self._reserved_end = self._reserve(self._active, self._reserved_end, end)
-        self._set_room()
+            self._reserved_end = self._reserve_space(self._active, self._reserved_end, end)
+        self._update_room_end()
 
     def check_writable(self, size: int, count: int = 1) -> None:
         """Raise `StoreFailed` or `Refused` if an append of `size` bytes would be refused now.
@@ -147,9 +164,10 @@ class CommitLog:
         A refusal counts for `count` messages.
         """
         self._check_alive()
-        for source, refusal in self._refusals.items():
+        if self._refusals:
+            source, refusal = next(iter(self._refusals.items()))
             self._stats.refuse(_COUNTED_AS[source], count)
-            raise Refused(refusal.code, refusal.remark)  # one instance would collect tracebacks
+            raise Refused(refusal.code, refusal.remark)  # One instance would collect tracebacks.
         limit = self._config.unflushed_bytes_max
         if self.max_offset + size - self.flushed_offset > limit and self.unflushed_bytes:
             self._stats.refuse("busy", count)
@@ -159,41 +177,44 @@ class CommitLog:
                 f"limit {limit} (store.unflushed_bytes_max), {self._disk.root}/{COMMIT_LOG_FOLDER}",
             )
 
-    def _roll(self, size: int) -> None:
+    def _roll_segment(self, size: int) -> None:
         """End the active segment with a filler, and continue in the next one."""
         begin = self.max_offset if self._active is None else self._active.end
-        target = self.segments.find(begin) or self._create(begin)
-        reserved_end = self._reserve(target, begin, begin + size)
+        target = self.segments.find(begin) or self._create_segment(begin)
+        reserved_end = self._reserve_space(target, begin, begin + size)
         active = self._active
         if active is not None and begin > self.max_offset:
             if self._reserved_end < self.max_offset + FILLER_BYTES:
-                self._reserved_end = self._reserve(active, self._reserved_end, self.max_offset)
+                self._reserved_end = self._reserve_space(
+                    active, self._reserved_end, self.max_offset
+                )
             self.stage((filler(begin - self.max_offset),), FILLER_BYTES)
             self.write_out()
         self._active = target
-        self.max_offset = self.written_offset = begin
+        self.max_offset = begin
+        self.written_offset = begin
         self._reserved_end = reserved_end
 
-    def _create(self, begin: int) -> Segment:
+    def _create_segment(self, begin: int) -> Segment:
         try:
             segment = self.segments.create(begin)
         except OSError as error:
-            raise self._no_space(error, "create a segment") from error
+            raise self._convert_disk_error(error, "create a segment") from error
         self._folder_dirty = True
         self._dirty[segment.base] = segment
         return segment
 
-    def _reserve(self, segment: Segment, begin: int, end: int) -> int:
-        """Allocate space for [begin, end), a filler and later records; returns the space's end."""
+    def _reserve_space(self, segment: Segment, begin: int, end: int) -> int:
+        """Allocate space for [begin, end), a filler and later records, and return its end."""
         step = max(self._config.reserve_bytes, end + FILLER_BYTES - begin)
         step = min(step, segment.end - begin)
         try:
             segment.file.reserve(begin - segment.base, step)
         except OSError as error:
-            raise self._no_space(error, f"reserve {step} bytes") from error
+            raise self._convert_disk_error(error, f"reserve {step} bytes") from error
         return begin + step
 
-    def _no_space(self, error: OSError, what: str) -> Refused | StoreFailed:
+    def _convert_disk_error(self, error: OSError, what: str) -> Refused | StoreFailed:
         if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
             return self.fail(error)
         self._stats.refuse("disk_full")
@@ -210,26 +231,26 @@ class CommitLog:
             return
         if self.max_offset - active.base > self._config.commit_log_segment_bytes // 2:
             try:
-                self._create(active.end)
+                self._create_segment(active.end)
             except Refused:
-                return  # no space: the roll tries again, and raises
+                return  # There is no space. The roll will try again, and raise.
 
     def write_out(self) -> None:
         """Write all staged bytes to the page cache at once. Raises `StoreFailed`."""
-        if not self._parts:
+        if not self._staged:
             return
         self._check_alive()
         segment = self._active
         assert segment is not None, "staged without a segment"
         position = self.written_offset - segment.base
         try:
-            if len(self._parts) == 1:
-                segment.file.write_at(position, self._parts[0])
+            if len(self._staged) == 1:
+                segment.file.write_at(position, self._staged[0])
             else:
-                segment.file.write_parts_at(position, self._parts)
+                segment.file.write_parts_at(position, self._staged)
         except OSError as error:
             raise self.fail(error) from error
-        self._parts.clear()
+        self._staged.clear()
         self._stats.writes += 1
         self.written_offset = self.max_offset
         self._dirty[segment.base] = segment
@@ -240,44 +261,50 @@ class CommitLog:
         """Append bytes of the master's log unchanged, and write them to the page cache.
 
         They are whole records of one segment, or a filler with everything up to the segment's end.
-        Raises `Refused` and `StoreFailed` like `place`, and changes nothing then. The only refusal
-        that counts is a full disk for queues and index: a slave has to follow its master, but not
-        with ever more units and keys in memory, and not before its recovery is complete.
+        Raises `Refused` and `StoreFailed` like `place`, and changes nothing then.
+
+        A slave has to follow its master, so it ignores most sources of `refuse`. It stops only if
+        queues and index have no space, because their entries would pile up in memory.
         """
         self._check_alive()
-        if (full := self._refusals.get("derived")) is not None:
+        full = self._refusals.get("derived")
+        if full is not None:
             self._stats.refuse("disk_full")
             raise Refused(full.code, full.remark)
-        begin, size = self.max_offset, len(data)
-        assert not self._parts, "a slave's log has no staged records"
+        begin = self.max_offset
+        end = begin + len(data)
+        assert not self._staged, "a slave's log has no staged records"
         active = self._active
         if active is None or begin == active.end:
-            active = self.segments.find(begin) or self._create(begin)
-            self._active, self._reserved_end = active, begin
-        assert begin + size <= active.end, "records do not straddle segments"
-        if begin + size > self._reserved_end:
-            self._reserved_end = self._reserve(active, self._reserved_end, begin + size)
+            active = self.segments.find(begin) or self._create_segment(begin)
+            self._active = active
+            self._reserved_end = begin
+        assert end <= active.end, "records do not straddle segments"
+        if end > self._reserved_end:
+            self._reserved_end = self._reserve_space(active, self._reserved_end, end)
         try:
             active.file.write_at(begin - active.base, data)
         except OSError as error:
             raise self.fail(error) from error
         self._stats.writes += 1
-        self.max_offset = self.written_offset = begin + size
+        self.max_offset = end
+        self.written_offset = end
         self._dirty[active.base] = active
-        self._set_room()
+        self._update_room_end()
 
     def cut(self, physical_end: int, newest: Entry | None) -> None:
-        """Remove everything from `physical_end` on; `newest`: the last record that remains.
+        """Remove everything from `physical_end` on. `newest` is the last record that remains.
 
-        Everything before must be on disk; `Flusher.around` makes the cut durable. Raises `OSError`.
+        Everything before must be on disk. `Flusher.around` makes the cut durable. Raises `OSError`.
         """
-        assert not self._parts
+        assert not self._staged
         assert self.min_offset <= physical_end <= self.flushed_offset
         while len(self.segments) > 1 and self.segments.all[-1].base >= physical_end:
             self._dirty.pop(self.segments.drop_last().base, None)
             self._folder_dirty = True
         segment = self.segments.find(physical_end)
         if segment is not None:
+            # Shrinking the file and growing it again zeroes its tail.
             segment.file.truncate(physical_end - segment.base)
             segment.file.truncate(segment.end - segment.base)
             self._dirty[segment.base] = segment
@@ -292,7 +319,7 @@ class CommitLog:
         while self.segments.all:
             self._dirty.pop(self.segments.drop_last().base, None)
             self._folder_dirty = True
-        self._create(physical_offset)
+        self._create_segment(physical_offset)
         self.open_at(physical_offset, None)
 
     # -- refusing -------------------------------------------------------------------------------
@@ -304,7 +331,7 @@ class CommitLog:
             self._refusals.pop(source, None)
         else:
             self._refusals[source] = refusal
-        self._set_room()
+        self._update_room_end()
 
     def _check_alive(self) -> None:
         if self.failure is not None:
@@ -316,28 +343,28 @@ class CommitLog:
         return next(iter(self._refusals.values()), None)
 
     def fail(self, error: OSError) -> StoreFailed:
-        """After a failed write or fsync: confirm nothing any more. The process has to end."""
+        """Confirm nothing any more, because a write or fsync failed. The process has to end."""
         if self.failure is None:
             self.failure = StoreFailed(f"{self._disk.root}: {error}")
-            self._set_room()
+            self._update_room_end()
         return self.failure
 
     # -- reading --------------------------------------------------------------------------------
 
     def read_nowait(self, physical_offset: int, size: int) -> bytes:
-        """Up to `size` bytes from this offset, at most to the end of the segment or the log.
+        """Read up to `size` bytes from this offset, at most to the end of the segment or the log.
 
-        Empty if the log does not have the offset. Raises `trio.WouldBlock` if the device has to be
-        read, and `StoreFailed` if staged bytes cannot be written.
+        The result is empty if the log does not have the offset. Raises `trio.WouldBlock` if the
+        device has to be read, and `StoreFailed` if staged bytes cannot be written.
         """
-        segment, size = self._clip(physical_offset, size)
+        segment, size = self._locate_read(physical_offset, size)
         if segment is None:
             return b""
         return segment.file.read_at_nowait(physical_offset - segment.base, size)
 
     async def read(self, physical_offset: int, size: int) -> bytes:
-        """As `read_nowait`, but waits for the device. Raises `OSError`."""
-        segment, size = self._clip(physical_offset, size)
+        """Read as `read_nowait` does, but wait for the device. Raises `OSError`."""
+        segment, size = self._locate_read(physical_offset, size)
         if segment is None:
             return b""
         segment.pins += 1
@@ -346,7 +373,8 @@ class CommitLog:
         finally:
             segment.unpin()
 
-    def _clip(self, physical_offset: int, size: int) -> tuple[Segment | None, int]:
+    def _locate_read(self, physical_offset: int, size: int) -> tuple[Segment | None, int]:
+        """Return the segment of this offset, and how many of the `size` bytes it has."""
         end = physical_offset + size
         if end > self.written_offset:
             self.write_out()
@@ -358,27 +386,29 @@ class CommitLog:
 
     # -- flushing (called by the flusher only) ----------------------------------------------------
 
-    def take_dirty(self) -> tuple[list[Segment], bool]:
-        """Return the segments to sync, and whether to sync their folder; collect anew."""
-        dirty = [self._dirty[base] for base in sorted(self._dirty)]
-        folder, self._folder_dirty = self._folder_dirty, False
+    def take_dirty(self) -> DirtyFiles:
+        """Return what a flush must fsync, and begin to collect for the next one."""
+        segments = [self._dirty[base] for base in sorted(self._dirty)]
+        dirty = DirtyFiles(segments, self._folder_dirty)
         self._dirty = {}
-        return dirty, folder
+        self._folder_dirty = False
+        return dirty
 
-    def give_back_dirty(self, dirty: list[Segment], *, folder: bool) -> None:
-        """Return the segments of a cancelled flush, for the next one."""
-        self._dirty.update({segment.base: segment for segment in dirty})
-        self._folder_dirty = self._folder_dirty or folder
+    def give_back_dirty(self, dirty: DirtyFiles) -> None:
+        """Leave the files of a cancelled flush to the next one."""
+        self._dirty.update({segment.base: segment for segment in dirty.segments})
+        self._folder_dirty = self._folder_dirty or dirty.has_directory
 
     def flushed_to(self, physical_end: int, newest: Entry | None) -> None:
-        """Record that everything before `physical_end` is on disk; `newest`: its last record."""
+        """Note that the log is on disk up to `physical_end`, where the record `newest` ends."""
         assert self.flushed_offset <= physical_end <= self.written_offset
-        self.flushed_offset, self.newest_flushed = physical_end, newest
-        self._set_room()
+        self.flushed_offset = physical_end
+        self.newest_flushed = newest
+        self._update_room_end()
 
     @property
     def is_dirty(self) -> bool:
-        return bool(self._dirty) or self._folder_dirty or bool(self._parts)
+        return bool(self._dirty) or self._folder_dirty or bool(self._staged)
 
     # -- deleting -------------------------------------------------------------------------------
 

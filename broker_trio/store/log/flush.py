@@ -55,22 +55,26 @@ class Flusher:
         stats: StoreStats,
         on_flushed: Callable[[], None],
     ) -> None:
-        self._disk, self._clock, self._log = disk, clock, log
-        self._config, self._stats, self._on_flushed = config, stats, on_flushed
+        """`on_flushed` is `Store.dispatch`, which shows the records and advances replication."""
+        self._disk = disk
+        self._clock = clock
+        self._log = log
+        self._config = config
+        self._stats = stats
+        self._on_flushed = on_flushed
         self._waiters: deque[FlushWaiter] = deque()
-        self._wanted = trio.Event()
-        self._waiting = trio.Event()
-        self._progress = trio.Event()
+        self._flush_wanted = trio.Event()  # `run` waits for it.
+        self._has_waiters = trio.Event()  # `expire` waits for it.
+        self._flush_ended = trio.Event()  # `wait_flushed` waits for it.
         self._in_flight = trio.Lock()
-        self._half = config.unflushed_bytes_max // 2
+        self._early_flush_bytes = config.unflushed_bytes_max // 2
 
     # -- waiting ----------------------------------------------------------------------------------
 
     def when_durable(self, physical_end: int, done: Done, count: int = 1) -> None:
-        """Call `done` once: True when the log is flushed up to there, False after the timeout.
+        """Call `done` once, with True when the log is flushed so far, or False on a timeout.
 
-        `count`: the number of messages that wait. They were appended together, so that one flush
-        covers all of them.
+        `count` messages wait. They were appended together, so one flush covers all of them.
         """
         assert physical_end <= self._log.max_offset, "waiting for bytes that are not appended"
         if self._log.failure is not None:
@@ -81,36 +85,36 @@ class Flusher:
             return
         deadline = self._clock.monotonic() + self._config.flush_timeout_ms / 1000
         self._waiters.append(FlushWaiter(physical_end, deadline, done, count))
-        self._wanted.set()
-        self._waiting.set()
+        self._flush_wanted.set()
+        self._has_waiters.set()
 
     async def wait_flushed(self, physical_end: int) -> None:
-        """Wait until the log is flushed up to `physical_end`. Raises `StoreFailed`; no timeout."""
+        """Wait without a timeout until the log is flushed so far. Raises `StoreFailed`."""
         await trio.lowlevel.checkpoint()
         while self._log.flushed_offset < physical_end:
             if self._log.failure is not None:
                 raise StoreFailed(*self._log.failure.args) from self._log.failure
-            self._wanted.set()
-            await self._progress.wait()
+            self._flush_wanted.set()
+            await self._flush_ended.wait()
 
     def kick(self) -> None:
         """Begin a flush if anything is written and not flushed, for SYNC_FLUSH."""
         if self._log.written_offset > self._log.flushed_offset:
-            self._wanted.set()
+            self._flush_wanted.set()
 
     def kick_if_half(self) -> None:
         """Begin a flush at half of `unflushed_bytes_max`, before sends are refused for it."""
-        if self._log.written_offset - self._log.flushed_offset > self._half:
-            self._wanted.set()
+        if self._log.written_offset - self._log.flushed_offset > self._early_flush_bytes:
+            self._flush_wanted.set()
 
     @property
     def waiting_count(self) -> int:
         """The number of messages that wait."""
-        return sum([waiter.messages for waiter in self._waiters])
+        return sum(waiter.messages for waiter in self._waiters)
 
     @property
     def oldest_wait_s(self) -> float:
-        """The time for which the first of them has waited; 0 if none waits."""
+        """The time for which the first of them has waited, or 0 if none waits."""
         if not self._waiters:
             return 0.0
         left_s = self._waiters[0].deadline - self._clock.monotonic()
@@ -121,8 +125,8 @@ class Flusher:
     async def run(self) -> None:
         """Flush until cancelled. Raises `StoreFailed`."""
         while True:
-            await self._wanted.wait()
-            self._wanted = trio.Event()
+            await self._flush_wanted.wait()
+            self._flush_wanted = trio.Event()
             await self.flush()
             self._log.prepare_next()
 
@@ -130,22 +134,23 @@ class Flusher:
         """Ask for a flush at each interval. A timeout in `run` would cost every flush its timer."""
         while True:
             await trio.sleep(self._config.flush_interval_ms / 1000)
-            self._wanted.set()
+            self._flush_wanted.set()
 
     async def flush(self) -> None:
         """Make everything appended so far durable. Raises `StoreFailed`."""
         try:
-            self._in_flight.acquire_nowait()  # `acquire` would take a loop iteration
+            self._in_flight.acquire_nowait()  # `acquire` would take a loop iteration.
         except trio.WouldBlock:
             await self._in_flight.acquire()
         try:
             self._log.write_out()
             if not self._log.is_dirty:
                 return
-            target, newest = self._log.written_offset, self._log.newest
+            target = self._log.written_offset
+            newest = self._log.newest
             begun = self._clock.monotonic()
             await self._sync()
-            if self._log.failure is not None:  # a write failed while the fsync ran
+            if self._log.failure is not None:  # A write failed while the fsync ran.
                 raise StoreFailed(*self._log.failure.args) from self._log.failure
             self._stats.flushes += 1
             self._stats.flush_seconds.observe(self._clock.monotonic() - begun)
@@ -153,7 +158,7 @@ class Flusher:
         finally:
             self._in_flight.release()
         self._on_flushed()
-        self._release()
+        self._release_waiters()
 
     async def around(self, change: Callable[[], None]) -> None:
         """Flush, let `change` cut the log, and make the cut durable, without a flush in between.
@@ -166,40 +171,41 @@ class Flusher:
             try:
                 change()
             except OSError as error:
-                raise self._fail(error) from error
+                raise self._fail_store(error) from error
             await self._sync()
         while self._waiters:
             self._waiters.popleft().done(False)
 
     async def _sync(self) -> None:
-        """Fsync the dirty segments; after a cancellation they are dirty again."""
-        dirty, folder = self._log.take_dirty()
-        for segment in dirty:
-            segment.pins += 1
-        finished = False
+        """Fsync the dirty files. After a cancellation they are dirty again."""
+        dirty = self._log.take_dirty()
+        for segment in dirty.segments:
+            segment.pins += 1  # Retention must not close the file during its fsync.
+        is_finished = False
         try:
-            for segment in dirty:
+            for segment in dirty.segments:
                 await segment.file.flush()
-            if folder:
+            if dirty.has_directory:
                 await self._disk.sync_folder(COMMIT_LOG_FOLDER)
-            finished = True
+            is_finished = True
         except OSError as error:
-            raise self._fail(error) from error
+            raise self._fail_store(error) from error
         finally:
-            for segment in dirty:
+            for segment in dirty.segments:
                 segment.unpin()
-            if not finished:
-                self._log.give_back_dirty(dirty, folder=folder)
+            if not is_finished:
+                self._log.give_back_dirty(dirty)
 
-    def _release(self) -> None:
-        """Call the waiters whose messages are flushed."""
-        flushed, waiters = self._log.flushed_offset, self._waiters
+    def _release_waiters(self) -> None:
+        """Call the waiters whose messages are flushed, and wake the tasks in `wait_flushed`."""
+        flushed = self._log.flushed_offset
+        waiters = self._waiters
         while waiters and waiters[0].physical_end <= flushed:
             waiters.popleft().done(True)
-        progress, self._progress = self._progress, trio.Event()
-        progress.set()
+        self._flush_ended.set()
+        self._flush_ended = trio.Event()
 
-    def _fail(self, error: OSError) -> StoreFailed:
+    def _fail_store(self, error: OSError) -> StoreFailed:
         failure = self._log.fail(error)
         self.abandon()
         return failure
@@ -208,14 +214,14 @@ class Flusher:
         """Call all waiters with False, because no flush will succeed any more."""
         while self._waiters:
             self._waiters.popleft().done(False)
-        self._progress.set()
+        self._flush_ended.set()
 
     async def expire(self) -> None:
         """Call waiters after their timeout, in a task of its own: a hung disk must not delay it."""
         while True:
-            await self._waiting.wait()
+            await self._has_waiters.wait()
             if not self._waiters:
-                self._waiting = trio.Event()
+                self._has_waiters = trio.Event()
                 continue
             await trio.sleep_until(self._waiters[0].deadline)
             now = self._clock.monotonic()

@@ -14,6 +14,8 @@ it cannot be read) and return an offset. So recovery can run them with blocking 
 with reads that wait.
 """
 
+import sys
+from array import array
 from collections.abc import Generator
 from struct import Struct
 from typing import Final, NamedTuple
@@ -22,6 +24,8 @@ UNIT_BYTES: Final = 20
 UNIT: Final = Struct(">qiq")
 PRE_BLANK: Final = UNIT.pack(0, 0x7FFFFFFF, 0)
 PRE_BLANK_SIZE: Final = 0x7FFFFFFF
+_WORDS_PER_UNIT: Final = UNIT_BYTES // 4
+_SIZE_WORD: Final = 2  # totalSize is the third 32-bit word of a unit.
 
 Search = Generator[int, bytes, int]
 
@@ -40,6 +44,14 @@ def decode_unit(data: bytes) -> Unit | None:
         return None
     unit = Unit._make(UNIT.unpack_from(data))
     return unit if unit.physical_offset >= 0 and unit.size > 0 else None
+
+
+def decode_sizes(units: bytes) -> list[int]:
+    """Return the record size of each unit, several times faster than by decoding the units."""
+    sizes = array("I", units)[_SIZE_WORD::_WORDS_PER_UNIT]
+    if sys.byteorder == "little":
+        sizes.byteswap()
+    return sizes.tolist()
 
 
 def is_pre_blank(data: bytes) -> bool:
