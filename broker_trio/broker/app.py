@@ -1,12 +1,14 @@
 """Starts and stops the parts of a broker in the right order.
 
     start   recover the store -> tables -> services -> listen -> first registration -> HTTP
-            (after an unclean stop HTTP comes first, so that recovery can be watched)
-    stop    unregister -> no new connections -> answer held pulls -> send answers -> save tables
-            -> flush the commit log, write the checkpoint, delete the abort file
-            (under automatic takeover a replica first hands over, and passes sends on)
+    stop    unregister -> respond to held pulls -> no new connections -> send the last responses
+            -> flush the commit log -> save tables -> write the checkpoint, delete the abort file
 
+After an unclean stop HTTP comes first, so that the recovery can be watched. Under automatic
+failover a replica that stops first switches over, and forwards sends while clients still use it.
 A broker that is cancelled ends as if it were killed, and the next start recovers its store.
+
+assembly.py creates the parts, and pipeline.py is what they do with a request.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -80,9 +82,11 @@ class BrokerApp:
         resolve: Callable[[str], str] = resolve,
     ) -> None:
         """`pair_key` is a key that never changes, in place of the files of `[replication]`."""
-        if problems := check(config):
+        problems = check(config)
+        if problems:
             raise ConfigError("\n".join(problems))
-        self.pair_keys, self._read_keys = PairKeys(), None if pair_key else read_file
+        self.pair_keys = PairKeys()
+        self._read_keys = None if pair_key else read_file
         if pair_key:
             self.pair_keys.all = (checked(pair_key, "key_file", config.replication.key_file),)
         else:
@@ -94,13 +98,18 @@ class BrokerApp:
         self.access = AccessControl(
             clock, disk, self.tls, read_file, config, config.nameservers, is_nameserver=False
         )
-        self.access.pair_keys, self._accounts = lambda: self.pair_keys.all, accounts
-        self._at_apache = SigningFile(
+        self.access.pair_keys = lambda: self.pair_keys.all
+        self._accounts = accounts
+        self._apache_credentials = SigningFile(
             config.classic.user, "classic.secret_file", config.classic.secret_file, read_file
         )
-        self._clock, self._disk, self._network = clock, disk, self.tls
-        self._entropy, self._config = entropy, config
-        self._process_id, self._resolve = process_id, resolve
+        self._clock = clock
+        self._disk = disk
+        self._network = self.tls
+        self._entropy = entropy
+        self._config = config
+        self._process_id = process_id
+        self._resolve = resolve
         self._server: RemotingServer | None = None
         self._store: Store | None = None
         self._not_ready = "starting"
@@ -110,7 +119,7 @@ class BrokerApp:
     async def run(
         self, stopping: trio.Event, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
-        """Serve until `stopping` is set, then stop in order; `started` once everything serves.
+        """Serve until `stopping` is set, then stop in order. It has started once it serves.
 
         Raises `OSError` if an address is in use, `BlockingIOError` if another process has the data
         folder, `StoreCorrupt` for damage that needs an operator, `StoreFailed` if the disk fails.
@@ -120,26 +129,26 @@ class BrokerApp:
             where = await self._network.listen(where)
         bound = where if isinstance(where, str) else where.address
         self.address = self.address or bound
-        client = self.access.client(self._disconnected)
+        client = self.access.client(self._note_disconnect)
         async with client, trio.open_nursery() as nursery:
             nursery.start_soon(self.tls.watch, self._clock)
             if self._read_keys is not None:
                 nursery.start_soon(self.pair_keys.watch, self._config.replication, self._read_keys)
             self.access.load(self._accounts)
-            watched = self._disk.exists(ABORT_PATH)
-            if watched:  # recovery may be long
+            was_unclean = self._disk.exists(ABORT_PATH)
+            if was_unclean:  # The recovery may take long.
                 await self._open_http(nursery)
             parts = await self._open_store(nursery, client)
             for service in parts.services():
                 await nursery.start(service)
             await nursery.start(self._listen, parts, where)
-            registering = await nursery.start(_in_scope, parts.registrar.run)
+            registering = await nursery.start(_run_in_own_scope, parts.registrar.run)
             if parts.pairing is not None:
                 nursery.start_soon(self._follow_pair_address, parts.pairing, parts.registrar)
-            if not watched:  # HTTP's imports take a third of the start, so sends come first
+            if not was_unclean:  # HTTP's imports take a third of the start, so sends come first.
                 await self._open_http(nursery)
             self._not_ready = ""
-            self._say_hello()
+            self._log_ready()
             if parts.classic is None or parts.role.is_master():
                 parts.schedule.tell_foreign()
             task_status.started()
@@ -183,18 +192,19 @@ class BrokerApp:
     async def _open_store(self, nursery: trio.Nursery, client: RemotingClient) -> BrokerParts:
         """Recover the commit log, read the tables and set up replication."""
         self._not_ready = "recovering the store"
-        store = self._store = Store(
+        store = Store(
             self._disk,
             self._clock,
             self._entropy,
             self._config.store,
-            encode_host(self._resolve(self.address)),  # clients get the name, message ids its IP
+            encode_host(self._resolve(self.address)),  # Message ids need the IP, not the name.
             process_id=self._process_id,
             accept_damage=self._config.accept_damage,
         )
+        self._store = store
         await nursery.start(store.run)
         # Nothing may wait until the tables are loaded: retention does not know pending work yet.
-        parts = self.parts = BrokerParts(
+        parts = BrokerParts(
             self._clock,
             self._disk,
             self._entropy,
@@ -204,6 +214,7 @@ class BrokerApp:
             client,
             self.tls.expiries,
         )
+        self.parts = parts
         parts.access = self.access
         parts.load(self._config)
         self._not_ready = "reading topics, groups and offsets"
@@ -229,7 +240,7 @@ class BrokerApp:
                 clock=self._clock,
                 disk=self._disk,
                 network=self._network,
-                client=await nursery.start(self._apache_client),
+                client=await nursery.start(self._run_apache_client),
                 config=self._config,
                 address=self.address,
                 own_settings=parts.runtime.properties,
@@ -243,11 +254,13 @@ class BrokerApp:
         self._not_ready = "opening the listeners"
         return parts
 
-    async def _apache_client(self, *, task_status: trio.TaskStatus[RemotingClient]) -> None:
+    async def _run_apache_client(self, *, task_status: trio.TaskStatus[RemotingClient]) -> None:
         """Keep a client for the Apache master, which knows `classic.user` and not our programs."""
-        async with RemotingClient(through(self._network), sign=self._at_apache.sign) as client:
+        async with RemotingClient(
+            through(self._network), sign=self._apache_credentials.sign
+        ) as client:
             task_status.started(client)
-            await self._at_apache.watch()
+            await self._apache_credentials.watch()
 
     async def _open_pair(self, parts: BrokerParts, tables: Tables) -> None:
         self._not_ready = "joining the pair"
@@ -294,7 +307,7 @@ class BrokerApp:
         self._listeners_closed.set()
 
     async def _stop(self, parts: BrokerParts) -> None:
-        """Stop in the order shown at the top of this module; the supervisor limits the time."""
+        """Stop in the order shown at the top of this module. The supervisor limits the time."""
         self._not_ready = "stopping"
         assert self._server is not None
         await parts.registrar.unregister()
@@ -316,18 +329,19 @@ class BrokerApp:
         await parts.store.stop()
         log.info("broker.stopped", broker=self._config.broker_name)
 
-    def _disconnected(self, address: str) -> None:
+    def _note_disconnect(self, address: str) -> None:
         if self.parts is not None:
             self.parts.registrar.disconnected(address)
 
     def _samples(self) -> Iterator[Sample]:
-        """The samples of one scrape; most of them exist only once the broker serves."""
+        """Yield the samples of one scrape. Most of them exist only once the broker serves."""
         ready = self.readiness().ready
         yield from self.access.samples()
         yield from process_samples(self._config, self.address, ready=ready, role=self._role())
         if self._store is not None:
             yield from recovery_samples(self._store.progress)
-        parts, server = self.parts, self._server
+        parts = self.parts
+        server = self._server
         yield from tls_samples(self.tls, server)
         if parts is not None and server is not None:
             yield from broker_samples(parts, self._disk.usage(), self._clock.wall_ms())
@@ -337,7 +351,8 @@ class BrokerApp:
             held = {"offset": parts.forwarder.waiting_count} if parts.forwarder else None
             yield from remoting_samples(server.stats, server.dispatcher, held)
             if parts.pairing is not None:
-                end, now = parts.store.log.max_offset, self._clock.monotonic()
+                end = parts.store.log.max_offset
+                now = self._clock.monotonic()
                 yield from pair_samples(parts.pairing, end, now, self._clock.wall_ms())
             if parts.detour is not None:
                 yield from detour_samples(parts.detour)
@@ -380,7 +395,7 @@ class BrokerApp:
             shares[progress.phase] = progress.bytes_done / max(1, progress.bytes_total)
         return http.Readiness(ready=False, reasons=(reason,), progress=shares)
 
-    def _say_hello(self) -> None:
+    def _log_ready(self) -> None:
         config = self._config
         log.info(
             "broker.ready",
@@ -396,7 +411,9 @@ class BrokerApp:
             log.warning("broker.insecure", address=self.address, setting="allow_insecure_listen")
 
 
-async def _in_scope(service: Service, *, task_status: trio.TaskStatus[trio.CancelScope]) -> None:
+async def _run_in_own_scope(
+    service: Service, *, task_status: trio.TaskStatus[trio.CancelScope]
+) -> None:
     """Run a service so that it can be stopped alone: `started` gives its cancel scope."""
     async with trio.open_nursery() as nursery:
         await nursery.start(service)

@@ -116,7 +116,8 @@ class BrokerParts:
         client: RemotingClient,
         tls_expiries: Callable[[], dict[str, int]] = dict,
     ) -> None:
-        self.store, self._client = store, client
+        self.store = store
+        self._client = client
         self._tls_expiries = tls_expiries
         self.role = BrokerRole(store, config)
         self.access: AccessControl | None = None
@@ -263,13 +264,33 @@ class BrokerParts:
         self, clock: Clock, entropy: Entropy, config: BrokerConfig
     ) -> tuple[RequestService, ...]:
         """Create the handlers for the requests of producers and consumers."""
-        store, topics, groups, stats = self.store, self.topics, self.groups, self.stats
-        retry = self.retry = Retry(
-            store, self.admission, topics, groups, self.sessions, self.offsets, self.locks, stats,
-            entropy, self.role,
-        )  # fmt: skip
-        self.send = Send(store, self.admission, topics, retry, stats, entropy, config, self.role)
-        pull = self.pull = PullRequests(
+        store = self.store
+        topics = self.topics
+        groups = self.groups
+        stats = self.stats
+        self.retry = Retry(
+            store=store,
+            admission=self.admission,
+            topics=topics,
+            groups=groups,
+            sessions=self.sessions,
+            offsets=self.offsets,
+            locks=self.locks,
+            stats=stats,
+            entropy=entropy,
+            role=self.role,
+        )
+        self.send = Send(
+            store=store,
+            admission=self.admission,
+            topics=topics,
+            retry=self.retry,
+            stats=stats,
+            entropy=entropy,
+            config=config,
+            role=self.role,
+        )
+        self.pull = PullRequests(
             role=self.role,
             store=store,
             clock=clock,
@@ -295,11 +316,22 @@ class BrokerParts:
             memory_bytes=config.pull.young_queue_bytes,
         )
         crashes = ConsumerCrashes(self.role, self.sessions, topics, groups, self.offsets)
-        retry.on_dead_letter = crashes.note_dead_letter
-        return (self.send, pull, retry, offsets, crashes, self.sessions, self.locks, Query(store))
+        self.retry.on_dead_letter = crashes.note_dead_letter
+        return (
+            self.send,
+            self.pull,
+            self.retry,
+            offsets,
+            crashes,
+            self.sessions,
+            self.locks,
+            Query(store),
+        )
 
     def _for_pop(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
-        topics, groups, sessions = self.topics, self.groups, self.sessions
+        topics = self.topics
+        groups = self.groups
+        sessions = self.sessions
         state = PopState(
             self.store, self.admission, self.role, topics, groups, self.offsets, clock, config
         )
@@ -349,8 +381,12 @@ class BrokerParts:
         self, clock: Clock, disk: Disk, config: BrokerConfig
     ) -> tuple[RequestService, ...]:
         """Create the handlers for the requests of admin tools."""
-        store, topics, groups, offsets = self.store, self.topics, self.groups, self.offsets
-        sessions, stats = self.sessions, self.stats
+        store = self.store
+        topics = self.topics
+        groups = self.groups
+        offsets = self.offsets
+        sessions = self.sessions
+        stats = self.stats
         self.ha = HaAdmin(store, clock, config)
         self.history = HistoryRecorder(
             store, topics, groups, offsets, sessions, self.balances, clock, config.cluster_name
@@ -429,7 +465,8 @@ class BrokerParts:
         self.groups.load(log_is_empty=empty)
         self.offsets.load(log_is_empty=empty)
         self.schedule.load(log_is_empty=empty)
-        queues, is_lost = self.store.queues, not self.topics.table
+        queues = self.store.queues
+        is_lost = not self.topics.table  # Then every topic that has a queue is restored.
         self.topics.create_system_topics(config.cluster_name, config.broker_name)
         held = [topic for topic in queues.topics() if is_lost or not queues.is_left_over(topic)]
         self.topics.restore({topic: _queue_count(queues.queues_of(topic)) for topic in held})

@@ -32,7 +32,8 @@ class _Refusing(Dispatcher):
 
     def __init__(self, remark: str, scope: trio.CancelScope) -> None:
         super().__init__(())
-        self._remark, self._scope = remark, scope
+        self._remark = remark
+        self._scope = scope
 
     def dispatch(self, request: Request) -> Response:
         self._scope.deadline = min(self._scope.deadline, request.received + NEXT_REQUESTS_S)
@@ -48,7 +49,8 @@ class ConnectionRefusals:
         self._limits = msgspec.structs.replace(
             limits, buffered_bytes_max=16 * MIB, outbound_total_bytes_max=MIB
         )
-        self._read_first, self._stats = read_first, RemotingStats()
+        self._read_first = read_first
+        self._stats = RemotingStats()
         self._open: dict[int, Connection] = {}
         self._total = 0
         self._log_limit = LogLimit(LOG_EVERY_S)
@@ -57,7 +59,8 @@ class ConnectionRefusals:
         self, stream: trio.abc.Stream, peer: str, setting: str, outgoing: Outgoing
     ) -> None:
         """Log the refusal and answer requests with it for a moment; the caller closes `stream`."""
-        limit, setting = getattr(self._limits, setting), f"remoting.{setting}"
+        limit = getattr(self._limits, setting)
+        setting = f"remoting.{setting}"
         self._total += 1
         if self._log_limit.skipped_before(trio.current_time()) is not None:
             log.warning(
@@ -72,10 +75,17 @@ class ConnectionRefusals:
 
         scope = trio.move_on_at(trio.current_time() + FIRST_REQUEST_S)
         number = self._total
-        connection = self._open[number] = Connection(
-            number, stream, peer, _Refusing(remark, scope), self._limits, self._stats,
-            outgoing, partial(self._give_up, number),
-        )  # fmt: skip
+        connection = Connection(
+            number,
+            stream,
+            peer,
+            _Refusing(remark, scope),
+            self._limits,
+            self._stats,
+            outgoing,
+            partial(self._give_up, number),
+        )
+        self._open[number] = connection
         try:
             with scope:
                 await connection.run(self._read_first)

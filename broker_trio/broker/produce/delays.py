@@ -77,13 +77,13 @@ log = structlog.get_logger()
 PATH: Final = "config/delayOffset.json"
 PERSIST_INTERVAL_S: Final = 2.0
 POSSIBLE_LEVELS: Final = range(1, DELAY_LEVELS_MAX + 1)
-BATCH_MAX: Final = 256  # messages of a level that are delivered before other tasks run
-RETRY_S: Final = 0.1  # after a refused append
+BATCH_MAX: Final = 256  # So many messages of a level are delivered before other tasks run.
+RETRY_S: Final = 0.1  # A refused append is repeated after this time.
 _TOPIC_OF: Final = itemgetter(Entry._fields.index("topic"))
 _DELAY_NAME: Final = PROPERTY_DELAY.encode()
 _LEVEL_BY_TEXT: Final = {str(level): level for level in POSSIBLE_LEVELS}
-IDLE_S: Final = 3600.0  # longest sleep while nothing waits; an arrival wakes it
-LOOK_S: Final = 1.0  # longest sleep while messages wait, since the wall clock may jump
+IDLE_S: Final = 3600.0  # The task sleeps so long while nothing waits. An arrival wakes it.
+LOOK_S: Final = 1.0  # It sleeps at most so long while messages wait: the wall clock may jump.
 HALF_TOPICS: Final = frozenset({names.TRANS_HALF_TOPIC, names.TRANS_OP_HALF_TOPIC})
 TIMER_PROPERTIES: Final = (
     PROPERTY_TIMER_DELAY_SEC, PROPERTY_TIMER_DELAY_MS, PROPERTY_TIMER_DELIVER_MS,
@@ -98,7 +98,7 @@ class LevelProgress(NamedTuple):
     max_offset: int
 
 
-class _Step(NamedTuple):
+class _UnsavedOffset(NamedTuple):
     """A level's offset, and how far the commit log must be flushed before it may be saved."""
 
     physical_end: int
@@ -126,7 +126,7 @@ def to_schedule(
         topic=names.SCHEDULE_TOPIC,
         queue_id=level - 1,
         properties=checked(format_properties(properties)),
-        tags_code=0,  # the store puts the due time there: it knows the store timestamp
+        tags_code=0,  # The store puts the due time there, because it knows the store time.
     )
 
 
@@ -140,12 +140,14 @@ def from_schedule(data: bytes) -> Draft:
     properties = dict(message.properties)
     for name in TIMER_PROPERTIES:
         properties.pop(name, None)
-    return copy_of(message, *real_queue(properties), properties)
+    topic, queue_id = real_queue(properties)
+    return copy_of(message, topic, queue_id, properties)
 
 
 def real_queue(properties: dict[str, str]) -> tuple[str, int]:
     """Return the topic and queue for which a message waits. Raises `RemoteProtocolError`."""
-    topic, queue_id = properties.get(PROPERTY_REAL_TOPIC), properties.get(PROPERTY_REAL_QID)
+    topic = properties.get(PROPERTY_REAL_TOPIC)
+    queue_id = properties.get(PROPERTY_REAL_QID)
     if topic is None or queue_id is None or not queue_id.isdecimal() or len(queue_id) > 9:
         raise RemoteProtocolError("a delayed message without REAL_TOPIC and REAL_QID")
     if topic in HALF_TOPICS or topic in {names.SCHEDULE_TOPIC, names.TIMER_TOPIC}:
@@ -157,7 +159,7 @@ def real_queue(properties: dict[str, str]) -> tuple[str, int]:
     return topic, int(queue_id)
 
 
-def _level_delivered(entry: Entry) -> int:
+def _find_delivering_level(entry: Entry) -> int:
     """The delay level from which this record was delivered, or 0."""
     if _DELAY_NAME not in entry.properties:
         return 0
@@ -194,20 +196,23 @@ class Schedule:
         self.file = MetadataFile(disk, PATH, interval_s=PERSIST_INTERVAL_S)
         self.data_version = DataVersion()
         self.delivered = 0
-        self.passed = 0  # records that were skipped as undeliverable
+        self.passed = 0  # So many records were skipped as undeliverable.
         self.refused = 0
-        self._standing: set[int] = set()  # levels whose refused delivery has been logged
-        self._store, self._admission, self._clock, self._topics = store, admission, clock, topics
-        self._positions: dict[int, int] = {}
-        self._durable: dict[int, int] = {}
-        self._steps: deque[_Step] = deque()
-        self._rewound: tuple[int, int] | None = None  # the tail of the log that was last undone
+        self._stalled_levels: set[int] = set()  # A refused delivery of these levels was logged.
+        self._store = store
+        self._admission = admission
+        self._clock = clock
+        self._topics = topics
+        self._positions: dict[int, int] = {}  # Each level delivers this offset next.
+        self._durable: dict[int, int] = {}  # The deliveries before these offsets are on disk.
+        self._unsaved: deque[_UnsavedOffset] = deque()
+        self._rewound: range | None = None  # The deliveries in this tail of the log were undone.
         self._since: dict[int, WaitingSince] = {}
         for level in self.levels:
             self._waiting_since(level)
         self._wake = trio.Event()
         self._active = True
-        store.arrivals.append(self._arrived)
+        store.arrivals.append(self._note_arrivals)
 
     @property
     def levels(self) -> range:
@@ -222,12 +227,15 @@ class Schedule:
         delay_s = levels_s[level - 1] if level <= len(levels_s) else DELAY_LEVEL_S_MAX
         since = self._since.get(level)
         if since is None or since.delay_s != delay_s:
-            since = self._since[level] = WaitingSince(delay_s, self._clock.monotonic())
+            since = WaitingSince(delay_s, self._clock.monotonic())
+            self._since[level] = since
         return since
 
     def load(self, *, log_is_empty: bool) -> None:
         """Read the file. Raises `StoreCorrupt` (see table_file.py)."""
-        loaded = self.file.load(decode_delay_offsets_file, self._encode, log_is_empty=log_is_empty)
+        loaded = self.file.load(
+            decode_delay_offsets_file, self._encode_file, log_is_empty=log_is_empty
+        )
         if loaded is not None:
             self.data_version = loaded.data_version
             self._durable = {**dict.fromkeys(self.levels, 0), **loaded.offset_table}
@@ -235,16 +243,16 @@ class Schedule:
 
     # -- saving --------------------------------------------------------------------------------
 
-    def _encode(self) -> bytes:
-        self._settle()
+    def _encode_file(self) -> bytes:
+        self._mark_durable()
         self.data_version = self.data_version.next(self._clock.wall_ms())
         return encode_delay_offsets_file(self.data_version, self._durable)
 
-    def _settle(self) -> None:
+    def _mark_durable(self) -> None:
         """Mark as durable the offsets whose delivered messages are on disk by now."""
         flushed = self._store.log.flushed_offset
-        while self._steps and self._steps[0].physical_end <= flushed:
-            step = self._steps.popleft()
+        while self._unsaved and self._unsaved[0].physical_end <= flushed:
+            step = self._unsaved.popleft()
             self._durable[step.level] = step.offset
 
     def offsets(self) -> dict[int, int]:
@@ -252,8 +260,8 @@ class Schedule:
         return {level: self._positions.get(level, 0) for level in self.levels}
 
     def undelivered_from(self, *, durable: bool) -> dict[int, int]:
-        """The same, on a slave too. With `durable`, only deliveries that are on disk count."""
-        self._settle()
+        """Return `offsets`, on a slave too. With `durable`, only deliveries on disk count."""
+        self._mark_durable()
         known = self._positions if self._active and not durable else self._durable
         return {level: known.get(level, 0) for level in self.levels}
 
@@ -280,11 +288,13 @@ class Schedule:
     # -- pairs ---------------------------------------------------------------------------------
 
     def set_active(self, *, active: bool) -> None:
-        """Switch delivery on (master) or off (slave). It resumes at the durable offsets, so a
-        failover may repeat a message and never skips one."""
+        """Switch delivery on for a master, or off for a slave.
+
+        It resumes at the durable offsets, so a failover may repeat a message, but skips none.
+        """
         if active and not self._active:
-            self._settle()
-            self._steps.clear()
+            self._mark_durable()
+            self._unsaved.clear()
             self._rewound = None
             self._positions = dict(self._durable)
             self._wake.set()
@@ -292,15 +302,15 @@ class Schedule:
 
     def adopt(self, positions: dict[int, int], physical_end: int) -> None:
         """On a slave, take the offsets that the master had when its log ended at `physical_end`."""
-        self._settle()
+        self._mark_durable()
         self._rewound = None
-        self._steps = deque(step for step in self._steps if step.physical_end < physical_end)
-        self._steps.extend(
-            _Step(physical_end, level, offset)
+        self._unsaved = deque(step for step in self._unsaved if step.physical_end < physical_end)
+        self._unsaved.extend(
+            _UnsavedOffset(physical_end, level, offset)
             for level, offset in sorted(positions.items())
             if level in POSSIBLE_LEVELS
         )
-        self._settle()
+        self._mark_durable()
         self.file.touch()
 
     async def rewind(self, replica_log: ReplicaLog, physical_end: int) -> None:
@@ -308,11 +318,11 @@ class Schedule:
 
         Call this before the log is cut there. Raises `OSError` for a full disk, and `StoreFailed`.
         """
-        self._steps = deque(step for step in self._steps if step.physical_end <= physical_end)
-        tail = (physical_end, self._store.log.max_offset)
+        self._unsaved = deque(step for step in self._unsaved if step.physical_end <= physical_end)
+        tail = range(physical_end, self._store.log.max_offset)
         # A cut that fails is tried again, and its tail must not be counted twice.
-        if tail[0] < tail[1] and tail != self._rewound and any(self._durable.values()):
-            await self._rewind_over(replica_log, *tail)
+        if tail and tail != self._rewound and any(self._durable.values()):
+            await self._rewind_over(replica_log, tail.start, tail.stop)
             self._rewound = tail
         self._positions = dict(self._durable)
         if tail == self._rewound:
@@ -321,21 +331,21 @@ class Schedule:
     async def _rewind_over(self, replica_log: ReplicaLog, begin: int, end: int) -> None:
         lost = Counter[int]()
         scan = await replica_log.scan_from(
-            begin, lambda entries: lost.update(map(_level_delivered, entries))
+            begin, lambda entries: lost.update(map(_find_delivering_level, entries))
         )
-        unreadable = max(0, end - scan.end) // RECORD_SIZE_MIN  # each could be a delivery
+        unreadable = max(0, end - scan.end) // RECORD_SIZE_MIN  # Each could be a delivery.
         end_of = replica_log.ends_before(begin)
         for level in self.levels:
             before = self._durable.get(level, 0)
-            after = await self._back_over(level, before, lost[level] + unreadable)
+            after = await self._step_back(level, before, lost[level] + unreadable)
             after = min(after, end_of(names.SCHEDULE_TOPIC, level - 1))
             if after < before:
                 log.warning("schedule.rewound", delay_level=level, before=before, after=after)
                 self._durable[level] = after
                 self.file.touch()
 
-    async def _back_over(self, level: int, offset: int, deliveries: int) -> int:
-        """The level's offset so many deliveries earlier. Records that were skipped do not count."""
+    async def _step_back(self, level: int, offset: int, deliveries: int) -> int:
+        """Return the level's offset so many deliveries earlier. Skipped records do not count."""
         if not deliveries:
             return offset
         queues = self._store.queues
@@ -343,11 +353,12 @@ class Schedule:
         offset = min(offset, queues.max_offset(names.SCHEDULE_TOPIC, level - 1))
         while deliveries and offset > low:
             offset -= 1
-            deliveries -= await self._is_deliverable(level, offset)
+            if await self._is_deliverable(level, offset):
+                deliveries -= 1
         return offset
 
     async def _is_deliverable(self, level: int, offset: int) -> bool:
-        (unit,) = await self._units(level, offset, 1)
+        (unit,) = await self._read_units(level, offset, 1)
         data = None if unit is None else await self._store.reader.record_at(unit.physical_offset)
         if unit is None or data is None:
             return False
@@ -364,7 +375,7 @@ class Schedule:
         """Look for due messages now, because the wall clock was set."""
         self._wake.set()
 
-    def _arrived(self, entries: list[Entry]) -> None:
+    def _note_arrivals(self, entries: list[Entry]) -> None:
         if names.SCHEDULE_TOPIC in map(_TOPIC_OF, entries):
             now = self._clock.monotonic()
             for entry in entries:
@@ -378,38 +389,40 @@ class Schedule:
         while True:
             self._wake = trio.Event()
             pause = IDLE_S
-            for level in self.levels if self._active else ():
-                pause = min(pause, await self._deliver_level(level))
-            if self._steps:
+            if self._active:
+                for level in self.levels:
+                    pause = min(pause, await self._deliver_level(level))
+            if self._unsaved:
                 pause = min(pause, LOOK_S)
-                if self._steps[0].physical_end <= self._store.log.flushed_offset:
+                if self._unsaved[0].physical_end <= self._store.log.flushed_offset:
                     self.file.touch()
-                    self._settle()
+                    self._mark_durable()
             with trio.move_on_after(pause):
                 await self._wake.wait()
 
     async def _deliver_level(self, level: int) -> float:
         """Deliver up to `BATCH_MAX` due messages; return the seconds until the next check."""
-        begin = offset = self._clamped(level)
+        begin = self._clamp_offset(level)
+        offset = begin
         end = self._store.queues.max_offset(names.SCHEDULE_TOPIC, level - 1)
         if begin == end:
             return IDLE_S
         pause = 0.0
         await self._store.cancellations.catch_up()
-        for unit in await self._units(level, begin, min(end - begin, BATCH_MAX)):
+        for unit in await self._read_units(level, begin, min(end - begin, BATCH_MAX)):
             pause = await self._deliver_one(level, offset, unit)
             if pause > 0:
                 break
             offset += 1
-        if offset > begin and self._active:  # a former master's log may have been cut meanwhile
+        if offset > begin and self._active:  # A former master's log may have been cut meanwhile.
             self._store.write_out()
             self._positions[level] = offset
-            self._steps.append(_Step(self._store.log.max_offset, level, offset))
+            self._unsaved.append(_UnsavedOffset(self._store.log.max_offset, level, offset))
             self.file.touch()
             await trio.lowlevel.checkpoint()
         return min(pause, LOOK_S)
 
-    async def _units(self, level: int, begin: int, count: int) -> list[Unit | None]:
+    async def _read_units(self, level: int, begin: int, count: int) -> list[Unit | None]:
         """Read at least one consume-queue unit from `begin`; None stands for an unreadable one."""
         queue = self._store.queues.get(names.SCHEDULE_TOPIC, level - 1)
         if queue is None:
@@ -425,17 +438,17 @@ class Schedule:
     async def _deliver_one(self, level: int, offset: int, unit: Unit | None) -> float:
         """Return 0 once the message is delivered or skipped, else seconds until the next try."""
         if unit is None:
-            return self._pass(level, offset, "no unit in the queue")
+            return self._skip_record(level, offset, "no unit in the queue")
         latest_s = self._waiting_since(level).due_by(offset) - self._clock.monotonic()
         wait_s = min((unit.tags_code - self._clock.wall_ms()) / 1000, latest_s)
         cancellations = self._store.cancellations
         if wait_s > 0 and unit.physical_offset >= cancellations.newest:
             return wait_s
         if self._store.bound <= unit.physical_offset < self._store.log.max_offset:
-            return RETRY_S  # a previous master confirmed it, and it is not visible here yet
+            return RETRY_S  # A previous master confirmed it, and it is not visible here yet.
         data = await self._store.reader.record_at(unit.physical_offset)
         if data is None:
-            return self._pass(level, offset, "no readable record")
+            return self._skip_record(level, offset, "no readable record")
         try:
             draft = from_schedule(data)
             if cancellations.covers(draft.topic, unit.physical_offset):
@@ -446,19 +459,19 @@ class Schedule:
             with self._store.retention.reserve(unit.physical_offset):
                 self._admission.admit(None, 1, len(draft.body)).append(draft)
         except (RemoteProtocolError, LocalProtocolError) as error:
-            return self._pass(level, offset, str(error))
+            return self._skip_record(level, offset, str(error))
         except Refused as refusal:
-            return self._stall(level, offset, refusal)
+            return self._report_stall(level, offset, refusal)
         self.delivered += 1
-        if level in self._standing:
-            self._standing.remove(level)
+        if level in self._stalled_levels:
+            self._stalled_levels.remove(level)
             log.info("schedule.goes_on", delay_level=level, offset=offset)
         return 0.0
 
-    def _stall(self, level: int, offset: int, refusal: Refused) -> float:
+    def _report_stall(self, level: int, offset: int, refusal: Refused) -> float:
         self.refused += 1
-        if level not in self._standing:
-            self._standing.add(level)
+        if level not in self._stalled_levels:
+            self._stalled_levels.add(level)
             log.warning("schedule.stands", delay_level=level, offset=offset, reason=refusal.remark)
         return RETRY_S
 
@@ -469,12 +482,12 @@ class Schedule:
         except Refused as refusal:
             log.warning("schedule.unreadable", topic=draft.topic, reason=refusal.remark)
 
-    def _pass(self, level: int, offset: int, problem: str) -> float:
+    def _skip_record(self, level: int, offset: int, problem: str) -> float:
         self.passed += 1
         log.warning("schedule.passed", delay_level=level, offset=offset, problem=problem)
         return 0.0
 
-    def _clamped(self, level: int) -> int:
+    def _clamp_offset(self, level: int) -> int:
         offset = self._positions.get(level, 0)
         queues = self._store.queues
         low = queues.min_offset(names.SCHEDULE_TOPIC, level - 1)
@@ -490,7 +503,7 @@ class Schedule:
                 max=high,
             )
             self._positions[level] = clamped
-            self._steps = deque(one for one in self._steps if one.level != level)
+            self._unsaved = deque(one for one in self._unsaved if one.level != level)
             self._durable[level] = min(self._durable.get(level, 0), clamped)
             self.file.touch()
         return clamped

@@ -20,8 +20,8 @@ from broker_trio.model.errors import Refused
 from broker_trio.remoting.dispatch import Throttled
 from broker_trio.runtime.seams import Clock, Entropy
 
-DELAY_S: Final = (0.1, 0.9)  # three attempts fit into the 3 s of a Java producer
-BUCKETS_MAX: Final = 100_000  # of one quota: twice the default of topics; then all begin again
+DELAY_S: Final = (0.1, 0.9)  # Three attempts fit into the 3 s of a Java producer.
+BUCKETS_MAX: Final = 100_000  # With so many buckets, a quota drops all and begins again.
 
 
 class Bucket(msgspec.Struct, gc=False):
@@ -30,7 +30,7 @@ class Bucket(msgspec.Struct, gc=False):
     rate: int
     tokens: float
     filled_at: float
-    refused: int = 0  # sends
+    refused: int = 0  # It counts the refused sends.
 
 
 @final
@@ -38,8 +38,10 @@ class Quota:
     """One setting of `[quotas]`, with a bucket for each name that has sent."""
 
     def __init__(self, setting: str, rates: dict[str, int]) -> None:
-        self.setting, self._rates = setting, rates
-        self.scope, self.unit, *_ = setting.split("_")
+        """`setting` has the form SCOPE_UNIT_per_s, such as topic_bytes_per_s."""
+        self.setting = setting
+        self._rates = rates
+        self.scope, self.unit = setting.removesuffix("_per_s").split("_")
         self.buckets: dict[str, Bucket] = {}
 
     def bucket(self, name: str, now: float) -> Bucket | None:
@@ -51,7 +53,8 @@ class Quota:
                 return None
             if len(self.buckets) >= BUCKETS_MAX:
                 self.buckets.clear()
-            bucket = self.buckets[name] = Bucket(rate, rate, now)
+            bucket = Bucket(rate=rate, tokens=rate, filled_at=now)
+            self.buckets[name] = bucket
         bucket.tokens = min(bucket.rate, bucket.tokens + (now - bucket.filled_at) * bucket.rate)
         bucket.filled_at = now
         return bucket
@@ -62,30 +65,33 @@ class Quotas:
     """All quotas of one broker; `active` are those that are set."""
 
     def __init__(self, config: QuotasSection, clock: Clock, entropy: Entropy) -> None:
-        self._clock, self._entropy = clock, entropy
+        self._clock = clock
+        self._entropy = entropy
         settings = msgspec.structs.asdict(config).items()
         self.active = [Quota(setting, rates) for setting, rates in settings if rates]
 
     def check(self, account: str, topic: str, count: int, size: int, refusals: int) -> None:
         """Raise `Refused` unless the last of `count` sends of `size` bytes would find a token."""
-        for quota, name, bucket in self._buckets(account, topic):
-            if bucket.tokens < 1 + (count - 1) * (size if quota.unit == "bytes" else 1):
+        for quota, name, bucket in self._find_buckets(account, topic):
+            cost_of_one = size if quota.unit == "bytes" else 1
+            if bucket.tokens < 1 + (count - 1) * cost_of_one:
                 bucket.refused += refusals
-                raise self._refusal(quota, name, bucket)
+                raise self._build_refusal(quota, name, bucket)
 
     def charge(self, account: str, topic: str, count: int, size: int) -> None:
         """Take the tokens for `count` stored messages with `size` bytes in all."""
-        for quota, _, bucket in self._buckets(account, topic):
+        for quota, _, bucket in self._find_buckets(account, topic):
             bucket.tokens -= size if quota.unit == "bytes" else count
 
-    def _buckets(self, account: str, topic: str) -> Iterator[tuple[Quota, str, Bucket]]:
+    def _find_buckets(self, account: str, topic: str) -> Iterator[tuple[Quota, str, Bucket]]:
         now = self._clock.monotonic()
         for quota in self.active:
             name = account if quota.scope == "account" else topic
-            if (bucket := quota.bucket(name, now)) is not None:
+            bucket = quota.bucket(name, now)
+            if bucket is not None:
                 yield quota, name, bucket
 
-    def _refusal(self, quota: Quota, name: str, bucket: Bucket) -> Refused:
+    def _build_refusal(self, quota: Quota, name: str, bucket: Bucket) -> Refused:
         remark = (
             f"[QUOTA]{quota.scope} {name} is beyond its {bucket.rate} {quota.unit} a second on "
             f"this broker (quotas.{quota.setting}): send more slowly, or raise that setting"

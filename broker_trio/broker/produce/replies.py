@@ -18,7 +18,7 @@ from broker_trio.broker.consume.sessions import CLIENT_ID_MAX, Sessions
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.properties import checked
-from broker_trio.broker.produce.send import KEPT_FLAGS
+from broker_trio.broker.produce.send import IPV6_HOST_BYTES, KEPT_FLAGS
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.hosts import encode_host, message_id
@@ -47,9 +47,9 @@ from broker_trio.wire.records.properties import format_properties, parse_propert
 from broker_trio.wire.records.record import dispatch_tags_code
 
 PUSH_S: Final = 10.0
-REQUESTER_BYTES_MAX: Final = 16 << 20  # of replies that one requester has not confirmed yet
-PUSHING_BYTES_MAX: Final = 128 << 20  # the same for all requesters
-NAME_MAX: Final = 255  # a requester would close its connection at an oversized header
+REQUESTER_BYTES_MAX: Final = 16 << 20  # One requester may leave so many bytes unconfirmed.
+PUSHING_BYTES_MAX: Final = 128 << 20  # This limits the same for all requesters together.
+NAME_MAX: Final = 255  # A requester would close its connection at an oversized header.
 RESULTS: Final = ("delivered", "no_requester", "unconfirmed")
 
 
@@ -67,10 +67,14 @@ class ReplyRelay:
         address: str,
     ) -> None:
         self.counts = dict.fromkeys(RESULTS, 0)
-        self._sessions, self._admission, self._stats = sessions, admission, stats
-        self._clock, self._config, self._address = clock, config, address
+        self._sessions = sessions
+        self._admission = admission
+        self._stats = stats
+        self._clock = clock
+        self._config = config
+        self._address = address
         self._host = encode_host(address)
-        self._pushing: Counter[int] = Counter()  # bytes, by the requester's session id
+        self._pushing: Counter[int] = Counter()  # It counts bytes by the requester's session id.
         self._pushing_total = 0
 
     def routes(self) -> tuple[Route[SendMessageRequestHeader], ...]:
@@ -80,29 +84,30 @@ class ReplyRelay:
         }
         note = "forwarded to the requester as 326; stored only in the cluster's reply topic"
         return tuple(
-            Route(code, kind, self._handle, send_reply, "local", note=note, processor="reply")
+            Route(code, kind, self._handle_reply, send_reply, "local", note=note, processor="reply")
             for code, kind in kinds.items()
         )
 
-    def _handle(self, request: Request, header: SendMessageRequestHeader) -> Later:
-        size, limit = len(request.command.body), self._config.store.message_size_max
+    def _handle_reply(self, request: Request, header: SendMessageRequestHeader) -> Later:
+        size = len(request.command.body)
+        limit = self._config.store.message_size_max
         if size > limit:
             remark = f"the body has {size} bytes, limit {limit} (store.message_size_max)"
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
         properties = parse_properties(header.properties or "")
         properties[PROPERTY_MSG_REGION] = self._config.region_id
         properties[PROPERTY_TRACE_ON] = str(self._config.trace_on).lower()
-        properties.pop(PROPERTY_CRC32, None)  # recovery would take a wrong one for damage
+        properties.pop(PROPERTY_CRC32, None)  # Recovery would take a wrong one for damage.
         raw = format_properties(properties)
         checked(raw)
         client_id = properties.get(PROPERTY_REPLY_TO_CLIENT)
         if client_id is None:
             remark = f"the reply has no property {PROPERTY_REPLY_TO_CLIENT}: copy the request's"
             raise Refused(ResponseCode.SYSTEM_ERROR, remark)
-        answer = self._store_copy(request, header, raw)
+        response = self._store_copy(request, header, raw)
         requester = self._sessions.producer_session(client_id)
         if requester is None:
-            raise self._failure("no_requester", client_id, "is not connected to this broker")
+            raise self._count_failure("no_requester", client_id, "is not connected to this broker")
         now_ms = self._clock.wall_ms()
         properties[PROPERTY_PUSH_REPLY_TIME] = str(now_ms)
         push = ReplyMessageRequestHeader(
@@ -122,10 +127,10 @@ class ReplyRelay:
         )
         code = RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT
         command = Command(code, ext=to_ext(push), body=request.command.body)
-        return partial(self._push, requester, client_id, command, answer)
+        return partial(self._push_reply, requester, client_id, command, response)
 
-    async def _push(
-        self, requester: Session, client_id: str, command: Command, answer: Response
+    async def _push_reply(
+        self, requester: Session, client_id: str, command: Command, response: Response
     ) -> Response:
         size = len(command.body) + sum(len(str(value)) for value in command.ext.values())
         own = self._pushing[requester.id]
@@ -142,13 +147,15 @@ class ReplyRelay:
                 confirmed = await requester.call(command)
         except (trio.TooSlowError, trio.ClosedResourceError) as error:
             why = f"disconnected, or did not respond within {PUSH_S:g} s"
-            raise self._failure("unconfirmed", client_id, why) from error
+            raise self._count_failure("unconfirmed", client_id, why) from error
         finally:
             self._note_pushing(requester, -size)
         if confirmed.code != ResponseCode.SUCCESS:
-            raise self._failure("unconfirmed", client_id, f"responded with code {confirmed.code}")
+            raise self._count_failure(
+                "unconfirmed", client_id, f"responded with code {confirmed.code}"
+            )
         self.counts["delivered"] += 1
-        return answer
+        return response
 
     def _note_pushing(self, requester: Session, size: int) -> None:
         self._pushing_total += size
@@ -156,7 +163,7 @@ class ReplyRelay:
         if not self._pushing[requester.id]:
             del self._pushing[requester.id]
 
-    def _failure(self, result: str, client_id: str, why: str) -> Refused:
+    def _count_failure(self, result: str, client_id: str, why: str) -> Refused:
         """With SYSTEM_ERROR a Java replier tries another broker, which may know the requester."""
         self.counts[result] += 1
         remark = f"{NOT_PUSHED} failed: the requester {client_id[:CLIENT_ID_MAX]!r} {why}"
@@ -165,28 +172,39 @@ class ReplyRelay:
     def _store_copy(
         self, request: Request, header: SendMessageRequestHeader, raw: bytes
     ) -> Response:
-        """Store the reply if that is possible now, and return the answer for the replier."""
-        topic, body = reply_topic(self._config.cluster_name), request.command.body
+        """Store the reply if that is possible now, and return the response for the replier."""
+        topic = reply_topic(self._config.cluster_name)
+        body = request.command.body
         if header.topic != topic or not body:
-            return self._answer()
-        born_host, flags = encode_host(request.session.peer_address), header.sys_flag & KEPT_FLAGS
-        flags |= SysFlag.BORNHOST_V6 if len(born_host) == 20 else 0
-        flags |= SysFlag.STOREHOST_V6 if len(self._host) == 20 else 0
-        code = dispatch_tags_code(topic, raw, 0)
+            return self._build_response()
+        born_host = encode_host(request.session.peer_address)
+        flags = header.sys_flag & KEPT_FLAGS
+        flags |= SysFlag.BORNHOST_V6 if len(born_host) == IPV6_HOST_BYTES else 0
+        flags |= SysFlag.STOREHOST_V6 if len(self._host) == IPV6_HOST_BYTES else 0
         draft = Draft(
-            topic, 0, body, raw, header.flag, flags, header.born_timestamp, born_host, code
+            topic=topic,
+            queue_id=0,
+            body=body,
+            properties=raw,
+            flag=header.flag,
+            sys_flag=flags,
+            born_timestamp_ms=header.born_timestamp,
+            born_host=born_host,
+            tags_code=dispatch_tags_code(topic, raw, 0),
         )
         try:
             appended = self._admission.admit(None, 1, len(body), 0).append(draft)
         except Refused:
-            return self._answer()
+            return self._build_response()
         for counted in (self._stats.topic(topic), self._stats.totals):
             counted.puts += 1
             counted.put_bytes += appended.size
-        return self._answer(message_id(self._host, appended.physical_offset), appended.queue_offset)
+        return self._build_response(
+            message_id(self._host, appended.physical_offset), appended.queue_offset
+        )
 
-    def _answer(self, stored_as: str = "0", queue_offset: int = 0) -> Response:
-        """Clients need all fields of a send's answer. The id "0" says that there is no copy."""
+    def _build_response(self, stored_as: str = "0", queue_offset: int = 0) -> Response:
+        """Clients need all fields of a send's response. The id "0" says that there is no copy."""
         header = SendMessageResponseHeader(
             msg_id=stored_as,
             queue_id=0,

@@ -9,10 +9,17 @@ plus a 64th of it. Messages older than this process count as having arrived at i
 """
 
 from collections import deque
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 SPREAD: Final = 1 / 64  # of a level's delay
 MARKS_MAX: Final = 256
+
+
+class _ArrivalMark(NamedTuple):
+    """The messages from this offset to the next mark arrived at about this time."""
+
+    offset: int
+    time: float
 
 
 @final
@@ -23,22 +30,22 @@ class WaitingSince:
         self.delay_s = delay_s
         self._spread_s = delay_s * SPREAD
         self._within_s = delay_s + self._spread_s
-        self._marks = deque([(0, now)])
+        self._marks = deque([_ArrivalMark(0, now)])
 
     def came(self, offset: int, now: float) -> None:
         """Record the arrival of a message. Offsets ascend unless the commit log was truncated."""
         marks = self._marks
-        while marks and marks[-1][0] >= offset:
+        while marks and marks[-1].offset >= offset:
             marks.pop()
-        if not marks or now > marks[-1][1] + self._spread_s:
-            marks.append((offset, now))
-            if len(marks) > MARKS_MAX:  # delivery has stopped, so merge the two oldest marks
-                first, _ = marks.popleft()
-                marks[0] = (first, marks[0][1])
+        if not marks or now > marks[-1].time + self._spread_s:
+            marks.append(_ArrivalMark(offset, now))
+            if len(marks) > MARKS_MAX:  # Delivery has stopped, so merge the two oldest marks.
+                oldest = marks.popleft()
+                marks[0] = _ArrivalMark(oldest.offset, marks[0].time)
 
     def due_by(self, offset: int) -> float:
         """Return the latest due time of a message, and drop the marks of earlier offsets."""
         marks = self._marks
-        while len(marks) > 1 and marks[1][0] <= offset:
+        while len(marks) > 1 and marks[1].offset <= offset:
             marks.popleft()
-        return marks[0][1] + self._within_s
+        return marks[0].time + self._within_s
