@@ -41,6 +41,7 @@ from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.consume.topic_starts import TopicStarts
 from broker_trio.broker.consume.unread import UnreadFinder
+from broker_trio.broker.lite.parents import LiteParents
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.metrics.history import HistoryRecorder
 from broker_trio.broker.metrics.message_ages import Ages
@@ -190,6 +191,13 @@ class BrokerParts:
         self.pending = PendingWork(self.store, self.admission, clock)
         self.pending.join(DelayedWork(self.schedule, self.store))
         self.pending.join(self.timers)
+        self.lite_parents = LiteParents(
+            self.store,
+            self.admission,
+            self.role,
+            self.topics,
+            config.topics.lite_expiration_minutes_min,
+        )
         self.sessions = Sessions(self.topics, self.groups, clock)
         self.locks = Locks(clock)
         self.locks.is_member = self.sessions.is_member
@@ -416,6 +424,7 @@ class BrokerParts:
                 self.identity,
                 self.pending,
                 self.role,
+                self.lite_parents,
             ),
             GroupAdmin(groups, topics, offsets, stats, self.registrar),
             OffsetAdmin(
@@ -470,6 +479,7 @@ class BrokerParts:
         self.topics.create_system_topics(config.cluster_name, config.broker_name)
         held = [topic for topic in queues.topics() if is_lost or not queues.is_left_over(topic)]
         self.topics.restore({topic: _queue_count(queues.queues_of(topic)) for topic in held})
+        self.lite_parents.start_index()
         self.groups.bring_topics(self.topics.ensure_retry)
         self.offsets.clamp(self.store.queues.max_offset)
         self.returned.load()
@@ -559,6 +569,8 @@ class BrokerParts:
             self.peer_starts.run,
             self.schedule.run,
             self.timers.run,
+            self.send.lite_queue.run,
+            self.lite_parents.run,
             self.sessions.run,
             self.held.run,
             self.pop.run,

@@ -46,6 +46,7 @@ class TopicsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     topics_max: int = 50_000  # topics on this broker
     groups_max: int = 50_000  # consumer groups on this broker
     queues_per_topic_max: int = 4_096  # queues of one topic on this broker
+    lite_expiration_minutes_min: Since09[int] = 15  # no lite topic expires sooner, as at Apache
 
 
 class TransactionsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -79,6 +79,14 @@ def lite_position(message: MessageExt) -> tuple[str, int] | None:
     return (name, int(offset)) if parent == message.topic else None
 
 
+def without_lite_position(properties: dict[str, str]) -> dict[str, str]:
+    """The properties of a copy, which must not claim its original's place in a lite topic."""
+    if not properties.get(PROPERTY_INNER_MULTI_DISPATCH, "").startswith(LITE_QUEUE_PREFIX):
+        return properties
+    inner = (PROPERTY_INNER_MULTI_DISPATCH, PROPERTY_INNER_MULTI_QUEUE_OFFSET)
+    return {name: value for name, value in properties.items() if name not in inner}
+
+
 def is_lite_parent(config: TopicConfig) -> bool:
     return config.attributes.get("message.type") == LITE_TYPE
 

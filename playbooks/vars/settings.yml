@@ -136,6 +136,7 @@ known_settings:
       auto_create_topic_enable: {}
       default_topic_queue_nums: {}
       groups_max: {}
+      lite_expiration_minutes_min: {}
       queues_per_topic_max: {}
       topics_max: {}
     trace_on: {}
@@ -233,6 +234,7 @@ settings_since:
     store.when_disk_full: '0.9'
     timers: '0.7'
     tls: '0.7'
+    topics.lite_expiration_minutes_min: '0.9'
     transactions: '0.7'
   nameserver:
     auth: '0.7'

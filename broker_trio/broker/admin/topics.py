@@ -13,6 +13,7 @@ from broker_trio.broker.admin.attributes import OF_TOPICS, merged_attributes, pa
 from broker_trio.broker.admin.changes import DELETIONS_MAX, kept, names_to_delete, told
 from broker_trio.broker.admin.whole import whole
 from broker_trio.broker.consume.sessions import Sessions
+from broker_trio.broker.lite.parents import LiteParents
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pending.register import PendingWork
 from broker_trio.broker.registrar import BrokerIdentity, Registrar
@@ -80,7 +81,9 @@ class TopicAdmin:
         identity: BrokerIdentity,
         pending: PendingWork,
         role: BrokerRole,
+        lite_parents: LiteParents,
     ) -> None:
+        self._lite_parents = lite_parents
         self._role = role
         self._store, self._topics, self._groups = store, topics, groups
         self._offsets, self._sessions, self._stats = offsets, sessions, stats
@@ -204,6 +207,7 @@ class TopicAdmin:
     async def _delete(self, deleted: str) -> None:
         for topic in [deleted, *self._pop_retry_topics(deleted)]:
             had_work = self._pending.cancel(topic)
+            had_work |= self._lite_parents.delete_lite_topics(topic)
             self._topics.delete(topic)
             self._offsets.delete_topic(topic)
             self._stats.forget_topic(topic)

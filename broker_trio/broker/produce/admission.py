@@ -20,6 +20,7 @@ from broker_trio.broker.role import BrokerRole
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.histogram import MESSAGE_BYTES
+from broker_trio.model.lite import is_lite_parent
 from broker_trio.model.names import is_retry
 from broker_trio.model.topic import TopicConfig
 from broker_trio.store.log.appender import Appender
@@ -33,7 +34,8 @@ class SendTarget:
     """The facts about a topic that sends need, cached until the topic changes."""
 
     __slots__ = (
-        "config", "is_ordered", "is_retry", "needs_keys", "queue_id_max", "stats", "write_queues",
+        "config", "is_lite_parent", "is_ordered", "is_retry", "needs_keys", "queue_id_max",
+        "stats", "write_queues",
     )  # fmt: skip
 
     def __init__(self, config: TopicConfig, stats: TopicStats) -> None:
@@ -43,6 +45,7 @@ class SendTarget:
         self.queue_id_max = max(config.write_queue_nums, config.read_queue_nums)
         self.is_ordered = config.order
         self.is_retry = is_retry(config.topic_name)
+        self.is_lite_parent = is_lite_parent(config)
         self.needs_keys = config.attributes.get("cleanup.policy") == "COMPACTION"
 
 

@@ -47,6 +47,7 @@ from broker_trio.model import names
 from broker_trio.model.errors import LocalProtocolError, Refused, RemoteProtocolError
 from broker_trio.model.hashes import tags_code
 from broker_trio.model.hosts import encode_host
+from broker_trio.model.lite import without_lite_position
 from broker_trio.model.message import (
     DELAY_LEVEL_S_MAX,
     DELAY_LEVELS_MAX,
@@ -176,7 +177,7 @@ def copy_of(message: MessageExt, topic: str, queue_id: int, properties: dict[str
         topic=topic,
         queue_id=queue_id,
         body=message.stored_body,
-        properties=format_properties(properties),
+        properties=format_properties(without_lite_position(properties)),
         flag=message.flag,
         sys_flag=message.sys_flag,
         born_timestamp_ms=message.born_timestamp_ms,

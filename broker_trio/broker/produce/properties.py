@@ -21,23 +21,31 @@ import msgspec
 
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.message import DELAY_LEVELS_MAX, OUR_PREFER_TIMER, PROPERTIES_SIZE_MAX
+from broker_trio.model.lite import without_lite_position
+from broker_trio.model.message import (
+    DELAY_LEVELS_MAX,
+    OUR_PREFER_TIMER,
+    PROPERTIES_SIZE_MAX,
+    PROPERTY_LITE_TOPIC,
+)
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.runtime.seams import Entropy
-from broker_trio.wire.records.properties import parse_properties, tags_code_of
+from broker_trio.wire.records.properties import find_property, parse_properties, tags_code_of
 from broker_trio.wire.sends.plain import PlainProperties, is_plain_batch, plain_properties
 
 TRANSIENT_PREFIX: Final = "__RMQ.TRANSIENT."
 TIMER_NAMES: Final = frozenset({"TIMER_DELAY_SEC", "TIMER_DELAY_MS", "TIMER_DELIVER_MS"})
 NO_DELAYED_HALF: Final = "a transactional message takes no delay and no timer"
-NEVER_STORED: Final = frozenset({"POP_CK", "__CRC32#"})
+NEVER_STORED: Final = frozenset({"POP_CK", "__CRC32#", "INNER_MULTI_QUEUE_OFFSET"})
 ADDED_NAMES: Final = ("MSG_REGION", "TRACE_ON", "CLUSTER")
 """The broker adds these properties to every message, and drops a sender's values for them."""
 
-NOTICED: Final = (
+LITE_TOPIC_NAME: Final = PROPERTY_LITE_TOPIC.encode()
+NOTICED_IN_PARENT: Final = (
     b"DELAY\x01", b"TIMER_DEL", b"TRAN_MSG\x01", b"POP_CK\x01", b"INNER_", b"MSG_REGION\x01",
     b"TRACE_ON\x01", b"CLUSTER\x01", TRANSIENT_PREFIX.encode(), b"__CRC32#",
 )  # fmt: skip
+NOTICED: Final = (*NOTICED_IN_PARENT, LITE_TOPIC_NAME + b"\x01")
 """Properties are not plain if one of their pairs begins like this."""
 _KEYS: Final = b"\x02KEYS\x01"
 _KEY_NAME: Final = b"UNIQ_KEY\x01"
@@ -55,6 +63,7 @@ class Scanned(msgspec.Struct, gc=False):
     diverted_to: str = ""  # A half message or a timer waits in this system topic.
     wait: bool = True
     delay_level: int = 0
+    lite_topic: str = ""  # It is the value of __LITE_TOPIC, which is not checked yet.
     refusal: Refused | None = None
     pairs: dict[str, str] | None = None  # These are the sender's pairs, if the scan parsed them.
 
@@ -99,6 +108,16 @@ class Scanner:
             self._cache_shape(without_key, scanned)
         return scanned
 
+    def scan_for_parent(self, raw: bytes) -> Scanned:
+        """The same for a parent of lite topics, where `__LITE_TOPIC` is too common for a parse."""
+        plain = plain_properties((raw,), NOTICED_IN_PARENT, self._suffix)
+        if plain is None:
+            return self.scan(raw)
+        has_keys = _KEYS in b"\x02" + raw
+        scanned = Scanned(plain.stored[0], plain.tags_codes[0], plain.uniq_keys[0], has_keys)
+        scanned.lite_topic = (find_property(raw, LITE_TOPIC_NAME) or b"").decode("utf-8", "replace")
+        return scanned
+
     def scan_run(self, raws: Sequence[bytes]) -> PlainProperties | None:
         """Scan the properties of a burst. Return None unless all of them are plain."""
         return plain_properties(raws, NOTICED, self._suffix)
@@ -114,7 +133,7 @@ class Scanner:
         return scanned.pairs | self._added_pairs
 
     def _cache_shape(self, without_key: bytes, scanned: Scanned) -> None:
-        if len(without_key) > SHAPE_BYTES_MAX:
+        if len(without_key) > SHAPE_BYTES_MAX or scanned.lite_topic:
             return
         before, key, after = scanned.stored.partition(scanned.uniq_key)
         if not key or key in after or scanned.refusal is not None:
@@ -126,8 +145,8 @@ class Scanner:
         )
 
     def _scan_by_parsing(self, raw: bytes) -> Scanned:
-        pairs = parse_properties(raw)
-        scanned = Scanned(pairs=pairs)
+        pairs = without_lite_position(parse_properties(raw))  # Only a master assigns one.
+        scanned = Scanned(pairs=pairs, lite_topic=pairs.get(PROPERTY_LITE_TOPIC, ""))
         scanned.wait = pairs.get("WAIT", "true").lower() != "false"
         if OUR_PREFER_TIMER in pairs:
             pairs.pop("DELAY", None)

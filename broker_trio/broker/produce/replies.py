@@ -22,6 +22,7 @@ from broker_trio.broker.produce.send import IPV6_HOST_BYTES, KEPT_FLAGS
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.hosts import encode_host, message_id
+from broker_trio.model.lite import without_lite_position
 from broker_trio.model.message import (
     PROPERTY_CRC32,
     PROPERTY_MSG_REGION,
@@ -98,7 +99,7 @@ class ReplyRelay:
         properties[PROPERTY_MSG_REGION] = self._config.region_id
         properties[PROPERTY_TRACE_ON] = str(self._config.trace_on).lower()
         properties.pop(PROPERTY_CRC32, None)  # Recovery would take a wrong one for damage.
-        raw = format_properties(properties)
+        raw = format_properties(without_lite_position(properties))
         checked(raw)
         client_id = properties.get(PROPERTY_REPLY_TO_CLIENT)
         if client_id is None:
@@ -119,7 +120,7 @@ class ReplyRelay:
             sys_flag=header.sys_flag,
             born_timestamp=header.born_timestamp,
             flag=header.flag,
-            properties=format_properties(properties).decode(),
+            properties=format_properties(without_lite_position(properties)).decode(),
             reconsume_times=header.reconsume_times,
             born_host=request.session.peer_address,
             store_host=self._address,

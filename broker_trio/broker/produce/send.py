@@ -3,7 +3,7 @@
 The order of the checks decides which refusal a client gets. Facts about the topic are cached in a
 `SendTarget`, so a send to a known topic costs one dict look-up. A *plain* message has no property
 that the broker acts on, and is stored as it was sent. The others are rewritten (delays, retries),
-or diverted to a system topic (timers, transactions).
+diverted to a system topic (timers, transactions), or given a lite offset (`lite_sends.py`).
 
 Single sends, batches and bursts (`burst.py`) share `Admission` and `SendReceipts`.
 """
@@ -19,6 +19,7 @@ from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.produce.admission import Admission, SendTarget
 from broker_trio.broker.produce.delays import to_schedule
 from broker_trio.broker.produce.diversion import Diversion
+from broker_trio.broker.produce.lite_sends import LiteSendQueue, NameNotLoaded, choose_lite_topic
 from broker_trio.broker.produce.properties import NO_DELAYED_HALF, Scanned, Scanner, checked
 from broker_trio.broker.produce.receipts import SendReceipts, StoredBurst, StoredSend
 from broker_trio.broker.produce.send_back import Retry
@@ -78,11 +79,11 @@ class BurstHeader(NamedTuple):
     sys_flag: int  # It is stored like this, except for the IPv6 bits.
 
 
-class RewrittenBatch(NamedTuple):
-    """The body of a batch whose items have their properties as they are stored."""
+class ScannedItem(NamedTuple):
+    """An item of a batch, and its properties as they are stored."""
 
-    body: bytes
-    wait: bool  # It is False if any item has WAIT=false.
+    item: BatchItem
+    scanned: Scanned
 
 
 @final
@@ -115,6 +116,7 @@ class Send:
         trace = "true" if config.trace_on else "false"
         self._receipts = SendReceipts(role, store, stats.receipts, config.region_id, trace)
         self._scanner = Scanner(entropy, config.region_id, trace, config.cluster_name)
+        self.lite_queue = LiteSendQueue(store, role, self._handle_queued_send)
         topics.on_change.append(self._drop_targets)
 
     def routes(self) -> tuple[Route[SendMessageRequestHeader], ...]:
@@ -176,12 +178,23 @@ class Send:
         )
         if header.sys_flag & SysFlag.TRANSACTION_MASK:
             self._require_half_message(header)
-        if header.batch:
-            stored = self._append_batch(target, draft, appender)
-        else:
-            stored = self._append_message(request, target, draft, header, appender)
+        try:
+            if header.batch:
+                stored = self._append_batch(target, draft, appender)
+            else:
+                stored = self._append_message(request, target, draft, header, appender)
+        except NameNotLoaded as missing:
+            return self.lite_queue.add(request, header, missing.key)
         self._admission.count_stored(target, account, stored.sizes)
         return self._receipts.respond_when_confirmed(request, stored)
+
+    def _handle_queued_send(
+        self, request: Request, header: SendMessageRequestHeader
+    ) -> Response | Parked:
+        try:
+            return self.handle_send(request, header)
+        finally:
+            self.session_closed(request.session)  # It may have closed while the send waited.
 
     def _resolve_target(self, topic: str, header: SendMessageRequestHeader) -> SendTarget:
         """Check and cache a topic at the first send since it changed. Create it if allowed."""
@@ -223,7 +236,8 @@ class Send:
 
     def _scan_properties(self, target: SendTarget, raw: bytes) -> Scanned:
         """Scan the properties of one message. Raises `Refused` if they cannot be stored."""
-        scanned = self._scanner.scan(raw)
+        scanner = self._scanner
+        scanned = scanner.scan_for_parent(raw) if target.is_lite_parent else scanner.scan(raw)
         if scanned.refusal is not None:
             raise scanned.refusal
         checked(scanned.stored)
@@ -231,6 +245,8 @@ class Send:
             raise Refused(
                 ResponseCode.MESSAGE_ILLEGAL, "a compaction topic needs KEYS on every message"
             )
+        if scanned.lite_topic:
+            scanned.lite_topic = choose_lite_topic(target, scanned)
         return scanned
 
     # -- a single message -------------------------------------------------------------------------
@@ -257,6 +273,9 @@ class Send:
         if scanned.diverted_to:
             diversion = self.diversions[scanned.diverted_to]
             appended, recall_handle = diversion.append(appender, draft, scanned.uniq_key)
+        elif scanned.lite_topic:
+            self.lite_queue.check_turn((draft.topic, scanned.lite_topic))
+            appended = self._store.lite_writer.append(appender, draft, scanned.lite_topic)
         else:
             appended = appender.append(draft)
         if scanned.delay_level:
@@ -311,9 +330,13 @@ class Send:
         _check_takes_batches(target)
         added = None if target.needs_keys else self._scanner.added_to_batch(draft.body)
         if added is None:
-            rewritten = self._rewrite_batch(target, draft.body)
-            draft.body = rewritten.body
-            wait = rewritten.wait
+            items = self._scan_batch(target, draft.body)
+            if any(scanned.lite_topic for _, scanned in items):
+                return self._append_lite_batch(draft, items, appender)
+            draft.body = encode_batch(
+                [BatchItem(item.flag, item.body, scanned.stored) for item, scanned in items]
+            )
+            wait = all(scanned.wait for _, scanned in items)
         else:
             draft.properties = added
             wait = True
@@ -326,20 +349,48 @@ class Send:
             wait=wait,
         )
 
-    def _rewrite_batch(self, target: SendTarget, body: bytes) -> RewrittenBatch:
+    def _scan_batch(self, target: SendTarget, body: bytes) -> list[ScannedItem]:
         """Scan each item of a batch whose items are not all plain. Raises `Refused`."""
         items = []
-        wait = True
         for item in decode_batch(body):
             scanned = self._scan_properties(target, item.properties)
             if scanned.delay_level or scanned.diverted_to:
                 remark = "a batch takes no delayed messages and no transactions"
                 raise Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
-            items.append(BatchItem(item.flag, item.body, scanned.stored))
-            wait = wait and scanned.wait
+            items.append(ScannedItem(item, scanned))
         if not items:
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, "the batch is empty")
-        return RewrittenBatch(encode_batch(items), wait)
+        return items
+
+    def _append_lite_batch(
+        self, draft: Draft, items: list[ScannedItem], appender: Appender
+    ) -> StoredSend:
+        """Append all messages at consecutive offsets of one lite topic, or none of them."""
+        name = items[0].scanned.lite_topic
+        if any(scanned.lite_topic != name for _, scanned in items):
+            remark = "all messages of a batch must have the same lite topic, or none"
+            raise Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
+        self.lite_queue.check_turn((draft.topic, name))
+        messages = MessageRun(
+            topic=draft.topic,
+            queue_ids=(draft.queue_id,) * len(items),
+            flags=tuple(item.flag for item, _ in items),
+            sys_flag=draft.sys_flag,
+            born_timestamps_ms=(draft.born_timestamp_ms,) * len(items),
+            born_host=draft.born_host,
+            bodies=tuple(item.body for item, _ in items),
+            properties=tuple(scanned.stored for _, scanned in items),
+            tags_codes=tuple(scanned.tags_code for _, scanned in items),
+        )
+        appended = self._store.lite_writer.append_run(appender, messages, name)
+        log_offsets = appended.bounds[:-1]
+        ids = ",".join(f"{self._id_prefix}{offset:016X}" for offset in log_offsets)
+        return StoredSend(
+            reply=(ids, draft.queue_id, appended.queue_offsets[0]),
+            sizes=list(map(sub, appended.bounds[1:], log_offsets)),
+            log_end=appended.bounds[-1],
+            wait=all(scanned.wait for _, scanned in items),
+        )
 
     # -- a burst ----------------------------------------------------------------------------------
 

@@ -28,7 +28,8 @@ from broker_trio.store.lite.records import (
     inner_properties,
     split_by_size,
 )
-from broker_trio.store.log.appender import Appender, Draft
+from broker_trio.store.log.appender import AppendedRun, Appender, Draft
+from broker_trio.wire.records.burst_records import MessageRun
 
 EVENT_BYTES_MAX: Final = 16 << 10  # well below the limit of a record's properties
 
@@ -48,30 +49,33 @@ class LiteWriter:
 
         Raises `trio.WouldBlock` like `find_nowait`, and `Refused`. Nothing has changed then.
         """
-        index = self._index
-        if not index.is_started:
-            remark = "this broker has no lite topics: no topic has message.type=LITE"
-            raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, remark)
         key = (draft.topic, name)
         offset = self._find_next_offset(key)
-        if index.unapplied.message_count >= index.limits.appends_waiting:
-            raise index_is_busy(f"is {index.unapplied.message_count} messages behind")
-        properties = draft.properties
-        if properties and not properties.endswith(b"\x02"):
-            properties += b"\x02"
-        properties += inner_properties(key, offset)
-        if len(properties) > PROPERTIES_SIZE_MAX:
-            raise Refused(
-                ResponseCode.MESSAGE_ILLEGAL,
-                f"with those of its lite topic, the properties have {len(properties)} bytes, "
-                f"limit {PROPERTIES_SIZE_MAX}",
-            )
+        properties = _add_inner_properties(draft.properties, key, offset)
         appended = appender.append(msgspec.structs.replace(draft, properties=properties))
-        index.unapplied.add(appended.physical_offset, LiteMessage(key, offset))
+        self._index.unapplied.add(appended.physical_offset, LiteMessage(key, offset))
+        return appended
+
+    def append_run(self, appender: Appender, run: MessageRun, name: str) -> AppendedRun:
+        """The same for several messages: all at consecutive lite offsets, or none."""
+        key = (run.topic, name)
+        first = self._find_next_offset(key)
+        properties = tuple(
+            _add_inner_properties(one, key, offset)
+            for offset, one in enumerate(run.properties, first)
+        )
+        appended = appender.append_run(msgspec.structs.replace(run, properties=properties))
+        for offset, position in enumerate(appended.bounds[:-1], first):
+            self._index.unapplied.add(position, LiteMessage(key, offset))
         return appended
 
     def _find_next_offset(self, key: LiteKey) -> int:
         index = self._index
+        if not index.is_started:
+            remark = "this broker has no lite topics: no topic has message.type=LITE"
+            raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, remark)
+        if index.unapplied.message_count >= index.limits.appends_waiting:
+            raise index_is_busy(f"is {index.unapplied.message_count} messages behind")
         newest = index.unapplied.messages.get(key)
         if newest is not None and index.is_current:
             return newest.offset + 1
@@ -114,3 +118,16 @@ class LiteWriter:
             hook(event.parent, names)
         appended = appender.append(event_draft(event, self._clock.wall_ms()))
         self._index.unapplied.add(appended.physical_offset, event)
+
+
+def _add_inner_properties(properties: bytes, key: LiteKey, offset: int) -> bytes:
+    if properties and not properties.endswith(b"\x02"):
+        properties += b"\x02"
+    properties += inner_properties(key, offset)
+    if len(properties) > PROPERTIES_SIZE_MAX:
+        raise Refused(
+            ResponseCode.MESSAGE_ILLEGAL,
+            f"with those of its lite topic, the properties have {len(properties)} bytes, "
+            f"limit {PROPERTIES_SIZE_MAX}",
+        )
+    return properties

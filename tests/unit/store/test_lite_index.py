@@ -365,3 +365,20 @@ async def test_failed_write_of_the_file_rebuilds_it_and_does_not_stop_the_store(
         await trio.sleep(0.2)
         await send(store, "a")
         assert (list(await read_all(store, "a")), store.lite.rebuild_count) == ([0, 1], 1)
+
+
+async def test_log_that_another_release_has_cut_and_written_over_is_recognised(disk):
+    """The other record has the offset and the size of the one that the index knows."""
+    async with running_lite(disk, stop=True) as store:
+        kept = await send(store, "a")
+        await trio.sleep(0.1)
+        lost = await send(store, "a")
+    disk.restart()
+    async with running(disk, ASYNC, stop=True) as store:
+        await store.replica().cut(kept.next_physical_offset)
+        other = append_foreign(store, "b", 0, body=b"other")
+        assert other.next_physical_offset == lost.next_physical_offset
+    disk.restart()
+    async with running_lite(disk) as store:
+        assert await read_all(store, "a") == {0: b"hello"}
+        assert (await read_all(store, "b"), store.lite.rebuild_count) == ({0: b"other"}, 0)

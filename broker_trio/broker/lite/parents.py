@@ -1,0 +1,160 @@
+"""Starts the index when a topic becomes a parent, expires its lite topics, and deletes them all.
+
+A lite topic expires `lite.topic.expiration` minutes after its last send, read or not. The master
+finds such names in the index, and appends a record that deletes them on every replica. The index
+counts their unread messages, and the parent keeps the messages themselves.
+"""
+
+from typing import Final, final
+
+import structlog
+import trio
+
+from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.role import BrokerRole
+from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.lite import is_lite_parent, lite_expiration_minutes
+from broker_trio.model.topic import TopicConfig
+from broker_trio.store.store import Store
+
+MINUTE_MS: Final = 60_000
+SEARCH_INTERVAL_S_MAX: Final = 60.0  # a search reads all names of a parent, in a thread
+SEARCHES_PER_EXPIRATION: Final = 10
+ROUND_S: Final = 5.0
+EXPIRED_AT_ONCE: Final = 500
+
+log = structlog.get_logger()
+
+
+@final
+class LiteParents:
+    """The parents of one broker."""
+
+    def __init__(
+        self,
+        store: Store,
+        admission: Admission,
+        role: BrokerRole,
+        topics: BrokerTopics,
+        expiration_minutes_min: int,
+    ) -> None:
+        self._store = store
+        self._admission = admission
+        self._role = role
+        self._topics = topics
+        self._expiration_minutes_min = expiration_minutes_min
+        self._search_at: dict[str, float] = {}  # by parent
+        self._started = trio.Event()
+        topics.on_change.append(self._start_for_new_parent)
+
+    # -- starting the index -----------------------------------------------------------------------
+
+    def start_index(self) -> None:
+        """Once the topics are loaded: start the index if this store has or had a parent."""
+        if self._store.lite.has_file or any(map(is_lite_parent, self._topics.table.values())):
+            self._start()
+
+    def _start_for_new_parent(self, changed: list[TopicConfig]) -> None:
+        if any(map(is_lite_parent, changed)):
+            self._start()
+
+    def _start(self) -> None:
+        self._store.lite.start(self._list_parents)
+        self._started.set()
+
+    def _list_parents(self) -> list[str]:
+        return [topic for topic in self._topics.table if self._find_parent(topic) is not None]
+
+    def _find_parent(self, topic: str) -> TopicConfig | None:
+        """`%RETRY%group+parent` has the lite topics of a group's returned dead letters."""
+        config = self._topics.get(topic.rpartition("+")[2])
+        return config if config is not None and is_lite_parent(config) else None
+
+    # -- deleting ---------------------------------------------------------------------------------
+
+    def delete_lite_topics(self, topic: str) -> bool:
+        """Delete those of a topic that is being deleted; False if it has none. Raises `Refused`."""
+        store = self._store
+        if self._find_parent(topic) is None and store.lite.totals(topic) is None:
+            return False
+        try:
+            with store.retention.reserve():
+                appender = self._admission.admit(None, 1, len(topic), 0)
+                store.lite_writer.append_parent_deletion(appender, topic)
+        except Refused as refusal:
+            raise Refused(
+                ResponseCode.SERVICE_NOT_AVAILABLE,
+                f"the lite topics of {topic} cannot be deleted now, so the topic stays: "
+                f"{refusal.remark}",
+            ) from refusal
+        finally:
+            store.write_out()
+        return True
+
+    # -- expiring ---------------------------------------------------------------------------------
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Expire lite topics until cancelled. Raises `StoreFailed`."""
+        task_status.started()
+        await self._started.wait()
+        while True:
+            await trio.sleep(ROUND_S)
+            parents = self._store.lite.parents() if self._role.is_master() else []
+            self._search_at = {one: self._search_at.get(one, 0.0) for one in parents}
+            for parent in parents:
+                try:
+                    await self._expire_if_due(parent)
+                except (Refused, OSError) as error:
+                    log.warning("lite.expiry_postponed", topic=parent, reason=str(error))
+
+    async def _expire_if_due(self, parent: str) -> None:
+        expiration_ms = self._find_expiration_ms(parent)
+        if expiration_ms is None or trio.current_time() < self._search_at[parent]:
+            return
+        interval_s = min(SEARCH_INTERVAL_S_MAX, expiration_ms / 1_000 / SEARCHES_PER_EXPIRATION)
+        self._search_at[parent] = trio.current_time() + interval_s
+        store = self._store
+        # As for retention, a clock that was set forward makes nothing older.
+        sent_before_ms = store.retention.aging.now_ms() - expiration_ms
+        after = ""
+        count = 0
+        unread = 0
+        try:
+            while old := await store.lite_reader.names_after(
+                parent, after, EXPIRED_AT_ONCE, sent_before_ms=sent_before_ms
+            ):
+                after = old[-1].name
+                await store.lite.load(parent, [topic.name for topic in old])
+                if self._find_expiration_ms(parent) != expiration_ms:
+                    return  # an operator has changed it meanwhile
+                expired = self._expire([topic.name for topic in old], parent, sent_before_ms)
+                count += len(expired)
+                unread += sum(expired.values())
+        finally:
+            if count:
+                report = log.warning if unread else log.info
+                report("lite.expired", topic=parent, lite_topics=count, unread_messages=unread)
+
+    def _find_expiration_ms(self, parent: str) -> int | None:
+        config = self._find_parent(parent)
+        minutes = -1 if config is None else lite_expiration_minutes(config)
+        return None if minutes < 0 else max(minutes, self._expiration_minutes_min) * MINUTE_MS
+
+    def _expire(self, names: list[str], parent: str, sent_before_ms: int) -> dict[str, int]:
+        """Expire those of the loaded names that have had no send since; their unread messages."""
+        store = self._store
+        unread_by_name = {}
+        for name in names:
+            topic = store.lite.find_nowait(parent, name)
+            is_in_use = (parent, name) in store.lite.unapplied.messages
+            if topic is not None and topic.last_send_ms < sent_before_ms and not is_in_use:
+                unread_by_name[name] = topic.unread_count
+        self._role.check_master()
+        appender = self._admission.admit(None, 1, 0, 0)
+        try:
+            store.lite_writer.append_expiry(appender, parent, list(unread_by_name))
+        finally:
+            store.write_out()
+        return unread_by_name

@@ -1,0 +1,271 @@
+"""Tests sends to lite topics, their expiry, and the deletion of their parent."""
+
+import errno
+import random
+from contextlib import asynccontextmanager
+
+import msgspec
+import pytest
+import trio
+
+from broker_trio.broker.config import QuotasSection, TopicsSection
+from broker_trio.broker.produce import lite_sends
+from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.lite import lite_position
+from broker_trio.model.names import LITE_EVENTS_TOPIC
+from broker_trio.model.topic import TopicConfig
+from broker_trio.remoting.dispatch import Request, Response
+from broker_trio.sim.disk import SimDisk
+from broker_trio.store.lite.file import LITE_INDEX_PATH
+from broker_trio.store.lite.records import CursorChange
+from broker_trio.wire.frames.command import Command
+from broker_trio.wire.records.batch import BatchItem, encode_batch
+from broker_trio.wire.records.properties import format_properties
+from tests.sim.lite_workload import move_cursors, read_all
+from tests.unit.broker.fakes import SMALL, FakeSession, Producer, running, send_fields
+from tests.unit.broker.produce.test_burst import frame
+
+FORGED = {"INNER_MULTI_DISPATCH": "%LMQ%$chats$victim", "INNER_MULTI_QUEUE_OFFSET": "7"}
+
+
+def parent(minutes: int = -1, name: str = "chats") -> TopicConfig:
+    attributes = {"message.type": "LITE", "lite.topic.expiration": str(minutes)}
+    return TopicConfig(name, 2, 2, attributes=attributes)
+
+
+@asynccontextmanager
+async def lite_broker(minutes: int = -1, **config):
+    async with running("lite_parents", "persister", **config) as broker:
+        broker.parts.topics.put(parent(minutes))
+        async with trio.open_nursery() as nursery:
+            await nursery.start(broker.parts.send.lite_queue.run)
+            yield broker
+            nursery.cancel_scope.cancel()
+
+
+def start_send(broker, responses, name, body=b"x", *, topic="chats", code=310, **properties):
+    """Dispatch a send, whose response is added to `responses` now or later."""
+    properties = {"UNIQ_KEY": "K1", "__LITE_TOPIC": name, **properties}
+    ext = send_fields(b=topic, i=format_properties(properties).decode(), m=str(code == 320))
+    command = Command(code, ext=ext, body=body)
+    request = Request(FakeSession(), command, 0.0, lambda _, response: responses.append(response))
+    result = broker.dispatcher.dispatch(request)
+    broker.store.write_out()
+    if isinstance(result, Response):
+        responses.append(result)
+
+
+async def send(broker, name, body=b"x", **options) -> Response:
+    responses = []
+    start_send(broker, responses, name, body, **options)
+    with trio.fail_after(10):
+        while not responses:  # noqa: ASYNC110 -- a list has no event
+            await trio.sleep(0.01)
+    return responses[0]
+
+
+def batch_of(*names: str) -> bytes:
+    properties = [format_properties({"__LITE_TOPIC": name, "TAGS": "t"}) for name in names]
+    return encode_batch([BatchItem(0, b"%d" % n, one) for n, one in enumerate(properties)])
+
+
+async def test_each_name_counts_its_own_offsets_in_the_parent_s_records(autojump_clock):
+    async with lite_broker() as broker:
+        for name in ("a", "B", "a", ""):
+            assert (await send(broker, name)).code == 0
+        stored = broker.messages("chats")
+        assert list(map(lite_position, stored)) == [("a", 0), ("B", 0), ("a", 1), None]
+        assert stored[2].properties["INNER_MULTI_DISPATCH"] == "%LMQ%$chats$a"
+        assert broker.parts.stats.topic("chats").puts == 4
+
+
+async def test_pipelined_sends_keep_their_order_while_their_name_is_loaded(autojump_clock):
+    """A later send arrives when the name is in memory, and earlier ones still wait."""
+    async with lite_broker() as broker:
+        count = 4 * lite_sends.HANDLED_AT_ONCE
+        first_stored = trio.Event()
+        broker.store.lite.on_message.append(lambda *_: first_stored.set())
+        for number in range(count):
+            start_send(broker, [], "a", b"%d" % number)
+        await first_stored.wait()
+        assert broker.parts.send.lite_queue.waiting_count > 0
+        await send(broker, "a", b"%d" % count)
+        assert await read_all(broker.store, "a") == {n: b"%d" % n for n in range(count + 1)}
+
+
+async def test_sends_of_one_socket_read_are_not_stored_as_a_plain_burst(autojump_clock):
+    async with lite_broker() as broker:
+        producer = Producer(broker)
+        broker.parts.topics.put(parent(name="T"))
+        frames = [
+            frame(n, properties="UNIQ_KEY\x01{key}\x02__LITE_TOPIC\x01a\x02") for n in range(8)
+        ]
+        for _ in range(3):
+            producer.send(b"".join(frames))
+            await trio.sleep(0.1)
+        assert (await broker.store.lite.find("T", "a")).end == 24
+
+
+@pytest.mark.parametrize(
+    ("name", "options", "cause"),
+    [
+        ("a" * 65, {}, "65 characters, at most 64"),
+        ("a$b", {}, "characters other than a-zA-Z0-9_-"),
+        ("ä", {}, "characters other than"),
+        (" ", {}, "blank"),
+        ("a", {"topic": "plain"}, "topic plain has no lite topics"),
+        ("a", {"DELAY": "3"}, "takes no delay"),
+        ("a", {"TIMER_DELAY_SEC": "3"}, "no timer"),
+        ("a", {"TRAN_MSG": "true"}, "takes no transaction"),
+        ("a", {"__SHARDINGKEY": "k"}, "takes no message group"),
+        ("a", {"_SYS_MSG_PRIORITY_": "1"}, "takes no priority"),
+        ("a", {"big": "x" * 32_650}, "with those of its lite topic"),
+        ("a", {"INNER_MULTI_DISPATCH": "%LMQ%light"}, "light queues are not supported"),
+        ("", {"code": 320, "body": batch_of("a", "b")}, "the same lite topic"),
+        ("", {"code": 320, "body": batch_of("", "b")}, "the same lite topic"),
+        ("", {"code": 320, "body": batch_of("a"), "topic": "plain"}, "has no lite topics"),
+    ],
+    ids=lambda value: value if isinstance(value, str) and len(value) < 40 else "",
+)
+async def test_illegal_send_is_refused_with_its_cause_and_stores_nothing(
+    autojump_clock, name, options, cause
+):
+    async with lite_broker() as broker:
+        for _ in range(2):  # the second one could come from a cache
+            response = await send(broker, name, **options)
+            assert response.code == ResponseCode.MESSAGE_ILLEGAL
+            assert cause in response.remark
+        assert broker.store.log.max_offset == 0
+
+
+async def test_batch_gets_consecutive_lite_offsets(autojump_clock):
+    async with lite_broker() as broker:
+        await send(broker, "a", b"first")
+        assert (await send(broker, "", batch_of("a", "a", "a"), code=320)).code == 0
+        await send(broker, "a", b"last")
+        bodies = await read_all(broker.store, "a")
+        assert bodies == {0: b"first", 1: b"0", 2: b"1", 3: b"2", 4: b"last"}
+
+
+async def test_forged_inner_properties_are_dropped(autojump_clock):
+    async with lite_broker() as broker:
+        for name in ("a", "", ""):
+            assert (await send(broker, name, **FORGED)).code == 0
+        assert list(map(lite_position, broker.messages("chats"))) == [("a", 0), None, None]
+        assert await broker.store.lite.find("chats", "victim") is None
+
+
+async def test_retries_and_dead_letters_keep_the_name_and_do_not_enter_the_lite_topic(
+    autojump_clock,
+):
+    """A consumer sends the message back, or sends a copy with all its properties if that fails."""
+    async with lite_broker() as broker:
+        await send(broker, "a")
+        (original,) = broker.messages("chats")
+        back = {"offset": str(original.physical_offset), "group": "g", "delayLevel": "-1"}
+        assert (await broker.ask_later(RequestCode.CONSUMER_SEND_MSG_BACK, back)).code == 0
+        assert (await send(broker, "a", topic="%RETRY%g", **original.properties)).code == 0
+        (dead,), (retry,) = broker.messages("%DLQ%g"), broker.messages("%RETRY%g")
+        for copy in (dead, retry):
+            assert copy.properties["__LITE_TOPIC"] == "a"
+            assert FORGED.keys().isdisjoint(copy.properties)
+        assert (broker.store.lite.count, broker.store.lite.totals("chats").stored) == (1, 1)
+
+
+async def test_quota_counts_sends_that_have_waited_for_their_name(autojump_clock):
+    async with lite_broker(quotas=QuotasSection(topic_messages_per_s={"chats": 10})) as broker:
+        responses = []
+        for number in range(30):
+            start_send(broker, responses, f"n{number}")
+        await trio.sleep(0.09)
+        assert [response.code for response in responses] == [0] * 10 + [2] * 20
+
+
+async def test_limit_of_lite_topics_refuses_only_new_names(autojump_clock):
+    async with lite_broker(store=msgspec.structs.replace(SMALL, lite_topics_max=1)) as broker:
+        codes = [(await send(broker, name)).code for name in "aba"]
+        assert codes == [0, ResponseCode.LMQ_QUOTA_EXCEEDED, 0]
+
+
+async def test_waiting_sends_are_limited_and_refused_if_the_index_does_not_open(
+    autojump_clock, monkeypatch
+):
+    monkeypatch.setattr(lite_sends, "WAITING_MAX", 2)
+    disk = SimDisk(random.Random(1))
+    disk.faults.fail("write", path=LITE_INDEX_PATH, number=errno.ENOSPC, times=None)
+    async with lite_broker(disk=disk) as broker:
+        responses = []
+        for name in "abc":
+            start_send(broker, responses, name)
+        await trio.sleep(4)
+        assert [response.code for response in responses] == [ResponseCode.SYSTEM_BUSY] * 3
+        assert "2 sends of" in responses[0].remark
+        assert "behind the commit log" in responses[1].remark
+        disk.faults.clear()
+        assert (await send(broker, "a")).code == 0
+
+
+async def test_clients_cannot_send_events(autojump_clock):
+    async with lite_broker() as broker:
+        response = await send(broker, "", topic=LITE_EVENTS_TOPIC)
+        assert response.code == ResponseCode.NO_PERMISSION
+
+
+async def test_broker_without_a_parent_never_starts_the_index(autojump_clock):
+    async with running("lite_parents") as broker:
+        assert broker.ask(310, send_fields(), b"x").code == 0
+        await trio.sleep(20)
+        assert not broker.store.lite.is_started
+        assert not broker.disk.exists(LITE_INDEX_PATH)
+
+
+async def test_idle_name_expires_with_a_count_of_its_unread_messages(autojump_clock):
+    async with lite_broker(1, topics=TopicsSection(lite_expiration_minutes_min=1)) as broker:
+        store = broker.store
+        for name in ("idle", "idle", "idle", "busy"):
+            await send(broker, name)
+        move_cursors(store, CursorChange("chats", "idle", "bots", 1))
+        await trio.sleep(55)
+        assert store.lite.count == 2
+        await send(broker, "busy")
+        await trio.sleep(20)
+        totals = store.lite.totals("chats")
+        assert (totals.count, totals.expired_names, totals.expired_unread) == (1, 1, 2)
+        await send(broker, "idle", b"again")
+        assert await read_all(store, "idle") == {0: b"again"}
+        assert len(broker.messages("chats")) == 6
+
+
+@pytest.mark.parametrize(("minutes", "least"), [(-1, 1), (1, 15)])
+async def test_no_name_expires_without_the_attribute_or_before_the_minimum(
+    autojump_clock, minutes, least
+):
+    topics = TopicsSection(lite_expiration_minutes_min=least)
+    async with lite_broker(minutes, topics=topics) as broker:
+        await send(broker, "a")
+        await trio.sleep(80)
+        assert broker.store.lite.count == 1
+
+
+async def test_clock_that_is_set_forward_expires_nothing(autojump_clock):
+    async with lite_broker(60) as broker:
+        await send(broker, "a")
+        await trio.sleep(2)
+        broker.clock.step(86_400_000)
+        await trio.sleep(70)
+        assert broker.store.lite.count == 1
+
+
+async def test_deleted_parent_takes_its_lite_topics_along_also_after_a_rebuild(autojump_clock):
+    async with lite_broker() as broker:
+        for name in "aab":
+            await send(broker, name)
+        deleted = await broker.ask_later(RequestCode.DELETE_TOPIC_IN_BROKER, {"topic": "chats"})
+        assert (deleted.code, broker.store.lite.count) == (0, 0)
+        broker.parts.topics.put(parent())
+        await send(broker, "a", b"new")
+        await trio.sleep(6)
+    broker.disk.unlink(LITE_INDEX_PATH)
+    async with lite_broker(disk=broker.disk) as broker:
+        assert await read_all(broker.store, "a") == {0: b"new"}
+        assert broker.store.lite.count == 1
