@@ -347,6 +347,7 @@ class BrokerApp:
             yield from broker_samples(parts, self._disk.usage(), self._clock.wall_ms())
             yield from parts.transactions.samples()
             yield from parts.pop.samples()
+            yield from parts.lite.samples()
             yield from timer_samples(parts.timers, self._config.timers.pending_max)
             held = {"offset": parts.forwarder.waiting_count} if parts.forwarder else None
             yield from remoting_samples(server.stats, server.dispatcher, held)

@@ -42,6 +42,7 @@ from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.consume.topic_starts import TopicStarts
 from broker_trio.broker.consume.unread import UnreadFinder
 from broker_trio.broker.lite.parents import LiteParents
+from broker_trio.broker.lite.service import BrokerLite
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.metrics.history import HistoryRecorder
 from broker_trio.broker.metrics.message_ages import Ages
@@ -367,7 +368,16 @@ class BrokerParts:
             config=config,
         )
         self.pending.join(state.journal)
-        return self.pop, AssignmentRequests(topics, groups, sessions, self._lookup)
+        self.lite = BrokerLite(
+            self.pop,
+            reader=self._reader,
+            groups=groups,
+            mover=self.retry_mover,
+            stats=self.stats,
+            config=config,
+        )
+        self.balances.count_lite = self.lite.count_balance
+        return self.pop, self.lite, AssignmentRequests(topics, groups, sessions, self._lookup)
 
     def _for_transactions(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
         self.transactions = BrokerTransactions(
@@ -438,6 +448,7 @@ class BrokerParts:
                 self.identity,
                 self.ages,
                 self.balances,
+                lite=self.lite,
             ),
             ConnectionAdmin(store, sessions, topics, groups, offsets, self.identity),
             self.ha,
@@ -574,6 +585,7 @@ class BrokerParts:
             self.sessions.run,
             self.held.run,
             self.pop.run,
+            self.lite.run,
             self.retry_mover.run,
             self.transactions.run,
             self.stats.run,

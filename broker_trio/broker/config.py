@@ -96,6 +96,7 @@ class PopSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
     leases_max: Since08[int] = 1_000_000  # of all groups; a million take about 35 MB of memory
     group_leases_max: Since08[int] = 250_000  # of one group in one topic
+    lite_subscriptions_max: Since09[int] = 100_000  # to lite topics, of all clients together
 
 
 class HttpSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -146,7 +146,8 @@ BROKER_FAMILIES: Final = table(
         "is absent.", "topic consumer_group state"),
     gauge("brokertrio_consumer_skipped_messages",
         "Messages that the group has passed without getting them, at a master: started_later, "
-        "reset, retention or damaged. Absent while there are none.", "topic consumer_group cause"),
+        "reset, retention, damaged or expired. Absent while there are none.",
+        "topic consumer_group cause"),
     gauge("brokertrio_consumer_subscriptions",
         "Different subscriptions among the group's members; absent while they agree.",
         "consumer_group"),
@@ -163,6 +164,11 @@ BROKER_FAMILIES: Final = table(
         "A group's leases in a topic, as a share of pop.group_leases_max.", "topic consumer_group"),
     gauge("brokertrio_pop_table_used_ratio", "All leases, as a share of pop.leases_max."),
     gauge("brokertrio_pop_waiting_requests", "Pops and notifications that wait for a message."),
+    gauge("brokertrio_lite_subscriptions", "Subscriptions of clients to lite topics at a master."),
+    gauge("brokertrio_lite_subscriptions_used_ratio",
+        "Subscriptions to lite topics, as a share of pop.lite_subscriptions_max."),
+    gauge("brokertrio_lite_topics_in_work",
+        "Pairs of lite topic and group that a master has in memory: leased, or idle for a second."),
     counter("brokertrio_pop_events_total",
         "Leases that were acknowledged, redelivered, expired in flight, released because their "
         "holder had gone, or deleted with their message.",

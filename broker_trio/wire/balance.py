@@ -13,9 +13,9 @@ from typing import Final, Literal, get_args
 
 import msgspec
 
-SkipCause = Literal["started_later", "reset", "retention", "damaged"]
+SkipCause = Literal["started_later", "reset", "retention", "damaged", "expired"]
 SKIP_CAUSES: Final[tuple[SkipCause, ...]] = get_args(SkipCause)
-LOSSES: Final[tuple[SkipCause, ...]] = ("retention", "damaged")
+LOSSES: Final[tuple[SkipCause, ...]] = ("retention", "damaged", "expired")
 """The causes that neither an operator nor a consumer has chosen."""
 
 MessageState = Literal[

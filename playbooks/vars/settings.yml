@@ -36,6 +36,7 @@ known_settings:
     pop:
       group_leases_max: {}
       leases_max: {}
+      lite_subscriptions_max: {}
     pull:
       far_behind_bytes: {}
       held_pulls_max: {}
@@ -218,6 +219,7 @@ settings_since:
     pop: '0.8'
     pop.group_leases_max: '0.8'
     pop.leases_max: '0.8'
+    pop.lite_subscriptions_max: '0.9'
     quotas: '0.8'
     quotas.account_bytes_per_s: '0.8'
     quotas.account_messages_per_s: '0.8'

@@ -13,6 +13,7 @@ import trio
 from broker_trio.broker.admin.whole import whole
 from broker_trio.broker.balance.balances import Balances, TopicSheet, topics_consumed
 from broker_trio.broker.consume.sessions import Sessions
+from broker_trio.broker.lite.service import BrokerLite
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.metrics.message_ages import Ages
 from broker_trio.broker.produce.delays import Schedule
@@ -24,6 +25,7 @@ from broker_trio.model import names
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import is_paused
+from broker_trio.model.lite import bound_parent, check_lite_topic
 from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.slices import in_slices
@@ -73,11 +75,14 @@ class OffsetAdmin:
         identity: BrokerIdentity,
         ages: Ages,
         balances: Balances,
+        *,
+        lite: BrokerLite,
     ) -> None:
         self._store, self._topics, self._groups, self._offsets = store, topics, groups, offsets
         self._sessions, self._schedule, self._stats = sessions, schedule, stats
         self._identity, self._ages = identity, ages
         self._balances = balances
+        self._lite = lite
 
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
@@ -251,7 +256,10 @@ class OffsetAdmin:
     def reset(self, request: Request, header: ResetOffsetRequestHeader) -> Later:
         """INVOKE_BROKER_TO_RESET_OFFSET (222): reset to a time, the end (-1) or an offset."""
         config = self._topics.require(header.topic)
-        self._groups.require(header.group)
+        is_lite = bound_parent(self._groups.require(header.group)) == header.topic
+        if header.lite_topic:
+            return self._reset_lite_topic(request, header, header.lite_topic, is_lite=is_lite)
+        lite_to_ms = _find_lite_time(header) if is_lite else None
         queues = list(range(max(config.read_queue_nums, config.write_queue_nums)))
         if header.queue_id != ALL_QUEUES:
             queues = [queue_id for queue_id in queues if queue_id == header.queue_id]
@@ -265,6 +273,8 @@ class OffsetAdmin:
 
         async def later() -> Response:
             targets = {queue_id: await self._target(header, queue_id) for queue_id in queues}
+            if lite_to_ms is not None and queues[0] == 0:
+                await self._lite.reset_all(header.topic, header.group, lite_to_ms)
             table: dict[MessageQueue, int] = {}
             for queue_id, offset in targets.items():
                 self._offsets.reset(header.group, header.topic, queue_id, offset)
@@ -272,6 +282,28 @@ class OffsetAdmin:
             with suppress(OSError):  # the disk is full, which the task that saves tables reports
                 await self._offsets.file.persist_if_dirty()  # or a crash could hide the skip
             return Response(body=encode_reset_offset(table, command.serialize, for_c=for_c))
+
+        return later
+
+    def _reset_lite_topic(
+        self, request: Request, header: ResetOffsetRequestHeader, name: str, *, is_lite: bool
+    ) -> Later:
+        if not is_lite:
+            text = f"group [{header.group}] is not bound to the lite topics of [{header.topic}]"
+            raise Refused(ResponseCode.INVALID_PARAMETER, text)
+        try:
+            check_lite_topic(name)
+        except ValueError as error:
+            raise Refused(ResponseCode.INVALID_PARAMETER, str(error)) from None
+
+        async def later() -> Response:
+            offset = None if header.offset == -1 else header.offset
+            if offset is None and header.timestamp >= 0:
+                reader = self._store.lite_reader
+                offset = await reader.offset_by_time(header.topic, name, header.timestamp)
+            offset = await self._lite.reset(header.topic, name, header.group, offset)
+            table = {MessageQueue(header.topic, self._identity.broker_name, 0): offset}
+            return Response(body=encode_reset_offset(table, request.command.serialize))
 
         return later
 
@@ -294,7 +326,10 @@ class OffsetAdmin:
 
     def clone(self, request: Request, header: CloneGroupOffsetRequestHeader) -> Response:
         """CLONE_GROUP_OFFSET (314): copy a group's offsets to another, in one topic or all."""
-        self._groups.require(header.dest_group)
+        for group in (self._groups.require(header.dest_group), self._groups.get(header.src_group)):
+            if group is not None and bound_parent(group) is not None:
+                text = f"group [{group.group_name}] consumes lite topics: no copy is possible"
+                raise Refused(ResponseCode.INVALID_PARAMETER, text)
         topics = [header.topic] if header.topic else self._offsets.topics_of(header.src_group)
         topics = [topic for topic in topics if topic != names.retry_topic(header.src_group)]
         if not header.topic:  # the gate has judged only the group
@@ -334,3 +369,16 @@ class OffsetAdmin:
         """GET_ALL_DELAY_OFFSET (45): the next offset to deliver of each delay level."""
         table = DelayOffsetTable(self._schedule.data_version, self._schedule.offsets())
         return Response(body=encode_delay_offsets(table, request.command.serialize))
+
+
+def _find_lite_time(header: ResetOffsetRequestHeader) -> int:
+    """Return the time to which a lite group is reset, with its parent's queue 0."""
+    if header.all_to_ms is not None:
+        return header.all_to_ms
+    if header.queue_id == ALL_QUEUES and header.offset in {None, -1}:
+        return header.timestamp
+    raise Refused(
+        ResponseCode.INVALID_PARAMETER,
+        f"group [{header.group}] consumes lite topics, not queues: reset all its queues to the "
+        "first message, to the end or to a time",
+    )

@@ -8,7 +8,7 @@ to the first, and the affected states of all are marked as estimates.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, final
 
@@ -97,6 +97,7 @@ class Balances:
         self._timers = timers
         self._clock = clock
         self._index = CopyIndex(store)
+        self.count_lite: Callable[[str, str], Balance | None] = lambda _group, _topic: None
 
     def add_retry_topic(self, group: str, with_offsets: Sequence[str]) -> list[str]:
         """Add the group's retry topic if messages wait there, which they do without an offset."""
@@ -129,8 +130,9 @@ class Balances:
         online = self._sessions.consumer_group(group)
         config = self._topics.get(topic)
         readable = 0 if config is None else config.read_queue_nums
-        queues = {}
-        for queue in self._store.queues.queues_of(topic):
+        lite = self.count_lite(group, topic)
+        queues = {} if lite is None else {0: lite}  # its figures are not known by queue
+        for queue in self._store.queues.queues_of(topic) if lite is None else ():
             balance = queue_balance(self._offsets, group, queue, has_members=online is not None)
             if queue.queue_id >= readable:
                 balance.unreadable = balance.waiting
@@ -200,10 +202,7 @@ class Balances:
         copies.retries[NO_ORIGIN] += tracker.pending.by_topic[retry_topic]
         if tracker.behind or tracker.is_stale or tracker.pending.by_topic[OTHER_TOPICS]:
             copies.estimated |= RETRYING_OR_DONE
-        for topic in sheets:  # a group may have a retry topic for each topic that it pops
-            for name_of in (names.pop_retry_topic_v1, names.pop_retry_topic_v2):
-                if (retries := sheets.get(name_of(group, topic))) is not None:
-                    copies.retries[topic] += retries.total.lag
+        self._count_pop_retries(group, sheets, copies)
         if retry_topic in sheets and sheets[retry_topic].total.skipped:
             copies.estimated |= {"done"}  # skipped retries no longer tell their origins
         copies.dead = self._count_stored(names.TOOL_GROUP, dlq_topic)
@@ -215,6 +214,18 @@ class Balances:
         copies.retries = +copies.retries
         copies.dead = +copies.dead
         return copies
+
+    @staticmethod
+    def _count_pop_retries(group: str, sheets: dict[str, TopicSheet], copies: GroupCopies) -> None:
+        """A group may have a retry topic for each topic that it pops."""
+        for topic in sheets:
+            for name_of in (names.pop_retry_topic_v1, names.pop_retry_topic_v2):
+                retries = sheets.get(name_of(group, topic))
+                if retries is None:
+                    continue
+                copies.retries[topic] += retries.total.lag
+                if retries.total.skipped.get("expired"):
+                    copies.estimated |= {"done"}
 
     @staticmethod
     def _add_copies(sheets: dict[str, TopicSheet], copies: GroupCopies) -> None:

@@ -14,6 +14,7 @@ from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig, is_paused
+from broker_trio.model.lite import bound_parent
 from broker_trio.model.route import Perm
 from broker_trio.model.subscription import TAG, SubscriptionData, build_subscription
 from broker_trio.store.log.reader import GetResult, GetStatus, StoreReader
@@ -54,7 +55,13 @@ class ConsumerReader:
         self._settings = settings
 
     def check(
-        self, name: str, topic: str, queue_id: int | None, *, create: bool = False
+        self,
+        name: str,
+        topic: str,
+        queue_id: int | None,
+        *,
+        create: bool = False,
+        is_lite: bool = False,
     ) -> SubscriptionGroupConfig:
         """Return the group if it may read the queue now. Raises `Refused`.
 
@@ -73,6 +80,12 @@ class ConsumerReader:
             )
         if not group.consume_enable and not is_paused(group):
             raise forbidden(GROUP, f"group {name} may not consume (consumeEnable)")
+        if group.attributes and not is_lite and bound_parent(group) is not None:
+            raise Refused(
+                ResponseCode.INVALID_PARAMETER,
+                f"group [{name}] is bound to the lite topics of [{bound_parent(group)}], and "
+                "serves only lite consumers: use one, or another group",
+            )
         config = self._topics.get(topic) or self._topics.require(topic)
         if not config.perm & READ_PERMISSION:
             raise forbidden(TOPIC, f"topic {topic} is not readable (perm {config.perm})")

@@ -12,7 +12,10 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final, NamedTuple, final
 
+import trio
+
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome
+from broker_trio.broker.pop.answers import RETURNED_OFFSETS
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
 from broker_trio.broker.pop.leases import READY, UNCOUNTED, WAITING, PopLease, QueueLeases
 from broker_trio.broker.pop.popping import limit_invisible_ms
@@ -22,6 +25,7 @@ from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import GroupRetryPolicy, retry_delay_ms
+from broker_trio.model.names import pop_retry_topic_v2
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.wire.access.rights import (
     GET,
@@ -56,6 +60,13 @@ from broker_trio.wire.records.record import queue_offset_of
 
 LISTED_MAX: Final = 1_000
 
+LeaseRequestHeader = (
+    AckMessageRequestHeader
+    | ChangeInvisibleTimeRequestHeader
+    | DeadLetterRequestHeader
+    | ListLeasesRequestHeader
+)
+
 
 class AckTarget(NamedTuple):
     """The message that a request names. `pop_time` is its handle's, or 0."""
@@ -64,7 +75,8 @@ class AckTarget(NamedTuple):
     topic: str
     queue_id: int
     offset: int
-    pop_time: int = 0
+    pop_time: int
+    lite_topic: str | None
 
 
 @final
@@ -105,31 +117,50 @@ class AckRequests:
         Raises `Refused` for a message that this broker does not know as delivered.
         """
         state = self._state
-        group, topic, queue_id, offset, pop_time = target
-        queue = self._table.find(f"{topic}@{group}", queue_id)
-        if queue is None:
+        group, topic, queue_id, offset, pop_time, lite_topic = target
+        queue = self._find_queue(target)
+        if queue is None and lite_topic:
+            cursor = self._find_idle_cursor(topic, lite_topic, group)
+        elif queue is None:
             config = state.topics.require(topic)
             if not 0 <= queue_id < config.read_queue_nums:
                 text = f"queueId {queue_id} is illegal, topic {topic} has {config.read_queue_nums}"
                 raise Refused(ResponseCode.MESSAGE_ILLEGAL, text)
             cursor = state.offsets.query(group, topic, queue_id)
-        elif 0 < pop_time < state.led_since_ms:  # an earlier master has delivered it
+        elif 0 < pop_time < state.find_oldest_pop_time(queue):
             cursor = queue.restored_cursor
         else:
             cursor = queue.cursor
         if not 0 <= offset < cursor:
+            where = f"lite topic {lite_topic[:64]}" if lite_topic else f"queue {queue_id}"
             raise Refused(
                 ResponseCode.NO_MESSAGE,
-                f"offset {offset} of topic {topic} queue {queue_id} was not delivered to group "
+                f"offset {offset} of topic {topic} {where} was not delivered to group "
                 f"{group}, or before a reset or a crash: it will be delivered again",
             )
         return queue
+
+    def _find_queue(self, target: AckTarget) -> QueueLeases | None:
+        if not target.lite_topic:
+            queue = self._table.find(f"{target.topic}@{target.group}", target.queue_id)
+            # The rights were checked for this topic, so it must not stand for a lite topic.
+            return queue if queue is not None and queue.lite is None else None
+        leases = self._table.lite.get((target.topic, target.group))
+        return None if leases is None else leases.queues.get(target.lite_topic)
+
+    def _find_idle_cursor(self, parent: str, name: str, group: str) -> int:
+        """A name that is not in memory has no lease, so nothing depends on the result."""
+        try:
+            topic = self._state.store.lite.find_nowait(parent, name)
+        except trio.WouldBlock:
+            return 0
+        return 0 if topic is None else topic.cursor_of(group) or 0
 
     def _remove_lease(self, target: AckTarget) -> None:
         queue = self._find_delivered(target)
         if queue is not None and self._table.remove(queue, target.offset):
             self._table.events["acknowledged"] += 1
-            self._state.offsets.tallies.note_acknowledged(queue.key)
+            self._state.offsets.tallies.note_acknowledged(f"{target.topic}@{target.group}")
             self._state.offsets.end_reset(queue.group, queue.topic, queue.queue_id)
             self._state.wake_after_lease(queue)
             self._state.note_progress(queue)
@@ -162,7 +193,7 @@ class AckRequests:
         self._state.check_leads()
         pop_time, revive_qid = times_of(header.extra_info)
         group = header.consumer_group
-        self._remove_lease(AckTarget(group, header.topic, header.queue_id, header.offset, pop_time))
+        self._remove_lease(_read_target(header, pop_time))
         if self._is_ordered(group, revive_qid):
             return self._respond_when_durable(Response())
         return Response()
@@ -181,9 +212,11 @@ class AckRequests:
         for index, one in enumerate(acks):
             topic = one.stored_topic
             for offset in offsets[index]:
-                target = AckTarget(one.consumer_group, topic, one.queue_id, offset, one.pop_time)
+                target = AckTarget(
+                    one.consumer_group, topic, one.queue_id, offset, one.pop_time, one.lite_topic
+                )
                 try:
-                    self._remove_lease(target)
+                    self._remove_lease(_find_returned(target))
                 except Refused as refusal:
                     refused[index] = RefusedAck(index, int(refusal.code), one_line(refusal.remark))
         result = BatchAckResult(list(refused.values()))
@@ -198,9 +231,9 @@ class AckRequests:
         """CHANGE_MESSAGE_INVISIBLETIME (200053): set a lease's time, and remove its holder."""
         self._state.check_leads()
         group = header.consumer_group
-        offset = header.offset
         pop_time, revive_qid = times_of(header.extra_info)
-        target = AckTarget(group, header.topic, header.queue_id, offset, pop_time)
+        target = _read_target(header, pop_time)
+        offset = target.offset
         queue = self._find_delivered(target)
         lease = None if queue is None else queue.get(offset)
         if queue is None or lease is None:
@@ -219,7 +252,7 @@ class AckRequests:
         due_ms = self._table.now_ms() + wait_ms if wait_ms else READY
         self._table.put(queue, PopLease(offset, due_ms, state))
         fields = ChangeInvisibleTimeResponseHeader(
-            pop_time=self._state.pop_time(), invisible_time=wait_ms, revive_qid=revive_qid
+            pop_time=self._state.pop_time(queue), invisible_time=wait_ms, revive_qid=revive_qid
         )
         response = Response(ext=to_ext(fields))
         if self._is_ordered(group, revive_qid):
@@ -236,22 +269,21 @@ class AckRequests:
     def dead_letter(self, _request: Request, header: DeadLetterRequestHeader) -> Later:
         """POP_DEAD_LETTER (26402, ours): answer when the dead letter is as durable as a send."""
         state = self._state
-        offset = header.offset
-        target = AckTarget(header.consumer_group, header.topic, header.queue_id, offset)
+        target = _read_target(header, 0)
+        offset = target.offset
         state.check_leads()
         self._find_delivered(target)
 
         async def later() -> Response:
             opening = state.store.log.openings
-            got = await state.store.reader.get(header.topic, header.queue_id, offset, count_max=1)
+            record = await self._read_record(target)
             state.check_leads()
             queue = self._find_delivered(target)
             lease = None if queue is None else queue.get(offset)
             if queue is not None and lease is not None:
-                is_read = got.records and queue_offset_of(got.records[0]) == offset
-                if not is_read or opening != state.store.log.openings:
+                if record is None or opening != state.store.log.openings:
                     raise Refused(ResponseCode.NO_MESSAGE, f"offset {offset} is no longer stored")
-                self._dead.bury(queue, lease, got.records[0], header.cause)
+                self._dead.bury(queue, lease, record, header.cause)
                 state.wake_after_lease(queue)
                 state.journal.write_if_possible()
             outcome = await state.role.confirmed(state.store.log.max_offset)
@@ -261,12 +293,22 @@ class AckRequests:
 
         return later
 
+    async def _read_record(self, target: AckTarget) -> bytes | None:
+        store = self._state.store
+        offset = target.offset
+        if target.lite_topic:
+            got = await store.lite_reader.get(target.topic, target.lite_topic, offset, count_max=1)
+            return got.records[0] if got.records else None
+        got = await store.reader.get(target.topic, target.queue_id, offset, count_max=1)
+        return got.records[0] if got.records and queue_offset_of(got.records[0]) == offset else None
+
     def list_leases(self, request: Request, header: ListLeasesRequestHeader) -> Response:
         """LIST_LEASES (26403, ours): the first leases from an offset on."""
-        key = f"{header.topic}@{header.consumer_group}"
-        queue = self._table.find(key, header.queue_id)
+        queue = self._find_queue(_read_target(header, 0))
         if queue is None:
             text = f"group {header.consumer_group} does not pop queue {header.queue_id}"
+            if header.lite_topic:
+                text = f"group {header.consumer_group} has no lease in that lite topic"
             raise Refused(ResponseCode.QUERY_NOT_FOUND, text)
         now_ms = self._table.now_ms()
         grants = self._table.grants
@@ -284,12 +326,32 @@ class AckRequests:
         ]
         limits = self._state.limits
         limit = ""
-        if self._table.groups[key].count >= limits.group_leases_max:
+        if self._table.count_group_leases(queue) >= limits.group_leases_max:
             limit = f"pop.group_leases_max = {limits.group_leases_max}"
         elif self._table.count >= limits.leases_max:
             limit = f"pop.leases_max = {limits.leases_max}"
         body = LeaseList(queue.cursor, leases, limit)
         return Response(body=encode_body(body, request.command.serialize))
+
+
+def _read_target(header: LeaseRequestHeader, pop_time: int) -> AckTarget:
+    target = AckTarget(
+        group=header.consumer_group,
+        topic=header.topic,
+        queue_id=header.queue_id,
+        offset=header.offset,
+        pop_time=pop_time,
+        lite_topic=header.lite_topic,
+    )
+    return _find_returned(target)
+
+
+def _find_returned(target: AckTarget) -> AckTarget:
+    """Translate the offset that a dead letter which was sent back has in a lite pop."""
+    if not target.lite_topic or target.offset < RETURNED_OFFSETS:
+        return target
+    topic = pop_retry_topic_v2(target.group, popped_topic(target.group, target.topic))
+    return target._replace(topic=topic, offset=target.offset - RETURNED_OFFSETS)
 
 
 def _list_offsets(acks: list[BatchAck]) -> list[list[int]]:

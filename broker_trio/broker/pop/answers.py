@@ -6,18 +6,22 @@ starts at its own offset, or a batch ack would need a bit for each offset up to 
 
 from typing import Final, NamedTuple
 
-from broker_trio.broker.pop.leases import QueueLeases
+from broker_trio.broker.pop.leases import QueueLeases, lite_part_of
 from broker_trio.broker.pop.taking import PopBatch, PopDelivery, PopWish, count_earlier_attempts
 from broker_trio.broker.produce.send_back import RECONSUME_TIMES_MAX
 from broker_trio.model.message import PROPERTIES_SIZE_MAX, PROPERTY_POP_CK
 from broker_trio.model.names import pop_retry_topic_v1
 from broker_trio.remoting.dispatch import Response
+from broker_trio.store.lite.records import inner_properties
 from broker_trio.wire.frames.command import Ext
 from broker_trio.wire.pop.handles import IN_RETRY_V1, IN_RETRY_V2, IN_TOPIC, PopHandle
 from broker_trio.wire.pop.headers import ORDERED_REVIVE_QID
 from broker_trio.wire.records.record import reconsume_times_of, rewritten, stored_properties
 
 HANDLE_NAME: Final = PROPERTY_POP_CK.encode() + b"\x01"
+RETURNED_OFFSETS: Final = 10**15
+"""A lite pop adds this to the offset of a dead letter that was sent back. Whatever a proxy keeps
+of the handle, the ack then cannot be taken for that of another message of the lite topic."""
 
 
 def pop_fields(wish: PopWish, pop_time: int, rest: int = 0) -> Ext:
@@ -65,6 +69,43 @@ def build_response(batch: PopBatch, pop_time: int, rest: int, broker_name: str) 
     return Response(ext=ext, body=records)
 
 
+def build_lite_response(batch: PopBatch, pop_time: int, rest: int, broker_name: str) -> Response:
+    """A record names its lite topic and its lite offset, so there are no lists of offsets."""
+    wish = batch.wish
+    records = []
+    attempts = []
+    counts = []
+    for delivery in batch.deliveries:
+        attempts.append(
+            delivery.attempt + count_earlier_attempts(wish, delivery.queue, delivery.record)
+        )
+        is_returned = delivery.queue.stored_topic != wish.topic
+        shown = _show_in_parent(wish, delivery) if is_returned else delivery
+        if is_returned or HANDLE_NAME in shown.record:
+            records.append(add_handle(wish, shown, pop_time, broker_name).record)
+        else:
+            records.append(shown.record)
+        counts.append("0" if shown.attempt == 1 else f"0 qo0%{shown.offset} {shown.attempt - 1}")
+    ext = pop_fields(wish, pop_time, rest)
+    ext["orderCountInfo"] = ";".join(counts)
+    ext["attempts"] = ",".join(map(str, attempts))
+    if wish.finds_crashes and any(queue.lapsed for queue in batch.queues):
+        ext["lapsed"] = format_lapsed(batch.deliveries)
+    return Response(ext=ext, body=records)
+
+
+def _show_in_parent(wish: PopWish, delivery: PopDelivery) -> PopDelivery:
+    """Make a dead letter that was sent back look like a message of the popped parent."""
+    part = lite_part_of(delivery.queue)
+    offset = RETURNED_OFFSETS + delivery.offset
+    properties = stored_properties(delivery.record).replace(
+        inner_properties((part.parent, part.name), delivery.offset),
+        inner_properties((wish.topic, part.name), offset),
+    )
+    record = rewritten(delivery.record, wish.topic, reconsume_times_of(delivery.record), properties)
+    return delivery._replace(offset=offset, record=record)
+
+
 def format_lapsed(deliveries: list[PopDelivery]) -> str:
     """List the indexes of the messages whose earlier lease has lapsed."""
     return ",".join(
@@ -73,7 +114,7 @@ def format_lapsed(deliveries: list[PopDelivery]) -> str:
 
 
 def _find_retry_marker(wish: PopWish, queue: QueueLeases) -> str:
-    if queue.topic == wish.topic:
+    if queue.stored_topic == wish.topic:
         return IN_TOPIC
     return IN_RETRY_V1 if queue.topic == pop_retry_topic_v1(wish.group, wish.topic) else IN_RETRY_V2
 

@@ -41,8 +41,8 @@ class PopDeadLetters:
     def bury(self, queue: QueueLeases, lease: PopLease, record: bytes, cause: str | None) -> None:
         """Append the dead letter and remove the lease. Raises `Refused`."""
         message = decode_record(record)
-        topic = popped_topic(queue.group, queue.topic)
-        first_topic = message.first_topic if topic == queue.topic else topic
+        topic = popped_topic(queue.group, queue.stored_topic)
+        first_topic = message.first_topic if topic == queue.stored_topic else topic
         properties = {
             names.PROPERTY_ORIGIN_MESSAGE_ID: message.offset_message_id,
             **message.properties,

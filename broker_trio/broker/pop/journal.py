@@ -35,6 +35,7 @@ from broker_trio.model.route import Perm
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.rate_limited_log import LogLimit
 from broker_trio.runtime.seams import Clock
+from broker_trio.store.entry import Appended
 from broker_trio.store.queues.units import decode_unit
 from broker_trio.store.replica import NO_BOUND
 from broker_trio.store.store import Draft, Store
@@ -125,7 +126,11 @@ class LeaseJournal:
         draft.add_changes()
         self._append(draft, self._follower.base if self._table.groups else None)
         draft.mark_logged()
-        lowest = {queue: min(queue.lowest, queue.logged_cursor) for queue in draft.queues}
+        lowest = {
+            queue: min(queue.lowest, queue.logged_cursor)
+            for queue in draft.queues
+            if queue.lite is None
+        }
         self._unconfirmed.append(UnconfirmedRecord(self._store.log.max_offset, lowest))
         if not self._table.groups and not self._table.dropped:
             self._follower.base = None  # retention may delete all records now
@@ -150,6 +155,12 @@ class LeaseJournal:
         if self._topics.get(LEASES_TOPIC) is None:
             with suppress(Refused):  # the table of topics is full; a start adds it regardless
                 self._topics.put(TopicConfig(LEASES_TOPIC, 1, 1, Perm.READ))
+
+    def append(self, draft: Draft) -> Appended:
+        """Append a record of the consumers' state, also to a nearly full disk. Raises `Refused`."""
+        self._check_writable()
+        with self._store.retention.reserve(self._follower.base_position):
+            return self._admission.admit(None, 1, len(draft.body), 0).append(draft)
 
     def commit_confirmed(self) -> None:
         """Give the table of offsets what the confirmed records say."""
@@ -202,6 +213,8 @@ class LeaseJournal:
 
     def forget_deleted(self, queue: QueueLeases) -> None:
         """Pass the messages that retention has deleted, like a pull that finds them gone."""
+        if queue.lite is not None:
+            return  # only the index of lite topics knows its first offset
         first = self._store.queues.min_offset(queue.topic, queue.queue_id)
         if queue.lowest < first:
             lost = self._offsets.unconsumed(queue.group, queue.topic, queue.queue_id, first)
@@ -288,6 +301,9 @@ class LeaseJournal:
         for key, group in list(table.groups.items()):
             resets = offsets.reset_counts.get(key, 0)
             for queue in list(group.queues.values()):
+                if queue.lite is not None:  # it has no entry in the table of offsets
+                    queue.restored_cursor = queue.cursor
+                    continue
                 end = self._store.queues.next_offset(queue.topic, queue.queue_id)
                 if resets > group.resets or queue.cursor > end:
                     table.drop(queue)
@@ -323,7 +339,7 @@ class LeaseJournal:
         return sum(
             queue.count
             for queue in self._table.queues()
-            if queue.topic == topic and (queues is None or queue.queue_id in queues)
+            if queue.stored_topic == topic and (queues is None or queue.queue_id in queues)
         )
 
     async def needed_from(self) -> int:

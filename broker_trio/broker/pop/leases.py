@@ -11,8 +11,11 @@ bound of its deadlines and how many of its leases are ready, so no operation vis
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from itertools import islice
 from typing import Final, NamedTuple, final
+
+from broker_trio.model.lite import split_lite_queue_name
 
 BLOCK_MAX: Final = 256
 READY: Final = 2**63 - 1
@@ -39,6 +42,16 @@ class PopLease(NamedTuple):
     @property
     def next_attempt(self) -> int:
         return self.attempt if self.state & UNCOUNTED else self.attempt + 1
+
+
+@dataclass(slots=True)
+class LitePart:
+    """What the queue of a lite topic has beyond that of a topic."""
+
+    parent: str
+    name: str
+    opened_ms: int = 0  # a handle with an earlier `popTime` is of an earlier queue of this name
+    skipped: dict[str, int] | None = None  # as in the index; None until it is read from there
 
 
 @final
@@ -73,15 +86,17 @@ class QueueLeases:
 
     __slots__ = (
         "_blocks", "changed", "count", "cursor", "group", "is_dropped", "key", "lapsed",
-        "logged_cursor", "queue_id", "ready", "restored_cursor", "topic", "waiting",
+        "lite",        "logged_cursor", "queue_id", "ready", "restored_cursor", "topic", "waiting",
     )  # fmt: skip
 
     def __init__(self, key: str, queue_id: int, cursor: int) -> None:
-        """`key` is `topic@group`, as in the table of offsets."""
+        """`key` is `topic@group`, as in the table of offsets, or `%LMQ%$parent$name@group`."""
         self.key = key
         self.queue_id = queue_id
         self.cursor = cursor
         self.topic, _, self.group = key.rpartition("@")
+        parent_and_name = split_lite_queue_name(self.topic)
+        self.lite = None if parent_and_name is None else LitePart(*parent_and_name)
         self.count = 0
         self.waiting = 0
         self.ready = 0  # ready leases are waiting too
@@ -91,6 +106,11 @@ class QueueLeases:
         self.restored_cursor = 0  # where it stood when this broker became the master
         self.is_dropped = False
         self._blocks: list[_Block] = []
+
+    @property
+    def stored_topic(self) -> str:
+        """The topic whose queues have the messages."""
+        return self.topic if self.lite is None else self.lite.parent
 
     @property
     def lowest(self) -> int:
@@ -209,3 +229,8 @@ class QueueLeases:
         if lease.due_ms == READY:
             self.ready += step
             block.ready += step
+
+
+def lite_part_of(queue: QueueLeases) -> LitePart:
+    assert queue.lite is not None, f"{queue.key} is no lite topic"
+    return queue.lite

@@ -1,6 +1,6 @@
 """Creates the parts of pop, and shows them in a scrape."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, final
 
 import trio
@@ -14,6 +14,7 @@ from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pop.acking import AckRequests
 from broker_trio.broker.pop.choosing import QueueChooser
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
+from broker_trio.broker.pop.leases import QueueLeases
 from broker_trio.broker.pop.popping import PopRequests
 from broker_trio.broker.pop.proxies import ProxyRoster
 from broker_trio.broker.pop.state import PopState
@@ -22,6 +23,7 @@ from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.retry_mover import RetryMover
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.metrics.collector import Sample, sample
+from broker_trio.model.lite import LITE_QUEUE_PREFIX
 from broker_trio.remoting.dispatch import Route, Session
 
 
@@ -85,12 +87,20 @@ class BrokerPop:
         )
         for event, count in table.events.items():
             yield sample("brokertrio_pop_events_total", count, event)
-        for key, group in list(table.groups.items()) if table.is_logged else ():
-            topic, _, name = key.rpartition("@")
-            count = group.count
-            waiting = sum(queue.waiting for queue in group.queues.values())
-            yield sample("brokertrio_pop_leases", count - waiting, topic, name, "in_flight")
-            yield sample("brokertrio_pop_leases", waiting, topic, name, "waiting")
-            yield sample(
-                "brokertrio_pop_leases_used_ratio", count / limits.group_leases_max, topic, name
-            )
+        if not table.is_logged:
+            return
+        for key, group in list(table.groups.items()):
+            if not key.startswith(LITE_QUEUE_PREFIX):
+                topic, _, name = key.rpartition("@")
+                yield from self._sample_leases(topic, name, group.count, group.queues.values())
+        for (parent, name), leases in list(table.lite.items()):
+            yield from self._sample_leases(parent, name, leases.count, leases.queues.values())
+
+    def _sample_leases(
+        self, topic: str, group: str, count: int, queues: Iterable[QueueLeases]
+    ) -> Iterator[Sample]:
+        waiting = sum(queue.waiting for queue in queues)
+        yield sample("brokertrio_pop_leases", count - waiting, topic, group, "in_flight")
+        yield sample("brokertrio_pop_leases", waiting, topic, group, "waiting")
+        ratio = count / self.state.limits.group_leases_max
+        yield sample("brokertrio_pop_leases_used_ratio", ratio, topic, group)

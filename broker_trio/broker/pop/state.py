@@ -25,6 +25,7 @@ from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.offsets import ConsumerOffsets, PopProgress
 from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.model.lite import bound_parent
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.entry import Entry
 from broker_trio.store.store import Store
@@ -65,6 +66,8 @@ class PopState:
         self.waiting = WaitingPops(clock, config.pull.held_pulls_max)
         self.led_since_ms = 0  # by the wall clock
         self.is_switchover: Callable[[], bool] = lambda: False  # whether the epoch began by plan
+        self.on_take_over: Callable[[], None] = lambda: None
+        self.on_lite_ready: Callable[[QueueLeases], None] = lambda _queue: None
         self._subscription_groups = groups
         self._config = config
         self._was_slave = False  # since this process last took the table over
@@ -87,11 +90,19 @@ class PopState:
 
     def is_ordered(self, group: str) -> bool:
         config = self._subscription_groups.get(group)
-        return config is not None and config.consume_message_orderly
+        if config is None:
+            return False
+        return config.consume_message_orderly or bound_parent(config) is not None
 
-    def pop_time(self) -> int:
+    def pop_time(self, queue: QueueLeases | None = None) -> int:
         """Return the time for a handle, by which an ack shows which master it is from."""
-        return max(self.clock.wall_ms(), self.led_since_ms)
+        return max(self.clock.wall_ms(), self.find_oldest_pop_time(queue))
+
+    def find_oldest_pop_time(self, queue: QueueLeases | None) -> int:
+        """A handle with an earlier time is from before a failover, a reset or an expiry."""
+        if queue is None or queue.lite is None:
+            return self.led_since_ms
+        return max(self.led_since_ms, queue.lite.opened_ms)
 
     # -- events -----------------------------------------------------------------------------------
 
@@ -120,6 +131,7 @@ class PopState:
         self._confirmed_grants = None
         self._was_slave = False
         self._has_led = True
+        self.on_take_over()
         self.waiting.wake_all()
 
     def _is_planned_start(self) -> bool:
@@ -163,7 +175,9 @@ class PopState:
             del self._doubted_below[queue]
 
     def _wake(self, queue: QueueLeases) -> None:
-        if self.waiting.lines:
+        if queue.lite is not None:
+            self.on_lite_ready(queue)
+        elif self.waiting.lines:
             self.waiting.wake(queue.group, queue.topic)
             self.waiting.wake(queue.group, popped_topic(queue.group, queue.topic))
 
@@ -171,6 +185,8 @@ class PopState:
         """Wake the pops that an ordered queue or a limit has kept waiting."""
         if self.table.count == self.limits.leases_max - 1:
             self.waiting.wake_all()
+        if queue.lite is not None:
+            self.on_lite_ready(queue)
         elif self.groups[queue.key].count == self.limits.group_leases_max - 1:
             self._wake(queue)
         elif not queue.has_running_lease:

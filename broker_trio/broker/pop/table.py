@@ -18,7 +18,15 @@ from typing import Final, final
 
 import msgspec
 
-from broker_trio.broker.pop.leases import ATTEMPT, NO_GRANT, READY, WAITING, PopLease, QueueLeases
+from broker_trio.broker.pop.leases import (
+    ATTEMPT,
+    NO_GRANT,
+    READY,
+    WAITING,
+    LitePart,
+    PopLease,
+    QueueLeases,
+)
 from broker_trio.runtime.seams import Clock
 
 GRANTS_MAX: Final = 100_000  # beyond it a pop's leases have neither holder nor attempt id
@@ -55,6 +63,13 @@ class GroupLeases(msgspec.Struct, eq=False):
     pops: int = 0
 
 
+class LiteLeases(msgspec.Struct, eq=False):
+    """One group's lite topics in work in one parent, by name, and the count of their leases."""
+
+    queues: dict[str, QueueLeases] = {}
+    count: int = 0
+
+
 @final
 class LeaseTable:
     """All cursors and leases of one broker. Each method is atomic."""
@@ -77,6 +92,8 @@ class LeaseTable:
         self.is_logged = False
         self.count = 0
         self.queue_count = 0
+        self.lite_queue_count = 0
+        self.lite: dict[tuple[str, str], LiteLeases] = {}  # by parent and group
         self._last_grant = 0
         self.grants: dict[int, Grant] = {}
         self.holders: dict[str, LeaseHolder] = {}
@@ -107,6 +124,10 @@ class LeaseTable:
         queue = QueueLeases(key, queue_id, cursor)
         self.groups.setdefault(key, GroupLeases()).queues[queue_id] = queue
         self.queue_count += 1
+        if queue.lite is not None:
+            leases = self.lite.setdefault((queue.lite.parent, queue.group), LiteLeases())
+            leases.queues[queue.lite.name] = queue
+            self.lite_queue_count += 1
         self._mark_dirty(queue)
         return queue
 
@@ -127,7 +148,23 @@ class LeaseTable:
         if self.is_logged:
             self.dropped[queue.key, queue.queue_id] = None
             self.on_dirty()
-        self.on_ready(queue)
+        if queue.lite is None:
+            self.on_ready(queue)
+        else:
+            self._forget_lite_queue(queue.lite, queue.group)
+
+    def _forget_lite_queue(self, part: LitePart, group: str) -> None:
+        leases = self.lite[part.parent, group]
+        del leases.queues[part.name]
+        self.lite_queue_count -= 1
+        if not leases.queues:
+            del self.lite[part.parent, group]
+
+    def count_group_leases(self, queue: QueueLeases) -> int:
+        """Count the leases of the queue's group in its topic, or in all names of its parent."""
+        if queue.lite is None:
+            return self.groups[queue.key].count
+        return self.lite[queue.lite.parent, queue.group].count
 
     def move(self, queue: QueueLeases, cursor: int) -> None:
         queue.cursor = cursor
@@ -167,6 +204,8 @@ class LeaseTable:
         if old is None:
             return False
         queue.lapsed.discard(offset)
+        if queue.lite is not None and not queue.count:
+            self._timed.pop(queue, None)  # or `expire` would visit thousands of idle names
         self._add_to_counts(queue, -1)
         self._remove_from_grant(queue, old)
         self._mark_dirty(queue, offset)
@@ -208,6 +247,8 @@ class LeaseTable:
     def _add_to_counts(self, queue: QueueLeases, step: int) -> None:
         self.count += step
         self.groups[queue.key].count += step
+        if queue.lite is not None:
+            self.lite[queue.lite.parent, queue.group].count += step
 
     def _arm(self, queue: QueueLeases, due_ms: int) -> None:
         if due_ms < self._timed.get(queue, READY):

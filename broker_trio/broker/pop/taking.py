@@ -218,7 +218,7 @@ class PopTaker:
         return count
 
     def _count_free_leases(self, queue: QueueLeases) -> int:
-        of_group = self._limits.group_leases_max - self._table.groups[queue.key].count
+        of_group = self._limits.group_leases_max - self._table.count_group_leases(queue)
         of_broker = self._limits.leases_max - self._table.count
         return max(min(of_group, of_broker), 0)
 
@@ -302,9 +302,9 @@ class PopTaker:
                 self._count_empty_read(batch)
 
     def _drop_lost(self, queue: QueueLeases, lease: PopLease, cause: SkipCause) -> None:
+        self._source.note_lost(queue, lease.offset, cause)
         self._table.remove(queue, lease.offset)
         self._journal.count_deleted(queue, 1)
-        self._source.note_lost(queue, lease.offset, cause)
 
     def _try_dead_letter(self, queue: QueueLeases, lease: PopLease, record: bytes) -> bool:
         """Make a dead letter. If the log takes none now, other messages must not wait for it."""
@@ -321,7 +321,7 @@ class PopTaker:
         end = self._source.find_end(queue)
         if queue.cursor < end:
             self._source.skip_deleted(queue)
-        is_retry = queue.topic != wish.topic  # the filter has accepted such a message before
+        is_retry = queue.stored_topic != wish.topic  # the filter has accepted these before
         wanted = None if is_retry else wish.wanted
         while queue.cursor < end:
             room = min(batch.room, self._count_free_leases(queue))
@@ -351,7 +351,7 @@ class PopTaker:
 
 def count_earlier_attempts(wish: PopWish, queue: QueueLeases, record: bytes) -> int:
     """Count the attempts that a message had before it was copied to a pop retry topic."""
-    return 0 if queue.topic == wish.topic else max(reconsume_times_of(record), 0)
+    return 0 if queue.stored_topic == wish.topic else max(reconsume_times_of(record), 0)
 
 
 def _count_next_attempt(wish: PopWish, queue: QueueLeases, lease: PopLease, record: bytes) -> int:

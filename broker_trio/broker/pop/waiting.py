@@ -57,6 +57,7 @@ class Poll:
     attempt: Callable[[], Response | Parked | None]  # returns None if there is no message
     respond_empty: Callable[[bool], Response]  # takes whether it was not allowed to wait
     attempt_id: str = ""
+    client_id: str = ""  # of a lite consumer
     filter_chars: int = 0
     was_tried: bool = False
     number: int = 0
@@ -169,6 +170,15 @@ class WaitingPops:
     def session_closed(self, session: Session) -> None:
         for poll in list(self._by_session.get(session.id, {}).values()):
             self._finish(poll, PARKED)
+
+    def end_polls(self, group: str, topic: str, client_id: str) -> None:
+        """Respond to the waiting requests of a client that has left, so that they lease nothing."""
+        line = self._find_line(group, topic)
+        if line is None:
+            return
+        for poll in [*line.pops.values(), *line.notifications.values()]:
+            if poll.client_id == client_id:
+                self._finish(poll, poll.respond_empty(False))
 
     async def answer_all(self) -> None:
         """Answer all that wait and let no more wait, because the broker stops."""

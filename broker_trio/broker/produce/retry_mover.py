@@ -27,9 +27,11 @@ from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model import names
 from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.model.lite import bound_parent, check_lite_topic
 from broker_trio.model.message import (
     OUR_DLQ_CAUSE,
     PROPERTIES_SIZE_MAX,
+    PROPERTY_LITE_TOPIC,
     PROPERTY_RETRY_TOPIC,
     MessageExt,
 )
@@ -173,9 +175,13 @@ class RetryMover:
             return False
         opening = store.log.openings
         got = await store.reader.get(source.topic, queue_id, offset, count_max=MOVED_A_STEP)
+        messages = list(map(decode_record, got.records))
+        parent = self._find_lite_retry_parent(source.group)
+        if parent is not None:
+            await store.lite.load(parent, filter(None, map(_find_lite_topic, messages)))
         if opening != store.log.openings or offset != self._next_unread(source, queue_id):
             return False
-        self._append_copies(source, got.records)
+        self._append_copies(source, messages, parent)
         outcome = await self._role.confirmed(store.log.max_offset)
         if outcome is not AckOutcome.OK or opening != store.log.openings:
             return False
@@ -185,15 +191,36 @@ class RetryMover:
         self._offsets.commit(source.group, source.topic, queue_id, got.next_begin_offset)
         return got.next_begin_offset > offset
 
-    def _append_copies(self, source: RetrySource, records: list[bytes]) -> None:
+    def _find_lite_retry_parent(self, group: str) -> str | None:
+        """A lite group gets its copies in lite topics of its own, so that no other group does."""
+        config = self._groups.get(group)
+        parent = None if config is None else bound_parent(config)
+        return None if parent is None else names.pop_retry_topic_v2(group, parent)
+
+    def _append_copies(
+        self, source: RetrySource, messages: list[MessageExt], lite_parent: str | None
+    ) -> None:
         self._role.check_master()
-        size = max(map(len, records), default=0)
-        appender = self._admission.admit(None, len(records), size, 0)
+        size = max((message.size for message in messages), default=0)
+        appender = self._admission.admit(None, len(messages), size, 0)
         try:
-            for record in records:
-                appender.append(self._copy(source, decode_record(record)))
+            for message in messages:
+                draft = self._copy(source, message)
+                name = _find_lite_topic(message)
+                if lite_parent is None or names.is_dlq(draft.topic):
+                    appender.append(draft)
+                elif draft.topic == lite_parent and name is not None:
+                    self._store.lite_writer.append(appender, draft, name)
+                else:
+                    cause = "its group consumes lite topics, and it is in none of them"
+                    appender.append(self._copy_as_dead_letter(source, message, cause))
         finally:
             self._store.write_out()
+
+    def _copy_as_dead_letter(self, source: RetrySource, message: MessageExt, cause: str) -> Draft:
+        self._stats.group_topic(source.group, source.topic).dead_letters += 1
+        topic = self._topics.ensure_dlq(source.group).topic_name
+        return _copy_with(message, topic, {OUR_DLQ_CAUSE: cause})
 
     def _copy(self, source: RetrySource, message: MessageExt) -> Draft:
         """Return the message as a draft for its new topic, which is created if needed."""
@@ -203,14 +230,22 @@ class RetryMover:
             return _copy_with(message, self._topics.ensure_retry(group).topic_name, origin)
         topic = message.first_topic
         if names.is_retry(topic) or self._topics.get(topic) is None:
-            self._stats.group_topic(group, source.topic).dead_letters += 1
-            cause = {OUR_DLQ_CAUSE: "its group pops, and this broker does not have its topic"}
-            return _copy_with(message, self._topics.ensure_dlq(group).topic_name, cause)
+            cause = "its group pops, and this broker does not have its topic"
+            return self._copy_as_dead_letter(source, message, cause)
         target = self._topics.ensure_pop_retry(group, topic).topic_name
         if not self._offsets.queues(group, target):
             self._offsets.commit(group, target, 0, self._store.queues.min_offset(target, 0))
         self._pop_retry_topics[RetrySource(group, target)] = None
         return _copy_with(message, target, {})
+
+
+def _find_lite_topic(message: MessageExt) -> str | None:
+    name = message.properties.get(PROPERTY_LITE_TOPIC, "")
+    try:
+        check_lite_topic(name)
+    except ValueError:
+        return None
+    return name
 
 
 def _copy_with(message: MessageExt, topic: str, added: dict[str, str]) -> Draft:

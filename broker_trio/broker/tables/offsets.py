@@ -104,6 +104,8 @@ class ConsumerOffsets:
         self.on_first_offset: Callable[[str], None] = lambda _key: None
         self.on_reset: Callable[[str, int], None] = lambda _topic, _queue_id: None
         self.on_urgent: list[Callable[[], None]] = []  # see `_save_at_once`
+        self.before_forget: list[Callable[[str, str | None], None]] = []
+        """Each takes a group, and a topic or None for all. It may raise `Refused`."""
         self.refused = 0
         self._printed = Printed(self.table, offsets_text)
         self.watched = [self._printed.changed]  # each set collects the keys that changed
@@ -424,6 +426,8 @@ class ConsumerOffsets:
         return sorted(group for name, group, _ in self.items() if name == topic)
 
     def delete_group(self, group: str) -> None:
+        for hook in self.before_forget:
+            hook(group, None)
         self._delete([f"{topic}@{group}" for topic in self.topics_of(group)])
 
     def forget(self, group: str, topic: str) -> bool:
@@ -431,6 +435,8 @@ class ConsumerOffsets:
         key = f"{topic}@{group}"
         known = key in self.table
         if known:
+            for hook in self.before_forget:
+                hook(group, topic)
             self._delete([key])
         return known
 

@@ -170,7 +170,8 @@ def waiting(lag: Lag) -> Loss:
 class Move(NamedTuple):
     """One queue of a reset, from offset `before` (-1 if none was committed) to `after`.
 
-    `low` and `high` are the queue's first offset and its end.
+    `low` and `high` are the queue's first offset and its end. `all_to_ms` is set if all queues of
+    the broker move to one time, or with -1 to the end: a lite group can be reset only so.
     """
 
     queue: MessageQueue
@@ -178,6 +179,7 @@ class Move(NamedTuple):
     after: int
     low: int
     high: int
+    all_to_ms: int | None = None
 
     @property
     def again(self) -> int:
@@ -309,7 +311,8 @@ class Offsets:
                 after = to
             else:
                 after = low if to == "first" else high
-            moves.append(checked(Move(queue, before, after, low, high)))
+            all_to_ms = _find_time(to) if queue_id is None else None
+            moves.append(checked(Move(queue, before, after, low, high, all_to_ms)))
         return moves
 
     async def reset(self, group: str, moves: Iterable[Move]) -> dict[MessageQueue, int]:
@@ -335,6 +338,7 @@ class Offsets:
                 offset=move.after,
                 timestamp=0,
                 is_force=True,
+                all_to_ms=move.all_to_ms,
             )
             address = masters[move.queue.broker_name]
             answer = await self._calls.ask(
@@ -433,3 +437,12 @@ def checked(move: Move) -> Move:
             f"{move.queue.broker_name}, which has {move.low} to {move.high}"
         )
     return move
+
+
+def _find_time(to: Place) -> int | None:
+    """Return the time of a reset in ms, -1 for the end, and None for an offset."""
+    if isinstance(to, AtTime):
+        return max(to.timestamp_ms, 0)
+    if isinstance(to, int):
+        return None
+    return 0 if to == "first" else -1

@@ -21,6 +21,7 @@ CAUSE_WORDS: Final = {
     "reset": "passed by a reset",
     "retention": "deleted by retention",
     "damaged": "damaged on the disk",
+    "expired": "deleted with their expired lite topic",
 }
 
 

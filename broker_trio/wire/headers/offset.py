@@ -139,7 +139,8 @@ class GetEarliestMsgStoretimeResponseHeader(Header, frozen=True, kw_only=True):
 class ResetOffsetRequestHeader(Header, frozen=True, kw_only=True):
     """INVOKE_BROKER_TO_RESET_OFFSET; from the broker to clients RESET_CONSUMER_CLIENT_OFFSET.
 
-    `timestamp` -1 means the end of the queue.
+    `timestamp` -1 means the end of the queue. Ours, for lite groups: with `lite_topic` only that
+    one is reset; `all_to_ms` says that each queue gets such a request, for this time.
     """
 
     group: str
@@ -148,6 +149,8 @@ class ResetOffsetRequestHeader(Header, frozen=True, kw_only=True):
     offset: I64 | None = None
     timestamp: I64
     is_force: bool
+    lite_topic: str | None = None
+    all_to_ms: I64 | None = None
 
 
 class GetConsumerStatusRequestHeader(Header, frozen=True, kw_only=True):

@@ -155,7 +155,7 @@ GROUPS = (
         description="{{ $value | humanize }} messages in 15 minutes, with the cause {{ $labels.cause }}. No operator has ordered that.",
         examples={"value": "120", "cause": "retention"},
         dashboard="bt-lag",
-        meaning="The group will not get these messages. With `retention` a broker deleted them unread, with `damaged` their records failed a check, and with `started_later` the group began a new queue behind them. A reset, and the start of a new group, raise no alert.",
+        meaning="The group will not get these messages. With `retention` a broker deleted them unread, with `damaged` their records failed a check, with `expired` their lite topic expired unread, and with `started_later` the group began a new queue behind them. A reset, and the start of a new group, raise no alert.",
         affected="The group's application has not processed these messages.",
         steps=[
             "`broker-trio group lag billing` shows the group's balance, with the skipped messages by cause.",
@@ -163,6 +163,7 @@ GROUPS = (
             "For `retention`: have the producers send the messages again, and make the group faster or the retention longer. `broker-trio cluster config broker-a` shows it as `fileReservedTime`.",
             "For `started_later`: the messages may still be stored. `broker-trio offset reset billing orders --to-time 1h` shows what going back one hour would redeliver.",
             "For `damaged`: the broker's log names each record as `reader.corrupt_record`. Check its disk.",
+            "For `expired`: raise the parent's attribute `lite.topic.expiration`. A plain group still finds the messages in the parent.",
         ],
         checked_at="30m",
         fires=[

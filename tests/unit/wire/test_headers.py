@@ -70,7 +70,7 @@ BESIDE_THE_TABLE = {
     "lo",
     *("holder", "maxAttempts", "attempts", "attempt", "backOff", "extend", "suspend"),  # of pop
     *("expType", "exp", "initMode"),  # of a notification
-    *("needsSubscription", "restNum"),  # of lite topics
+    *("needsSubscription", "restNum", "liteTopic", "allToMs"),  # of lite topics
 }
 # Paging starts at 0 where all three fields are absent.
 OPTIONAL_HERE = {(21, "topicSeq"), (201, "groupSeq")}

@@ -97,6 +97,7 @@ def test_only_registered_kinds_deliver_later():
         return {str(path) if path.parts[0] == "produce" else path.parts[0] for path in found}
 
     kinds = {"produce/delays.py", "timers", "transactions", "pop"}
+    kinds.add("lite")  # it delivers nothing later, but deletes a parent on a full disk
     assert kinds | {"pending"} == users(r"\.make_readable\(|retention\.reserve\(")
     assert {"pending"} == users(r"retention\.holds")
 

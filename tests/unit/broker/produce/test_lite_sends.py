@@ -35,7 +35,7 @@ def parent(minutes: int = -1, name: str = "chats") -> TopicConfig:
 
 @asynccontextmanager
 async def lite_broker(minutes: int = -1, **config):
-    async with running("lite_parents", "persister", **config) as broker:
+    async with running("pop", "lite_parents", "persister", **config) as broker:
         broker.parts.topics.put(parent(minutes))
         async with trio.open_nursery() as nursery:
             await nursery.start(broker.parts.send.lite_queue.run)

@@ -1,0 +1,119 @@
+"""Computes a lite group's balance in a parent, from the index's totals. No I/O.
+
+The totals know the cursors in the index. Only the names in work are visited, whose cursors in the
+lease table are newer. A group consumes the names in which it has a cursor, and the messages of all
+others count as filtered out. A wildcard group *is owed* every name.
+"""
+
+from collections import Counter
+from typing import Final, final
+
+import trio
+
+from broker_trio.broker.lite.skips import count_by_cause
+from broker_trio.broker.pop.leases import QueueLeases, lite_part_of
+from broker_trio.broker.pop.state import PopState
+from broker_trio.store.lite.state import GroupTotals, ParentTotals
+from broker_trio.wire.balance import STATES, Balance
+
+WAITING_OR_DONE: Final = frozenset({"waiting", "done"})
+
+
+@final
+class LiteBalances:
+    """Computes balances in one step, without the copies of failed messages."""
+
+    def __init__(self, state: PopState) -> None:
+        self._store = state.store
+        self._index = state.store.lite
+        self._table = state.table
+
+    def count(self, group: str, parent: str, *, is_owed: bool) -> Balance:
+        totals = self._index.totals(parent) or ParentTotals(id=0)
+        own = totals.of_group(group)
+        balance = Balance(topic=parent, stored=totals.stored)
+        skipped = _add_totals(balance, totals, own or GroupTotals(group), is_owed=is_owed)
+        leases = self._table.lite.get((parent, group))
+        for queue in leases.queues.values() if leases is not None else ():
+            balance.in_flight += queue.count - queue.waiting
+            balance.retry_leases += queue.waiting
+            try:
+                self._correct(balance, skipped, queue, is_owed=is_owed)
+            except trio.WouldBlock:
+                balance.waiting = max(balance.waiting - queue.count, 0)
+                balance.estimated |= WAITING_OR_DONE
+        if is_owed:
+            _excuse_before_start(skipped, totals, own)
+        balance.skipped = dict(+skipped)
+        balance.unknown = max(self._count_stored(parent) - totals.stored, 0)
+        balance.stored += balance.unknown
+        if not self._index.is_current:
+            balance.estimated = frozenset(STATES)
+        return balance
+
+    def _count_stored(self, parent: str) -> int:
+        """Count by the parent's queues, which may be older than the index and its totals."""
+        queues = self._store.queues
+        is_recreated = parent in queues.deletions.topics
+        return sum(
+            queue.max_offset - (queue.min_offset if is_recreated else 0)
+            for queue in queues.queues_of(parent)
+        )
+
+    def _correct(
+        self, balance: Balance, skipped: Counter[str], queue: QueueLeases, *, is_owed: bool
+    ) -> None:
+        """Replace a name's share of the totals by that of its queue. Raises `trio.WouldBlock`."""
+        part = lite_part_of(queue)
+        topic = self._index.find_nowait(part.parent, part.name)
+        if topic is None:
+            return
+        indexed = topic.cursor_of(queue.group)
+        if indexed is None and not is_owed:
+            balance.filtered -= topic.end - topic.origin
+        else:
+            indexed = max(indexed or 0, topic.origin)
+            balance.waiting -= topic.end - max(indexed, topic.first)
+            if indexed < topic.first:
+                skipped["retention"] -= topic.first - indexed
+        balance.waiting += max(topic.end - max(queue.cursor, topic.first), 0)
+        if queue.cursor < topic.first:
+            skipped["retention"] += topic.first - max(queue.cursor, topic.origin)
+        if part.skipped:
+            skipped.update(count_by_cause(part.skipped))
+            skipped.subtract(count_by_cause(topic.skipped_of(queue.group)))
+
+
+def _add_totals(
+    balance: Balance, totals: ParentTotals, own: GroupTotals, *, is_owed: bool
+) -> Counter[str]:
+    """Set what waits and what is filtered out, and return the skips by cause."""
+    if is_owed:
+        balance.waiting = totals.live - own.passed_live
+        expired = totals.expired - own.expired_passed
+    else:
+        balance.waiting = own.waiting
+        balance.filtered = totals.stored - own.stored
+        expired = own.expired_unread
+    skipped = Counter(count_by_cause(own.skipped))
+    skipped["expired"] += expired
+    unread = totals.stored - balance.filtered - own.passed
+    skipped["retention"] += unread - balance.waiting - expired
+    return skipped
+
+
+def _excuse_before_start(
+    skipped: Counter[str], totals: ParentTotals, own: GroupTotals | None
+) -> None:
+    """What was deleted before a wildcard group had its first cursor is no loss of that group."""
+    if own is None:
+        before = {
+            "retention": totals.stored - totals.live - totals.expired,
+            "expired": totals.expired,
+        }
+    else:
+        before = {"retention": own.deleted_before, "expired": own.expired_before}
+    for cause, count in before.items():
+        excused = min(count, skipped[cause])
+        skipped[cause] -= excused
+        skipped["started_later"] += excused

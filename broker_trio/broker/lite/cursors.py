@@ -1,0 +1,292 @@
+"""Moves a group's cursor in a lite topic between the store's index and the lease table.
+
+    idle: a row of the index ── a pop, a reset ──▶ in work: an ordered queue of the lease table
+              ▲                                       │ has no lease
+              └── applied: the queue is dropped ◀── a record of the cursor
+
+While the queue exists it is the truth, and the row may be older. A cursor's record lies behind all
+messages that it passes, so retention deletes these first: the record is never written again.
+"""
+
+from collections.abc import Iterable
+from itertools import islice
+from typing import Final, final
+
+import trio
+
+from broker_trio.broker.consume.reading import Wanted
+from broker_trio.broker.consume.sql_filters import Place
+from broker_trio.broker.lite.skips import add_skip, take_back_skips
+from broker_trio.broker.pop.leases import QueueLeases, lite_part_of
+from broker_trio.broker.pop.state import PopState
+from broker_trio.broker.pop.table import LiteLeases
+from broker_trio.broker.pop.taking import BYTES_MAX
+from broker_trio.model.lite import lite_queue_name, split_lite_queue_name
+from broker_trio.store.lite.records import CursorChange, lite_offset_of
+from broker_trio.store.lite.state import LiteTopic
+from broker_trio.store.log.reader import GetResult
+from broker_trio.store.store import Draft
+from broker_trio.wire.balance import SkipCause
+
+IN_WORK_MAX: Final = 100_000  # names of all groups; at a limit only redeliveries go on
+GROUP_IN_WORK_MAX: Final = 50_000
+RETIRED_A_STEP: Final = 500
+
+
+@final
+class LiteCursors:
+    """The lite topics in work, on the master. Implements `MessageSource`.
+
+    Plain methods raise `trio.WouldBlock` unless the name was loaded in the same step.
+    """
+
+    def __init__(self, state: PopState) -> None:
+        self._state = state
+        self._store = state.store
+        self._index = state.store.lite
+        self._table = state.table
+        self._journal = state.journal
+
+    # -- opening ----------------------------------------------------------------------------------
+
+    def find(self, parent: str, name: str, group: str) -> QueueLeases | None:
+        """Return the queue of a name that is in work."""
+        leases = self._table.lite.get((parent, group))
+        return None if leases is None else leases.queues.get(name)
+
+    def may_open(self, parent: str, group: str) -> bool:
+        leases = self._table.lite.get((parent, group))
+        if leases is not None and len(leases.queues) >= GROUP_IN_WORK_MAX:
+            return False
+        return self._table.lite_queue_count < IN_WORK_MAX
+
+    def open(self, parent: str, topic: LiteTopic, group: str, *, is_owed: bool) -> QueueLeases:
+        """Return a name's queue, which is made if needed. Without a cursor it is at the start.
+
+        `is_owed` says that the group was to get all messages of the name, even before it knew it.
+        """
+        queue = self.find(parent, topic.name, group)
+        if queue is not None:
+            self._adopt(queue, topic)
+            return queue
+        cursor = topic.cursor_of(group)
+        skipped = dict(topic.skipped_of(group))
+        if cursor is None:
+            cursor = topic.first
+            cause: SkipCause = "retention" if is_owed else "started_later"
+            add_skip(skipped, cause, topic.first - topic.origin, topic.first)
+        return self._open_at(parent, topic.name, group, cursor, skipped)
+
+    def _open_at(
+        self, parent: str, name: str, group: str, cursor: int, skipped: dict[str, int]
+    ) -> QueueLeases:
+        queue = self._table.open(f"{lite_queue_name(parent, name)}@{group}", 0, cursor)
+        queue.restored_cursor = cursor
+        part = lite_part_of(queue)
+        part.opened_ms = self._state.pop_time() + 1
+        part.skipped = skipped
+        return queue
+
+    def _adopt(self, queue: QueueLeases, topic: LiteTopic) -> None:
+        """Complete a queue that an earlier master has left, which may have lost its last record."""
+        part = lite_part_of(queue)
+        if part.skipped is None:
+            part.skipped = dict(topic.skipped_of(queue.group))
+            self._table.skip_to(queue, topic.cursor_of(queue.group) or 0)
+
+    def _find_topic(self, queue: QueueLeases) -> LiteTopic | None:
+        part = lite_part_of(queue)
+        topic = self._index.find_nowait(part.parent, part.name)
+        if topic is not None:
+            self._adopt(queue, topic)
+        return topic
+
+    # -- skips and resets -------------------------------------------------------------------------
+
+    def move(self, queue: QueueLeases, offset: int, cause: SkipCause) -> QueueLeases:
+        """Make a group go on at an offset, and end its leases there. Raises `Refused`."""
+        topic = self._find_topic(queue)
+        assert topic is not None, "the caller has opened the queue in this step"
+        self.skip_deleted(queue)
+        offset = min(max(offset, topic.first), topic.end)
+        if offset == queue.lowest:
+            return queue
+        part = lite_part_of(queue)
+        skipped = dict(part.skipped or {})
+        if offset < queue.lowest:
+            take_back_skips(skipped, offset)
+        else:
+            add_skip(skipped, cause, _count_unacknowledged(queue, offset), offset)
+        self._write([CursorChange(part.parent, part.name, queue.group, offset, skipped)])
+        self._table.drop(queue)
+        return self._open_at(part.parent, part.name, queue.group, offset, skipped)
+
+    def skip_deleted(self, queue: QueueLeases) -> None:
+        """Pass and count the messages that retention has deleted. Raises `Refused`."""
+        topic = self._find_topic(queue)
+        if topic is None or queue.lowest >= topic.first:
+            return
+        count = _count_unacknowledged(queue, topic.first)
+        self._write_skip(queue, "retention", count, topic.first)
+        self._journal.count_deleted(queue, self._table.skip_to(queue, topic.first))
+
+    def _write_skip(self, queue: QueueLeases, cause: SkipCause, count: int, cursor: int) -> None:
+        """Log a count before the cursor moves, so that no crash keeps the move without it."""
+        part = lite_part_of(queue)
+        skipped = dict(part.skipped or {})
+        add_skip(skipped, cause, count, cursor)
+        self._write([CursorChange(part.parent, part.name, queue.group, cursor, skipped)])
+        part.skipped = skipped
+
+    # -- for the taker ----------------------------------------------------------------------------
+
+    def find_end(self, queue: QueueLeases) -> int:
+        topic = self._find_topic(queue)
+        return 0 if topic is None else topic.end
+
+    def get_nowait(self, place: Place, count: int, _wanted: Wanted) -> GetResult:
+        parent, name, offset = _split_place(place)
+        reader = self._store.lite_reader
+        return reader.get_nowait(parent, name, offset, count_max=count, bytes_max=BYTES_MAX)
+
+    async def get(self, place: Place, count: int, _wanted: Wanted) -> GetResult:
+        parent, name, offset = _split_place(place)
+        reader = self._store.lite_reader
+        return await reader.get(parent, name, offset, count_max=count, bytes_max=BYTES_MAX)
+
+    def offset_of(self, record: bytes) -> int:
+        return lite_offset_of(record)
+
+    def note_lost(self, queue: QueueLeases, _offset: int, cause: SkipCause) -> None:
+        self._write_skip(queue, cause, 1, queue.lowest)
+
+    def note_read(
+        self, queue: QueueLeases, read: range, leased: GetResult, _wanted: Wanted
+    ) -> None:
+        if not leased.count:  # a read ends before a gap, so it has either records or a gap
+            cause: SkipCause = "damaged" if leased.damaged else "retention"
+            self._write_skip(queue, cause, len(read), read.stop)
+
+    # -- records ----------------------------------------------------------------------------------
+
+    def _write(self, changes: Iterable[CursorChange]) -> int:
+        return self._append(self._store.lite_writer.cursor_drafts(changes))
+
+    def _append(self, drafts: list[Draft]) -> int:
+        """Return the end of the last record. Raises `Refused`."""
+        end = 0
+        try:
+            for draft in drafts:
+                end = self._journal.append(draft).next_physical_offset
+        finally:
+            self._store.write_out()
+        return end
+
+    async def retire_idle(self) -> None:
+        """Log the cursors of the names without leases, and drop their queues. Raises `Refused`."""
+        cursors: dict[QueueLeases, int] = {}
+        end = 0
+        for (parent, group), leases in list(self._table.lite.items()):
+            await self._log_start(parent, group, leases)
+            idle = [queue for queue in leases.queues.values() if not queue.count]
+            for begin in range(0, len(idle), RETIRED_A_STEP):
+                queues = await self.load(parent, idle[begin : begin + RETIRED_A_STEP])
+                queues = [queue for queue in queues if not queue.count]
+                cursors.update({queue: queue.cursor for queue in queues})
+                end = max(end, self._write(map(_describe, queues)))
+        if not cursors:
+            return
+        await self._state.role.confirmed(end)
+        await self._index.catch_up()
+        if self._index.applied_offset < end:
+            return  # the next round writes these cursors again
+        for count, (queue, cursor) in enumerate(cursors.items(), 1):
+            is_unchanged = not queue.is_dropped and not queue.count and queue.cursor == cursor
+            if is_unchanged and self._journal.leads:
+                self._table.drop(queue)
+            if count % RETIRED_A_STEP == 0:
+                await trio.lowlevel.checkpoint()
+
+    async def _log_start(self, parent: str, group: str, leases: LiteLeases) -> None:
+        """A group's losses count from its first cursor, which must not wait for an idle name."""
+        totals = self._index.totals(parent)
+        if totals is not None and totals.of_group(group) is None:
+            queues = await self.load(parent, list(islice(leases.queues.values(), 1)))
+            self._write(map(_describe, queues))
+
+    async def load(self, parent: str, queues: list[QueueLeases]) -> list[QueueLeases]:
+        """Load the names of queues, and return those that still exist. Raises `Refused`."""
+        await trio.lowlevel.checkpoint()
+        await self._index.load(parent, [lite_part_of(queue).name for queue in queues])
+        self._journal.check_leads()
+        for queue in queues:
+            if not queue.is_dropped and self._find_topic(queue) is None:
+                self._table.drop(queue)  # its name is gone, as after a rebuild of the index
+        return [queue for queue in queues if not queue.is_dropped]
+
+    def release(self, queue: QueueLeases) -> None:
+        """End the leases of a loaded name, whose messages then count as never delivered."""
+        part = lite_part_of(queue)
+        self._table.drop(queue)
+        self._open_at(part.parent, part.name, queue.group, queue.lowest, part.skipped or {})
+
+    # -- deletions --------------------------------------------------------------------------------
+
+    def drop_expiring(self, parent: str, names: Iterable[str] | None) -> None:
+        """Drop the queues of names that are about to expire, or all. Raises `Refused`.
+
+        The expiry counts the unread messages by the cursors in the index, so these go first.
+        """
+        self._state.check_leads()
+        groups = [leases for key, leases in self._table.lite.items() if key[0] == parent]
+        if names is None:
+            queues = [queue for leases in groups for queue in leases.queues.values()]
+        else:
+            named = (leases.queues.get(name) for name in names for leases in groups)
+            queues = [queue for queue in named if queue is not None]
+            self._write(map(_describe, filter(self._is_loaded, queues)))
+        for queue in queues:
+            self._table.drop(queue)
+        self._journal.write()
+
+    def _is_loaded(self, queue: QueueLeases) -> bool:
+        try:
+            return self._find_topic(queue) is not None
+        except trio.WouldBlock:
+            return lite_part_of(queue).skipped is not None
+
+    def forget_group(self, group: str, parent: str | None) -> None:
+        """Delete a group's cursors in one parent, or in all. Raises `Refused`."""
+        keys = [key for key in self._table.lite if key[1] == group and parent in {None, key[0]}]
+        parents = self._index.parents() if parent is None else [parent]
+        if not keys and not any(self._may_have_cursors(one, group) for one in parents):
+            return
+        self._journal.check_leads()
+        for key in keys:
+            for queue in list(self._table.lite[key].queues.values()):
+                self._table.drop(queue)
+        self._journal.write()
+        self._append([self._store.lite_writer.forget_group_draft(group, parent)])
+
+    def _may_have_cursors(self, parent: str, group: str) -> bool:
+        totals = self._index.totals(parent)
+        if totals is None:
+            return False
+        return not self._index.is_current or totals.of_group(group) is not None
+
+
+def _split_place(place: Place) -> tuple[str, str, int]:
+    queue_name, _, offset = place
+    parent_and_name = split_lite_queue_name(queue_name)
+    assert parent_and_name is not None, queue_name
+    return *parent_and_name, offset
+
+
+def _count_unacknowledged(queue: QueueLeases, end: int) -> int:
+    leased = sum(1 for lease in queue.leases_from(0) if lease.offset < end)
+    return leased + max(end - queue.cursor, 0)
+
+
+def _describe(queue: QueueLeases) -> CursorChange:
+    part = lite_part_of(queue)
+    return CursorChange(part.parent, part.name, queue.group, queue.lowest, part.skipped or {})

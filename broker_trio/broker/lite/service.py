@@ -1,0 +1,225 @@
+"""Creates the parts that serve lite groups, and runs their work in the background.
+
+    every second    names without a lease leave the memory
+    every 5 s       silent clients are forgotten, leases of deleted messages and groups end, and
+                    each group's offsets in its parent follow
+
+The tasks sleep while the broker has no lite group.
+"""
+
+from collections.abc import Awaitable, Callable, Iterator
+from math import inf
+from typing import Any, Final, final
+
+import structlog
+import trio
+
+from broker_trio.broker.alarm import Alarm
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.consume.reading import ConsumerReader
+from broker_trio.broker.lite.balances import LiteBalances
+from broker_trio.broker.lite.cursors import RETIRED_A_STEP, LiteCursors
+from broker_trio.broker.lite.members import LiteMembers
+from broker_trio.broker.lite.popping import LitePopRequests
+from broker_trio.broker.lite.ready import ReadyLists
+from broker_trio.broker.lite.resets import LiteResets
+from broker_trio.broker.lite.subscribing import SubscriptionRequests
+from broker_trio.broker.lite.subscriptions import GroupBinding, LiteSubscriptions, read_binding
+from broker_trio.broker.lite.watermarks import LiteWatermarks
+from broker_trio.broker.metrics.counters import BrokerStats
+from broker_trio.broker.pop.service import BrokerPop
+from broker_trio.broker.produce.retry_mover import RetryMover
+from broker_trio.broker.tables.groups import BrokerGroups
+from broker_trio.broker.tables.offsets import PopProgress
+from broker_trio.metrics.collector import Sample, sample
+from broker_trio.model.errors import Refused
+from broker_trio.model.names import pop_retry_topic_v2
+from broker_trio.remoting.dispatch import Route
+from broker_trio.remoting.rate_limited_log import LogLimit
+from broker_trio.wire.balance import Balance
+
+RETIRE_S: Final = 1.0
+TIDY_S: Final = 5.0
+SEARCH_AFTER_FAILURE_S: Final = 0.5
+
+log = structlog.get_logger()
+
+
+@final
+class BrokerLite:
+    """The consumption of lite topics at one broker."""
+
+    def __init__(
+        self,
+        pop: BrokerPop,
+        *,
+        reader: ConsumerReader,
+        groups: BrokerGroups,
+        mover: RetryMover,
+        stats: BrokerStats,
+        config: BrokerConfig,
+    ) -> None:
+        state = pop.state
+        self._state = state
+        self._groups = groups
+        self.subscriptions = LiteSubscriptions(config.pop.lite_subscriptions_max)
+        self._cursors = LiteCursors(state)
+        self._balances = LiteBalances(state)
+        self._watermarks = LiteWatermarks(state, self._cursors, self._balances)
+        self._lists = ReadyLists(state, self.subscriptions, self._cursors)
+        self._members = LiteMembers(state, self.subscriptions, self._lists, reader, groups)
+        resets = LiteResets(state, self._cursors, self._lists, self._watermarks, groups)
+        self.reset = resets.reset
+        self.reset_all = resets.reset_all
+        self._subscribing = SubscriptionRequests(
+            state, self.subscriptions, self._members, self._lists, resets, self._watermarks
+        )
+        self._popping = LitePopRequests(
+            pop,
+            subscriptions=self.subscriptions,
+            members=self._members,
+            lists=self._lists,
+            cursors=self._cursors,
+            watermarks=self._watermarks,
+            mover=mover,
+            stats=stats,
+            broker_name=config.broker_name,
+        )
+        self._bindings: dict[str, GroupBinding] = {}  # of all lite groups
+        self._changed_groups: set[str] = set()
+        self._is_needed = trio.Event()
+        self._failure_log = LogLimit()
+        groups.watched.append(self._changed_groups)
+        groups.on_change.append(self._handle_group_changes)
+        state.on_lite_ready = self._lists.offer_queue
+        state.on_take_over = self._handle_take_over
+        state.offsets.before_forget.append(self._cursors.forget_group)
+        state.store.lite.on_message.append(self._lists.offer_message)
+        state.store.lite.before_expiry.append(self._cursors.drop_expiring)
+        pop.pops.notify_lite = self._popping.notify
+
+    def routes(self) -> tuple[Route[Any], ...]:
+        return (*self._subscribing.routes(), *self._popping.routes())
+
+    # -- for tools --------------------------------------------------------------------------------
+
+    @property
+    def queue_count(self) -> int:
+        """The pairs of lite topic and group that are in work."""
+        return self._state.table.lite_queue_count
+
+    def progress(self, parent: str, name: str, group: str) -> PopProgress | None:
+        """Return None unless the name is in work; then its cursor in the index is the truth."""
+        queue = self._cursors.find(parent, name, group)
+        if queue is None:
+            return None
+        return PopProgress(queue.cursor, queue.count - queue.waiting, queue.waiting)
+
+    def look_again(self, group: str, client_id: str | None = None) -> None:
+        """Search again for unread lite topics, of one client or of all."""
+        found = self.subscriptions.groups.get(group)
+        if found is not None:
+            self._lists.look_again(found, client_id)
+
+    def count_balance(self, group: str, topic: str) -> Balance | None:
+        """Return None unless the group consumes lite topics there."""
+        binding = read_binding(self._groups.get(group))
+        if binding is None:
+            return None
+        if topic == binding.parent:
+            return self._balances.count(group, topic, is_owed=binding.is_wildcard)
+        if topic == pop_retry_topic_v2(group, binding.parent):
+            return self._balances.count(group, topic, is_owed=True)
+        return None
+
+    def samples(self) -> Iterator[Sample]:
+        if not self._bindings:
+            return
+        subscriptions = self.subscriptions
+        yield sample("brokertrio_lite_subscriptions", subscriptions.count)
+        ratio = subscriptions.count / max(subscriptions.count_max, 1)
+        yield sample("brokertrio_lite_subscriptions_used_ratio", ratio)
+        in_work = self.queue_count if self._state.table.is_logged else 0
+        yield sample("brokertrio_lite_topics_in_work", in_work)
+
+    # -- events -----------------------------------------------------------------------------------
+
+    def _handle_group_changes(self) -> None:
+        for name in sorted(self._changed_groups):
+            binding = read_binding(self._groups.get(name))
+            if binding is None:
+                self._bindings.pop(name, None)
+            else:
+                self._bindings[name] = binding
+                self._is_needed.set()
+        self._changed_groups.clear()
+        self._members.forget_rebound()
+
+    def _handle_take_over(self) -> None:
+        """Another master may have served the clients meanwhile, so their sets may be outdated."""
+        self.subscriptions.clear()
+        if self._state.table.lite:
+            self._is_needed.set()
+
+    # -- the tasks --------------------------------------------------------------------------------
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Work until cancelled. Raises `StoreFailed`."""
+        self._changed_groups.update(self._groups.table)
+        self._handle_group_changes()
+        task_status.started()
+        await self._is_needed.wait()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._repeat, self._retire, RETIRE_S)
+            nursery.start_soon(self._repeat, self._tidy, TIDY_S)
+            await self._search(self._lists.search_alarm)
+
+    async def _repeat(self, work: Callable[[], Awaitable[None]], every_s: float) -> None:
+        while True:
+            await trio.sleep(every_s)
+            if self._state.journal.leads and self._state.role.is_master():
+                await self._try(work)
+
+    async def _search(self, alarm: Alarm) -> None:
+        while True:
+            await alarm.wait(SEARCH_AFTER_FAILURE_S if self._lists.is_searching else inf)
+            await self._try(self._lists.search_some)
+
+    async def _try(self, work: Callable[[], Awaitable[None]]) -> None:
+        """All work here can be done later, so a full disk or a busy index only delays it."""
+        try:
+            await work()
+        except (Refused, OSError) as error:
+            if self._failure_log.skipped_before(self._state.clock.monotonic()) is not None:
+                log.warning("lite.work_delayed", reason=str(error))
+
+    async def _retire(self) -> None:
+        await self._cursors.retire_idle()
+        if self._lists.was_limited:
+            self._lists.was_limited = False
+            self._state.waiting.wake_all()
+
+    async def _tidy(self) -> None:
+        self._members.forget_silent()
+        for parent, group in list(self._state.table.lite):
+            await self._end_void_leases(parent, group)
+        for group, binding in list(self._bindings.items()):
+            if self._state.topics.get(binding.parent) is not None and group in self._bindings:
+                self._watermarks.note_consumer(group, binding.parent)  # its lag needs no member
+            retry_parent = pop_retry_topic_v2(group, binding.parent)
+            await self._watermarks.follow(group, binding.parent, is_owed=binding.is_wildcard)
+            await self._watermarks.follow(group, retry_parent, is_owed=True)
+
+    async def _end_void_leases(self, parent: str, group: str) -> None:
+        """A group without members does not pop, so nothing else would end these leases."""
+        leases = self._state.table.lite.get((parent, group))
+        leased = [] if leases is None else [one for one in leases.queues.values() if one.count]
+        for begin in range(0, len(leased), RETIRED_A_STEP):
+            for queue in await self._cursors.load(parent, leased[begin : begin + RETIRED_A_STEP]):
+                if group not in self._bindings:
+                    self._cursors.release(queue)
+                    continue
+                lowest = queue.lowest
+                self._cursors.skip_deleted(queue)
+                if queue.lowest != lowest:
+                    self._lists.offer_queue(queue)

@@ -1,0 +1,39 @@
+"""Counts the messages that a group has passed in one lite topic without getting them. No I/O.
+
+The counts are stored with the cursor, by cause. Beside them stands the offset at which the last
+skip by choice ended, so that a reset to an earlier offset can take skips back.
+"""
+
+from collections.abc import Mapping
+from typing import Final
+
+from broker_trio.wire.balance import SkipCause
+
+CHOSEN_TO: Final = "to"
+CHOSEN_CAUSES: Final[tuple[SkipCause, ...]] = ("reset", "started_later")  # the later one first
+
+
+def add_skip(skipped: dict[str, int], cause: SkipCause, count: int, end: int) -> None:
+    """Count skipped messages, which lie before the offset `end`."""
+    if count <= 0:
+        return
+    skipped[cause] = skipped.get(cause, 0) + count
+    if cause in CHOSEN_CAUSES:
+        skipped[CHOSEN_TO] = end
+
+
+def take_back_skips(skipped: dict[str, int], offset: int) -> None:
+    """Lower the counts for a reset to an earlier offset, as if the skips had no gap."""
+    waiting_again = skipped.get(CHOSEN_TO, 0) - offset
+    if waiting_again <= 0:
+        return
+    skipped[CHOSEN_TO] = offset
+    for cause in CHOSEN_CAUSES:
+        count = skipped.pop(cause, 0)
+        if count > waiting_again:
+            skipped[cause] = count - waiting_again
+        waiting_again = max(waiting_again - count, 0)
+
+
+def count_by_cause(skipped: Mapping[str, int]) -> dict[str, int]:
+    return {cause: count for cause, count in skipped.items() if cause != CHOSEN_TO}
