@@ -110,6 +110,9 @@ def log_change(request: Request, user: str, needs: Sequence[Need], answer: Respo
     names += [f"{field}={ext[field]}" for field in NAMING_FIELDS if field in ext]
     if len(names) > NAMES_MAX:
         names[NAMES_MAX:] = [f"and {len(names) - NAMES_MAX} more"]
+    claimed = {}
+    if user == INNER and BY in ext:  # a tool with the cluster secret names its operator
+        claimed["by_unproven"] = str(ext[BY])[:NAME_CHARS_MAX]
     log.info(
         "audit.changed",
         user=user,
@@ -118,5 +121,5 @@ def log_change(request: Request, user: str, needs: Sequence[Need], answer: Respo
         request=RequestCode(request.command.code).name,
         names=" ".join(name[:RESOURCE_CHARS_MAX] for name in names),
         outcome="unknown" if answer is None else ResponseCode(answer.code).name,
-        **({"by_unproven": str(ext[BY])[:NAME_CHARS_MAX]} if user == INNER and BY in ext else {}),
+        **claimed,
     )

@@ -169,6 +169,7 @@ def _updated(request: Request, header: UserHeader, known: Account | None) -> Acc
         status=read_choice("status", info.user_status or known.status, ACCOUNT_STATUSES),
         sees_secrets=known.sees_secrets if info.sees_secrets is None else info.sees_secrets,
     )
+    # Whoever could change more than the status of such an account could read every secret.
     is_handed_out = wanted.sees_secrets and replace(wanted, status=known.status) != known
     if is_handed_out and sender_of(request).claimed != INNER:
         raise ValueError(

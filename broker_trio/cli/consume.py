@@ -211,21 +211,23 @@ class QueueReader:
             pulled = await calls.pull(
                 address, queue, offset, filter=self._wanted, wait_ms=HOLD_MS if follow else 0
             )
-            following, unreadable = pulled.next_offset, None
+            next_offset = pulled.next_offset
+            unreadable = None
             for message in pulled.messages:
                 if printing.done:
-                    following = message.queue_offset
+                    next_offset = message.queue_offset
                     break
                 try:
                     printing.take(message)
                 except BodyUnreadable as error:
-                    following, unreadable = message.queue_offset, error
+                    next_offset = message.queue_offset
+                    unreadable = error
                     break
             printing.flush()
-            if commit and following != offset:
-                await calls.commit(address, queue, following)
+            if commit and next_offset != offset:
+                await calls.commit(address, queue, next_offset)
             if unreadable is not None:  # the messages before it are committed, this one stays
                 raise unreadable
             if pulled.at_end and not follow:
                 return
-            offset = following
+            offset = next_offset

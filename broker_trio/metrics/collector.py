@@ -228,6 +228,7 @@ class MetricsCollector(Collector):
             yield list(collector.collect())
 
     def collect(self) -> Iterator[Metric]:
+        """Scrape in one go for prometheus-client, joining the pieces of each family."""
         whole: Metric | None = None
         for ready in self.steps():
             if isinstance(ready, PagePiece):

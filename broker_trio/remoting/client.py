@@ -155,16 +155,21 @@ class _Link:
         alarms, so their deadlines never enter the heap.
         """
         if len(self.deadlines) > 2 * len(self.waiting) + STALE_MAX:
-            self.deadlines = [each for each in self.deadlines if each[1] in self.waiting]
+            self.deadlines = [(at, call) for at, call in self.deadlines if call in self.waiting]
             heapify(self.deadlines)
-        deadlines = self.deadlines
         for opaque, deadline in self.new_deadlines.items():
-            heappush(deadlines, (deadline, opaque))
+            heappush(self.deadlines, (deadline, opaque))
         self.new_deadlines.clear()
-        while deadlines and (deadlines[0][0] <= now or deadlines[0][1] not in self.waiting):
-            if waiter := self.waiting.get(heappop(deadlines)[1]):
+        self.alarm_at = inf
+        while self.deadlines:
+            deadline, opaque = self.deadlines[0]
+            waiter = self.waiting.get(opaque)
+            if waiter is not None and deadline > now:
+                self.alarm_at = deadline
+                break
+            heappop(self.deadlines)
+            if waiter is not None:
                 waiter.wake()
-        self.alarm_at = deadlines[0][0] if deadlines else inf
         self.alarm = anyio.CancelScope(deadline=self.alarm_at)
 
     def wake(self, opaques: list[int]) -> None:

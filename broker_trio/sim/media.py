@@ -126,10 +126,11 @@ class Inode:
         count = len(operations)
         if not count:
             return
-        one = {"lost": 0, "kept": count, "moment": entropy.randint(0, count)}.get(
-            entropy.choice(("lost", "kept", "moment", "torn", "torn", "torn"))
-        )
-        sizes = entropy.randint(0, count) if one is None else one  # operations whose size is kept
+        # A sector keeps the operations before its cut. In a torn write each has its own cut.
+        common_cuts = {"lost": 0, "kept": count, "moment": entropy.randint(0, count)}
+        outcome = entropy.choice(("lost", "kept", "moment", "torn", "torn", "torn"))
+        common_cut = common_cuts.get(outcome)
+        sizes = _draw_cut(common_cut, count, entropy)  # the file's size is kept like a sector
         cuts: dict[int, int] = {}
         durable, limit = self.durable, None
         for index, operation in enumerate(operations):
@@ -142,12 +143,16 @@ class Inode:
             for at, piece in _sectors(operation, limit):
                 sector = at // SECTOR
                 if sector not in cuts:
-                    cuts[sector] = entropy.randint(0, count) if one is None else one
+                    cuts[sector] = _draw_cut(common_cut, count, entropy)
                 if index < cuts[sector]:
                     durable.put(at, piece)
             if index < sizes:
                 durable.size = max(durable.size, operation.position + len(operation.data))
         del durable.data[durable.size :]
+
+
+def _draw_cut(common_cut: int | None, count: int, entropy: Entropy) -> int:
+    return entropy.randint(0, count) if common_cut is None else common_cut
 
 
 def _sectors(write: Write, limit: int | None) -> list[tuple[int, bytes]]:

@@ -107,7 +107,8 @@ def load_app(where: str) -> Worker:
         if isinstance(error, SystemExit) and not error.code:
             raise  # a signal
         missing = error.name if isinstance(error, ModuleNotFoundError) else None
-        if f"{module_name}.".startswith(f"{missing}."):
+        is_itself_missing = f"{module_name}.".startswith(f"{missing}.")  # or one of its parents
+        if is_itself_missing:
             why = f"no module {missing} in {Path.cwd()} or among the installed packages"
             raise ConfigError(f"cannot import {module_name}: {why}") from error
         if not isinstance(error, InvalidArgument):

@@ -127,7 +127,11 @@ class TransactionHistory:
     async def fate(
         self, half: MessageExt, is_closed: Callable[[int], bool] = lambda _offset: True
     ) -> TransactionFate:
-        """Return what the visible records say about a half message, by default a closed one."""
+        """Return what became of a half message, from the records that the index has for its key.
+
+        Those are its copies as a half or given-up message, and its commit in the real topic.
+        `is_closed` says whether the half message at an offset is decided; by default all are.
+        """
         store, key = self._store, records.key_of(half)
         store.index.catch_up()  # on a full disk this raises, where a query would miss records
         begin_ms = half.store_timestamp_ms if _key_record(half).is_original else 0
@@ -137,7 +141,9 @@ class TransactionHistory:
             offsets = await store.index.query(
                 topic, key.uniq_key, RECORDS_MAX, begin_ms, OFFSET_MAX, steps_max=OFFSET_MAX
             )
-            for offset in (one for one in offsets if one != half.physical_offset):
+            for offset in offsets:
+                if offset == half.physical_offset:
+                    continue
                 data = await store.reader.record_at(offset)
                 message = None if data is None else decode_record(data)
                 if message is None or message.topic != topic or records.key_of(message) != key:

@@ -111,29 +111,26 @@ def make_table(
         return Text(empty)
     named = [each if isinstance(each, Column) else Column(each) for each in columns]
     cells = [[_cell(cell) for cell in row] for row in rows]
-    numeric = [bool(rows) and all(is_number(row[i]) for row in rows) for i in range(len(named))]
-    needed = [
-        widths_of(
-            "number" if numeric[index] and column.give == "fold" else column.give,
-            column.heading,
-            [row[index].plain for row in cells],
-        )
-        for index, column in enumerate(named)
-    ]
+    numeric = []
+    needed = []
+    for index, column in enumerate(named):
+        is_numeric = bool(rows) and all(is_number(row[index]) for row in rows)
+        give = "number" if is_numeric and column.give == "fold" else column.give
+        numeric.append(is_numeric)
+        needed.append(widths_of(give, column.heading, [row[index].plain for row in cells]))
     room = width() or console().width - len("^C")  # shown behind a table that `--watch` draws
     fitted = fit(needed, [column.give == "spare" for column in named], room)
-    kept = [index for index, wide in enumerate(fitted) if wide is not None]
-    table = Table(
-        box=None, pad_edge=False, header_style="bold", width=total([fitted[i] or 0 for i in kept])
-    )
-    for index in kept:
+    # A spare column that does not fit has no width, and is left out.
+    kept = {index: wide for index, wide in enumerate(fitted) if wide is not None}
+    table = Table(box=None, pad_edge=False, header_style="bold", width=total(list(kept.values())))
+    for index, wide in kept.items():
         cut = named[index].give == "cut"
         table.add_column(
             Text(named[index].heading),
             justify="right" if numeric[index] else "left",
             overflow="ellipsis" if cut else "fold",
             no_wrap=cut,
-            width=fitted[index],
+            width=wide,
         )
     for row in cells:
         table.add_row(*(row[index] for index in kept))

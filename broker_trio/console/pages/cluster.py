@@ -99,7 +99,9 @@ def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
     found, owner = verdict(view), view.owner
     lags = {lag.replica_id: lag for lag in owner.slaves} if owner else {}
     boxes = []
-    for address, status in sorted(view.replicas.items(), key=lambda one: one[1] is not owner):
+    master_first = sorted(view.replicas, key=lambda address: view.replicas[address] is not owner)
+    for address in master_first:
+        status = view.replicas[address]
         role = "master" if status.state in LEADING else str(status.state).replace("owner", "master")
         level = "ok" if status.state in {PairState.OWNER, PairState.SLAVE} else "warn"
         summary = Summary.of(brokers[address].runtime) if address in brokers else None

@@ -72,6 +72,10 @@ def _select(visit: Visit) -> Select:
     return select
 
 
+def _overlap(one: range, other: range) -> range:
+    return range(max(one.start, other.start), min(one.stop, other.stop))
+
+
 async def _scan(
     visit: Visit, select: Select, since_ms: int | None, until_ms: int | None
 ) -> Response:
@@ -85,23 +89,29 @@ async def _scan(
     except ValueError as error:
         raise BadRequest("this link is damaged: its offsets cannot be read") from error
     if given:
-        both = [(queue, given[queue], now) for queue, now in stored.items() if queue in given]
-        ranges = {q: range(max(a.start, b.start), min(a.stop, b.stop)) for q, a, b in both}
+        ranges = {
+            queue: _overlap(given[queue], stored[queue]) for queue in stored if queue in given
+        }
     else:
         ranges = await _in_time(visit, addresses, stored, since_ms, until_ms)
     newest_first = is_live or visit.text("order") != "oldest"
     scan = TopicScan(admin.messages, addresses, ranges, select, newest_first=newest_first)
-    before, found = visit.integer("read") or 0, visit.integer("found", 0, ROWS_MAX - 1) or 0
+    # The link carries the totals of the earlier steps.
+    read_before = visit.integer("read") or 0
+    found = visit.integer("found", 0, ROWS_MAX - 1) or 0
     rows = await scan.step(ROWS_MAX - found, is_timed=is_search)
     visit.missing |= scan.problems
-    read, found = before + scan.read, found + len(rows)
+    read = read_before + scan.read
+    found += len(rows)
     feed = {"is_search": is_search, "read": read, "left": scan.left, "next": "", "auto_ms": None}
     if is_live:
         ends = {queue: range(now.stop, LATEST_MS) for queue, now in stored.items()}
         feed |= {"next": visit.here(at=write_ranges(given | ends)), "auto_ms": LIVE_MS}
         feed["left"] = scan.left if given else 0
     elif scan.left:
-        goes_on = found < ROWS_MAX and read // SEARCHED_MAX == before // SEARCHED_MAX
+        # The page fetches the next step by itself, but asks after each SEARCHED_MAX messages.
+        must_ask = read // SEARCHED_MAX > read_before // SEARCHED_MAX
+        goes_on = found < ROWS_MAX and not must_ask
         left = write_ranges({queue: rest for queue, rest in scan.ranges.items() if rest})
         feed["next"] = visit.here(at=left, read=read, found=found if goes_on else None)
         feed["auto_ms"] = 0 if goes_on else None

@@ -124,8 +124,9 @@ class RouteTable:
         if speaks_for_topics(new, addresses):  # 5
             self._store_topics(prepared, everything=first or changed)
         self._store_live(new, now)  # 6
-        result: Result = "new" if first else "refresh" if changed else "unchanged"
-        return self._reply(result, new, addresses)
+        if first:
+            return self._reply("new", new, addresses)
+        return self._reply("refresh" if changed else "unchanged", new, addresses)
 
     def _check_room_for_broker(self, new: Registration) -> None:
         known = self.brokers.get(new.broker_name)
@@ -233,8 +234,9 @@ class RouteTable:
                 if topic not in queues:
                     table.remove(topic, name)
         news = prepared.news_to(table)
-        if not everything:
-            queues = news = {one: queue for one, queue in news.items() if not table.get(one, name)}
+        if not everything:  # the broker's version is unchanged, so only missing topics are added
+            news = {one: queue for one, queue in news.items() if not table.get(one, name)}
+            queues = news
         table.put_all(name, news, prepared.hashes)
         if name in self.wiped and any(queue.writable for queue in queues.values()):
             self.wiped.discard(name)

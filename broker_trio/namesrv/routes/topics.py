@@ -137,14 +137,15 @@ class TopicTable:
         names, before = self._names, self._hashes.setdefault(broker_name, {})
         new = _not_in(before, changed)
         unknown = _not_in(names, new)
-        for topic in new if len(unknown) < len(new) else ():
-            names[topic] = _with(names.get(topic, ()), broker_name)
+        if len(unknown) < len(new):  # other brokers have some of the new topics
+            for topic in new:
+                names[topic] = _with(names.get(topic, ()), broker_name)
         names.update(dict.fromkeys(unknown, (broker_name,)))
         parts = hashes
         if hashes.keys() != changed.keys():
             parts = {one: hashes.get(one) or queue_hash(one, changed[one]) for one in changed}
         replaced = [before[topic] for topic in changed if topic in before] if before else ()
-        self._add(sum(parts.values()) - sum(replaced))
+        self._add(sum(parts.values()) - sum(replaced))  # the table's hash is a sum of its entries'
         before.update(parts)
         self._queues.setdefault(broker_name, mine).update(changed)
         self.entry_count += len(new)

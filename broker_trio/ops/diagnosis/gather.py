@@ -324,7 +324,9 @@ class Gathering:
         for queue, place in places.items():
             if place.is_popped and (is_busy or place.in_flight or place.waiting):
                 continue  # its offset stands at its oldest lease, which need not be a stall
-            held = facts.reports[holders[queue]].mq_table[queue] if queue in holders else None
+            held = None  # what the member that holds the queue says about it
+            if queue in holders:
+                held = facts.reports[holders[queue]].mq_table[queue]
             if held is not None and held.commit_offset > place.consumer_offset:
                 # It has advanced since its last commit, or it has not followed a reset yet.
                 if held.commit_offset <= place.pull_offset:

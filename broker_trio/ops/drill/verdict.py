@@ -329,24 +329,32 @@ def _times(made: DrillOutcome, folder: Folder, drill: Drill, fault: int | None) 
     A goal that is missed by no more than the observer's own stalls is not proved, in either
     direction. A person is timed, and has no goal but to repair the pair.
     """
-    found, still_s = [], stood_still_s(folder.marks, fault or 0)
+    found = []
+    still_s = stood_still_s(folder.marks, fault or 0)
     still = f"; the observer itself stalled for {still_s:.1f} s"
+    rto_max_s = PATIENCE_S if folder.run.human and drill.rto_max_s else drill.rto_max_s
     goals = (
-        (
-            "recovery (RTO)",
-            made.rto_s,
-            PATIENCE_S if folder.run.human and drill.rto_max_s else drill.rto_max_s,
-        ),
+        ("recovery (RTO)", made.rto_s, rto_max_s),
         ("recovery after the healing", made.after_heal_s, drill.after_heal_max_s),
         ("longest gap", made.gap_s, drill.gap_max_s),
     )
-    for name, took, most in goals:
-        if most is not None:
-            text = "sends never recovered" if took is None else f"{took:.3f} s"
-            ok = took is not None and took <= most if fault else None
-            if ok is False and took is not None and took - still_s <= most:
-                ok, text = None, text + still
-            found.append(Check(name, f"at most {most:g} s", text if fault else "no fault", ok))
+    ok: bool | None
+    for name, took_s, max_s in goals:
+        if max_s is None:
+            continue
+        if not fault:
+            ok = None
+            text = "no fault"
+        elif took_s is None:
+            ok = False
+            text = "sends never recovered"
+        elif took_s > max_s >= took_s - still_s:
+            ok = None
+            text = f"{took_s:.3f} s{still}"
+        else:
+            ok = took_s <= max_s
+            text = f"{took_s:.3f} s"
+        found.append(Check(name, f"at most {max_s:g} s", text, ok))
     if drill.errors_max is not None:
         errors = made.ledger.failed + made.ledger.unknown - _failures(folder, 0, fault or 0).total()
         ok = errors <= drill.errors_max if fault else None

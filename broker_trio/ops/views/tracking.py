@@ -104,7 +104,11 @@ async def way_of(
     *,
     groups_max: int | None = None,
 ) -> dict[str, Any]:
-    """A trace names the topic, and outlasts a message that is not in it. Raises `Failure`."""
+    """Collect a message's trace, its stored record, and its state in each group.
+
+    The trace is tried first. It names the topic, and exists also for a message that was rolled
+    back or deleted. Raises `Failure`.
+    """
     admin, groups = cluster.admin, []
     found: list[MessageExt] = []
     steps, problem = await steps_of(cluster, message_id)
@@ -122,18 +126,23 @@ async def way_of(
         has_half = found[0].topic in HALF_TOPICS
         if found[0].topic in WAITING_TOPICS:  # groups get a copy, which has another offset id
             topic, found = found[0].properties.get(PROPERTY_REAL_TOPIC), []
-    if not topic and (traced := next((step["topic"] for step in steps if step["topic"]), None)):
-        topic, found = traced, found or await in_any_namespace(cluster, traced, unique_key)
+    traced_topics = [step["topic"] for step in steps if step["topic"]]
+    if not topic and traced_topics:
+        topic = traced_topics[0]
+        if not found:
+            found = await in_any_namespace(cluster, traced_topics[0], unique_key)
     if topic and not found:
         with suppress(NoRoute):  # the topic may have been deleted since
             found = await admin.messages.by_key(topic, unique_key, unique=True)
             if not found and not any(step["event"] in WITHDRAWN for step in steps):
                 transaction = await find_transaction(cluster, topic, unique_key, has_half=has_half)
                 advice = _advise(target, topic, unique_key, transaction)
-    if found and found[0].topic != (origin := found[0].first_topic):  # a retry or a dead letter
+    if found and found[0].topic != found[0].first_topic:  # a retry or a dead letter
+        origin = found[0].first_topic
         with suppress(NoRoute):
             found = await admin.messages.by_key(origin, unique_key, unique=True) or found
-    for first in found[:1]:
+    if found:
+        first = found[0]
         tracks, refused = await track_in_groups(cluster, first, groups_max)
         place = {"queue_id": first.queue_id, "queue_offset": first.queue_offset}
         groups = [each._asdict() | place for each in tracks]

@@ -168,7 +168,7 @@ class GrpcConnection:
         call = self._calls.get(event.stream_id)
         if call is None or not _is_reading(call):
             return
-        self._waste -= len(data) * 1.125
+        self._waste -= len(data) * 1.125  # these bytes serve a call; their frames may add an eighth
         if padding := event.flow_controlled_length - len(data):
             self._credit(padding, call.stream_id)
         received = call.received
@@ -176,7 +176,8 @@ class GrpcConnection:
         self._buffer(len(data))
         while len(received) >= PREFIX and _is_reading(call):
             size = PREFIX + int.from_bytes(received[1:PREFIX])
-            if received[0]:
+            is_compressed = received[0] != 0
+            if is_compressed:
                 _fail_compressed(call)
             elif size - PREFIX > call.bytes_max:
                 text = f"a request of {size - PREFIX} bytes, limit {call.bytes_max}"

@@ -88,7 +88,9 @@ class Neighbour:
 def rows_of(entries: Sequence[Entry]) -> bytes:
     """The packed rows of these records, in log order."""
     rows: list[bytes] = []
-    known, pack = Neighbour(), ROW.pack
+    known = Neighbour()
+    pack = ROW.pack
+    # These are copies of the fields of `known`, because local names are faster.
     last, head, after, middle, end, shifted, tags_hash = "", b"", b"", 0, 0, 0, NO_TAGS
     for topic, _, _, position, _, _, stored_ms, sys_flag, properties in entries:
         tail = properties[middle:end]
@@ -99,6 +101,8 @@ def rows_of(entries: Sequence[Entry]) -> bytes:
             and tail.isalnum()
             and sys_flag & ROLLBACK != ROLLBACK
         ):
+            # Only the key's last eight characters differ from the remembered record's. Java's
+            # string hash of them is added to that of the rest, which is shifted already.
             a, b, c, d, e, f, g, h = tail
             value = ((((((a * 31 + b) * 31 + c) * 31 + d) * 31 + e) * 31 + f) * 31 + g) * 31 + h
             value = (shifted + value) & 0xFFFFFFFF
@@ -114,7 +118,8 @@ def rows_of(entries: Sequence[Entry]) -> bytes:
                 found.append(hash_of(topic, tags))
             rows += [pack(key_hash, position, stored_ms) for key_hash in found]
             if len(keys) == 1:
-                known.remember(topic, properties, keys[0], found[1] if found[1:] else NO_TAGS)
+                hash_of_tags = NO_TAGS if tags is None else found[-1]
+                known.remember(topic, properties, keys[0], hash_of_tags)
                 last, head, after, tags_hash = known.topic, known.head, known.after, known.tags_hash
                 middle, end, shifted = known.middle, known.end, known.shifted
     return b"".join(rows)

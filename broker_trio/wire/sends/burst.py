@@ -22,7 +22,10 @@ from broker_trio.wire.frames.command import Command
 HEADER_MAX: Final = 4_096
 BURST_MAX: Final = 256  # frames cut at once
 FRAME_MAX: Final = 20 << 10  # of one message; for larger ones the extra copy does not pay
-VARYING: Final = {1: "e", 2: "g", 3: "i", 4: SIGNATURE}  # by column, behind the opaque
+PROPERTIES_COLUMN: Final = 3
+SIGNATURE_COLUMN: Final = 4
+VARYING: Final = {1: "e", 2: "g", PROPERTIES_COLUMN: "i", SIGNATURE_COLUMN: SIGNATURE}
+"""The fields that differ between sends, by their column. Column 0 is the opaque."""
 NUMBERS: Final = ("e", "g")
 _HEAD: Final = Struct(">II")
 
@@ -83,17 +86,27 @@ class Cut(NamedTuple):
 
 def learn_form(data: bytes | bytearray, at: int) -> SendForm | None:
     """Make a form from the frame at `at`; None unless it is a send that wants an answer."""
-    if (frame := _frame_at(data, at)) is None or (command := decoded(*frame[:2])) is None:
+    frame = _frame_at(data, at)
+    if frame is None:
+        return None
+    serialize, header, _body = frame
+    command = decoded(serialize, header)
+    if command is None:
         return None
     ext = command.ext
     has_values = all(text_of(ext.get(name, "")).isdecimal() for name in NUMBERS) and ext.get("i")
     if command.flag or command.remark is not None or not has_values:
         return None
     names = {column: name for column, name in VARYING.items() if name in ext}
-    pattern = pattern_of(frame[1], command, names, NUMBERS)
-    form = None if pattern is None else SendForm(command, pattern)
-    row = form and form.read(frame[1])
-    return form if row and type(row[3]) is type(row[4]) is bytes else None
+    pattern = pattern_of(header, command, names, NUMBERS)
+    if pattern is None:
+        return None
+    form = SendForm(command, pattern)
+    row = form.read(header)
+    if row is None:
+        return None
+    has_texts = type(row[PROPERTIES_COLUMN]) is bytes and type(row[SIGNATURE_COLUMN]) is bytes
+    return form if has_texts else None
 
 
 @compiled(Cut, BURST_MAX, HEADER_MAX)

@@ -170,17 +170,20 @@ def _networks(pattern: str, notes: list[str]) -> list[str]:
     """The networks of `10.1.*.*`, `10.1.2.1-20`, `10.1.2.{1,7}` or `10.1.2.1,10.1.2.7`."""
     if pattern in _ANY:
         return [_ANY[pattern]]
-    if found := _CHOICE.fullmatch(pattern):
-        return [found[1] + last.strip() for last in found[2].split(",") if last.strip()]
-    if found := _RANGE.fullmatch(pattern):
-        rest = 3 - found[1].count(".")
-        first = found[1] + (found[2] or "0") + ".0" * rest
-        last = found[1] + (found[3] or "255") + ".255" * rest
-        if found[4].strip(".*"):
+    if match := _CHOICE.fullmatch(pattern):
+        prefix, choices = match.groups()
+        return [prefix + choice.strip() for choice in choices.split(",") if choice.strip()]
+    if match := _RANGE.fullmatch(pattern):
+        prefix, low, high, suffix = match.groups()  # a `*` has neither `low` nor `high`
+        later_octets = 3 - prefix.count(".")
+        first = prefix + (low or "0") + ".0" * later_octets
+        last = prefix + (high or "255") + ".255" * later_octets
+        if suffix.strip(".*"):
             notes.append(f"{pattern} admits all of {first} to {last}, as it does in RocketMQ 4")
-    elif found := _RANGE_V6.fullmatch(pattern):
-        first = found[1] + (found[2] or "0") + (":0" if found[4] else "")
-        last = found[1] + (found[3] or "ffff") + (":ffff" if found[4] else "")
+    elif match := _RANGE_V6.fullmatch(pattern):
+        prefix, low, high, suffix = match.groups()
+        first = prefix + (low or "0") + (":0" if suffix else "")
+        last = prefix + (high or "ffff") + (":ffff" if suffix else "")
     else:
         return [one for one in pattern.split(",") if one.strip()]
     return [str(one) for one in summarize_address_range(ip_address(first), ip_address(last))]

@@ -212,20 +212,16 @@ async def _check_complete(cluster: SimCluster, books: dict[str, PopBook], owed: 
         return [cluster.parts(name).pop.state.table for name in hosts]
 
     def is_done() -> bool:
-        ends = [
-            {
-                (group, queue.queue_id): queue.max_offset
-                for group in books
-                for queue in store.queues.queues_of(TOPIC)
-            }
-            for store in cluster.serving_stores().values()
-        ]
-        return bool(ends) and all(
-            not table.count
-            and ends[0].items()
-            <= {((one.group, one.queue_id), one.cursor) for one in table.queues()}
-            for table in tables()
-        )
+        stores = list(cluster.serving_stores().values())
+        if not stores:
+            return False
+        queues = stores[0].queues.queues_of(TOPIC)
+        ends = {(group, queue.queue_id, queue.max_offset) for group in books for queue in queues}
+        for table in tables():
+            cursors = {(one.group, one.queue_id, one.cursor) for one in table.queues()}
+            if table.count or not ends <= cursors:
+                return False
+        return True
 
     if not await until(is_done, 2 * LIVE_S):
         left = [[(one.key, one.cursor, one.count) for one in table.queues()] for table in tables()]
