@@ -14,10 +14,10 @@ them, and that task resumes the others.
 
 import heapq
 from collections.abc import Callable
-from dataclasses import dataclass
 from itertools import islice
 from typing import Final, NamedTuple, final
 
+import msgspec
 import trio
 
 from broker_trio.model.errors import Refused
@@ -44,8 +44,7 @@ IDLE_S: Final = 3600.0
 Resume = Callable[[], Response | Parked | Later]
 
 
-@dataclass(slots=True, eq=False)
-class HeldPull:
+class HeldPull(msgspec.Struct, eq=False):
     """One waiting pull. If `codes` is None, any tag matches."""
 
     request: Request

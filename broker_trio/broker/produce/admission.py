@@ -114,7 +114,7 @@ class Admission:
         totals = self._stats.totals
         totals.puts += count
         totals.put_bytes += size
-        if max(sizes) > SMALL_BYTES:
+        if size > SMALL_BYTES and max(sizes) > SMALL_BYTES:
             for record_size in sizes:
                 if record_size > SMALL_BYTES:
                     stats.note_large(1, record_size)

@@ -88,7 +88,9 @@ class Appender:
         """Return the log offset of the next `size` bytes, and advance `newest_ms` to their time."""
         position = self._log.place(size)
         self._stats.appended_bytes += size
-        self.newest_ms = max(self._clock.wall_ms(), self.newest_ms)
+        now_ms = self._clock.wall_ms()
+        if now_ms > self.newest_ms:  # noqa: PLR1730 -- calling `max` costs each send more
+            self.newest_ms = now_ms
         return position
 
     def append(self, draft: Draft) -> Appended:
