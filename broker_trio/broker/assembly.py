@@ -51,11 +51,8 @@ from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pairing import Pairing
 from broker_trio.broker.passing.consumers import ConsumerForwarder
 from broker_trio.broker.passing.detour import Detour
-from broker_trio.broker.passing.held import HOLD_S
 from broker_trio.broker.passing.lingering import Lingering
-from broker_trio.broker.passing.link import PassLink
-from broker_trio.broker.passing.receiver import PassReceiver
-from broker_trio.broker.passing.replay import SendReplay
+from broker_trio.broker.passing.parts import ForwardingParts
 from broker_trio.broker.passing.router import RoleRouter
 from broker_trio.broker.pending.delayed import DelayedWork
 from broker_trio.broker.pending.register import PendingWork
@@ -85,11 +82,10 @@ from broker_trio.broker.timers.recalls import Recalls
 from broker_trio.broker.timers.service import TimerService
 from broker_trio.broker.transactions.service import BrokerTransactions
 from broker_trio.model.addresses import neighbour
-from broker_trio.model.codes import RequestCode
 from broker_trio.model.hosts import decode_host
 from broker_trio.model.names import TIMER_TOPIC, TRANS_HALF_TOPIC
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.remoting.dispatch import Effect, Route, Session
+from broker_trio.remoting.dispatch import Route, Session
 from broker_trio.runtime.loop_lag import LoopLag
 from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.runtime.supervise import Service
@@ -409,19 +405,7 @@ class BrokerParts:
         self.history = HistoryRecorder(
             store, topics, groups, offsets, sessions, self.balances, clock, config.cluster_name
         )
-        self.runtime = RuntimeAdmin(
-            role=self.role,
-            disk=disk,
-            store=store,
-            clock=clock,
-            topics=topics,
-            schedule=self.schedule,
-            stats=stats,
-            settings=self.settings,
-            config=config,
-            identity=self.identity,
-            timers=partial(timer_runtime, self.timers),
-        )
+        self.runtime = self._build_runtime_admin(clock, disk, config)
         return (
             TopicAdmin(
                 store,
@@ -470,6 +454,21 @@ class BrokerParts:
             self.runtime,
         )
 
+    def _build_runtime_admin(self, clock: Clock, disk: Disk, config: BrokerConfig) -> RuntimeAdmin:
+        return RuntimeAdmin(
+            role=self.role,
+            disk=disk,
+            store=self.store,
+            clock=clock,
+            topics=self.topics,
+            schedule=self.schedule,
+            stats=self.stats,
+            settings=self.settings,
+            config=config,
+            identity=self.identity,
+            timers=partial(timer_runtime, self.timers),
+        )
+
     def _for_timers(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
         timers = self.timers
         intake = TimerIntake(timers, clock, self.stats, config)
@@ -512,60 +511,39 @@ class BrokerParts:
         entropy: Entropy,
         keys: PairKeys,
     ) -> None:
-        """Make this broker a replica of a pair, before its services start and it listens.
-
-        Every pair forwards the requests of consumers. Sends are forwarded under automatic failover.
-        """
+        """Make this broker a replica of a pair, before its services start and it listens."""
         self.pairing = pairing
         self.ha.pairing = pairing
         self.requests += (pairing,)
         replica = pairing.replica
-        autopilot = pairing.autopilot
         acks = pairing.replication.acks
         pairing.join(self.role, self.registrar, self.held)
         pairing.requests.pending = self.pending.counts
         self.pop.state.is_switchover = lambda: replica.machine.current.handover
-
-        peer = replica.settings.peer
-        name = self.identity.broker_name
-        code = RequestCode.PAIR_PASS_CONSUMERS
-        link = PassLink(new_client(), peer, keys, name, code, HOLD_S)
-        self.forwarder = ConsumerForwarder(
-            replica, pairing.service, self.offsets, self.locks, link, clock
-        )
-        if autopilot is not None:
-            self.detour = Detour(
-                replica,
-                acks,
-                autopilot.memory,
-                clock,
-                send_link=PassLink(new_client(), peer, keys, name),
-                reading_link=PassLink(new_client(), peer, keys, name),
-            )
-            self.lingering = Lingering(self.detour, self.forwarder, autopilot, self.stats, clock)
-        self.role.attach_pair(pairing.service, acks, self.detour)
-
-        replay = self._build_replay("commits", "coordinates")
-        receiver = PassReceiver(code, replay, lambda: replica.machine.leads, keys, name, entropy)
-        self.requests += (receiver,)
-        self._passing += (replay.run, partial(self.forwarder.run, replay))
-        if self.detour is not None and self.lingering is not None:
-            replay = self._build_replay("sends", "repairs")
-            is_open = self.detour.stores_directly
-            receiver = PassReceiver(RequestCode.PAIR_PASS, replay, is_open, keys, name, entropy)
-            self.requests += (receiver,)
-            self._passing += (replay.run, partial(self.detour.run, replay), self.lingering.run)
-
-    def _build_replay(self, *effects: Effect) -> SendReplay:
-        """Create the dispatcher for queued and forwarded requests with these effects."""
-        return SendReplay(
-            [route for route in self._collect_routes() if route.effect in effects],
-            self._gate,
-            router=RoleRouter(self.role, self.detour, self.forwarder),
+        forwarding = ForwardingParts(
+            replica=replica,
+            slave=pairing.service,
+            acks=acks,
+            autopilot=pairing.autopilot,
             role=self.role,
-            send=self.send,
             store=self.store,
+            send=self.send,
+            offsets=self.offsets,
+            locks=self.locks,
+            stats=self.stats,
+            routes=self._collect_routes(),
+            gate=self._gate,
+            keys=keys,
+            new_client=new_client,
+            clock=clock,
+            entropy=entropy,
         )
+        self.forwarder = forwarding.consumers
+        self.detour = forwarding.sends
+        self.lingering = forwarding.lingering
+        self.requests += tuple(forwarding.receivers)
+        self._passing = tuple(forwarding.services)
+        self.role.attach_pair(pairing.service, acks, forwarding.sends)
 
     def services(self) -> tuple[Service, ...]:
         """The background tasks, except the registrar, which starts once the broker listens."""

@@ -1,5 +1,6 @@
 """Queues the requests that a replica may not handle now, then handles or forwards them (T10).
 
+parts.py        creates all of the following for one replica
 router.py       decides by the role whether a request is handled, refused or forwarded
 detour.py       queues sends, then stores, forwards or refuses them
 consumers.py    forwards the offset commits and queue locks of consumers, in every pair

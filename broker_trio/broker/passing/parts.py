@@ -1,0 +1,90 @@
+"""Creates the forwarders of one replica, with their links and their receivers."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, final
+
+from broker_trio.access.gate import AccessGate
+from broker_trio.broker.metrics.counters import BrokerStats
+from broker_trio.broker.pair.acks import Acks
+from broker_trio.broker.pair.replica import PairReplica
+from broker_trio.broker.pair.slave_reads import SlaveService
+from broker_trio.broker.pair.stream.keys import PairKeys
+from broker_trio.broker.passing.consumers import ConsumerForwarder
+from broker_trio.broker.passing.detour import Detour
+from broker_trio.broker.passing.held import HOLD_S
+from broker_trio.broker.passing.lingering import Lingering
+from broker_trio.broker.passing.link import PassLink
+from broker_trio.broker.passing.receiver import PassReceiver
+from broker_trio.broker.passing.replay import SendReplay
+from broker_trio.broker.passing.router import RoleRouter
+from broker_trio.broker.produce.send import Send
+from broker_trio.broker.role import BrokerRole
+from broker_trio.broker.tables.offsets import ConsumerOffsets
+from broker_trio.broker.tables.queue_locks import Locks
+from broker_trio.broker.takeover.autopilot import Autopilot
+from broker_trio.model.codes import RequestCode
+from broker_trio.remoting.client import RemotingClient
+from broker_trio.remoting.dispatch import Effect, Route
+from broker_trio.runtime.seams import Clock, Entropy
+from broker_trio.runtime.supervise import Service
+from broker_trio.store.store import Store
+
+
+@final
+class ForwardingParts:
+    """Every pair forwards the requests of consumers. Sends are forwarded with an `autopilot`."""
+
+    def __init__(
+        self,
+        *,
+        replica: PairReplica,
+        slave: SlaveService,
+        acks: Acks,
+        autopilot: Autopilot | None,
+        role: BrokerRole,
+        store: Store,
+        send: Send,
+        offsets: ConsumerOffsets,
+        locks: Locks,
+        stats: BrokerStats,
+        routes: Sequence[Route[Any]],
+        gate: AccessGate | None,
+        keys: PairKeys,
+        new_client: Callable[[], RemotingClient],
+        clock: Clock,
+        entropy: Entropy,
+    ) -> None:
+        peer = replica.settings.peer
+        name = replica.settings.broker_name
+        code = RequestCode.PAIR_PASS_CONSUMERS
+        link = PassLink(new_client(), peer, keys, name, code, HOLD_S)
+        self.consumers = ConsumerForwarder(replica, slave, offsets, locks, link, clock)
+        self.sends: Detour | None = None
+        self.lingering: Lingering | None = None
+        if autopilot is not None:
+            self.sends = Detour(
+                replica,
+                acks,
+                autopilot.memory,
+                clock,
+                send_link=PassLink(new_client(), peer, keys, name),
+                reading_link=PassLink(new_client(), peer, keys, name),
+            )
+            self.lingering = Lingering(self.sends, self.consumers, autopilot, stats, clock)
+        router = RoleRouter(role, self.sends, self.consumers)
+
+        def build_replay(*effects: Effect) -> SendReplay:
+            allowed = [route for route in routes if route.effect in effects]
+            return SendReplay(allowed, gate, router=router, role=role, send=send, store=store)
+
+        replay = build_replay("commits", "coordinates")
+        receiver = PassReceiver(code, replay, lambda: replica.machine.leads, keys, name, entropy)
+        self.receivers = [receiver]
+        self.services: list[Service] = [replay.run, partial(self.consumers.run, replay)]
+        if self.sends is not None and self.lingering is not None:
+            replay = build_replay("sends", "repairs")
+            is_open = self.sends.stores_directly
+            receiver = PassReceiver(RequestCode.PAIR_PASS, replay, is_open, keys, name, entropy)
+            self.receivers.append(receiver)
+            self.services += [replay.run, partial(self.sends.run, replay), self.lingering.run]
