@@ -1,5 +1,7 @@
 """Messages that a consumer could not handle."""
 
+from unittest.mock import Mock
+
 import msgspec
 import pytest
 import trio
@@ -8,10 +10,11 @@ from broker_trio.broker.produce.send_back import is_dead, retry_level
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.hosts import encode_host
+from broker_trio.model.names import SCHEDULE_TOPIC
 from broker_trio.model.route import MessageQueue
 from broker_trio.store.store import Draft
 from broker_trio.wire.records.properties import parse_properties
-from tests.unit.broker.fakes import SMALL, running
+from tests.unit.broker.fakes import SMALL, running, send_fields
 
 
 def back(appended, level=0, **more):
@@ -151,3 +154,19 @@ async def test_retry_topics_are_made_for_groups_only(autojump_clock, broker):
     broker.parts.groups.put(SubscriptionGroupConfig("G", retry_queue_nums=2))
     assert retry.topic_for_send("%RETRY%G").read_queue_nums == 2
     assert retry.topic_for_send("%DLQ%G").read_queue_nums == 1
+
+
+@pytest.mark.parametrize("way", ["sent back", "sent to the retry topic"])
+async def test_properties_of_a_retry_are_parsed_once(autojump_clock, broker, monkeypatch, way):
+    stored = broker.put()
+    parse = Mock(wraps=parse_properties)
+    monkeypatch.setattr("broker_trio.broker.produce.properties.parse_properties", parse)
+    monkeypatch.setattr("broker_trio.broker.produce.delays.parse_properties", parse)
+    monkeypatch.setattr("broker_trio.wire.records.record.parse_properties", parse)
+    if way == "sent back":
+        response = await broker.ask_later(36, back(stored))
+    else:
+        fields = send_fields(b="%RETRY%G", i="DELAY\x013\x02RETRY_TOPIC\x01T\x02", j="1")
+        response = broker.ask(310, fields, b"x")
+    assert (response.code, parse.call_count) == (0, 1)
+    assert broker.store.queues.next_offset(SCHEDULE_TOPIC, 2) == 1
