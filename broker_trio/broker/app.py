@@ -25,6 +25,7 @@ from broker_trio.broker.apache.follower import Classic, serving
 from broker_trio.broker.apache.samples import classic_samples
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig, check
+from broker_trio.broker.metrics.lite_samples import lite_index_samples
 from broker_trio.broker.metrics.pair_samples import detour_samples, pair_samples
 from broker_trio.broker.metrics.remoting_samples import remoting_samples
 from broker_trio.broker.metrics.samples import broker_samples, process_samples, recovery_samples
@@ -349,6 +350,13 @@ class BrokerApp:
             yield from parts.pop.samples()
             yield from parts.lite.samples()
             yield from timer_samples(parts.timers, self._config.timers.pending_max)
+            yield from lite_index_samples(
+                parts.store.lite,
+                parts.lite_parents,
+                parts.send.lite_queue,
+                self._config.store.lite_topics_max,
+                is_master=parts.role.is_master(),
+            )
             held = {"offset": parts.forwarder.waiting_count} if parts.forwarder else None
             yield from remoting_samples(server.stats, server.dispatcher, held)
             if parts.pairing is not None:

@@ -7,6 +7,7 @@ counts their unread messages, and the parent keeps the messages themselves.
 
 from typing import Final, final
 
+import msgspec
 import structlog
 import trio
 
@@ -28,6 +29,13 @@ EXPIRED_AT_ONCE: Final = 500
 log = structlog.get_logger()
 
 
+class ExpiredCounts(msgspec.Struct):
+    """The lite topics that were deleted, and their messages that some group had not consumed."""
+
+    names: int = 0
+    unread: int = 0
+
+
 @final
 class LiteParents:
     """The parents of one broker."""
@@ -46,6 +54,7 @@ class LiteParents:
         self._topics = topics
         self._expiration_minutes_min = expiration_minutes_min
         self._search_at: dict[str, float] = {}  # by parent
+        self.expired: dict[str, ExpiredCounts] = {}  # by parent, since this process started
         self._started = trio.Event()
         topics.on_change.append(self._start_for_new_parent)
 
@@ -91,6 +100,7 @@ class LiteParents:
             ) from refusal
         finally:
             store.write_out()
+        self.expired.pop(topic, None)
         return True
 
     # -- expiring ---------------------------------------------------------------------------------
@@ -118,21 +128,22 @@ class LiteParents:
         store = self._store
         # As for retention, a clock that was set forward makes nothing older.
         sent_before_ms = store.retention.aging.now_ms() - expiration_ms
+        counts = self.expired.setdefault(parent, ExpiredCounts())
+        before = msgspec.structs.replace(counts)
         after = ""
-        count = 0
-        unread = 0
         try:
             while old := await store.lite_reader.names_after(
                 parent, after, EXPIRED_AT_ONCE, sent_before_ms=sent_before_ms
             ):
-                after = old[-1].name
-                await store.lite.load(parent, [topic.name for topic in old])
+                names = [topic.name for topic in old]
+                await store.lite.load(parent, names)
                 if self._find_expiration_ms(parent) != expiration_ms:
                     return  # an operator has changed it meanwhile
-                expired = self._expire([topic.name for topic in old], parent, sent_before_ms)
-                count += len(expired)
-                unread += sum(expired.values())
+                self._expire(parent, names, sent_before_ms, counts)
+                after = names[-1]
         finally:
+            count = counts.names - before.names
+            unread = counts.unread - before.unread
             if count:
                 report = log.warning if unread else log.info
                 report("lite.expired", topic=parent, lite_topics=count, unread_messages=unread)
@@ -142,8 +153,10 @@ class LiteParents:
         minutes = -1 if config is None else lite_expiration_minutes(config)
         return None if minutes < 0 else max(minutes, self._expiration_minutes_min) * MINUTE_MS
 
-    def _expire(self, names: list[str], parent: str, sent_before_ms: int) -> dict[str, int]:
-        """Expire those of the loaded names that have had no send since; their unread messages."""
+    def _expire(
+        self, parent: str, names: list[str], sent_before_ms: int, counts: ExpiredCounts
+    ) -> None:
+        """Expire those of the loaded names that have had no send since. Raises `Refused`."""
         store = self._store
         unread_by_name = {}
         for name in names:
@@ -154,7 +167,9 @@ class LiteParents:
         self._role.check_master()
         appender = self._admission.admit(None, 1, 0, 0)
         try:
-            store.lite_writer.append_expiry(appender, parent, list(unread_by_name))
+            for part in store.lite_writer.split_names(unread_by_name):
+                store.lite_writer.append_expiry(appender, parent, part)
+                counts.names += len(part)
+                counts.unread += sum(unread_by_name[name] for name in part)
         finally:
             store.write_out()
-        return unread_by_name

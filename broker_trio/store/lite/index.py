@@ -83,6 +83,11 @@ class LiteIndex:
         return self.follower.applied_offset
 
     @property
+    def behind_bytes(self) -> int:
+        """The bytes of the commit log that the index has not applied."""
+        return self._log.max_offset - max(self.applied_offset, self._log.min_offset)
+
+    @property
     def count(self) -> int:
         return 0 if self.follower is None else self.follower.table.count
 
@@ -153,8 +158,7 @@ class LiteIndex:
         deadline = trio.current_time() + WAIT_S
         while self.follower is None or not is_ready():
             if trio.current_time() >= deadline:
-                behind = self._log.max_offset - max(self.applied_offset, self._log.min_offset)
-                raise index_is_busy(f"is {behind} bytes behind the commit log")
+                raise index_is_busy(f"is {self.behind_bytes} bytes behind the commit log")
             with trio.move_on_at(deadline):
                 await self._progress.park()
         return self.follower

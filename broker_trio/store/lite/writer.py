@@ -3,7 +3,7 @@
 As for any record, the caller gets the `Appender` from its admission, and writes the log out.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, final
 
 import msgspec
@@ -101,11 +101,14 @@ class LiteWriter:
         """The record that deletes all cursors of a group, in one parent or in all."""
         return event_draft(GroupForgotten(group, parent), self._clock.wall_ms())
 
+    def split_names(self, names: Iterable[str]) -> Iterator[list[str]]:
+        """Lists of these names, each of which fits one record."""
+        return split_by_size(names, self._event_bytes)
+
     def append_expiry(self, appender: Appender, parent: str, names: Sequence[str]) -> None:
-        """Delete lite topics that have no unapplied message. Raises `Refused`, maybe midway."""
-        for part in split_by_size(names, self._event_bytes):
-            assert not any((parent, name) in self._index.unapplied.messages for name in part)
-            self._append_deletion(appender, NamesExpired(parent, part), part)
+        """Delete names that fit one record, and have no unapplied message. Raises `Refused`."""
+        assert not any((parent, name) in self._index.unapplied.messages for name in names)
+        self._append_deletion(appender, NamesExpired(parent, list(names)), names)
 
     def append_parent_deletion(self, appender: Appender, parent: str) -> None:
         """Delete all lite topics of a parent. Raises `Refused`."""

@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from broker_trio.broker.config import QuotasSection, TopicsSection
+from broker_trio.broker.metrics.lite_samples import lite_index_samples
 from broker_trio.broker.produce import lite_sends
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.lite import lite_position
@@ -231,6 +232,15 @@ async def test_idle_name_expires_with_a_count_of_its_unread_messages(autojump_cl
         await trio.sleep(20)
         totals = store.lite.totals("chats")
         assert (totals.count, totals.expired_names, totals.expired_unread) == (1, 1, 2)
+        parts = broker.parts
+        samples = lite_index_samples(
+            store.lite, parts.lite_parents, parts.send.lite_queue, 10, is_master=True
+        )
+        assert {one.name: one.value for one in samples if one.labels == ("chats",)} == {
+            "brokertrio_lite_topics": 1,
+            "brokertrio_lite_topics_expired_total": 1,
+            "brokertrio_lite_expired_unread_messages_total": 2,
+        }
         await send(broker, "idle", b"again")
         assert await read_all(store, "idle") == {0: b"again"}
         assert len(broker.messages("chats")) == 6
