@@ -2,11 +2,11 @@
 
     names     (parent id, name) → offsets, last send, cursors, checksum
     units     (id of the lite topic, lite offset) → commit-log offset, size
-    commits   serial → `LiteState`, checksum; the newest one is the state of the file
+    commits   serial → `LiteState`, checksum, the units that it added; the newest is the file's
     undo      (serial, parent id, name) → the name's row before that commit
 
-Units need no undo. Only those from a name's `first` to its `end` are read, and after a cut the new
-messages replace them. The file's format is in its name: another format would get another name.
+The units of an expired name stay until retention passes them, so an undo never has to restore one.
+A release with other tables must use another file name, and build that file from the log.
 """
 
 import errno
@@ -52,7 +52,7 @@ _SCHEMA: Final = (
     "PRIMARY KEY (parent, name)) WITHOUT ROWID",
     "CREATE TABLE IF NOT EXISTS units (topic INTEGER, lite_offset INTEGER, position, size, "
     "PRIMARY KEY (topic, lite_offset)) WITHOUT ROWID",
-    "CREATE TABLE IF NOT EXISTS commits (serial INTEGER PRIMARY KEY, state, checksum)",
+    "CREATE TABLE IF NOT EXISTS commits (serial INTEGER PRIMARY KEY, state, checksum, units)",
     f"CREATE TABLE IF NOT EXISTS undo (serial INTEGER, parent INTEGER, name TEXT, {_COLUMNS}, "
     "PRIMARY KEY (serial, parent, name)) WITHOUT ROWID",
 )
@@ -65,10 +65,12 @@ _COMMIT: Final = (
     f"INSERT OR REPLACE INTO names SELECT {', '.join(_ITEM)} FROM json_each(:names)",
     f"INSERT OR REPLACE INTO units SELECT {', '.join(_ITEM[:4])} FROM json_each(:units)",
     "DELETE FROM commits WHERE serial < :oldest",
-    "INSERT INTO commits VALUES (:serial, :state, :checksum)",
+    "INSERT INTO commits VALUES (:serial, :state, :checksum, :units)",
     "DELETE FROM undo WHERE serial <= (SELECT min(serial) FROM commits)",
 )
 _UNDO: Final = (
+    f"DELETE FROM units WHERE (topic, lite_offset) IN (SELECT {_ITEM[0]}, {_ITEM[1]} "
+    "FROM json_each((SELECT units FROM commits WHERE serial = :serial)))",
     "DELETE FROM names WHERE (parent, name) IN "
     "(SELECT parent, name FROM undo WHERE serial = :serial)",
     f"INSERT INTO names SELECT parent, name, {_COLUMNS} FROM undo "
@@ -188,14 +190,15 @@ class LiteFile:
         names_text = _encode(rows)
         deleted_text = _encode(deleted)
         state_text = _encode(state)
-        serial = self._serial + len(names_text) + len(deleted_text) + len(state_text)
+        units_text = _encode(units)
+        serial = self._serial + sum(map(len, (names_text, deleted_text, state_text, units_text)))
         parameters: Parameters = {
             "serial": serial,
             "oldest": serial - undo_bytes,
             "keys": _encode(keys),
             "deleted": deleted_text,
             "names": names_text,
-            "units": _encode(units),
+            "units": units_text,
             "state": state_text,
             "checksum": crc32(state_text.encode()),
         }

@@ -41,7 +41,7 @@ class LiteLimits(msgspec.Struct, frozen=True, kw_only=True):
     units_unsaved: int = 60_000
     events_waiting: int = 20_000  # beyond it they are read from the log again
     appends_waiting: int = 50_000  # beyond it sends are refused
-    undo_bytes: int = 32 << 20  # of commits that a cut of the log can take back
+    undo_bytes: int = 64 << 20  # of commits that a cut of the log can take back
     rows_per_slice: int = 1_000
     commit_interval_s: float = 5.0
 

@@ -382,3 +382,16 @@ async def test_log_that_another_release_has_cut_and_written_over_is_recognised(d
     async with running_lite(disk) as store:
         assert await read_all(store, "a") == {0: b"hello"}
         assert (await read_all(store, "b"), store.lite.rebuild_count) == ({0: b"other"}, 0)
+
+
+async def test_undone_commit_leaves_no_unit_that_a_later_message_could_be_read_by(disk):
+    async with running_lite(disk) as store:
+        kept = await send(store, "a")
+        await trio.sleep(0.1)
+        await send(store, "a")
+        await send(store, "b")
+        await trio.sleep(0.1)
+        assert await count_rows(store, "units") == 3
+        await store.replica().cut(kept.next_physical_offset)
+        await store.lite.catch_up()
+        assert (await count_rows(store, "units"), store.lite.rebuild_count) == (1, 0)
