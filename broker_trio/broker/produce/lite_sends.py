@@ -28,6 +28,7 @@ from broker_trio.remoting.dispatch import (
     Parked,
     Request,
     Response,
+    Session,
     answer_to,
 )
 from broker_trio.store.lite.file import index_is_busy
@@ -104,10 +105,17 @@ def _find_excluded_feature(scanned: Scanned) -> str:
 class LiteSendQueue:
     """The sends of one broker that wait for the index of lite topics."""
 
-    def __init__(self, store: Store, role: BrokerRole, handle_send: HandleSend) -> None:
+    def __init__(
+        self,
+        store: Store,
+        role: BrokerRole,
+        handle_send: HandleSend,
+        forget_session: Callable[[Session], None],
+    ) -> None:
         self._store = store
         self._role = role
         self._handle_send = handle_send
+        self._forget_session = forget_session
         self._waiting: deque[WaitingSend] = deque()
         self._counts = Counter[LiteKey]()
         self._waiting_bytes = 0
@@ -148,16 +156,18 @@ class LiteSendQueue:
         while True:
             if not self._waiting:
                 await self._idle.park()
-            keys = [send.key for send in islice(self._waiting, HANDLED_AT_ONCE)]
+            sends = list(islice(self._waiting, HANDLED_AT_ONCE))
             try:
-                await self._store.lite.load_keys(keys)
+                await self._store.lite.load_keys([send.key for send in sends])
             except Refused as refusal:
                 self._refuse_all(refusal)
             except OSError as error:
                 self._refuse_all(index_is_busy(f"cannot be read ({error.strerror})"))
             else:
-                for _ in keys:
+                for _ in sends:
                     self._handle_first()
+                for send in sends:  # It may have closed meanwhile, and must not stay cached.
+                    self._forget_session(send.request.session)
                 self._store.write_out()
 
     def _handle_first(self) -> None:

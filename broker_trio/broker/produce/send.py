@@ -116,7 +116,7 @@ class Send:
         trace = "true" if config.trace_on else "false"
         self._receipts = SendReceipts(role, store, stats.receipts, config.region_id, trace)
         self._scanner = Scanner(entropy, config.region_id, trace, config.cluster_name)
-        self.lite_queue = LiteSendQueue(store, role, self._handle_queued_send)
+        self.lite_queue = LiteSendQueue(store, role, self.handle_send, self.session_closed)
         topics.on_change.append(self._drop_targets)
 
     def routes(self) -> tuple[Route[SendMessageRequestHeader], ...]:
@@ -187,14 +187,6 @@ class Send:
             return self.lite_queue.add(request, header, missing.key)
         self._admission.count_stored(target, account, stored.sizes)
         return self._receipts.respond_when_confirmed(request, stored)
-
-    def _handle_queued_send(
-        self, request: Request, header: SendMessageRequestHeader
-    ) -> Response | Parked:
-        try:
-            return self.handle_send(request, header)
-        finally:
-            self.session_closed(request.session)  # It may have closed while the send waited.
 
     def _resolve_target(self, topic: str, header: SendMessageRequestHeader) -> SendTarget:
         """Check and cache a topic at the first send since it changed. Create it if allowed."""
