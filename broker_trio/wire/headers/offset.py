@@ -45,7 +45,7 @@ class GroupStartedRequestHeader(Header, frozen=True, kw_only=True):
 
     topic: str
     consumer_group: str
-    age_ms: int | None = None
+    age_ms: I64 | None = None
 
 
 class ListReturnedRequestHeader(Header, frozen=True, kw_only=True):
