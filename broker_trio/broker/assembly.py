@@ -20,6 +20,9 @@ from broker_trio.broker.admin.connections import ConnectionAdmin
 from broker_trio.broker.admin.facts import FactsAdmin
 from broker_trio.broker.admin.groups import GroupAdmin
 from broker_trio.broker.admin.ha import HaAdmin
+from broker_trio.broker.admin.lite.describing import LiteDescriptions
+from broker_trio.broker.admin.lite.listing import LiteListing
+from broker_trio.broker.admin.lite.lookup import LiteLookup
 from broker_trio.broker.admin.offsets import OffsetAdmin
 from broker_trio.broker.admin.overview import OverviewAdmin
 from broker_trio.broker.admin.queues import QueueAdmin
@@ -406,7 +409,10 @@ class BrokerParts:
             store, topics, groups, offsets, sessions, self.balances, clock, config.cluster_name
         )
         self.runtime = self._build_runtime_admin(clock, disk, config)
+        lookup = LiteLookup(store, topics, groups, self.pop.state.table)
         return (
+            LiteDescriptions(lookup, self.lite, config.store.lite_topics_max),
+            LiteListing(lookup, self.lite.subscriptions, config.broker_name),
             TopicAdmin(
                 store,
                 topics,

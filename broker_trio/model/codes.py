@@ -192,6 +192,7 @@ class RequestCode(IntEnum):
     PROXY_CLIENTS = 26_401  # ours: the clients of a proxy, see wire/pop/bodies.py
     POP_DEAD_LETTER = 26_402  # ours: a leased message becomes a dead letter
     LIST_LEASES = 26_403  # ours: the popped messages of a queue that are not acknowledged
+    LIST_LITE_TOPICS = 26_410  # ours: a page of a parent's lite topics, see wire/lite/listing.py
     PROXY_HEARTBEAT = 26_420  # ours: a proxy is there, see namesrv/proxies.py
     REPORT_HANDLING = 26_430  # ours: finds fatal messages, see broker/consume/crashes.py
     POP_MESSAGE = 200050

@@ -9,7 +9,8 @@ message is stored once, in a queue of the parent, with three properties:
 """
 
 import re
-from typing import Final
+from collections.abc import Mapping
+from typing import Final, Literal, NamedTuple, get_args
 
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.message import (
@@ -39,6 +40,9 @@ LITE_CLIENT_QUOTA: Final = "lite.sub.client.quota"
 LITE_CLIENT_QUOTA_DEFAULT: Final = 2_000
 LITE_CLIENT_EVENTS_MAX: Final = "lite.sub.client.max.event.cnt"
 
+LiteMode = Literal["shared", "exclusive", "wildcard"]
+LITE_MODES: Final[tuple[LiteMode, ...]] = get_args(LiteMode)
+
 _LEGAL: Final = re.compile(r"[a-zA-Z0-9_-]+\Z")
 
 
@@ -67,6 +71,27 @@ def split_lite_queue_name(queue_name: str) -> tuple[str, str] | None:
     if not parent or _LEGAL.match(name) is None:
         return None
     return parent, name
+
+
+class LiteOffset(NamedTuple):
+    """The next message that a group reads in a lite topic."""
+
+    parent: str
+    name: str
+    group: str
+    offset: int
+
+
+def find_lite_offsets(table: Mapping[str, Mapping[int, int]]) -> list[LiteOffset]:
+    """The entries of Apache's table of offsets that are about lite topics."""
+    found = []
+    for key, queues in table.items():
+        queue_name, _, group = key.rpartition("@")
+        queue = split_lite_queue_name(queue_name)
+        if queue is not None and group and 0 <= queues.get(0, -1) < 2**63:
+            parent, name = queue
+            found.append(LiteOffset(parent, name, group, queues[0]))
+    return found
 
 
 def lite_position(message: MessageExt) -> tuple[str, int] | None:
@@ -108,6 +133,12 @@ def is_exclusive_group(config: SubscriptionGroupConfig) -> bool:
 
 def is_wildcard_group(config: SubscriptionGroupConfig) -> bool:
     return config.attributes.get(LITE_SUB_WILDCARD) == "true"
+
+
+def lite_mode(config: SubscriptionGroupConfig) -> LiteMode:
+    if is_wildcard_group(config):
+        return "wildcard"
+    return "exclusive" if is_exclusive_group(config) else "shared"
 
 
 def lite_client_quota(config: SubscriptionGroupConfig) -> int:

@@ -128,6 +128,7 @@ class OffsetAdmin:
                 self._tps(group, topics),
                 balances if serialize is Serialize.CBOR else None,
                 self._is_paused(group) if serialize is Serialize.CBOR else None,
+                self._lite_parent(group) if serialize is Serialize.CBOR else None,
             )
             return Response(body=encode_body(stats, serialize))
 
@@ -175,6 +176,7 @@ class OffsetAdmin:
         topic = balance.topic
         committed = max(self._offsets.query(group, topic, queue_id), 0)
         is_popped = self._offsets.pop_progress(group, topic, queue_id) is not None
+        is_popped = is_popped or self._lite_parent(group) == topic
         return msgspec.structs.replace(
             place,
             start_offset=self._offsets.start(group, topic, queue_id) or None,
@@ -246,6 +248,10 @@ class OffsetAdmin:
         for one in stats:
             await self._with_times(one.offset_table)
         return stats
+
+    def _lite_parent(self, group: str) -> str | None:
+        config = self._groups.get(group)
+        return None if config is None else bound_parent(config)
 
     def _is_paused(self, group: str) -> bool:
         config = self._groups.get(group)

@@ -54,6 +54,7 @@ class ConsumeStats(msgspec.Struct, frozen=True, rename="camel"):
     consume_tps: float = 0.0
     balances: list[Balance] | None = None  # ours, since 0.9.0: this broker's share of each topic
     is_paused: bool | None = None  # ours, since 0.9.0
+    lite_parent: str | None = None  # the same: the topic whose lite topics the group consumes
 
 
 class BrokerConsumeStats(msgspec.Struct, frozen=True, rename="camel"):

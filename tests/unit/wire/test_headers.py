@@ -36,6 +36,8 @@ from broker_trio.wire.headers.send import (
     SendMessageV2RequestHeader,
 )
 from broker_trio.wire.headers.transaction import CheckTransactionStateRequestHeader
+from broker_trio.wire.lite.headers import NotifyUnsubscribeLiteRequestHeader
+from broker_trio.wire.lite.listing import LiteOrder
 from broker_trio.wire.pop.headers import PopMessageResponseHeader
 from tests.docs.compatibility import dispatchers
 
@@ -77,7 +79,7 @@ OPTIONAL_HERE = {(21, "topicSeq"), (201, "groupSeq")}
 # Static topics, access control, cleaning, containers,
 # controllers, acting masters: no header yet.
 NOT_YET = {308, 321, 354, 355, 513, 902, 903, 905, 906, 908}
-NOT_YET_RANGES = ((1000, 4000), (200070, 200080))
+NOT_YET_RANGES = ((1000, 4000),)
 
 SEND = {
     "producerGroup": "PG",
@@ -104,6 +106,7 @@ PULL = {
 
 
 TO_CLIENTS: dict[RequestCode, type[Header]] = {
+    RequestCode.NOTIFY_UNSUBSCRIBE_LITE: NotifyUnsubscribeLiteRequestHeader,
     RequestCode.CHECK_TRANSACTION_STATE: CheckTransactionStateRequestHeader,
     RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT: ReplyMessageRequestHeader,
     RequestCode.NOTIFY_CONSUMER_IDS_CHANGED: NotifyConsumerIdsChangedRequestHeader,
@@ -303,6 +306,7 @@ def test_to_ext_writes_strings_and_leaves_none_out() -> None:
 def test_every_header_survives_the_wire() -> None:
     """from_ext(to_ext(h)) is h for every struct, with every field set."""
     samples: dict[Any, object] = {str: "s", bool: True, I32: -(2**31), I64: 2**63 - 1}
+    samples[LiteOrder] = "age"
     for struct in {*Header.__subclasses__(), SendMessageV2RequestHeader}:
         values = {}
         for field in msgspec.structs.fields(struct):

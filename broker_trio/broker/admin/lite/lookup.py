@@ -1,0 +1,101 @@
+"""Finds parents and their groups, and a group's progress in a lite topic.
+
+The index has a group's offset as of a second ago. While a name is in work, the lease table has the
+newer one.
+"""
+
+from typing import final
+
+from broker_trio.broker.pop.leases import QueueLeases
+from broker_trio.broker.pop.table import LeaseTable
+from broker_trio.broker.tables.groups import BrokerGroups, no_group
+from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.model.codes import ResponseCode
+from broker_trio.model.errors import Refused
+from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.model.lite import bound_parent, check_lite_topic, is_lite_parent
+from broker_trio.model.topic import TopicConfig
+from broker_trio.store.lite.state import LiteTopic
+from broker_trio.store.store import Store
+
+
+def invalid(remark: str) -> Refused:
+    return Refused(ResponseCode.INVALID_PARAMETER, remark)
+
+
+@final
+class LiteLookup:
+    """Read access to the lite topics of one broker. Its methods raise `Refused`."""
+
+    def __init__(
+        self, store: Store, topics: BrokerTopics, groups: BrokerGroups, leases: LeaseTable
+    ) -> None:
+        self.index = store.lite
+        self.reader = store.lite_reader
+        self.leases = leases
+        self._topics = topics
+        self._groups = groups
+
+    def parents(self) -> list[TopicConfig]:
+        return [config for config in self._topics.table.values() if is_lite_parent(config)]
+
+    def require_parent(self, topic: str) -> TopicConfig:
+        config = self._topics.require(topic)
+        if not is_lite_parent(config):
+            raise invalid(
+                f"topic {topic} is no parent of lite topics: its message.type is not LITE"
+            )
+        return config
+
+    def require_group(
+        self, group: str, parent: str | None = None
+    ) -> tuple[SubscriptionGroupConfig, str]:
+        """A lite group and its parent, which must be `parent` if that is given."""
+        config = self._groups.get(group)
+        if config is None:
+            raise no_group(group)
+        bound = bound_parent(config)
+        if bound is None:
+            raise invalid(f"group {group} consumes no lite topics: it has no lite.bind.topic")
+        if parent not in {None, bound}:
+            raise invalid(f"group {group} is bound to {bound}, not to {parent}")
+        return config, bound
+
+    def groups_by_parent(self) -> dict[str, list[str]]:
+        found: dict[str, list[str]] = {}
+        for config in self._groups.table.values():
+            if parent := bound_parent(config):
+                found.setdefault(parent, []).append(config.group_name)
+        return {parent: sorted(groups) for parent, groups in found.items()}
+
+    async def count(self, parent: str) -> int:
+        await self.index.catch_up()
+        totals = self.index.totals(parent)
+        return 0 if totals is None else totals.count
+
+    async def find(self, parent: str, name: str) -> LiteTopic | None:
+        try:
+            check_lite_topic(name)
+        except ValueError as error:
+            raise invalid(str(error)) from error
+        return await self.index.find(parent, name)
+
+    def in_work(self, parent: str, group: str) -> dict[str, QueueLeases]:
+        leases = self.leases.lite.get((parent, group))
+        return {} if leases is None else leases.queues
+
+    def offset_of(self, parent: str, topic: LiteTopic, group: str) -> int | None:
+        """The group's first unacknowledged message; None if it has never started here."""
+        queue = self.in_work(parent, group).get(topic.name)
+        return topic.cursor_of(group) if queue is None else queue.lowest
+
+    def backlog_of(self, parent: str, topic: LiteTopic, group: str) -> int:
+        offset = self.offset_of(parent, topic, group) or 0
+        return max(topic.end - max(offset, topic.first), 0)
+
+    async def read_unread_ms(self, parent: str, topic: LiteTopic, group: str) -> int:
+        """The store time of the group's first unacknowledged message; -1 without one."""
+        backlog = self.backlog_of(parent, topic, group)
+        if not backlog:
+            return -1
+        return await self.reader.store_time_at(parent, topic.name, topic.end - backlog)
