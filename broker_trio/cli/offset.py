@@ -72,10 +72,11 @@ def show_offsets(*, group: str, topic: str, options: WatchOptions) -> None:
 )
 @click.option("--to-time", "time_ms", type=When(), help="10m (ago), 2026-11-23T09:00, ms.")
 @click.option(
-    "--to-offset", "number", type=click.IntRange(0), help="Reset to this offset; needs --queue."
+    "--to-offset", "number", type=click.IntRange(0), help="Needs --queue or --lite-topic."
 )
 @click.option("--queue", "queue_id", type=click.IntRange(0), help="Only this queue id.")
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
+@click.option("--lite-topic", metavar="NAME", help="Only this lite topic of the parent TOPIC.")
 @guarded_command
 def reset(
     *,
@@ -86,6 +87,7 @@ def reset(
     number: int | None,
     queue_id: int | None,
     broker: str,
+    lite_topic: str | None,
     guard: OrderGuard,
 ) -> None:
     """Reset the group's offsets in TOPIC. Online members follow with their next pull.
@@ -93,11 +95,16 @@ def reset(
     It shows the plan, and applies it with --yes or after confirmation on a terminal; otherwise it
     exits with 3.
     """
-    to = place_of(end, time_ms, number, queue_id)
+    if lite_topic == "":
+        raise click.UsageError("--lite-topic is empty; leave it out to reset all of them")
+    if number is not None and queue_id is None and lite_topic is None:
+        raise click.UsageError("--to-offset applies to one queue: name it with --queue")
+    to = place_of(end, time_ms, number)
     plan = run(
-        guard.target, lambda cluster: plan_reset(cluster, group, topic, to, queue_id, broker)
+        guard.target,
+        lambda cluster: plan_reset(cluster, group, topic, to, queue_id, broker, lite_topic),
     )
-    if not guard.as_json:
+    if not guard.as_json and plan.lite is None:
         print_moves(plan.moves)
     guard.ask(f"nothing done yet: {plan.text}", plan.tree)
     if not guard.dry_run:
@@ -107,17 +114,13 @@ def reset(
     click.echo(f"{'dry run' if guard.dry_run else 'done'}: {plan.text}", err=guard.as_json)
 
 
-def place_of(
-    end: str | None, time_ms: int | None, number: int | None, queue_id: int | None
-) -> "Place":
+def place_of(end: str | None, time_ms: int | None, number: int | None) -> "Place":
     """The target of a reset, from the one option that names it."""
     from broker_trio.client.admin.offsets import AtTime  # noqa: PLC0415
 
     if sum(each is not None for each in (end, time_ms, number)) != 1:
         raise click.UsageError("give one of --to first|last, --to-time TIME, --to-offset N")
     if number is not None:
-        if queue_id is None:
-            raise click.UsageError("--to-offset applies to one queue: name it with --queue")
         return number
     if time_ms is not None:
         return AtTime(time_ms)

@@ -14,10 +14,12 @@ from broker_trio.cli.group.orders import allow, bar, change, create, delete, pri
 from broker_trio.cli.group.pause import pause, resume
 from broker_trio.cli.group.why import why
 from broker_trio.cli.topic.command import problem_lines
+from broker_trio.cli.topic.lite import lite_table
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms, one_line, span_text
 from broker_trio.ops.views.groups import configs_tree, lag_tree
+from broker_trio.ops.views.lite import with_lite_backlogs
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -130,7 +132,7 @@ def lag(
         found = await cluster.admin.offsets.lag(name, topic)
         if not found.queues:
             await cluster.admin.groups.configs(name)
-        return {name: found}
+        return {name: await with_lite_backlogs(cluster, found)}
 
     table = partial(queues_table if queues else lag_table, show_all=show_all)
     watch = Watch(
@@ -239,7 +241,11 @@ def with_balances(
         notes.append("~ marks an estimate")
     figures = (Column(view.STATE_WORDS[state], "whole") for state in states)
     balance_table = make_table("", ("topic", "stored", *figures), rows)
-    return Group(table(lags, moved), "", balance_table, *(Text(one_line(note)) for note in notes))
+    parts = [table(lags, moved), "", balance_table, *(Text(one_line(note)) for note in notes)]
+    for each in lags.values():
+        if each.lite_backlogs is not None and each.lite_backlogs.rows:
+            parts += ["", lite_table("the largest backlogs", each.lite_backlogs)]
+    return Group(*parts)
 
 
 def queues_table(

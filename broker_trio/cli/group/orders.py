@@ -1,7 +1,7 @@
 """`broker-trio group create|change|delete|bar|allow`: changes consumer groups."""
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 import msgspec
@@ -10,13 +10,16 @@ from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.guard import OrderGuard, guarded_command, was_typed
 from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
 from broker_trio.cli.common.output import answer, print_table
+from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.actions.guard import Consent
+from broker_trio.ops.text import one_line
 from broker_trio.ops.views.groups import configs_tree
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
     from broker_trio.model.group import SubscriptionGroupConfig
+    from broker_trio.model.lite import LiteMode
 
 retries_type = click.IntRange(-1, 1_000)
 
@@ -27,6 +30,12 @@ retries_type = click.IntRange(-1, 1_000)
 @click.option("--ordered", is_flag=True, help="Its members consume in order.")
 @click.option("--cluster", default="", help="Only brokers of this cluster.")
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
+@click.option("--lite-parent", type=TopicName(), help="It consumes this topic's lite topics.")
+@click.option(
+    "--lite-mode",
+    type=click.Choice(["shared", "exclusive", "wildcard"]),
+    help="Subscribers of a name share it (default), the last one has it, or all names are read.",
+)
 @cluster_command
 def create(
     *,
@@ -35,6 +44,8 @@ def create(
     ordered: bool,
     cluster: str,
     broker: str,
+    lite_parent: str | None,
+    lite_mode: "LiteMode | None",
     target: ClusterTarget,
     as_json: bool,
 ) -> None:
@@ -42,19 +53,46 @@ def create(
 
     Where it already exists, settings that you do not give stay unchanged.
     """
+    if lite_mode is not None and lite_parent is None:
+        raise click.UsageError("--lite-mode needs --lite-parent")
     changes: dict[str, int | bool] = {
         **({"retry_max_times": retries} if was_typed("retries") else {}),
         **({"consume_message_orderly": True} if ordered else {}),
     }
-    found = run(
-        target,
-        lambda known: known.admin.groups.create(name, changes, cluster, broker),
-        changes=True,
+
+    async def work(known: Cluster) -> "dict[str, SubscriptionGroupConfig]":
+        if lite_parent is None:
+            return await known.admin.groups.create(name, changes, cluster, broker)
+        return await known.admin.lite.create_group(
+            name,
+            lite_parent,
+            mode=lite_mode,
+            retries=changes.get("retry_max_times"),
+            ordered=ordered or None,
+            cluster=cluster,
+            broker=broker,
+        )
+
+    found = run(target, work, changes=True)
+    brokers = list(found)
+    row = configs_tree(name, found)["brokers"][0]
+    tree = {
+        key: row[key] for key in ("retries", "ordered", "lite_parent", "lite_mode") if key in row
+    }
+    text = f"{name}: {row['retries']} retries, on {', '.join(brokers)}"
+    answer(
+        {"group": name, **tree, "brokers": brokers}, text, *binding_lines([row]), as_json=as_json
     )
-    brokers, one = list(found), next(iter(found.values()))
-    tree = {"retries": one.retry_max_times, "ordered": one.consume_message_orderly}
-    text = f"{name}: {one.retry_max_times} retries, on {', '.join(brokers)}"
-    answer({"group": name, **tree, "brokers": brokers}, text, as_json=as_json)
+
+
+def binding_lines(rows: list[dict[str, Any]]) -> list[str]:
+    """What the group's brokers say about lite topics; one line if they agree."""
+    lines = (
+        f"it consumes lite topics of {row['lite_parent']}: {row['lite_mode']}"
+        for row in rows
+        if "lite_parent" in row
+    )
+    return [one_line(line) for line in dict.fromkeys(lines)]
 
 
 @click.command()
@@ -100,8 +138,11 @@ def print_configs(title: str, found: "Mapping[str, SubscriptionGroupConfig]") ->
     """The same as a table."""
     columns = ("broker", "enabled", "retries", "retry queues", "ordered", "broadcast", "timeout")
     tree = configs_tree(title, found)
-    shown = [(*list(row.values())[:-1], f"{row['timeout_min']} min") for row in tree["brokers"]]
+    keys = ("broker", "enabled", "retries", "retry_queues", "ordered", "broadcast")
+    shown = [(*(row[key] for key in keys), f"{row['timeout_min']} min") for row in tree["brokers"]]
     print_table(title, columns, shown)
+    for line in binding_lines(tree["brokers"]):
+        click.echo(line)
     if "paused_on" in tree:
         click.echo(f"paused on {', '.join(tree['paused_on'])}")
 

@@ -13,6 +13,7 @@ from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import TopicName
 from broker_trio.cli.common.output import Column, Styled, answer, make_table, print_table
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
+from broker_trio.cli.topic.lite import lite
 from broker_trio.cli.topic.orders import change, create, delete
 from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms
@@ -36,7 +37,7 @@ def topic() -> None:
     """Create, list, describe, route, count and delete topics."""
 
 
-for order in (create, change, delete):
+for order in (create, change, delete, lite):
     topic.add_command(order)
 
 

@@ -9,6 +9,7 @@ from broker_trio.cli.common.names import BrokerName, TopicName
 from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.actions.topics import PERMS, config_lines, create_topic
 from broker_trio.ops.errors import Failure
+from broker_trio.ops.views.lite import read_expiration
 from broker_trio.ops.views.topics import config_tree
 
 queues_type = click.IntRange(1, 65_536)
@@ -24,6 +25,13 @@ queues_type = click.IntRange(1, 65_536)
 @click.option(
     "--attributes", default="", help="Attributes to set and remove: +message.type=FIFO,-other"
 )
+@click.option("--lite", is_flag=True, help="Make it a parent of lite topics.")
+@click.option(
+    "--lite-expiration",
+    type=read_expiration,
+    metavar="DELAY",
+    help="Delete a lite topic, read or not, so long after its last send: 12h, or never.",
+)
 @guarded_command
 def create(
     *,
@@ -34,12 +42,16 @@ def create(
     broker: str,
     order: bool,
     attributes: str,
+    lite: bool,
+    lite_expiration: int | None,
     guard: OrderGuard,
 ) -> None:
     """Create a topic on every master.
 
     Where it already exists, settings that you do not give stay unchanged.
     """
+    if lite_expiration is not None and not lite:
+        raise click.UsageError("--lite-expiration needs --lite")
     creation = partial(
         create_topic,
         name=name,
@@ -49,6 +61,8 @@ def create(
         cluster=cluster,
         broker=broker,
         attributes=attributes,
+        lite=lite,
+        lite_expiration_minutes=lite_expiration,
     )
     created, loss = guard.carry_out(creation, {"topic": name})
     guard.answer(created.tree, loss, *created.lines)

@@ -7,7 +7,7 @@
     .statistics      counters and settings            .dead_letters  count, read, send back
     .timers          count, list, cancel
     .hosts           clocks and disks of the hosts    .pairs         state, verdict, failover
-    .accounts        accounts, rights and gaps
+    .accounts        accounts, rights and gaps        .lite          lite topics and their parents
 
 The command line uses the same object. Every request has the deadline of `Calls`, and every change
 may be repeated. A broker that does not answer does not hide the others: see asking.py.
@@ -21,6 +21,7 @@ from broker_trio.client.admin.connections import Connections
 from broker_trio.client.admin.dead_letters import DeadLetters
 from broker_trio.client.admin.groups import Groups
 from broker_trio.client.admin.hosts import Hosts
+from broker_trio.client.admin.lite.parents import LiteAdmin
 from broker_trio.client.admin.messages import Messages
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.pairs.pairs import Pairs
@@ -41,6 +42,7 @@ class Admin:
         self.topics = Topics(calls, nameservers, self.brokers)
         self.offsets = Offsets(calls, nameservers, self.brokers)
         self.groups = Groups(calls, self.brokers, self.offsets)
+        self.lite = LiteAdmin(calls, self.brokers, self.topics, self.groups)
         self.messages = Messages(calls, self.brokers, self.offsets)
         self.statistics = Statistics(calls, nameservers, self.brokers)
         self.transactions = Transactions(calls, self.brokers)

@@ -91,6 +91,27 @@ def known(
     return asked.some()
 
 
+def _with_attributes(
+    config: SubscriptionGroupConfig, changes: Mapping[str, str]
+) -> SubscriptionGroupConfig:
+    attributes = dict(config.attributes)
+    for signed, value in changes.items():
+        if not signed.startswith("-"):
+            attributes[signed.removeprefix("+")] = value
+        elif attributes.pop(signed.removeprefix("-"), None) is not None:
+            attributes[signed] = ""
+    return msgspec.structs.replace(config, attributes=attributes)
+
+
+def _attribute_changes(present: Mapping[str, str], wanted: Mapping[str, str]) -> dict[str, str]:
+    """What to send: a broker keeps the attributes that are not named, and Apache's needs signs."""
+    return {
+        name if name.startswith(("+", "-")) else f"+{name}": value
+        for name, value in wanted.items()
+        if present.get(name) != value
+    }
+
+
 @final
 class Groups:
     """The consumer groups of one cluster."""
@@ -194,22 +215,23 @@ class Groups:
         cluster: str = "",
         broker: str = "",
         *,
+        attributes: Mapping[str, str] = {},
         accept_loss: bool = False,
     ) -> dict[str, SubscriptionGroupConfig]:
         """Create the group on every master, or change it where it exists; returns the
         configurations.
 
         `changes` has fields of `SubscriptionGroupConfig`. Other fields keep their values; a new
-        group has the defaults. Raises the errors of `put`.
+        group has the defaults. The keys of `attributes` begin with `+` to set one, or with `-` to
+        remove it. Raises the errors of `put`.
         """
         masters, before = await self._wanted(group, cluster, broker)
-        after = {
-            name: msgspec.structs.replace(
-                before.answers.get(name, SubscriptionGroupConfig(group)), **changes
-            )
-            for name in masters
-            if name not in before.problems
-        }
+        after = {}
+        for name in masters:
+            if name not in before.problems:
+                present = before.answers.get(name, SubscriptionGroupConfig(group))
+                changed = msgspec.structs.replace(present, **changes)
+                after[name] = _with_attributes(changed, attributes)
         return await self._make(group, masters, before, after, accept_loss=accept_loss)
 
     async def change(
@@ -273,15 +295,15 @@ class Groups:
 
         async def one(name: str) -> SubscriptionGroupConfig:
             config, had = after[name], before.answers.get(name)
-            sent = config
-            if had is not None and had.attributes == config.attributes:
-                sent = msgspec.structs.replace(config, attributes={})  # brokers keep theirs
+            changes = _attribute_changes(had.attributes if had else {}, config.attributes)
+            sent = msgspec.structs.replace(config, attributes=changes)
             await self._calls.ask(
                 masters[name],
                 RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP,
                 body=lambda serialize: encode_body(sent, serialize),
             )
-            return config
+            kept = {key: value for key, value in config.attributes.items() if key[:1] != "-"}
+            return msgspec.structs.replace(config, attributes=kept)
 
         asked = await ask_each({name: name for name in after}, one)
         return Asked(asked.answers, {**before.problems, **asked.problems}).done()

@@ -18,6 +18,7 @@ from typing import Final, Literal, NamedTuple, final
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.admin.guard import Loss, refuse
+from broker_trio.client.admin.lite.pages import LitePage
 from broker_trio.client.admin.problems import BadPlace, NoSuchBroker, reasons
 from broker_trio.client.consume.group_calls import GroupCalls
 from broker_trio.client.errors import NoRoute
@@ -64,7 +65,8 @@ class Lag(NamedTuple):
 
     `problems`: the brokers that did not answer, with the reason. `balances`: by topic, added up
     over the brokers; also for topics in which an online group has only left offsets behind.
-    `is_paused`: on at least one broker.
+    `is_paused`: on at least one broker. A group that consumes the lite topics of `lite_parent` has
+    all its figures in queue 0 of each broker; `lite_backlogs` is for callers that list the largest.
     """
 
     group: str
@@ -73,6 +75,8 @@ class Lag(NamedTuple):
     problems: dict[str, str]
     balances: Mapping[str, Balance] = {}
     is_paused: bool = False
+    lite_parent: str | None = None
+    lite_backlogs: LitePage | None = None
 
     @property
     def messages(self) -> int:
@@ -120,7 +124,9 @@ def lag_of(group: str, responses: Iterable[ConsumeStats], problems: dict[str, st
     shares: dict[str, list[Balance]] = {}
     rate = 0.0
     is_paused = False
+    lite_parent = None
     for stats in responses:
+        lite_parent = stats.lite_parent or lite_parent
         is_paused |= bool(stats.is_paused)
         queues.update(stats.offset_table)
         rate += stats.consume_tps
@@ -130,7 +136,9 @@ def lag_of(group: str, responses: Iterable[ConsumeStats], problems: dict[str, st
     if problems:
         for balance in balances.values():
             balance.estimated = frozenset(STATES)
-    return Lag(group, dict(sorted(queues.items())), rate, problems, balances, is_paused)
+    return Lag(
+        group, dict(sorted(queues.items())), rate, problems, balances, is_paused, lite_parent
+    )
 
 
 def _from_offsets(stats: ConsumeStats) -> Iterator[Balance]:

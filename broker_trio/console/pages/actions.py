@@ -15,6 +15,7 @@ from broker_trio.client.errors import ClientError, NoRoute
 from broker_trio.console.changes import PlannedChange
 from broker_trio.console.render import link
 from broker_trio.console.visit import BadRequest, NotFound, Visit
+from broker_trio.model.lite import LITE_MODES
 from broker_trio.model.names import check_group, check_topic
 from broker_trio.ops.access.advice import failure_of, nameserver_option
 from broker_trio.ops.actions.dead_letters import (
@@ -33,6 +34,7 @@ from broker_trio.ops.actions.topics import create_topic
 from broker_trio.ops.actions.transactions import apply_decision, plan_decision
 from broker_trio.ops.errors import Failure, GuardRefused, sole_error
 from broker_trio.ops.text import time_text
+from broker_trio.ops.views.lite import read_expiration
 from broker_trio.ops.views.pending import due_first, timers_of
 
 WAIT_S: Final = 1.0  # for the result, before the page shows the progress instead
@@ -146,7 +148,17 @@ async def _plan_resend(visit: Visit) -> PlannedChange:
 
 async def _plan_topic(visit: Visit) -> PlannedChange:
     name, queues = _name(visit, "topic"), visit.integer("queues", 1, QUEUES_MAX)
-    create = partial(create_topic, name=name, queues=queues)
+    is_lite = visit.text("kind") == "lite"
+    expiration = visit.text("expiration")
+    if expiration and not is_lite:
+        raise BadRequest("expiration: only lite topics expire")
+    try:
+        minutes = read_expiration(expiration[:60]) if expiration else None
+    except ValueError as error:
+        raise BadRequest(f"expiration: {error}") from error
+    create = partial(
+        create_topic, name=name, queues=queues, lite=is_lite, lite_expiration_minutes=minutes
+    )
     planned = await attempt(visit.cluster, create, accept_loss=False, dry_run=True)
     loses = isinstance(planned, LossRefused)
 
@@ -157,8 +169,29 @@ async def _plan_topic(visit: Visit) -> PlannedChange:
         change.result = made.lines
 
     lines = [str(planned)] if isinstance(planned, LossRefused) else planned.lines
-    command = _command(visit, "topic create", name, queues=queues)
+    words = "topic create --lite" if is_lite else "topic create"
+    command = _command(visit, words, name, queues=queues, lite_expiration=expiration)
     return PlannedChange(command, lines, _applying(visit, work), link("topics", name), loses=loses)
+
+
+async def _plan_lite_group(visit: Visit) -> PlannedChange:
+    group = _name(visit, "group")
+    parent = _name(visit, "topic")
+    mode = next((one for one in LITE_MODES if one == visit.text("mode")), None)
+    if mode is None:
+        raise BadRequest(f"mode: choose one of {', '.join(LITE_MODES)}")
+    await visit.cluster.admin.lite.check_binding(group, parent)
+
+    async def work(cluster: Cluster, change: PlannedChange) -> None:
+        brokers = await cluster.admin.lite.create_group(group, parent, mode=mode)
+        change.result = [f"{group} consumes lite topics of {parent}, on {', '.join(brokers)}"]
+
+    return PlannedChange(
+        _command(visit, "group create", group, lite_parent=parent, lite_mode=mode),
+        [f"group {group} would consume lite topics of {parent}: {mode}"],
+        _applying(visit, work),
+        link("topics", parent, "lite", group=group),
+    )
 
 
 async def _plan_reset(visit: Visit) -> PlannedChange:
@@ -183,7 +216,7 @@ async def _plan_reset(visit: Visit) -> PlannedChange:
         [planned.text],
         _applying(visit, work),
         link("groups", group),
-        loses=any(move.skipped for move in planned.moves),
+        loses=planned.lite.may_skip if planned.lite else any(one.skipped for one in planned.moves),
         moves=planned.tree["queues"],
     )
 
@@ -291,6 +324,18 @@ ACTIONS: Final = {
     "create-topic": ConsoleAction("Create a topic", "Create", _plan_topic, (
         TOPIC,
         FormField("queues", "Queues", "On each master. Empty: 8, or as many as it has now."),
+        FormField("kind", "Kind", choices={"": "a topic", "lite": "a parent of lite topics"}),
+        FormField("expiration", "Lite topics expire after",
+                  "Without a send, read or not: 12h, or never. Empty: never, or as now."),
+    )),
+    "create-lite-group": ConsoleAction("Create a group for lite topics", "Create",
+                                       _plan_lite_group, (
+        GROUP,
+        FormField("topic", "Parent topic", is_required=True),
+        FormField("mode", "Who gets a lite topic", choices={
+            "shared": "its subscribers share it", "exclusive": "its last subscriber",
+            "wildcard": "the group gets all of them, without subscribing",
+        }),
     )),
     "reset-offset": ConsoleAction("Reset an offset", "Reset", _plan_reset, (
         GROUP,

@@ -9,6 +9,7 @@ from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.groups import readers_of
 from broker_trio.client.errors import NotAllowed
 from broker_trio.console.charts import draw_charts
+from broker_trio.console.pages.lite import is_parent
 from broker_trio.console.visit import Visit
 from broker_trio.ops.views.overview import topic_rows
 from broker_trio.ops.views.topics import route_tree, state_tree
@@ -38,6 +39,7 @@ async def topic(visit: Visit) -> Response:
         "topic",
         hour=await draw_charts(visit, "topic", name),
         topic=tree,
+        is_parent=await is_parent(visit, name),
         queues=visit.paged(tree["queues"]),
         brokers=route_tree(name, await admin.topics.route(name))["brokers"],
         groups=groups,

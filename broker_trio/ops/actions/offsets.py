@@ -3,6 +3,13 @@
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.ops.actions.lite_resets import (
+    LiteReset,
+    apply_lite_reset,
+    is_lite_group,
+    plan_lite_reset,
+)
+from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import age_text, now_ms, time_text
 
 if TYPE_CHECKING:
@@ -16,6 +23,7 @@ class ResetPlan(NamedTuple):
     moves: "list[Move]"
     tree: dict[str, Any]
     text: str
+    lite: LiteReset | None = None  # instead of the moves, for a group of lite topics
 
 
 async def plan_reset(
@@ -25,11 +33,17 @@ async def plan_reset(
     to: "Place",
     queue_id: int | None = None,
     broker: str = "",
+    lite_topic: str | None = None,
 ) -> ResetPlan:
     """Count the messages that a reset would repeat and skip. Changes nothing."""
     from broker_trio.client.admin.brokers import headless  # noqa: PLC0415
     from broker_trio.client.admin.offsets import AtTime  # noqa: PLC0415
 
+    if lite_topic is not None or await is_lite_group(cluster, group, topic):
+        if queue_id is not None:
+            raise Failure(f"group {group} consumes lite topics, not queues: name a lite topic")
+        lite = await plan_lite_reset(cluster, group, topic, lite_topic, to, broker)
+        return ResetPlan(group, [], lite.tree, lite.text, lite)
     moves = await cluster.admin.offsets.plan_reset(
         group, topic, to, queue_id=queue_id, broker=broker
     )
@@ -54,7 +68,10 @@ async def plan_reset(
 
 async def apply_reset(cluster: Cluster, plan: ResetPlan) -> None:
     """Set the offsets of the plan."""
-    await cluster.admin.offsets.reset(plan.group, plan.moves)
+    if plan.lite is None:
+        await cluster.admin.offsets.reset(plan.group, plan.moves)
+    else:
+        await apply_lite_reset(cluster, plan.lite)
 
 
 def when_text(time_ms: int) -> str:

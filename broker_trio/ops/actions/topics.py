@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker_trio.ops.actions.guard import Consent
+from broker_trio.ops.views.lite import expiration_text
 from broker_trio.ops.views.topics import config_tree
 
 if TYPE_CHECKING:
@@ -29,11 +30,19 @@ async def create_topic(
     cluster: str = "",
     broker: str = "",
     attributes: str = "",
+    lite: bool = False,
+    lite_expiration_minutes: int | None = None,
 ) -> CreatedTopic:
     """Create a topic on every master; settings that are None stay as they are.
 
-    Raises `LossRefused`.
+    `lite` makes it a parent of lite topics. Raises `LossRefused`.
     """
+    from broker_trio.client.admin.lite.parents import parent_attributes  # noqa: PLC0415
+    from broker_trio.model import lite as lite_model  # noqa: PLC0415
+
+    if lite:
+        wanted = [parent_attributes(lite_expiration_minutes), attributes]
+        attributes = ",".join(filter(None, wanted))
     changes: dict[str, int | bool] = {
         **({} if queues is None else {"read_queue_nums": queues, "write_queue_nums": queues}),
         **({} if perm is None else {"perm": PERMS[perm]}),
@@ -47,8 +56,16 @@ async def create_topic(
     (reads, writes, letters), *others = shapes
     tree = {"topic": name, "queues": reads, "perm": letters, "brokers": list(found)}
     if reads == writes and not others:
-        return CreatedTopic(tree, [f"{name}: {reads} queues, {letters}, on {', '.join(found)}"])
-    return CreatedTopic({**tree, "configs": rows}, config_lines(name, rows))
+        lines = [f"{name}: {reads} queues, {letters}, on {', '.join(found)}"]
+    else:
+        tree["configs"] = rows
+        lines = config_lines(name, rows)
+    if lite:
+        present = lite_model.lite_expiration_minutes(next(iter(found.values())))
+        minutes = lite_expiration_minutes or present
+        tree["lite_expiration_minutes"] = minutes
+        lines.append(f"a parent of lite topics; they expire: {expiration_text(minutes)}")
+    return CreatedTopic(tree, lines)
 
 
 def config_lines(name: str, rows: list[dict[str, Any]]) -> list[str]:

@@ -15,6 +15,7 @@ NOT_ABOUT_WAITING: Final = frozenset(
     {
         "dead_letters", "deleted_unread", "damaged_messages", "unreadable_queue", "started_behind",
         "filter_matches_nothing", "idle_members", "unordered_fifo", "empty_topic", "not_due",
+        "expired_unread",
     }
 )  # fmt: skip
 """The kinds of causes that do not explain why messages wait."""
@@ -67,11 +68,11 @@ def deleted_unread(facts: GroupFacts) -> Iterator[GroupCause]:
         text = f"retention deleted {counted(lost, 'message')} before the group read them"
         advice = command("cluster", "config", broker)
         hint = "see fileReservedTime, and whether the disk was full"
-        level = _level_of_loss(facts, newest_ms)
+        level = level_of_loss(facts, newest_ms)
         yield GroupCause("deleted_unread", level, text, (*some(evidence), hint), advice)
 
 
-def _level_of_loss(facts: GroupFacts, at_ms: int) -> Literal["warn", "info"]:
+def level_of_loss(facts: GroupFacts, at_ms: int) -> Literal["warn", "info"]:
     return "warn" if facts.now_ms - at_ms < RECENT_MS else "info"
 
 
@@ -80,7 +81,7 @@ def damaged_messages(facts: GroupFacts) -> Iterator[GroupCause]:
         if count := balance.skipped.get("damaged"):
             text = f"the group skipped {counted(count, 'damaged message')} of {topic}"
             evidence = ("the broker's log names each record, as reader.corrupt_record",)
-            level = _level_of_loss(facts, balance.lost_at_ms or facts.now_ms)
+            level = level_of_loss(facts, balance.lost_at_ms or facts.now_ms)
             yield GroupCause("damaged_messages", level, text, evidence, command("doctor"))
 
 

@@ -17,6 +17,7 @@ from broker_trio.wire.bodies.heartbeat import CONSUME_POP
 from broker_trio.wire.bodies.offsets import OffsetWrapper
 from broker_trio.wire.bodies.running import RunningInfo
 from broker_trio.wire.bodies.topic_config import TopicOffset
+from broker_trio.wire.lite.listing import LiteProgress
 from broker_trio.wire.pop.bodies import LeaseList
 
 STUCK_S: Final = 30.0  # longer than a held pull and a commit take together
@@ -62,6 +63,24 @@ class DeadSample(NamedTuple):
     causes: Counter[str]
 
 
+class LiteSample(NamedTuple):
+    """One lite topic at one broker, with the group's backlog in it."""
+
+    name: str
+    backlog: int
+    progress: LiteProgress
+
+
+@dataclass(slots=True)
+class LiteFacts:
+    """Of a group that is bound to a parent. `plain_on`: the brokers where that is no parent."""
+
+    parent: str
+    plain_on: list[str] = field(default_factory=list)
+    subscriptions: int = 0
+    samples: list[LiteSample] = field(default_factory=list)
+
+
 @dataclass(slots=True)
 class GroupFacts:
     """What the cluster reported. A fact that could not be read is empty, and in `unchecked`."""
@@ -99,6 +118,7 @@ class GroupFacts:
     """The queues that are stuck, and for how long they are known not to have advanced."""
     leases: dict[MessageQueue, LeaseList] = field(default_factory=dict)
     """The oldest lease, in some of the popped queues that have one."""
+    lite: LiteFacts | None = None
     unordered_fifo: list[str] = field(default_factory=list)
     refusals: list[AccessGap] = field(default_factory=list)
     barred: list[str] = field(default_factory=list)

@@ -33,6 +33,7 @@ from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.consume.tag_filter import EVERYTHING, Filter, TagFilter
 from broker_trio.client.errors import AccessRefused, ClientError, NoRoute
 from broker_trio.model.addresses import host_of
+from broker_trio.model.lite import bound_parent
 from broker_trio.model.message import OUR_DLQ_CAUSE, MessageExt, by_kind
 from broker_trio.model.names import TOOL_GROUP, is_retry, is_system_topic, retry_topic
 from broker_trio.model.route import MASTER_ID, MessageQueue
@@ -43,8 +44,10 @@ from broker_trio.ops.diagnosis.facts import (
     Failures,
     FilterSearch,
     GroupFacts,
+    LiteFacts,
     TopicFacts,
 )
+from broker_trio.ops.diagnosis.lite import gather_lite
 from broker_trio.ops.diagnosis.popped import unordered_fifo_topics
 from broker_trio.wire.bodies.facts import HostFacts
 from broker_trio.wire.bodies.heartbeat import CONSUME_POP
@@ -88,15 +91,18 @@ class Gathering:
         await (self._members() if facts.online else self._unseen())
         unseen = (topic for topics in facts.unseen.values() for topic in topics)
         names = {*facts.subscriptions, *(queue.topic for queue in facts.offsets), *unseen}
+        if parent := next(filter(None, map(bound_parent, facts.configs.values())), None):
+            facts.lite = LiteFacts(parent)
+            names.add(parent)
         topics = sorted(name for name in names if not is_retry(name))
         if len(topics) > TOPICS_MAX:
             facts.unchecked.append(f"{len(topics) - TOPICS_MAX} of its {len(topics)} topics")
         facts.topics = {name: TopicFacts() for name in topics[:TOPICS_MAX]}
         await together(*(partial(self._topic, name) for name in facts.topics))
-        if facts.online and not facts.is_broadcast:
-            await together(self._stalls, self._retries)
-        if facts.is_popped:
-            await self._leases()
+        if facts.lite is None:
+            await self._queues()
+        else:
+            await self._lite_topics(facts.lite)
         if facts.configs and not facts.is_broadcast:
             await self._dead_letters()
         if not facts.online or facts.stalled_s:
@@ -283,6 +289,21 @@ class Gathering:
         )
 
     # -- stalls and retries ----------------------------------------------------------------------
+
+    async def _queues(self) -> None:
+        facts = self._facts
+        if facts.online and not facts.is_broadcast:
+            await together(self._stalls, self._retries)
+        if facts.is_popped:
+            await self._leases()
+
+    async def _lite_topics(self, lite: LiteFacts) -> None:
+        topic = self._facts.topics.get(lite.parent)
+        if topic is None or topic.route is None:
+            return
+        topic.bounds = {}  # the group has no offsets in the parent's own queues
+        with self._checking("its lite topics"):
+            await gather_lite(self._cluster, self._facts.group, lite)
 
     async def _stalls(self) -> None:
         facts = self._facts

@@ -30,6 +30,7 @@ from broker_trio.ops.diagnosis.causes import (
     some,
 )
 from broker_trio.ops.diagnosis.facts import GroupFacts
+from broker_trio.ops.diagnosis.lite import lite_topics
 from broker_trio.ops.diagnosis.paused import with_pause
 from broker_trio.ops.diagnosis.popped import idle_poppers, popped_queues
 from broker_trio.ops.diagnosis.stalls import process_text, stuck_queues, too_slow
@@ -58,7 +59,7 @@ def judge(facts: GroupFacts) -> Diagnosis:
     checks = (
         unknown_topics, nobody_online, subscriptions_differ, deleted_unread, unmatched_filters,
         started_behind, retries, too_slow, idle_members, empty_topics, popped_queues,
-        dead_letters, damaged_messages, unreadable_queues,
+        dead_letters, damaged_messages, unreadable_queues, lite_topics,
     )  # fmt: skip
     causes += [cause for check in checks for cause in check(facts)]
     causes = with_pause(facts, causes)

@@ -37,6 +37,8 @@ def unordered_cause(group: str, topics: list[str]) -> GroupCause:
 
 
 def popped_queues(facts: GroupFacts) -> Iterator[GroupCause]:
+    if facts.lite is not None:
+        return
     if facts.unordered_fifo:
         yield unordered_cause(facts.group, facts.unordered_fifo)
     yield from _lease_limit(facts)

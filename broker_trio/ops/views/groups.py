@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from broker_trio.ops.views.lite import row_tree
+
 if TYPE_CHECKING:
     from broker_trio.client.admin.dead_letters import DeadGroup
     from broker_trio.client.admin.offsets import Lag
@@ -42,17 +44,28 @@ def lag_tree(lags: "Mapping[str, Lag]") -> dict[str, Any]:
                 for queue, place in each.queues.items()
             ],
             **({"problems": each.problems} if each.problems else {}),
+            **_lite_tree(each),
         }
         for name, each in lags.items()
     ]
     return {"groups": groups}
 
 
+def _lite_tree(lag: "Lag") -> dict[str, Any]:
+    if lag.lite_parent is None:
+        return {}
+    tree: dict[str, Any] = {"lite_parent": lag.lite_parent}
+    if lag.lite_backlogs is not None:
+        tree["lite_topics"] = [row_tree(row) for row in lag.lite_backlogs.rows]
+    return tree
+
+
 def configs_tree(name: str, found: "Mapping[str, SubscriptionGroupConfig]") -> dict[str, Any]:
     """The group on each of its brokers as JSON."""
     from broker_trio.model.group import is_paused  # noqa: PLC0415
+    from broker_trio.model.lite import bound_parent, lite_mode  # noqa: PLC0415
 
-    rows = [
+    rows: list[dict[str, Any]] = [
         {
             "broker": broker,
             "enabled": config.consume_enable,
@@ -64,6 +77,10 @@ def configs_tree(name: str, found: "Mapping[str, SubscriptionGroupConfig]") -> d
         }
         for broker, config in found.items()
     ]
+    for row, config in zip(rows, found.values(), strict=True):
+        if parent := bound_parent(config):
+            row["lite_parent"] = parent
+            row["lite_mode"] = lite_mode(config)
     paused = [broker for broker, config in found.items() if is_paused(config)]
     return {"group": name, "brokers": rows, **({"paused_on": paused} if paused else {})}
 

@@ -77,6 +77,10 @@ class Shop:
                 "odd", body, keys=HOSTILE.split(), properties={HOSTILE: HOSTILE}
             )
             self.ids[name] = f"{receipt.message_id}&topic=odd"
+        await mq.admin.lite.create_parent("chats", queues=2, expiration_minutes=720)
+        await mq.admin.lite.create_group("bots", "chats")
+        for number in range(9):
+            await mq.send("chats", "hello", lite_topic=f"chat-{number % 4}")
         await mq.admin.groups.create("warehouse", {})
         moves = await mq.admin.offsets.plan_reset("warehouse", "shipments", "first")
         await mq.admin.offsets.reset("warehouse", moves)
@@ -211,6 +215,7 @@ def test_every_page_fits_a_phone_and_has_a_dark_look(page, shop):
         "topics": ("/topics", "payments"),
         "topic": ("/topics/orders", "billing"),
         "messages": ("/topics/shipments/messages", '"parcel": 23'),
+        "lite": ("/topics/chats/lite", "chat-3"),
         "live": ("/topics/orders/messages?live=1", "tea-sencha"),
         "search": ("/topics/payments/messages?text=grace&since=1h", "Searched 24 of 24"),
         "find": ("/message", "Message id"),

@@ -1,0 +1,140 @@
+"""`broker-trio topic lite`: lists the parents of lite topics, or the lite topics of one."""
+
+import shlex
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from broker_trio.cli.common.cluster_options import cluster_command
+from broker_trio.cli.common.guard import was_typed
+from broker_trio.cli.common.names import GroupName, TopicName
+from broker_trio.cli.common.output import Column, Styled, answer, draw, make_table, print_table
+from broker_trio.ops.access.advice import next_command
+from broker_trio.ops.access.run import ClusterTarget, run
+from broker_trio.ops.text import age_text, now_ms, one_line
+from broker_trio.ops.views.lite import (
+    LiteSearch,
+    expiration_text,
+    page_tree,
+    parents_tree,
+    search_lite_topics,
+    state_level,
+    state_text,
+)
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+    from broker_trio.client.admin.lite.pages import LitePage
+
+LIMIT_MAX: Final = 999
+
+
+@click.command()
+@click.argument("parent", type=TopicName(), required=False)
+@click.option("--group", type=GroupName(), help="Show its progress; default: the only group.")
+@click.option("--search", default="", metavar="TEXT", help="Only names that contain this.")
+@click.option("--backlog", is_flag=True, help="Only those with unread messages.")
+@click.option("--largest", is_flag=True, help="The largest backlogs, instead of a page by name.")
+@click.option("--after", default="", metavar="NAME", help="Continue behind this name.")
+@click.option("--limit", type=click.IntRange(1, LIMIT_MAX), default=50, show_default=True)
+@cluster_command
+def lite(
+    *,
+    parent: str | None,
+    group: str | None,
+    search: str,
+    backlog: bool,
+    largest: bool,
+    after: str,
+    limit: int,
+    target: ClusterTarget,
+    as_json: bool,
+) -> None:
+    """List the lite topics of PARENT, with their backlog.
+
+    One page, sorted by name; --after gives the next. Without PARENT: all parents.
+    """
+    if parent is None:
+        if group or search or backlog or largest or after or was_typed("limit"):
+            raise click.UsageError("name the parent whose lite topics you mean")
+        list_parents(target, as_json=as_json)
+        return
+    if largest and (search or after):
+        raise click.UsageError("--largest takes neither --search nor --after")
+    wanted = LiteSearch(parent, group, limit, after, search, unread_only=backlog, largest=largest)
+    page = run(target, lambda cluster: search_lite_topics(cluster, wanted))
+    lines = [one_line(f"no response from {name}: {why}") for name, why in page.problems.items()]
+    if page.next_after is not None:
+        lines.append(one_line(f"more: {next_page_command(wanted, page.next_after, target)}"))
+    answer(page_tree(page), lambda: draw(lite_table(title_of(page), page)), *lines, as_json=as_json)
+
+
+def list_parents(target: ClusterTarget, *, as_json: bool) -> None:
+    parents, problems = run(target, lambda cluster: cluster.admin.lite.parents())
+    columns = ("parent", "broker", "lite topics", "expire", "groups")
+    rows = [
+        (
+            parent.topic,
+            parent.broker,
+            parent.lite_topics,
+            expiration_text(parent.expiration_minutes),
+            ", ".join(parent.groups),
+        )
+        for parent in parents
+    ]
+    answer(
+        parents_tree(parents, problems),
+        lambda: print_table("", columns, rows, empty="no parent of lite topics yet"),
+        *(one_line(f"no response from {name}: {why}") for name, why in problems.items()),
+        as_json=as_json,
+    )
+
+
+def next_page_command(search: LiteSearch, after: str, target: ClusterTarget) -> str:
+    """A name may begin with a dash, so the options have their values behind `=`."""
+    words = ["broker-trio", "topic", "lite", search.parent]
+    if search.group:
+        words.append(f"--group={search.group}")
+    if search.contains:
+        words.append(f"--search={search.contains}")
+    if search.unread_only:
+        words.append("--backlog")
+    words += [f"--limit={search.limit}", f"--after={after}"]
+    return next_command(shlex.join(words), target)
+
+
+def title_of(page: "LitePage") -> str:
+    count = "1 lite topic" if page.total == 1 else f"{page.total} lite topics"
+    title = f"{page.parent}: {count}"
+    if page.expiration_minutes > 0:
+        title += f", each deleted {expiration_text(page.expiration_minutes)}"
+    return one_line(f"{title}; group {page.group}" if page.group else title)
+
+
+def lite_table(title: str, page: "LitePage") -> "RenderableType":
+    now = now_ms()
+    columns: list[str | Column] = [
+        Column("lite topic", "whole"),
+        Column("broker", "spare"),
+        "messages",
+        "backlog",
+        Column("last send", "whole"),
+    ]
+    if page.group is not None:
+        columns += ["subscribers", "state"]
+    rows = []
+    for row in page.rows:
+        cells: list[object] = [
+            row.name,
+            row.broker,
+            row.next_offset - row.first_offset,
+            row.backlog,
+            Styled(age_text(row.last_send_ms, now), "dim"),
+        ]
+        if row.progress is not None:
+            text = state_text(row.backlog, row.progress)
+            level = state_level(row.backlog, row.progress)
+            cells += [row.progress.subscriber_count, Styled(text, level)]
+        rows.append(cells)
+    return make_table(title, columns, rows, empty=f"{title}; none to show")

@@ -1,0 +1,212 @@
+"""Creates the parents of lite topics and their groups, and lists both and the lite topics."""
+
+from functools import partial
+from typing import NamedTuple, final
+
+from broker_trio.client.admin.asking import Asked, ask_each
+from broker_trio.client.admin.brokers import Brokers, headless
+from broker_trio.client.admin.groups import Groups
+from broker_trio.client.admin.lite.pages import LitePage, merge_page
+from broker_trio.client.admin.problems import NoSuchGroup, listed, reasons
+from broker_trio.client.admin.topics import Topics
+from broker_trio.client.errors import ClientError, InvalidArgument
+from broker_trio.client.routes.calls import Calls
+from broker_trio.client.routes.nameservers import masters
+from broker_trio.model import lite
+from broker_trio.model.codes import RequestCode
+from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.model.names import is_retry
+from broker_trio.model.topic import TopicConfig
+from broker_trio.wire.bodies.coding.codec import decode_body
+from broker_trio.wire.lite.bodies import ParentTopicInfo
+from broker_trio.wire.lite.headers import GetParentTopicInfoRequestHeader
+from broker_trio.wire.lite.listing import (
+    ROWS_MAX,
+    ListLiteTopicsRequestHeader,
+    LiteOrder,
+    LiteTopicList,
+)
+
+
+class LiteParent(NamedTuple):
+    """A parent at one broker. `lite_topics` is None if that broker has not counted them."""
+
+    topic: str
+    broker: str
+    expiration_minutes: int
+    groups: list[str]
+    lite_topics: int | None
+
+
+def parent_attributes(expiration_minutes: int | None) -> str:
+    """The attributes that make a topic a parent. Raises `InvalidArgument`."""
+    attributes = f"+message.type={lite.LITE_TYPE}"
+    if expiration_minutes is None:
+        return attributes
+    if expiration_minutes != -1 and not 1 <= expiration_minutes <= lite.LITE_EXPIRATION_MINUTES_MAX:
+        raise InvalidArgument(
+            f"lite topics expire after 1 to {lite.LITE_EXPIRATION_MINUTES_MAX} minutes, or never "
+            f"with -1, but not after {expiration_minutes}"
+        )
+    return f"{attributes},+{lite.LITE_EXPIRATION}={expiration_minutes}"
+
+
+@final
+class LiteAdmin:
+    """The lite topics of one cluster."""
+
+    def __init__(self, calls: Calls, brokers: Brokers, topics: Topics, groups: Groups) -> None:
+        self._calls = calls
+        self._brokers = brokers
+        self._topics = topics
+        self._groups = groups
+
+    async def create_parent(
+        self, topic: str, *, queues: int | None = None, expiration_minutes: int | None = None
+    ) -> dict[str, TopicConfig]:
+        """Create a parent on every master, or change it. Raises the errors of `Topics.create`.
+
+        A lite topic is deleted, read or not, `expiration_minutes` after its last send; -1 is never.
+        """
+        changes = {} if queues is None else {"read_queue_nums": queues, "write_queue_nums": queues}
+        attributes = parent_attributes(expiration_minutes)
+        return await self._topics.create(topic, changes, attributes=attributes)
+
+    async def create_group(
+        self,
+        group: str,
+        parent: str,
+        *,
+        mode: lite.LiteMode | None = None,
+        retries: int | None = None,
+        ordered: bool | None = None,
+        cluster: str = "",
+        broker: str = "",
+    ) -> dict[str, SubscriptionGroupConfig]:
+        """Create a group that consumes the lite topics of `parent`, or change its settings.
+
+        A new one is `ordered`, because only then do Java's and Node's listeners get a batch in
+        order. Raises the errors of `check_binding` and `Groups.create`.
+        """
+        present = await self.check_binding(group, parent)
+        if ordered is None:
+            ordered = present is None or present.consume_message_orderly
+        changes: dict[str, int | bool] = {"consume_message_orderly": ordered}
+        if retries is not None:
+            changes["retry_max_times"] = retries
+        attributes = {f"+{lite.LITE_BIND_TOPIC}": parent}
+        if mode is None and present is not None:
+            mode = lite.lite_mode(present)  # for a broker that lacks the group
+        if mode is not None:
+            attributes |= _mode_attributes(mode)
+        return await self._groups.create(group, changes, cluster, broker, attributes=attributes)
+
+    async def check_binding(self, group: str, parent: str) -> SubscriptionGroupConfig | None:
+        """Return the group's settings if it is bound to this parent already.
+
+        Raises `NoRoute` or `InvalidArgument` if it cannot be bound: a group that has consumed
+        something else would be refused there, and lose its backlog.
+        """
+        configs = await self._topics.configs(parent)
+        if plain := [name for name, config in configs.items() if not lite.is_lite_parent(config)]:
+            raise InvalidArgument(
+                f"topic {parent} is no parent of lite topics on {listed(plain)}: "
+                f"make it one with `broker-trio topic create {parent} --lite`"
+            )
+        try:
+            present = await self._groups.configs(group)
+        except NoSuchGroup:
+            return None
+        for config in present.values():
+            if lite.bound_parent(config) == parent:
+                return config
+        consumed = [topic for topic in await self._groups.topics_of(group) if not is_retry(topic)]
+        if consumed:
+            raise InvalidArgument(
+                f"group {group} consumes {listed(consumed)}, and is not bound to {parent}: "
+                "choose another name, or delete that group first"
+            )
+        return None
+
+    async def parents(self) -> tuple[list[LiteParent], dict[str, str]]:
+        """Every parent at every master, and by broker name what could not be read."""
+        tables = await self._topics.tables()
+        configs = {
+            (topic, broker): config
+            for broker, table in tables.some().items()
+            for topic, config in table.items()
+            if lite.is_lite_parent(config)
+        }
+        addresses = await self._brokers.masters()
+
+        async def describe(key: tuple[str, str]) -> ParentTopicInfo:
+            topic, broker = key
+            if broker not in addresses:
+                raise ClientError(f"broker {broker} has no master now")
+            header = GetParentTopicInfoRequestHeader(topic=topic)
+            code = RequestCode.GET_PARENT_TOPIC_INFO
+            response = await self._calls.ask(addresses[broker], code, header)
+            return decode_body(response.body, response.serialize, ParentTopicInfo)
+
+        described = await ask_each({key: key for key in configs}, describe)
+        parents = []
+        for (topic, broker), config in sorted(configs.items()):
+            info = described.answers.get((topic, broker))
+            groups = [] if info is None else sorted(info.groups)
+            count = None if info is None else info.lite_topic_count
+            minutes = lite.lite_expiration_minutes(config)
+            parents.append(LiteParent(topic, broker, minutes, groups, count))
+        problems = {broker: problem for (_, broker), problem in described.problems.items()}
+        return parents, reasons(tables.problems | problems)
+
+    async def page(
+        self,
+        parent: str,
+        *,
+        group: str | None = None,
+        count: int = 100,
+        order: LiteOrder = "name",
+        name: str = "",
+        after: str = "",
+        contains: str = "",
+        unread_only: bool = False,
+        started_only: bool = False,
+    ) -> LitePage:
+        """Up to `count` lite topics with their backlog, from all masters of the parent.
+
+        With a `group`, each row has its progress. That is also needed for `unread_only`,
+        `started_only`, and every order but that by name. Raises `NoRoute`, `InvalidArgument`, and
+        `BrokerRefused` if the topic is no parent or the group is not bound to it.
+        """
+        if not 0 <= count < ROWS_MAX:
+            raise InvalidArgument(f"a page has at most {ROWS_MAX - 1} lite topics, not {count}")
+        request = ListLiteTopicsRequestHeader(
+            topic=parent,
+            group=group,
+            count=count + 1 if count else 0,  # the last one shows whether a next page exists
+            order=order,
+            name=name,
+            after=after,
+            contains=contains,
+            unread_only=unread_only,
+            started_only=started_only,
+        )
+        route = await self._topics.route(parent)
+        asked = await ask_each(masters(route), partial(self._list_at, request))
+        asked = Asked(asked.answers, {**asked.problems, **headless(route)})
+        return merge_page(request, asked.some(), count, reasons(asked.problems))
+
+    async def _list_at(self, request: ListLiteTopicsRequestHeader, address: str) -> LiteTopicList:
+        response = await self._calls.ask(address, RequestCode.LIST_LITE_TOPICS, request)
+        return decode_body(response.body, response.serialize, LiteTopicList)
+
+
+def _mode_attributes(mode: lite.LiteMode) -> dict[str, str]:
+    """Apache takes any value of the wildcard attribute for true, so other modes remove it."""
+    model = lite.LITE_EXCLUSIVE if mode == "exclusive" else lite.LITE_SHARED
+    attributes = {f"+{lite.LITE_SUB_MODEL}": model}
+    if mode == "wildcard":
+        attributes[f"+{lite.LITE_SUB_WILDCARD}"] = "true"
+    else:
+        attributes[f"-{lite.LITE_SUB_WILDCARD}"] = ""
+    return attributes

@@ -1,0 +1,33 @@
+"""Moves a group in one lite topic, or in all that it consumes."""
+
+from collections.abc import Mapping
+from functools import partial
+
+from broker_trio.client.admin.asking import ask_each
+from broker_trio.client.admin.offsets import AtTime, Place
+from broker_trio.client.routes.calls import Calls
+from broker_trio.model.codes import RequestCode
+from broker_trio.wire.headers.offset import ResetOffsetRequestHeader
+
+
+async def reset_lite_topics(
+    calls: Calls, masters: Mapping[str, str], group: str, parent: str, name: str | None, to: Place
+) -> list[str]:
+    """Reset at these masters, and return their names. An offset needs a `name`.
+
+    It may be repeated. Raises `BrokerRefused` and `DoneInPart`.
+    """
+    timestamp_ms = -1 if to == "last" else 0
+    if isinstance(to, AtTime):
+        timestamp_ms = to.timestamp_ms
+    header = ResetOffsetRequestHeader(
+        group=group,
+        topic=parent,
+        offset=to if isinstance(to, int) else None,
+        timestamp=timestamp_ms,
+        is_force=True,
+        lite_topic=name,
+    )
+    code = RequestCode.INVOKE_BROKER_TO_RESET_OFFSET
+    asked = await ask_each(masters, partial(calls.ask, code=code, header=header))
+    return list(asked.done())

@@ -1,0 +1,40 @@
+"""One page of a parent's lite topics, with their backlog."""
+
+from starlette.responses import Response
+
+from broker_trio.console.visit import ROWS_A_PAGE, BadRequest, Visit
+from broker_trio.model.lite import is_lite_parent
+from broker_trio.ops.views.lite import (
+    LiteSearch,
+    search_lite_topics,
+    state_level,
+    state_text,
+)
+
+
+async def is_parent(visit: Visit, topic: str) -> bool:
+    configs = await visit.part("settings", visit.cluster.admin.topics.configs(topic))
+    return any(map(is_lite_parent, (configs or {}).values()))
+
+
+async def lite_topics(visit: Visit) -> Response:
+    shown = visit.text("show")
+    if shown == "largest" and visit.text("q"):
+        raise BadRequest("the largest backlogs cannot be filtered by name", "choose another list")
+    search = LiteSearch(
+        parent=visit.name,
+        group=visit.text("group") or None,
+        limit=ROWS_A_PAGE,
+        after=visit.text("after"),
+        contains=visit.text("q"),
+        unread_only=shown == "backlog",
+        largest=shown == "largest",
+    )
+    page = await search_lite_topics(visit.cluster, search)
+    visit.missing |= page.problems
+    return visit.render(
+        "lite_topics",
+        page=page,
+        state_text=state_text,
+        state_level=state_level,
+    )

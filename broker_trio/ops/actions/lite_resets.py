@@ -1,0 +1,91 @@
+"""Plans and applies the reset of a group that consumes lite topics."""
+
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.ops.errors import Failure
+from broker_trio.ops.text import time_text
+
+if TYPE_CHECKING:
+    from broker_trio.client.admin.offsets import Place
+
+
+class LiteReset(NamedTuple):
+    """`name` is None for all lite topics. `backlog` is the group's in those, before the reset."""
+
+    group: str
+    parent: str
+    name: str | None
+    to: "Place"
+    masters: dict[str, str]
+    backlog: int
+
+    @property
+    def may_skip(self) -> bool:
+        return bool(self.backlog) and self.to != "first"
+
+    @property
+    def tree(self) -> dict[str, Any]:
+        return {
+            "group": self.group,
+            "topic": self.parent,
+            "lite_topic": self.name,
+            "brokers": list(self.masters),
+            "backlog": self.backlog,
+            "queues": [],
+        }
+
+    @property
+    def text(self) -> str:
+        which = f"lite topic {self.name}" if self.name else "every lite topic that it consumes"
+        if self.to == "last":
+            return f"the group skips {self.backlog} messages, to the end of {which}"
+        if self.to == "first":
+            return f"the group starts again at the first message of {which}"
+        to = f"offset {self.to}" if isinstance(self.to, int) else time_text(self.to.timestamp_ms)
+        return f"the group moves to {to} in {which}, and may skip up to {self.backlog} messages"
+
+
+async def is_lite_group(cluster: Cluster, group: str, topic: str) -> bool:
+    """Whether the group is bound to this parent."""
+    from broker_trio.model.lite import is_lite_parent  # noqa: PLC0415
+
+    if not any(map(is_lite_parent, (await cluster.admin.topics.configs(topic)).values())):
+        return False
+    return (await cluster.admin.offsets.lag(group, topic)).lite_parent == topic
+
+
+async def plan_lite_reset(
+    cluster: Cluster, group: str, parent: str, name: str | None, to: "Place", broker: str = ""
+) -> LiteReset:
+    """Count the backlog that a reset could skip. Changes nothing. Raises `Failure`."""
+    admin = cluster.admin
+    masters = await admin.brokers.masters_of_topic(parent)
+    if broker:
+        masters = await admin.brokers.masters(broker=broker)
+    if name is None:
+        if isinstance(to, int):
+            raise Failure("an offset applies to one lite topic: name it with --lite-topic")
+        backlog = (await admin.offsets.lag(group, parent)).messages
+        return LiteReset(group, parent, None, to, masters, backlog)
+    page = await admin.lite.page(parent, group=group, name=name)
+    rows = [row for row in page.rows if row.broker in masters]
+    if not rows:
+        silent = "".join(f"; no response from {one}: {why}" for one, why in page.problems.items())
+        raise Failure(f"{parent} has no lite topic {name}{silent}")
+    for row in rows:
+        if isinstance(to, int) and not row.first_offset <= to <= row.next_offset:
+            raise Failure(
+                f"offset {to} is outside of {name} at {row.broker}, which has "
+                f"{row.first_offset} to {row.next_offset}"
+            )
+    holding = {row.broker: masters[row.broker] for row in rows}
+    return LiteReset(group, parent, name, to, holding, sum(row.backlog for row in rows))
+
+
+async def apply_lite_reset(cluster: Cluster, reset: LiteReset) -> None:
+    from broker_trio.client.admin.lite.resets import reset_lite_topics  # noqa: PLC0415
+
+    await reset_lite_topics(
+        cluster.calls, reset.masters, reset.group, reset.parent, reset.name, reset.to
+    )

@@ -1,0 +1,149 @@
+"""Gathers and judges the facts about a group of lite topics, each of which can stall on its own."""
+
+from collections.abc import Iterator
+from typing import Final, Literal
+
+from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.problems import listed
+from broker_trio.model.lite import is_lite_parent
+from broker_trio.ops.diagnosis.accounted import level_of_loss
+from broker_trio.ops.diagnosis.causes import GroupCause, command, counted, some
+from broker_trio.ops.diagnosis.facts import GroupFacts, LiteFacts, LiteSample
+from broker_trio.ops.text import age_text, span_text
+from broker_trio.ops.views.lite import LiteTopicState, state_of, state_text
+
+SAMPLES_MAX: Final = 50  # of each order
+
+
+async def gather_lite(cluster: Cluster, group: str, lite: LiteFacts) -> None:
+    """Fill `lite` with the lite topics that are most likely stuck. Raises `ClientError`."""
+    admin = cluster.admin
+    configs = await admin.topics.configs(lite.parent)
+    lite.plain_on = [name for name, config in configs.items() if not is_lite_parent(config)]
+    if lite.plain_on:
+        return
+    pages = [
+        await admin.lite.page(lite.parent, group=group, count=SAMPLES_MAX, order="lease"),
+        await admin.lite.page(
+            lite.parent, group=group, count=SAMPLES_MAX, order="age", started_only=True
+        ),
+        await admin.lite.page(lite.parent, group=group, count=SAMPLES_MAX, order="backlog"),
+    ]
+    lite.subscriptions = pages[0].subscriptions
+    rows = {(row.name, row.broker): row for page in pages for row in page.rows}
+    lite.samples = [
+        LiteSample(row.name, row.backlog, row.progress)
+        for row in rows.values()
+        if row.progress is not None
+    ]
+
+
+def lite_topics(facts: GroupFacts) -> Iterator[GroupCause]:
+    lite = facts.lite
+    if lite is None:
+        return
+    if lite.plain_on:
+        text = f"the group is bound to {lite.parent}, which is no parent of lite topics"
+        evidence = (f"its message.type is not LITE on {listed(lite.plain_on)}",)
+        advice = command("topic", "create", lite.parent, "--lite")
+        yield GroupCause("not_a_parent", "fail", text, evidence, advice)
+    yield from _expired(facts, lite)
+    if facts.is_consuming:
+        yield from _unsubscribed(facts, lite)
+        yield from _held(facts, lite)
+        yield from _resting(facts, lite)
+        yield from _not_popped(facts, lite)
+
+
+def _in_state(lite: LiteFacts, state: LiteTopicState) -> list[LiteSample]:
+    return [one for one in lite.samples if state_of(one.backlog, one.progress) == state]
+
+
+def _is_old(facts: GroupFacts, sample: LiteSample) -> bool:
+    stored_ms = sample.progress.oldest_unread_ms
+    return bool(stored_ms) and not facts.is_recent(facts.now_ms - stored_ms)
+
+
+def _list_command(facts: GroupFacts, lite: LiteFacts) -> str:
+    return command("topic", "lite", lite.parent, "--group", facts.group, "--backlog")
+
+
+def _backlog_text(facts: GroupFacts, sample: LiteSample) -> str:
+    text = f"{sample.name} has {counted(sample.backlog, 'unread message')}"
+    if oldest_ms := sample.progress.oldest_unread_ms:
+        text += f", the oldest stored {age_text(oldest_ms, facts.now_ms)}"
+    return text
+
+
+def _lease_text(sample: LiteSample) -> str:
+    state = state_text(sample.backlog, sample.progress)
+    return f"{sample.name}, with {counted(sample.backlog, 'unread message')}: {state}"
+
+
+def _expired(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
+    balance = facts.balances.get(lite.parent)
+    if balance is None or not balance.skipped.get("expired"):
+        return
+    lost = counted(balance.skipped["expired"], "message")
+    text = f"lite topics of {lite.parent} expired with {lost} that the group had not read"
+    evidence = ("a lite topic is deleted, read or not, once it has had no send for its expiration",)
+    level = level_of_loss(facts, balance.lost_at_ms or facts.now_ms)
+    yield GroupCause("expired_unread", level, text, evidence, command("topic", "lite"))
+
+
+def _unsubscribed(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
+    """Many groups want only some names, so the others are a hint once the group has consumed."""
+    advice = _list_command(facts, lite)
+    if left := _in_state(lite, "no_subscriber"):
+        text = "nobody subscribes any longer to lite topics in which messages wait"
+        evidence = some(_backlog_text(facts, sample) for sample in left)
+        yield GroupCause("no_subscriber", "warn", text, evidence, advice)
+    if unknown := _in_state(lite, "never_subscribed"):
+        text = "lite topics have messages, and the group has never subscribed to their names"
+        has_consumed = any(balance.counts()["done"] for balance in facts.topic_balances)
+        level: Literal["info", "warn"] = "info" if has_consumed else "warn"
+        evidence = (
+            f"its members have {counted(lite.subscriptions, 'subscription')}; case counts in names",
+            *some(_backlog_text(facts, sample) for sample in unknown),
+        )
+        yield GroupCause("no_subscriber", level, text, evidence, advice)
+
+
+def _held(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
+    """Where a broker does not know since when, an old message counts if the group stands still."""
+    lines = []
+    for sample in _in_state(lite, "in_flight"):
+        progress = sample.progress
+        holder = (progress.lease and progress.lease.holder) or "a member"
+        if progress.held_ms is None:
+            if _is_old(facts, sample) and lite.parent not in facts.advancing_topics:
+                lines.append(f"{_lease_text(sample)}, held by {holder}")
+        elif not facts.is_recent(progress.held_ms):
+            held = span_text(progress.held_ms / 1_000)
+            lines.append(f"{_lease_text(sample)}, held by {holder} for {held}")
+    if lines:
+        text = "a member holds a message without an ack, and its lite topic gives no other one"
+        advice = command("client", "consumers", facts.group)
+        yield GroupCause("blocked_queue", "fail", text, some(lines), advice)
+
+
+def _resting(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
+    advice = _list_command(facts, lite)
+    if failed := _in_state(lite, "retrying"):
+        text = "handlers have failed, and these lite topics give nothing until their retries"
+        yield GroupCause("retries", "warn", text, some(map(_lease_text, failed)), advice)
+    if suspended := _in_state(lite, "suspended"):
+        text = "members have suspended lite topics, which give nothing until that time is over"
+        yield GroupCause("suspended", "warn", text, some(map(_lease_text, suspended)), advice)
+
+
+def _not_popped(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
+    """A group that gets other messages is only busy."""
+    if any(facts.is_recent(balance.delivered_ago_ms) for balance in facts.topic_balances):
+        return
+    waiting = [sample for sample in _in_state(lite, "ready") if _is_old(facts, sample)]
+    if waiting:
+        text = "members subscribe and pop nothing: their pops fail, or all their handlers hang"
+        evidence = some(_backlog_text(facts, sample) for sample in waiting)
+        advice = command("client", "consumers", facts.group)
+        yield GroupCause("stuck_member", "fail", text, evidence, advice)

@@ -1,0 +1,254 @@
+"""Operators create, list, diagnose and reset lite topics, by the command and by the console."""
+
+import json
+import shlex
+from functools import partial
+
+import pytest
+import trio
+
+from broker_trio.client.errors import NotAllowed
+from broker_trio.model.codes import RequestCode
+from broker_trio.wire.bodies.coding.codec import encode_body
+from broker_trio.wire.bodies.group import GroupDeletion
+from broker_trio.wire.bodies.topic_config import TopicDeletion
+from broker_trio.wire.lite import headers
+
+from .served import ADMIN, command_at, typed
+
+pytestmark = pytest.mark.slow
+READER = {
+    "name": "reader",
+    "secret": "the secret of the reader",
+    "allow": [{"topic": "chats", "actions": ["Get"]}, {"group": "bots", "actions": ["Get"]}],
+}
+
+
+async def fill(mq, **counts):
+    await mq.admin.lite.create_parent("chats", queues=2)
+    await mq.admin.lite.create_group("bots", "chats")
+    for name, count in counts.items():
+        for number in range(count):
+            await mq.send("chats", f"{name} {number}", lite_topic=name)
+
+
+async def run_json(rocketmq, *words, code=0):
+    return json.loads((await command_at(rocketmq, *words, "--json", code=code)).stdout)
+
+
+async def consume(mq, name, count):
+    async with mq.subscribe_lite("chats", group="bots", lite_topics=[name]) as chats:
+        for _ in range(count):
+            async with await anext(chats):
+                pass
+
+
+async def causes_of(rocketmq, *words):
+    found = await run_json(rocketmq, "group", "why", "bots", *words)
+    assert found["unchecked"] == []
+    return {(cause["kind"], cause["level"]): cause["evidence"] for cause in found["causes"]}
+
+
+async def test_commands_create_a_parent_and_change_its_group(rocketmq):
+    await command_at(rocketmq, "topic", "create", "chats", "--lite", "--lite-expiration", "12h")
+    create = ("group", "create", "bots", "--lite-parent", "chats")
+    for mode in ("wildcard", "exclusive"):
+        await command_at(rocketmq, *create, "--lite-mode", mode)
+        await command_at(rocketmq, *create, "--retries", "3")
+        (row,) = (await run_json(rocketmq, "group", "describe", "bots"))["brokers"]
+        assert (row["lite_parent"], row["lite_mode"], row["ordered"]) == ("chats", mode, True)
+    (parent,) = (await run_json(rocketmq, "topic", "lite"))["parents"]
+    assert parent == {
+        "topic": "chats", "broker": "broker-a", "expiration_minutes": 720, "groups": ["bots"],
+        "lite_topics": 0,
+    }  # fmt: skip
+
+
+async def test_bad_input_is_refused_with_its_cause(rocketmq, mq, cluster):
+    await fill(mq)
+    await mq.admin.lite.create_parent("jobs")
+    await cluster.topic("orders")
+    await mq.admin.groups.create("billing", {})
+    await cluster.commit(0)
+    for command, cause in {
+        "topic create x --lite --lite-expiration 31d": "up to 30d",
+        "topic create x --lite-expiration 1h": "needs --lite",
+        "group create x --lite-parent orders": "no parent of lite topics",
+        "group create billing --lite-parent chats": "consumes orders",
+        "topic lite orders": "no parent of lite topics",
+        "topic lite jobs --group bots": "bound to chats",
+        "topic lite jobs --largest": "needs a group",
+        "offset reset bots chats --lite-topic absent --to first": "no lite topic absent",
+        "offset reset bots chats --queue 0 --to first": "not queues",
+    }.items():
+        result = await command_at(rocketmq, *command.split(), code=None)
+        assert result.exit_code != 0, command
+        assert cause in result.output, command
+    assert "lite_parent" not in str(await run_json(rocketmq, "group", "describe", "billing"))
+
+
+@pytest.mark.rocketmq(brokers=2)
+async def test_pages_have_every_name_of_every_broker_once(rocketmq, mq):
+    names = [f"-chat{number:02}" for number in range(12)]
+    await fill(mq, **dict.fromkeys(names, 1))
+    rows = []
+    words = ["topic", "lite", "chats", "--limit", "5"]
+    while words:
+        page = await run_json(rocketmq, *words)
+        rows += page["lite_topics"]
+        more = (await command_at(rocketmq, *words)).stdout.partition("more: broker-trio ")[2]
+        assert bool(more) == (page["next_after"] is not None)
+        words = shlex.split(more)
+    assert [row["name"] for row in rows] == names
+    assert {row["broker"] for row in rows} == {"broker-a", "broker-b"}
+    assert page["total"] == 12
+
+
+async def test_search_takes_its_text_literally(rocketmq, mq):
+    await fill(mq, a_b=1, axb=1, A_B=1)
+    for text, expected in {"_": ["A_B", "a_b"], "a_": ["a_b"], "%": [], "é' OR 1": []}.items():
+        page = await run_json(rocketmq, "topic", "lite", "chats", "--search", text)
+        assert expected == [row["name"] for row in page["lite_topics"]]
+
+
+async def test_lag_and_resets_count_each_lite_topic(rocketmq, mq):
+    await fill(mq, ada=3, bob=2, unwanted=4)
+    await consume(mq, "ada", 3)
+    await consume(mq, "bob", 2)
+
+    async def backlogs():
+        (lag,) = (await run_json(rocketmq, "group", "lag", "bots"))["groups"]
+        return lag["lag"], {row["name"]: row["backlog"] for row in lag.get("lite_topics", ())}
+
+    assert await backlogs() == (0, {})
+    reset = ("offset", "reset", "bots", "chats")
+    await command_at(rocketmq, *reset, "--lite-topic", "ada", "--to-offset", "1", "--yes")
+    await command_at(rocketmq, *reset, "--lite-topic", "ada", "--to-offset", "4", "--yes", code=1)
+    await mq.send("chats", "later", lite_topic="bob")
+    with trio.fail_after(60):  # the order by backlog follows a reset within a second
+        while await backlogs() != (3, {"ada": 2, "bob": 1}):  # noqa: ASYNC110
+            await trio.sleep(0.1)
+    assert "the largest backlogs" in (await command_at(rocketmq, "group", "lag", "bots")).stdout
+    refused = await command_at(rocketmq, *reset, "--to", "last", code=3)
+    assert "skips 3 messages" in refused.output
+    await command_at(rocketmq, "group", "delete", "bots", code=3)
+    await command_at(rocketmq, *reset, "--to", "last", "--yes")
+    assert await backlogs() == (0, {})
+
+
+async def test_why_names_the_lite_topics_that_stand_still(rocketmq, mq):
+    await fill(mq, held=2, failed=1, paused=1, left=1, Typo=1)
+    await consume(mq, "left", 1)
+    await mq.send("chats", "later", lite_topic="left")
+    names = ["held", "failed", "paused", "typo"]
+    options = {"concurrency": 8, "retry_delay": "1h"}
+    async with mq.subscribe_lite("chats", group="bots", lite_topics=names, **options) as chats:
+        received = {}
+        while len(received) < 3:
+            message = await anext(chats)
+            received.setdefault(message.lite_topic, message)
+        async with received["failed"] as message:
+            message.retry()
+        async with received["paused"] as message:
+            message.suspend("1h")
+        expected = {
+            ("blocked_queue", "fail"): "held, with 2 unread messages: in flight",
+            ("retries", "warn"): "failed, with 1 unread message: attempt 1 failed",
+            ("suspended", "warn"): "paused, with 1 unread message: suspended for",
+            ("no_subscriber", "warn"): "left has 1 unread message",
+            ("no_subscriber", "info"): "Typo has 1 unread message",
+        }
+        with trio.fail_after(60):
+            causes = {}
+            while causes.keys() < expected.keys():
+                await trio.sleep(0.2)
+                causes = await causes_of(rocketmq, "--stuck-after", "1s")
+        assert causes.keys() == expected.keys()
+        for cause, text in expected.items():
+            assert causes[cause][-1].startswith(text)
+
+
+async def test_why_finds_a_healthy_group_and_a_parent_that_is_none(rocketmq, mq):
+    await fill(mq, ada=1)
+    async with mq.subscribe_lite("chats", group="bots", lite_topics=["ada"]) as chats:
+        async with await anext(chats):
+            pass
+        await chats.caught_up()
+        assert (await run_json(rocketmq, "group", "why", "bots"))["healthy"]
+    await mq.admin.topics.create("chats", {}, attributes="+message.type=NORMAL")
+    assert ("not_a_parent", "fail") in await causes_of(rocketmq)
+
+
+async def test_console_creates_a_parent_and_a_group_as_its_commands_do(rocketmq, web):
+    plan = await web.plan("create-topic", topic="chats", kind="lite", expiration="2h")
+    await web.confirm(plan)
+    await typed(plan)
+    plan = await web.plan("create-lite-group", group="bots", topic="chats", mode="wildcard")
+    await web.confirm(plan)
+    (row,) = (await run_json(rocketmq, "group", "describe", "bots"))["brokers"]
+    assert row["lite_mode"] == "wildcard"
+    await typed(plan)
+    (parent,) = (await run_json(rocketmq, "topic", "lite"))["parents"]
+    assert (parent["expiration_minutes"], parent["groups"]) == (120, ["bots"])
+    assert (await web.plan("create-topic", topic="x", kind="lite", expiration="1s")).status == 400
+
+
+async def test_console_pages_and_searches_and_keeps_text_as_text(mq, web):
+    await fill(mq, **{f"chat-{number:02}": 1 + (number == 55) for number in range(60)})
+    assert 'href="/topics/chats/lite"' in (await web.get("/topics/chats")).html
+    assert "/topics/chats/lite?group=bots" in (await web.get("/groups/bots")).html
+
+    def names_on(page):
+        return page.all(r'<td class="name">([^<]*)</td>')
+
+    first = await web.get("/topics/chats/lite")
+    second = await web.get(first.next)
+    assert names_on(first) + names_on(second) == [f"chat-{number:02}" for number in range(60)]
+    assert second.next == ""
+    assert names_on(await web.get("/topics/chats/lite?q=-07")) == ["chat-07"]
+    assert names_on(await web.get("/topics/chats/lite?show=largest"))[0] == "chat-55"
+    hostile = await web.get("/topics/chats/lite?q=%3Cimg%20src=x%3E&after=%22%3E%3Cimg")
+    assert "<img src=x>" in hostile.text
+    assert "<img" not in hostile.html.partition("<main")[2]
+
+
+@pytest.mark.rocketmq(accounts=[ADMIN, READER])
+async def test_lite_requests_need_rights_on_the_parent_and_the_group(rocketmq, mq):
+    await fill(mq, ada=1)
+    await mq.admin.lite.create_group("secret", "chats")
+    await mq.admin.lite.create_parent("jobs")
+    client = {"parent_topic": "chats", "client_id": "c"}
+    code = RequestCode
+    async with rocketmq.connect(user="reader") as reader:
+        assert (await reader.admin.lite.page("chats")).groups == ["bots"]
+        ask = reader.session.calls.ask
+        for request, header in (
+            (code.GET_PARENT_TOPIC_INFO, headers.GetParentTopicInfoRequestHeader(topic="chats")),
+            (code.GET_LITE_GROUP_INFO, headers.GetLiteGroupInfoRequestHeader(group="bots")),
+            (
+                code.GET_LITE_CLIENT_INFO,
+                headers.GetLiteClientInfoRequestHeader(group="bots", **client),
+            ),
+        ):
+            await ask(rocketmq.address, request, header)
+        for request, fields in (
+            (code.GET_BROKER_LITE_INFO, {}),
+            (code.GET_PARENT_TOPIC_INFO, {"topic": "jobs"}),
+            (code.GET_LITE_TOPIC_INFO, {"parentTopic": "jobs", "liteTopic": "a"}),
+            (
+                code.GET_LITE_CLIENT_INFO,
+                {"parentTopic": "chats", "group": "secret", "clientId": "c"},
+            ),
+            (code.GET_LITE_GROUP_INFO, {"group": "secret"}),
+            (code.TRIGGER_LITE_DISPATCH, {"group": "bots"}),
+            (code.LIST_LITE_TOPICS, {"topic": "jobs"}),
+            (code.LIST_LITE_TOPICS, {"topic": "chats", "group": "secret"}),
+        ):
+            with pytest.raises(NotAllowed):
+                await ask(rocketmq.address, request, fields)
+        for request, body in (
+            (code.DELETE_TOPIC_IN_BROKER_LIST, TopicDeletion(["chats"])),
+            (code.DELETE_SUBSCRIPTION_GROUP_LIST, GroupDeletion(["bots"])),
+        ):
+            with pytest.raises(NotAllowed):
+                await ask(rocketmq.address, request, body=partial(encode_body, body))
