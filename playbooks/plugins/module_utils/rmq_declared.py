@@ -40,6 +40,10 @@ class Declared:
         """The options of the command that creates it."""
         raise NotImplementedError
 
+    def lite_options(self):
+        """The options for lite topics. Only `create` takes them, also where it exists."""
+        raise NotImplementedError
+
     def is_created_so(self):
         """Whether the creation alone brings about what is wanted."""
         raise NotImplementedError
@@ -58,6 +62,10 @@ class Declared:
         brokers = {row["broker"] for row in rows if row["role"] == "master"} | {*before, *coming}
         missing = sorted(brokers - set(before))
         differs = any(have != want for have in before.values())
+        if differs and not check and self.lite_options():
+            for broker in sorted(before):
+                options = [*self.lite_options(), "--broker", broker]
+                self.cli.must(self.kind, "create", self.params["name"], *options)
         plan = self.order("change", *self.change_options()) if differs else None
         if missing and not check:
             self.create(missing if before else [])
@@ -67,7 +75,7 @@ class Declared:
     def create(self, brokers):
         """Create it on these brokers, or on all where none is named."""
         for where in [["--broker", broker] for broker in brokers] or [[]]:
-            options = [*self.create_options(), *where]
+            options = [*self.create_options(), *self.lite_options(), *where]
             self.cli.must(self.kind, "create", self.params["name"], *options)
         if not self.is_created_so():
             self.order("change", *self.change_options())

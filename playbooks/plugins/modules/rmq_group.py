@@ -24,6 +24,12 @@ options:
     elements: str
     default: []
   enabled: {description: Whether it may consume., type: bool, default: true}
+  lite_parent: {description: The topic whose lite topics it consumes. Without it a binding is left alone., type: str}
+  lite_mode:
+    description: Whether a lite topic's subscribers share it, the last one has it, or the group gets all. It needs I(lite_parent).
+    type: str
+    choices: [shared, exclusive, wildcard]
+    default: shared
   even_with_messages: {description: Delete or disable it in spite of unread messages., type: bool, default: false}
   state: {description: The desired state., type: str, choices: [present, absent], default: present}
 """
@@ -52,6 +58,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ..module_utils.rmq_declared import OPTIONS, Declared
 
 KEYS = ("retries", "ordered", "enabled")
+LITE_KEYS = ("lite_parent", "lite_mode")
 
 
 class Group(Declared):
@@ -61,10 +68,21 @@ class Group(Declared):
 
     def on_brokers(self):
         rows = (self.cli.must("group", "describe", self.params["name"]) or {}).get("brokers", [])
-        return {row["broker"]: {key: row[key] for key in KEYS} for row in rows}
+        return {row["broker"]: {key: row.get(key) for key in self.wanted()} for row in rows}
 
     def wanted(self):
-        return {key: self.params[key] for key in KEYS}
+        keys = KEYS + LITE_KEYS if self.params.get("lite_parent") else KEYS
+        return {key: self.params[key] for key in keys}
+
+    def lite_options(self):
+        if not self.params.get("lite_parent"):
+            return []
+        return [
+            "--lite-parent",
+            self.params["lite_parent"],
+            "--lite-mode",
+            self.params["lite_mode"],
+        ]
 
     def change_options(self):
         order = "--ordered" if self.params["ordered"] else "--unordered"
@@ -76,8 +94,9 @@ class Group(Declared):
         return ["--retries", str(self.params["retries"]), *order]
 
     def is_created_so(self):
-        """A new group may consume."""
-        return self.params["enabled"]
+        """A new group may consume, and one for lite topics is ordered."""
+        is_ordered_so = self.params["ordered"] or not self.params.get("lite_parent")
+        return self.params["enabled"] and is_ordered_so
 
 
 def main():
@@ -85,10 +104,17 @@ def main():
         "retries": {"type": "int", "default": 16},
         "ordered": {"type": "bool", "default": False},
         "enabled": {"type": "bool", "default": True},
+        "lite_parent": {"type": "str"},
+        "lite_mode": {
+            "type": "str",
+            "choices": ["shared", "exclusive", "wildcard"],
+            "default": "shared",
+        },
     }
-    Group(
-        AnsibleModule(argument_spec={**OPTIONS, **options}, supports_check_mode=True)
-    ).bring_about()
+    module = AnsibleModule(argument_spec={**OPTIONS, **options}, supports_check_mode=True)
+    if module.params["lite_mode"] != "shared" and not module.params.get("lite_parent"):
+        module.fail_json(msg="lite_mode needs lite_parent")
+    Group(module).bring_about()
 
 
 if __name__ == "__main__":

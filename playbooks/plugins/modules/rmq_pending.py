@@ -1,9 +1,9 @@
 #!/usr/bin/python
-"""Names the pending work that an earlier release would not deliver correctly."""
+"""Names the pending work and the lite topics that an earlier release would not deliver."""
 
 DOCUMENTATION = r"""
 module: rmq_pending
-short_description: Refuse a rollback if the release cannot deliver the pending messages
+short_description: Refuse a rollback if the release cannot deliver the pending messages or the lite topics
 description:
   - Reads only. A broker that does not answer is a warning, because the rollback may be what fixes it.
 author: [broker_trio]
@@ -32,6 +32,7 @@ msg:
 
 import re
 from collections import Counter
+from functools import partial
 
 from ansible.module_utils.basic import AnsibleModule
 
@@ -42,6 +43,13 @@ REFUSAL = (
     "wait until `broker-trio cluster pending` and `broker-trio transaction list` show none of them, "
     "or accept their loss with -e rollback_abandon=true"
 )
+LITE_REFUSAL = (
+    "release %s has no lite topics, and the cluster has some (%s). Their groups would be refused while "
+    "retention goes on, their unacknowledged messages would come again after the next upgrade, and a message "
+    "that is stored meanwhile would be only in its parent, never in its lite topic: "
+    "delete these parents, or accept that with -e rollback_abandon=true"
+)
+LITE_SINCE = [0, 9]
 USAGE = 2
 
 
@@ -50,18 +58,40 @@ def version_of(release):
     return [int(number) for number in re.findall(r"\d+", release)[:2]]
 
 
+def query(cli, warn, *words):
+    """The document that a command prints; what it could not count is a warning."""
+    answer = cli.ask(*words)
+    if answer.code == USAGE:  # the running release lacks the command
+        return {}
+    data = answer.data if answer.code == 0 else {"problems": {"the cluster": answer.problem}}
+    for name, problem in data.get("problems", {}).items():
+        warn("`%s` did not count %s: %s" % (" ".join(words), name, problem))
+    return data
+
+
+def lite_refusal_of(cli, warn, release):
+    """What a release without lite topics would lose, or ""."""
+    if version_of(release) >= LITE_SINCE:
+        return ""
+    counts = Counter()
+    groups = {}
+    for parent in query(cli, warn, "topic", "lite").get("parents", ()):
+        counts[parent["topic"]] += parent["lite_topics"] or 0
+        groups.setdefault(parent["topic"], set()).update(parent["groups"])
+    losses = []
+    for topic in sorted(groups):
+        parts = ["%s: %d lite topics" % (topic, counts[topic])]
+        for group in sorted(groups[topic]):
+            lags = query(cli, warn, "group", "lag", group).get("groups")
+            unread = lags[0]["lag"] if lags else "an unknown number of"
+            parts.append("%s unread messages of group %s" % (unread, group))
+        losses.append(", ".join(parts))
+    return LITE_REFUSAL % (release, "; ".join(losses)) if losses else ""
+
+
 def refusal_of(cli, warn, release):
     """Why the rollback to a release must wait, or ""."""
-
-    def ask(*words):
-        answer = cli.ask(*words)
-        if answer.code == USAGE:  # 0.7.0 has no register
-            return {}
-        data = answer.data if answer.code == 0 else {"problems": {"the cluster": answer.problem}}
-        for name, problem in data["problems"].items():
-            warn("`%s` did not count %s: %s" % (" ".join(words), name, problem))
-        return data
-
+    ask = partial(query, cli, warn)
     pending = Counter()
     for counts in ask("cluster", "pending").get("brokers", {}).values():
         for each in counts:
@@ -81,9 +111,11 @@ def refusal_of(cli, warn, release):
 def main():
     spec = {**OPTIONS, "release": {"type": "str", "required": True}}
     module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
-    refusal = refusal_of(Cli(module), module.warn, module.params["release"])
-    if refusal:
-        module.fail_json(msg=refusal)
+    cli = Cli(module)
+    checks = (refusal_of, lite_refusal_of)
+    refusals = [check(cli, module.warn, module.params["release"]) for check in checks]
+    if any(refusals):
+        module.fail_json(msg=". Also, ".join(filter(None, refusals)))
     module.exit_json(changed=False)
 
 

@@ -26,6 +26,11 @@ options:
   write_queues:
     description: Queues that producers use, where these are fewer than I(queues) until consumers have read the others.
     type: int
+  lite: {description: Make it a parent of lite topics. False leaves its type alone., type: bool, default: false}
+  lite_expiration_minutes:
+    description: So long after its last send a lite topic is deleted, read or not; -1 for never. It needs I(lite).
+    type: int
+    default: -1
   even_with_messages: {description: Accept that messages cannot be read any more., type: bool, default: false}
   state: {description: The desired state., type: str, choices: [present, absent], default: present}
 """
@@ -62,15 +67,31 @@ class Topic(Declared):
     def on_brokers(self):
         route = self.cli.must("topic", "route", self.params["name"]) or {}
         keys = ("read_queues", "write_queues", "perm")
-        return {row["name"]: {key: row[key] for key in keys} for row in route.get("brokers", [])}
+        found = {row["name"]: {key: row[key] for key in keys} for row in route.get("brokers", [])}
+        if self.params["lite"]:
+            for parent in (self.cli.must("topic", "lite") or {}).get("parents", []):
+                if parent["topic"] == self.params["name"] and parent["broker"] in found:
+                    found[parent["broker"]]["lite_expiration_minutes"] = parent[
+                        "expiration_minutes"
+                    ]
+        return found
 
     def wanted(self):
         queues = self.params["queues"]
-        return {
+        want = {
             "read_queues": queues,
             "write_queues": self.params["write_queues"] or queues,
             "perm": self.params["perm"],
         }
+        if self.params["lite"]:
+            want["lite_expiration_minutes"] = self.params["lite_expiration_minutes"]
+        return want
+
+    def lite_options(self):
+        if not self.params["lite"]:
+            return []
+        minutes = self.params["lite_expiration_minutes"]
+        return ["--lite", "--lite-expiration", "never" if minutes == -1 else "%dm" % minutes]
 
     def change_options(self):
         want = self.wanted()
@@ -92,10 +113,13 @@ def main():
         "queues": {"type": "int", "default": 8},
         "write_queues": {"type": "int"},
         "perm": {"type": "str", "choices": ["r", "w", "rw"], "default": "rw"},
+        "lite": {"type": "bool", "default": False},
+        "lite_expiration_minutes": {"type": "int", "default": -1},
     }
-    Topic(
-        AnsibleModule(argument_spec={**OPTIONS, **options}, supports_check_mode=True)
-    ).bring_about()
+    module = AnsibleModule(argument_spec={**OPTIONS, **options}, supports_check_mode=True)
+    if module.params["lite_expiration_minutes"] != -1 and not module.params["lite"]:
+        module.fail_json(msg="lite_expiration_minutes needs lite: true")
+    Topic(module).bring_about()
 
 
 if __name__ == "__main__":

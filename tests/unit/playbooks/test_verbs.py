@@ -682,6 +682,25 @@ def test_a_rollback_does_not_wait_for_a_silent_cluster():
     assert (refusal, warnings[0]) == ("", "`cluster pending` did not count the cluster: no answer")
 
 
+def test_rollback_to_a_release_without_lite_topics_names_what_would_be_lost():
+    shares = [("a", 3), ("b", None)]
+    parents = [
+        {"topic": "chats", "broker": broker, "lite_topics": count, "groups": ["bots"]}
+        for broker, count in shares
+    ]
+    answers = {
+        "cluster pending": (0, '{"brokers": {}, "problems": {}}', ""),
+        "topic lite": (0, json.dumps({"parents": parents, "problems": {}}), ""),
+        "group lag bots": (0, '{"groups": [{"lag": 7}]}', ""),
+    }
+    refusal = run("rmq_pending", Played(answers, release="0.8.0-12ab"))["msg"]
+    assert "(chats: 3 lite topics, 7 unread messages of group bots)" in refusal
+    assert "-e rollback_abandon=true" in refusal
+    assert "msg" not in run("rmq_pending", Played(answers, release="0.9.0-12ab"))
+    answers["topic lite"] = (0, '{"parents": [], "problems": {}}', "")
+    assert "msg" not in run("rmq_pending", Played(answers, release="0.8.0-12ab"))
+
+
 def read_host(name: str, release: str = "", *programs: str) -> dict[str, Any]:
     """A result of tasks/find_asker.yml."""
     security = {"programs": {each: {} for each in programs}}

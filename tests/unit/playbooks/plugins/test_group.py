@@ -65,3 +65,27 @@ def test_a_group_goes_once() -> None:
     forced = group({"a": AS_WANTED}, state="absent", even_with_messages=True)
     assert forced.asked[-1] == "group delete billing --yes"
     assert not group({}, state="absent").result["changed"]
+
+
+LITE_GROUP = {"lite_parent": "chats", "lite_mode": "exclusive", "ordered": True}
+BINDING = "--lite-parent chats --lite-mode exclusive"
+
+
+def test_lite_group_is_created_bound_and_then_unchanged() -> None:
+    made = group({}, **LITE_GROUP)
+    assert made.asked[-1] == f"group create billing --retries 16 --ordered {BINDING}"
+    bound = {**AS_WANTED, **LITE_GROUP}
+    assert not group({"a": bound, "b": bound}, **LITE_GROUP).result["changed"]
+
+
+def test_mode_of_a_lite_group_is_changed_but_not_in_check_mode() -> None:
+    shared = {**AS_WANTED, **LITE_GROUP, "lite_mode": "shared"}
+    rows = {"a": shared, "b": shared}
+    assert f"group create billing {BINDING} --broker b" in group(rows, **LITE_GROUP).asked
+    checked = group(rows, check_mode=True, **LITE_GROUP)
+    assert checked.result["diff"]["after"]["a"]["lite_mode"] == "exclusive"
+    assert [each for each in checked.asked if "create" in each] == []
+
+
+def test_lite_mode_without_a_parent_fails() -> None:
+    assert group({}, lite_mode="wildcard").result["msg"] == "lite_mode needs lite_parent"

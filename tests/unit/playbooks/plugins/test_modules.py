@@ -33,6 +33,19 @@ def test_a_topic_is_made_where_it_is_missing_only() -> None:
     assert played.asked[3:] == ["topic create orders --queues 4 --perm rw --broker b"]
 
 
+@pytest.mark.parametrize(("minutes", "is_changed"), [(720, False), (-1, True)])
+def test_parent_gets_its_declared_expiration_on_every_broker(
+    minutes: int, is_changed: bool
+) -> None:
+    parents = [{"topic": "orders", "broker": "a", "expiration_minutes": minutes}]
+    answers = {**topic_at(4), "topic lite": (0, json.dumps({"parents": parents}), "")}
+    played = Played(answers, **TOPIC, state="present", lite=True, lite_expiration_minutes=720)
+    run("rmq_topic", played)
+    lite = "--lite --lite-expiration 720m"
+    assert is_changed == (f"topic create orders {lite} --broker a" in played.asked)
+    assert played.asked[-1] == f"topic create orders --queues 4 --perm rw {lite} --broker b"
+
+
 def test_check_mode_asks_and_changes_nothing() -> None:
     """It says that it would change, and shows what, with the command line's own count."""
     look = "topic change orders --queues 4 --perm rw --dry-run"
