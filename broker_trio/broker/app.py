@@ -22,6 +22,7 @@ from broker_trio.access.secret_file import SigningFile
 from broker_trio.broker.address.balancer import BalancerGate, BalancerWatch
 from broker_trio.broker.address.listening import floating_addresses, register_floating
 from broker_trio.broker.apache.follower import Classic, serving
+from broker_trio.broker.apache.lite_offsets import adopt_lite_offsets, lite_offsets_to_adopt
 from broker_trio.broker.apache.samples import classic_samples
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.config import BrokerConfig, check
@@ -193,6 +194,7 @@ class BrokerApp:
     async def _open_store(self, nursery: trio.Nursery, client: RemotingClient) -> BrokerParts:
         """Recover the commit log, read the tables and set up replication."""
         self._not_ready = "recovering the store"
+        lite_offsets = lite_offsets_to_adopt(self._disk, self._config)
         store = Store(
             self._disk,
             self._clock,
@@ -219,6 +221,7 @@ class BrokerApp:
         parts.access = self.access
         parts.load(self._config)
         self._not_ready = "reading topics, groups and offsets"
+        await adopt_lite_offsets(store, parts.admission, lite_offsets)
         await self.access.start(nursery)
         tables = Tables(
             parts.topics,
@@ -236,6 +239,7 @@ class BrokerApp:
             classic = Classic(
                 store=store,
                 tables=tables,
+                admission=parts.admission,
                 schedule=parts.schedule,
                 registrar=parts.registrar,
                 clock=self._clock,

@@ -80,6 +80,13 @@ Request headers may be JSON (0), ROCKETMQ (1) or our own CBOR (2); the response 
 
 The official gRPC clients connect to [our proxy](clients.md).
 
+## Lite topics in a move from Apache
+
+Apache's lite topics come along with their groups' offsets, when our broker follows and is promoted,
+and when a single broker reuses the store. A replica of a pair refuses such a store before anything
+changes. They cannot move back to Apache.
+[The migration](operating/migrate-from-apache.md#lite-topics) has the details.
+
 ## gRPC calls
 
 The calls of `apache.rocketmq.v2.MessagingService`. A refused one gets the status 50100.

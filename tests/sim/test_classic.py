@@ -5,6 +5,7 @@ The real Apache stands in tests/interop/test_migrate.py; here faults come from a
 
 import pytest
 import trio
+from structlog.testing import capture_logs
 
 from broker_trio.broker.apache.follower import STATE_PATH
 from broker_trio.broker.apache.slave import ClassicSlave
@@ -17,11 +18,13 @@ from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.apache_promotion import guards, loss
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import Risk
+from broker_trio.model.topic import TopicConfig
 from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.cluster.pair_closing import bytes_of
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import Node, World
 from broker_trio.store.config import StoreConfig
+from broker_trio.store.store import Draft
 from broker_trio.wire import classic_ha as wire
 from tests.sim.programs import FOLLOW, TOPIC, ClassicPrograms
 from tests.simulated import simulated
@@ -248,6 +251,25 @@ async def test_a_log_that_was_not_made_by_following_is_never_cut(world: World) -
     assert not world.nodes["b"].disk.exists(STATE_PATH)
     with pytest.raises(Refused):
         await programs.follower.promote(accept_loss=False)
+
+
+@simulated(6)
+async def test_apache_s_slave_is_refused_while_lite_topics_exist(world: World) -> None:
+    """It would get their messages without the groups' offsets."""
+    programs = ClassicPrograms(world)
+    await programs.up("ns0", "a")
+    parts = programs.parts("a")
+    parts.topics.put(TopicConfig("chats", attributes={"message.type": "LITE"}))
+    await parts.store.lite.load("chats", ["ada"])
+    draft = Draft("chats", 0, b"hello", b"", 0, 0, 1, bytes(8), 0)
+    parts.store.lite_writer.append(parts.admission.admit(None, 1, 5), draft, "ada")
+    parts.store.write_out()
+    await trio.sleep(1)
+    with capture_logs() as lines:
+        await programs.up("b")
+        await trio.sleep(10)
+    assert programs.parts("b").store.log.max_offset == 0
+    assert any("has 1 lite topics" in line.get("text", "") for line in lines)
 
 
 @simulated(6)

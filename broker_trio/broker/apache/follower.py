@@ -18,11 +18,13 @@ import msgspec
 import structlog
 import trio
 
+from broker_trio.broker.apache.lite_offsets import adopt_lite_offsets
 from broker_trio.broker.apache.master import ClassicMaster
 from broker_trio.broker.apache.slave import ClassicSlave
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.pair.slave_reads import SlaveService
 from broker_trio.broker.pair.stream.table_sync import Tables
+from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.delays import Schedule
 from broker_trio.broker.registrar import Registrar
 from broker_trio.model.addresses import HA_OFFSET, neighbour
@@ -78,6 +80,7 @@ class Classic:
         *,
         store: Store,
         tables: Tables,
+        admission: Admission,
         schedule: Schedule,
         registrar: Registrar,
         clock: Clock,
@@ -90,6 +93,7 @@ class Classic:
     ) -> None:
         """Call this once store and tables are loaded, before listening. Raises `StoreCorrupt`."""
         self._store, self._tables, self._schedule = store, tables, schedule
+        self._admission = admission
         self._registrar, self._clock, self._disk = registrar, clock, disk
         self._config, self._address, self._own_settings = config, address, own_settings
         self.kept = load_state(disk)
@@ -277,6 +281,8 @@ class Classic:
         topics.restore(queues.held_topics(topics.table))  # created after the last copy
         self._schedule.set_active(active=True)
         self._registrar.become(MASTER_ID, "")
+        await adopt_lite_offsets(store, self._admission, self.slave.master.lite_offsets)
+        self.slave.master.lite_offsets = []
 
     def _continue_expired_queues(self) -> None:
         """Let queues whose messages expired before the copy go on at their consumers' offsets.

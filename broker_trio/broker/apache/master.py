@@ -117,6 +117,12 @@ class ClassicMaster:
 
     def _begin(self, end: int, slave: ClassicSlaveLine) -> int:
         """Return the offset from which to send, given the slave's first report."""
+        if count := self._store.lite.count:
+            text = (
+                f"this broker has {count} lite topics, whose offsets Apache's slave cannot copy: "
+                "delete their parents first"
+            )
+            raise RefusedPeerError("log", text)
         own = self._store.log
         own.write_out()
         begin = end or own.min_offset

@@ -21,6 +21,8 @@ from broker_trio.broker.pair.stream.table_sync import TABLE_ENTRIES_MAX, Tables,
 from broker_trio.model.addresses import HA_OFFSET, port_of
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.lite import LiteOffset, find_lite_offsets
+from broker_trio.model.names import is_lmq
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.route import decode_kv_table
@@ -55,6 +57,7 @@ class MasterTables:
         self._told_of_timers = False
         self._deleted = DeletedQueues(self._call, tables.store.queues)
         self.config: dict[str, str] = {}  # the master's settings
+        self.lite_offsets: list[LiteOffset] = []  # the promotion stores them
         self.topics_known_to = 0  # the table has the topics of all earlier records, unless deleted
         tables.offsets.watched.append(self._changed)
 
@@ -184,7 +187,9 @@ class MasterTables:
 
     def _offsets(self, body: bytes) -> None:
         offsets = self._tables.offsets
-        told = decode_consumer_offsets_file(body).offset_table
+        every = decode_consumer_offsets_file(body).offset_table
+        self.lite_offsets = find_lite_offsets(every)
+        told = {key: queues for key, queues in every.items() if not is_lmq(key)}
         _check_names(told)
         self._own |= self._changed
         for key in offsets.table.keys() - told.keys() - self._own:

@@ -10,6 +10,7 @@ import msgspec
 import structlog
 
 from broker_trio.broker.tables.table_file import MetadataFile
+from broker_trio.model.lite import LiteOffset, find_lite_offsets
 from broker_trio.model.names import is_lmq
 from broker_trio.runtime.seams import Disk
 from broker_trio.wire.bodies.offsets import ConsumerOffsetsFile
@@ -34,14 +35,30 @@ def load_newer_lmq_offsets(
         return None
     if usual is not None and _written(disk, PATH, found) <= _written(disk, usual_path, usual):
         return None
+    return found
+
+
+def without_light_queues(found: ConsumerOffsetsFile) -> ConsumerOffsetsFile:
+    """The offsets in ordinary queues. Those in lite topics go into the commit log instead."""
     table = {key: queues for key, queues in found.offset_table.items() if not is_lmq(key)}
     log.warning(
         "consumer_offset.lmq_file_used",
         path=PATH,
         topics_and_groups=len(table),
-        hint="light queues are not served, and their offsets are left out",
+        hint="light queues that are no lite topics are not served, and their offsets are left out",
     )
     return msgspec.structs.replace(found, offset_table=table)
+
+
+def read_new_lite_offsets(disk: Disk, usual_path: str) -> list[LiteOffset]:
+    """The offsets in lite topics, unless this broker has run on the store since Apache's did."""
+    if not disk.exists(PATH):
+        return []
+    usual = MetadataFile(disk, usual_path).load(
+        decode_consumer_offsets_file, bytes, log_is_empty=True
+    )
+    found = load_newer_lmq_offsets(disk, usual_path, usual, log_is_empty=True)
+    return [] if found is None else find_lite_offsets(found.offset_table)
 
 
 def _written(disk: Disk, path: str, content: ConsumerOffsetsFile) -> tuple[int, int]:

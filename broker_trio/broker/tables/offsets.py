@@ -33,7 +33,7 @@ import structlog
 
 from broker_trio.broker.tables.entry_texts import Printed
 from broker_trio.broker.tables.group_starts import load_starts
-from broker_trio.broker.tables.lmq_offsets import load_newer_lmq_offsets
+from broker_trio.broker.tables.lmq_offsets import load_newer_lmq_offsets, without_light_queues
 from broker_trio.broker.tables.queue_tally import QueueTally
 from broker_trio.broker.tables.table_file import MetadataFile
 from broker_trio.broker.tables.tallies import GroupTallies, Run, runs_of, tallies_text
@@ -130,7 +130,7 @@ class ConsumerOffsets:
             log_is_empty=log_is_empty,
         )
         if lmq := load_newer_lmq_offsets(self._disk, PATH, loaded, log_is_empty=log_is_empty):
-            loaded = lmq
+            loaded = without_light_queues(lmq)
             self.file.touch()
         if loaded is not None:
             self.data_version = loaded.data_version

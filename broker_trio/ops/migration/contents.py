@@ -3,6 +3,7 @@
     topic     orders                 its configuration
     group     shop                   its configuration, and the topics that are forbidden to it
     queue     orders/0 begin, end    of each queue that has messages
+    queue     chats/lite chat-17 end of some lite topics in which groups have offsets
     offset    shop in orders/0       the committed offset
     pending   delay, timer, transaction
     message   orders/0 at 17         id and checksum; also what a search by key and by time finds
@@ -24,6 +25,7 @@ from broker_trio.client.errors import BrokerRefused
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model import names
 from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.lite import find_lite_offsets
 from broker_trio.model.message import DELAY_LEVELS_MAX, MessageExt
 from broker_trio.model.names import TOOL_GROUP
 from broker_trio.model.route import MessageQueue
@@ -34,10 +36,13 @@ from broker_trio.wire.bodies.topic_config import TopicConfigSerializeWrapper, To
 from broker_trio.wire.files.java_properties import parse_config
 from broker_trio.wire.frames.command import Ext
 from broker_trio.wire.headers.query import QueryMessageRequestHeader
+from broker_trio.wire.lite.bodies import LiteTopicInfo
+from broker_trio.wire.lite.headers import GetLiteTopicInfoRequestHeader
 from broker_trio.wire.records.record import decode_records
 
 CHECKS_GROUP: Final = "CID_RMQ_SYS_TRANS"  # its offsets say from where on transactions are open
 FOUND_BY_KEY_MAX: Final = 64
+LITE_SAMPLES_MAX: Final = 100
 
 Section = Literal["topic", "group", "queue", "offset", "pending", "message"]
 Value = int | str
@@ -51,6 +56,7 @@ class Contents:
     settings: dict[str, str] = field(default_factory=dict)
     values: dict[tuple[Section, str], Value] = field(default_factory=dict)
     samples: dict[MessageQueue, list[int]] = field(default_factory=dict)
+    lite_samples: list[tuple[str, str]] = field(default_factory=list)  # parent and name
 
 
 async def read_source(calls: Calls, address: str, messages: int) -> Contents:
@@ -61,6 +67,7 @@ async def read_source(calls: Calls, address: str, messages: int) -> Contents:
     reading = _Reading(calls, address)
     await reading.tables()
     await reading.delayed()
+    await reading.lite_topics(reading.contents.lite_samples)
     bounds = reading.bounds.items() if messages else ()
     await reading.messages({queue: _spread(offsets, messages) for queue, offsets in bounds})
     return reading.contents
@@ -70,6 +77,7 @@ async def read_target(calls: Calls, address: str, source: Contents) -> Contents:
     """Read the broker that replaces `source`, with the same messages. Raises like `read_source`."""
     reading = _Reading(calls, address)
     await reading.tables()
+    await reading.lite_topics(source.lite_samples)
     await reading.messages(source.samples)
     return reading.contents
 
@@ -124,7 +132,11 @@ class _Reading:
                 self._values["group", f"{name} forbidden"] = _text(forbidden)
         (await ask_each({name: name for name in topics.topic_config_table}, self._queues)).all()
         offsets = await self._table(code.GET_ALL_CONSUMER_OFFSET, ConsumerOffsetTable)
+        lite_topics = {(one.parent, one.name) for one in find_lite_offsets(offsets.offset_table)}
+        self.contents.lite_samples = sorted(lite_topics)[:LITE_SAMPLES_MAX]
         for key, queues in offsets.offset_table.items():
+            if names.is_lmq(key):
+                continue  # our slave stores those of lite topics only at its promotion
             of_topic, _, of_group = key.rpartition("@")
             for queue_id, offset in queues.items() if not names.is_system_group(of_group) else ():
                 self._values["offset", f"{of_group} in {of_topic}/{queue_id}"] = offset
@@ -141,6 +153,27 @@ class _Reading:
                 self.bounds[self._queue(topic, queue.queue_id)] = range(low, high)
                 self._values["queue", f"{topic}/{queue.queue_id} begin"] = low
                 self._values["queue", f"{topic}/{queue.queue_id} end"] = high
+
+    async def lite_topics(self, samples: list[tuple[str, str]]) -> None:
+        """Read where these lite topics end. Offsets can outlive their parent, or its type."""
+
+        async def read_end(sample: tuple[str, str]) -> None:
+            parent, name = sample
+            header = GetLiteTopicInfoRequestHeader(parent_topic=parent, lite_topic=name)
+            accept = (
+                ResponseCode.SUCCESS,
+                ResponseCode.TOPIC_NOT_EXIST,
+                ResponseCode.INVALID_PARAMETER,
+            )
+            code = RequestCode.GET_LITE_TOPIC_INFO
+            response = await self._calls.ask(self._address, code, header, accept=accept)
+            if response.code != ResponseCode.SUCCESS:
+                return
+            bounds = decode_body(response.body, response.serialize, LiteTopicInfo).topic_offset
+            if bounds is not None and bounds.min_offset < bounds.max_offset:
+                self._values["queue", f"{parent}/lite {name} end"] = bounds.max_offset
+
+        (await ask_each({sample: sample for sample in samples}, read_end)).all()
 
     async def _open_transactions(self, offsets: ConsumerOffsetTable) -> int:
         """Count half messages without an op record, as a broker does that takes them over.

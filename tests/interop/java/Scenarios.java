@@ -58,7 +58,8 @@ public class Scenarios {
             List<String> plain = new ArrayList<>();
             for (String w : words) {
                 int i = w.indexOf('=');
-                if (i > 0) opt.put(w.substring(0, i), w.substring(i + 1)); else plain.add(w);
+                boolean isOption = i > 0 && !w.startsWith("+");  // mqadmin's attributes are +key=value
+                if (isOption) opt.put(w.substring(0, i), w.substring(i + 1)); else plain.add(w);
             }
             new Thread(() -> answer(plain.toArray(new String[0]), opt), "command " + plain.get(0)).start();
         }

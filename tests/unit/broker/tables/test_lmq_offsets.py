@@ -2,8 +2,11 @@
 
 import pytest
 
+from broker_trio.broker.apache.lite_offsets import lite_offsets_to_adopt
+from broker_trio.broker.config import BrokerConfig, ReplicationSection
 from broker_trio.broker.tables.offsets import ConsumerOffsets
-from broker_trio.model.errors import StoreCorrupt
+from broker_trio.model.errors import ConfigError, StoreCorrupt
+from broker_trio.model.lite import LiteOffset
 from broker_trio.sim.clock import START_MS, ManualClock
 
 LMQ_PATH = "config/lmqConsumerOffset.json"
@@ -50,3 +53,15 @@ async def test_damaged_lmq_file_stops_the_start_only_if_it_has_the_only_offsets(
         load(disk)
     await disk.replace(USUAL_PATH, apache_file(5, 1_000))
     assert load(disk).query("G", "T", 0) == 5
+
+
+async def test_pair_refuses_a_store_whose_lite_offsets_it_would_drop(autojump_clock, disk):
+    pair = BrokerConfig(replication=ReplicationSection(replica_id=1, peer="b:10911"))
+    await disk.replace(LMQ_PATH, apache_file(7, START_MS - 1_000))
+    assert lite_offsets_to_adopt(disk, BrokerConfig()) == [LiteOffset("T", "name", "G", 1)]
+    with pytest.raises(ConfigError, match=r"start it once without \[replication\]"):
+        lite_offsets_to_adopt(disk, pair)
+    assert not disk.exists(USUAL_PATH)
+    await load(disk).file.persist_if_dirty()  # as a single broker does after it has stored them
+    assert lite_offsets_to_adopt(disk, BrokerConfig()) == []
+    assert lite_offsets_to_adopt(disk, pair) == []
