@@ -71,12 +71,19 @@ def is_ready(port: int) -> bool:
     return False
 
 
-def start_proxy(cluster: peers.Contender, folder: Path, workers: int) -> Proxied:
-    """Start it twice: the first start fills caches, the second is timed."""
+def start_proxy(
+    cluster: peers.Contender,
+    folder: Path,
+    workers: int,
+    *,
+    script: Path = peers.PEERS,
+    starts: int = 2,
+) -> Proxied:
+    """Start it so many times: the earlier starts fill caches, and the last is timed."""
     port, log = take_port(), folder / "out.log"
     folder.mkdir()
     if cluster.name == "apache":
-        command = [peers.PEERS, "proxy", port, cluster.nameserver, folder]
+        command = [script, "proxy", port, cluster.nameserver, folder]
         command.append("minInvisibleTimeMillsForRecv=1000")
     else:
         (folder / "proxy.toml").write_text(
@@ -84,7 +91,7 @@ def start_proxy(cluster: peers.Contender, folder: Path, workers: int) -> Proxied
             f'workers = {workers}\n[http]\naddress = "127.0.0.1:{port + 2}"\n'
         )
         command = [*peers.OURS, "proxy", "--config", folder / "proxy.toml"]
-    for is_timed in (False, True):
+    for number in range(1, starts + 1):
         log.write_text("")
         began = time.monotonic()
         process = peers.begin(command, folder)
@@ -93,7 +100,7 @@ def start_proxy(cluster: peers.Contender, folder: Path, workers: int) -> Proxied
             assert process.poll() is None, log.read_text()[-2_000:]
             assert time.monotonic() < began + 240, f"the proxy is not ready: {command}"
             time.sleep(0.01 if cluster.name == "ours" else 0.1)
-        if not is_timed:
+        if number < starts:
             process.terminate() if cluster.name == "ours" else process.kill()
             process.wait()
     return Proxied(cluster, f"127.0.0.1:{port}", process.pid, time.monotonic() - began)
@@ -216,7 +223,7 @@ def main(arguments: list[str] | None = None) -> str:
     if reason := peers.missing():
         sys.exit(reason)
     for command in ("proxy", "grpc-load"):
-        cache.fetch_for(command)
+        cache.fetch_for(command, peers.PEERS)
     scale, busy = options.scale, compare.busy_cores()
     with tempfile.TemporaryDirectory() as name, ExitStack() as stack:
         folder = Path(name)

@@ -157,9 +157,9 @@ def checked(figures: dict[str, object]) -> dict[str, object]:
 
 
 def start_apache(
-    folder: Path, java: str = "", *, pair: bool = False, **properties: object
+    folder: Path, java: str = "", *, pair: bool = False, script: Path = PEERS, **properties: object
 ) -> Contender:
-    """Nameserver and broker of Apache 5.4.0. `java` are options of all JVMs.
+    """Nameserver and broker of Apache 5.4.0, or of `script`. `java` are options of all JVMs.
 
     `pair`: a synchronous master and its slave, both with SYNC_FLUSH.
     """
@@ -169,14 +169,14 @@ def start_apache(
     ns_port = take_port()
     address = f"127.0.0.1:{ns_port}"
     with ExitStack() as failed:
-        nameserver = begin([PEERS, "namesrv", ns_port, folder / "ns"], folder, env=env)
+        nameserver = begin([script, "namesrv", ns_port, folder / "ns"], folder, env=env)
         failed.callback(nameserver.kill)
         wait_port(ns_port, nameserver, 180)
         for name, role in PAIR.items() if pair else [("broker", "")]:
             ports.append(port := take_port())
             extra = [f"{key}={value}" for key, value in properties.items()]
             extra += role.format(port + 1).split()
-            command = [PEERS, "broker", port, address, folder / name, *extra]
+            command = [script, "broker", port, address, folder / name, *extra]
             brokers.append(broker := begin(command, folder, env=env))
             failed.callback(broker.kill)
             wait_port(port, broker, 180)

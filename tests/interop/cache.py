@@ -51,13 +51,17 @@ def apache(script: Path = PEERS) -> Path:
     return script
 
 
-def fetch_for(command: str) -> None:
+def fetch_for(command: str, script: Path = PEERS) -> None:
     """Fetch the jars of `peers proxy` or `peers grpc-load` while Maven may still ask a DNS server.
 
     Both commands do that at their first use, and then end because their arguments are missing.
     """
     done = subprocess.run(
-        [apache(), command], capture_output=True, text=True, timeout=BUILD_SECONDS, check=False
+        [apache(script), command],
+        capture_output=True,
+        text=True,
+        timeout=BUILD_SECONDS,
+        check=False,
     )
     assert "ERROR" not in done.stderr, done.stderr
 
