@@ -1,6 +1,7 @@
 """Writes the files of `[tls]` for tests: real ones, or those of the simulator's seam."""
 
 import itertools
+import sys
 from datetime import UTC, datetime, timedelta
 from functools import cache
 from pathlib import Path
@@ -66,6 +67,14 @@ class SimFiles(RealFiles):
 
     def client(self, ca="ours", certificate=b""):
         return sim_tls.SimTlsClient(self.ca(ca), RealClock(), certificate)
+
+
+def hide_cryptography(monkeypatch):
+    """Make the package look as if it were not installed."""
+    for name in [name for name in sys.modules if name.partition(".")[0] == "cryptography"]:
+        monkeypatch.setitem(sys.modules, name, None)
+    monkeypatch.delitem(sys.modules, "broker_trio.runtime.tls.refused_certificates", raising=False)
+    monkeypatch.delattr("broker_trio.runtime.tls.refused_certificates", raising=False)
 
 
 def identity_of(section: TlsSection):

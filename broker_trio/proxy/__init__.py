@@ -6,8 +6,12 @@ It keeps only connections and caches. It needs the packages of the extra `proxy`
 """
 
 from importlib.util import find_spec
+from typing import Final
+
+PROXY_PACKAGES: Final = ("h2", "protobuf", "cryptography")
+"""Those of the extra. The last one only makes the certificate of a proxy that has none."""
 
 
 def has_packages() -> bool:
-    """Whether they are installed; imports neither."""
+    """Whether the two without which no proxy starts are installed; imports neither."""
     return all(find_spec(name) for name in ("h2", "google", "google.protobuf"))

@@ -41,7 +41,7 @@ from broker_trio.runtime.pauses.steps import longest_steps
 from broker_trio.runtime.seams import Clock, Listener, Network, ReadFile
 from broker_trio.runtime.tls import openssl
 from broker_trio.runtime.tls.seam import Tls
-from broker_trio.runtime.tls.self_signed import self_signed
+from broker_trio.runtime.tls.self_signed import self_signed, why_unavailable
 from broker_trio.wire.frames.command import Command
 
 ALPN: Final = "h2"
@@ -87,6 +87,8 @@ class ProxyApp:
             load = tls or partial(openssl.load, protocol=ALPN)
             self._port = TlsNetwork(network, config.tls, read_file, load)
         else:
+            if problem := why_unavailable():
+                log.warning("tls.unavailable", problem=problem)
             own = partial(self_signed, protocol=ALPN)
             both = msgspec.structs.replace(config.tls, mode="permissive")
             self._port = TlsNetwork(network, both, lambda _: b"", own)

@@ -27,7 +27,7 @@ from broker_trio.model.errors import BrokerTrioError
 from broker_trio.model.tls.settings import TlsSection
 from broker_trio.namesrv.app import NameserverApp
 from broker_trio.namesrv.config import NameserverConfig, NameserverHttp
-from broker_trio.proxy import has_packages
+from broker_trio.proxy import PROXY_PACKAGES, has_packages
 from broker_trio.proxy.config import ProxyConfig, ProxyHttp
 from broker_trio.remoting.client import ByteStream
 from broker_trio.remoting.limits import RemotingLimits
@@ -109,8 +109,8 @@ class Options:
             if not least <= count <= PROGRAMS_MAX:
                 raise ValueError(f"{what}={count}, allowed {least} to {PROGRAMS_MAX}")
         if self.proxies and not has_packages():
-            hint = install_hint("h2", "protobuf")
-            raise ValueError(f"proxies={self.proxies} needs two packages: {hint}")
+            hint = install_hint(*PROXY_PACKAGES)
+            raise ValueError(f"proxies={self.proxies} needs the extra proxy: {hint}")
         for account in self.first_accounts:
             check_complete(account)
 

@@ -21,11 +21,11 @@ from broker_trio.model.access.account import INNER
 from broker_trio.model.addresses import host_of
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.parse.addresses import read_address
-from broker_trio.model.tls.certificate import read_certificates
 from broker_trio.ops.access import default_nameservers as here
 from broker_trio.ops.access.identity import CommandIdentity, as_program, sections_of
 from broker_trio.ops.doctor.findings import Finding
 from broker_trio.ops.http import TIMEOUT_S, Answer, http_get
+from broker_trio.runtime.tls import openssl
 
 CHECK: Final = "serves"
 
@@ -85,7 +85,8 @@ def identity_of(tree: dict[str, Any], address: str) -> CommandIdentity | None:
     auth, tls = sections_of(tree)
     if not tls.is_on:
         return None
-    own = read_certificates(Path(tls.certificate_file).read_bytes())[0]
+    certificate_pem = Path(tls.certificate_file).read_bytes()
+    own = openssl.load(tls, certificate_pem, Path(tls.ca_file).read_bytes()).chain[0]
     names = {host_of(address).strip("[]"): name for name in own.names[:1]}
     connect = as_program(msgspec.structs.replace(tls, names=names), tls_only=True)
     if not auth.is_on:

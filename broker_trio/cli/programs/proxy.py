@@ -20,7 +20,7 @@ from broker_trio.cli.programs.command import (
 )
 from broker_trio.installation import install_hint
 from broker_trio.ops.errors import Failure
-from broker_trio.proxy import has_packages
+from broker_trio.proxy import PROXY_PACKAGES, has_packages
 
 if TYPE_CHECKING:
     import trio
@@ -56,7 +56,7 @@ def proxy(
     """
     if not has_packages():
         raise Failure(
-            "the proxy needs the packages h2 and protobuf", install_hint("h2", "protobuf")
+            "the proxy needs the packages of the extra proxy", install_hint(*PROXY_PACKAGES)
         )
     import_structlog_alone()
     from msgspec.structs import replace  # noqa: PLC0415

@@ -30,6 +30,7 @@ from broker_trio.installation import install_hint
 from broker_trio.model.addresses import is_loopback
 from broker_trio.ops.access.advice import option_for
 from broker_trio.ops.access.default_nameservers import ENVIRONMENT, unasked_nameservers
+from broker_trio.proxy import PROXY_PACKAGES
 
 if TYPE_CHECKING:
     from rich.live import Live
@@ -235,7 +236,7 @@ class UpScreen:
         ]
         print_table("", COLUMNS, rows)
         click.echo(f"\nConsole: {console}")
-        endpoints = ";".join(proxies) or f"no proxy; {install_hint('h2', 'protobuf')}"
+        endpoints = ";".join(proxies) or f"no proxy; {install_hint(*PROXY_PACKAGES)}"
         click.echo(f"gRPC clients: {endpoints}")
         masters = [child for child, _, role in brokers if role == "master"]
         width = min(shutil.get_terminal_size().columns, TEXT_WIDTH)

@@ -1,6 +1,6 @@
 """A small private CA that issues the certificates of brokers and nameservers.
 
-Needs `cryptography`, which the extra `ops` brings. Hosts of a cluster never import this module.
+Needs `cryptography`, of the extras `ops` and `proxy`. Hosts of a cluster never import this module.
 """
 
 import ipaddress

@@ -90,7 +90,13 @@ class TlsNetwork:
         Raises `trio.BrokenResourceError` if it fails. The caller closes `plain`.
         """
         assert self._identity is not None
-        stream = TlsStream(plain, self._identity.accept())
+        try:
+            stream = TlsStream(plain, self._identity.accept())
+        except TlsError as error:  # this server has no certificate to show
+            self.handshakes["failed"] += 1
+            if self._is_news("tls.unavailable", ""):
+                log.warning("tls.unavailable", problem=str(error))
+            raise trio.BrokenResourceError(str(error)) from error
         self._accepted.add(stream)
         self._accepted_peak = max(self._accepted_peak, len(self._accepted))
         try:

@@ -9,9 +9,15 @@ from ssl import SSLContext
 from typing import Any, Final, final
 
 from broker_trio.model.errors import ConfigError
-from broker_trio.model.tls.certificate import Certificate, read_certificate, read_certificates
+from broker_trio.model.tls.certificate import RENEW, Certificate
 from broker_trio.model.tls.settings import TlsSection
 from broker_trio.runtime.ambient import wall_ms
+from broker_trio.runtime.tls.own_certificates import (
+    DecodedCertificate,
+    decode_authorities,
+    describe,
+    split_pem,
+)
 from broker_trio.runtime.tls.seam import NO_TLS, NOT_ADMITTED, TlsError, TlsIdentity
 
 __all__ = [
@@ -34,6 +40,7 @@ EXPIRED: Final = 10  # this and the next three are results of OpenSSL's verifica
 UNTRUSTED: Final = (2, 7, 18, 19, 20, 21)
 MISNAMED: Final = (62, 64)
 WRONG_PURPOSE: Final = 26
+SIGNED_BY_UNKNOWN_CA: Final = "its certificate is signed by a CA that is not in ca_file"
 FOR_CLIENTS_ONLY: Final = (
     "its certificate is not for servers: add serverAuth to its extended key usage"
 )
@@ -132,18 +139,13 @@ class OpenSslSession:
             raise ConnectionError(f"TLS failed: {_words(error)}") from error
         return self._outgoing.read()
 
+    def decoded_peer(self) -> DecodedCertificate | None:
+        """The peer's certificate, after a handshake that verified it."""
+        return self._ssl.getpeercert()
+
     def _explain(self, error: ssl.SSLError) -> str:
         if isinstance(error, ssl.SSLCertVerificationError):
-            chain = self._peer_chain()
-            if chain and error.verify_code in UNTRUSTED:
-                return chain[-1].say_untrusted()
-            if chain and error.verify_code in MISNAMED:
-                return chain[0].say_misnamed(self._ssl.server_hostname or "")
-            if chain and error.verify_code == EXPIRED and chain[0].expires_s * 1_000 <= wall_ms():
-                return chain[0].say_expired()
-            if error.verify_code == WRONG_PURPOSE:
-                return FOR_SERVERS_ONLY if self._ssl.server_side else FOR_CLIENTS_ONLY
-            return f"its certificate or one of its CAs is refused: {error.verify_message}"
+            return self._explain_refusal(error)
         if not self._ssl.server_side:
             if error.reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
                 return NO_TLS
@@ -151,16 +153,44 @@ class OpenSslSession:
                 return NOT_ADMITTED
         return f"the TLS handshake failed: {_words(error)}"
 
-    def _peer_chain(self) -> list[Certificate]:
-        """The refused certificates, if they can be had: the method is public only from 3.13 on."""
+    def _explain_refusal(self, error: ssl.SSLCertVerificationError) -> str:
+        """Why we refused the peer's certificate, with its names and dates if they can be read."""
+        code = error.verify_code
+        if code in UNTRUSTED:
+            chain = self._read_refused_chain()
+            return chain[-1].say_untrusted() if chain else SIGNED_BY_UNKNOWN_CA
+        if code in MISNAMED:
+            chain = self._read_refused_chain()
+            wanted = self._ssl.server_hostname or ""
+            return (
+                chain[0].say_misnamed(wanted) if chain else f"its certificate is not for {wanted}"
+            )
+        if code == EXPIRED:
+            chain = self._read_refused_chain()
+            if not chain:
+                return f"its certificate or one of its CAs has expired: {RENEW}"
+            if chain[0].expires_s * 1_000 <= wall_ms():
+                return chain[0].say_expired()
+        if code == WRONG_PURPOSE:
+            return FOR_SERVERS_ONLY if self._ssl.server_side else FOR_CLIENTS_ONLY
+        return f"its certificate or one of its CAs is refused: {error.verify_message}"
+
+    def _read_refused_chain(self) -> list[Certificate]:
+        """The peer's certificates; none if one is damaged, or without `cryptography`."""
         try:
-            if sys.version_info >= (3, 13):
-                return [read_certificate(der) for der in self._ssl.get_unverified_chain()]
-            wrapper: Any = self._ssl
-            chain = wrapper._sslobj.get_unverified_chain() or ()  # noqa: SLF001
-            return read_certificates("".join(each.public_bytes() for each in chain).encode())
-        except (AttributeError, ValueError):
+            from broker_trio.runtime.tls import refused_certificates  # noqa: PLC0415
+
+            return [refused_certificates.read_certificate(der) for der in self._unverified_chain()]
+        except (ImportError, AttributeError, ValueError):
             return []
+
+    def _unverified_chain(self) -> list[bytes]:
+        if sys.version_info >= (3, 13):
+            return self._ssl.get_unverified_chain()
+        # Python 3.11 and 3.12 have that method only on the inner object, and no longer change.
+        wrapper: Any = self._ssl
+        chain = wrapper._sslobj.get_unverified_chain() or ()  # noqa: SLF001
+        return [ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in chain]
 
 
 @final
@@ -206,9 +236,11 @@ def load(
     OpenSSL reads the files once more, since it takes keys only by path.
     """
     with _reading("certificate_file", settings.certificate_file):
-        chain = read_certificates(certificate_pem)
+        chain = split_pem(certificate_pem)
+        decoded = decode_authorities(chain)
     with _reading("ca_file", settings.ca_file):
-        authorities = read_certificates(ca_pem)
+        authorities = split_pem(ca_pem)
+        decoded |= decode_authorities(authorities)
     client = _context(ssl.PROTOCOL_TLS_CLIENT, settings.ca_file, settings.certificate_file)
     client.verify_flags |= NO_CHECK_TIME
     server, for_tls12 = _server_context(settings, protocol), None
@@ -221,9 +253,14 @@ def load(
             _server_context(settings, protocol),
         )
     with _reading("certificate_file", settings.certificate_file):
-        _try_handshake(client, server)
+        decoded[chain[0]] = _try_handshake(client, server)
     accept = partial(OpenSslSession, server, is_server=True, for_tls12=for_tls12)
-    return TlsIdentity(accept, OpenSslClient(client), chain, authorities)
+    return TlsIdentity(
+        accept,
+        OpenSslClient(client),
+        chain=[describe(der, decoded.get(der)) for der in chain],
+        authorities=[describe(der, decoded.get(der)) for der in authorities],
+    )
 
 
 def _server_context(settings: TlsSection, protocol: str) -> SSLContext:
@@ -262,8 +299,11 @@ def _refuse_password() -> str:
     raise ValueError("its key is encrypted: openssl pkey -in FILE writes it without a password")
 
 
-def _try_handshake(client: SSLContext, server: SSLContext) -> None:
-    """Connect two contexts in memory, without checking a name. Raises `TlsError`."""
+def _try_handshake(client: SSLContext, server: SSLContext) -> DecodedCertificate:
+    """Connect two contexts in memory, without checking a name. Raises `TlsError`.
+
+    Returns the server's certificate.
+    """
     client.check_hostname = False  # with it, current Pythons refuse a session without a name
     try:
         asking = OpenSslSession(client, is_server=False)
@@ -271,8 +311,12 @@ def _try_handshake(client: SSLContext, server: SSLContext) -> None:
         asking.handshake(b"")
         while not serving.handshake(asking.output()):
             asking.handshake(serving.output())
+        asking.handshake(serving.output())  # in TLS 1.2 the server finishes first
     finally:
         client.check_hostname = True
+    certificate = asking.decoded_peer()
+    assert certificate, "the client has verified it"
+    return certificate
 
 
 @contextmanager

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import trio
 from cryptography import x509
+from structlog.testing import capture_logs
 
 from broker_trio.ops.http import http_get
 from broker_trio.proxy.app import ProxyApp
@@ -21,7 +22,7 @@ from broker_trio.runtime.network import RealNetwork
 from broker_trio.runtime.tls.self_signed import make_pem
 from broker_trio.sim.scenarios.proxy import requests
 from broker_trio.sim.scenarios.proxy.channel import GrpcChannel
-from tests.tls_files import RealFiles
+from tests.tls_files import RealFiles, hide_cryptography
 from tests.unit.cli.commands import invoke
 from tests.unit.proxy.rig import Caller
 
@@ -55,6 +56,26 @@ async def test_open_cluster_serves_tls_and_plaintext_on_one_port(rocketmq, nurse
         caller = await caller_at(nursery, rocketmq.proxy, context)
         await caller.send("m", bytes(200_000), timeout_s=WAIT_S)
     assert len(rocketmq.messages("t")) == 2
+
+
+async def test_proxy_without_cryptography_serves_plaintext_and_names_the_extra(
+    nursery, monkeypatch
+):
+    hide_cryptography(monkeypatch)
+    config = ProxyConfig(
+        listen="127.0.0.1:0", nameservers=("127.0.0.1:1",), http=ProxyHttp(address="")
+    )
+    with capture_logs() as logs:
+        app = ProxyApp(RealClock(), RealNetwork(), config)
+    (warning,) = logs
+    assert "the package cryptography, of the extra proxy" in warning["problem"]
+    await nursery.start(app.run, trio.Event())
+    async with await RealNetwork().connect(app.address) as stream:
+        secured = trio.SSLStream(stream, ssl.create_default_context(), server_hostname="127.0.0.1")
+        with pytest.raises(trio.BrokenResourceError):
+            await secured.do_handshake()
+    plain = await caller_at(nursery, app.address)
+    assert (await plain.status("QueryRoute", requests.route("a b"), WAIT_S)).code == 40002
 
 
 async def test_enforced_tls_shows_the_certificate_and_tells_plaintext_clients(nursery, tmp_path):

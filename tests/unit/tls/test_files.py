@@ -3,6 +3,7 @@
 import ssl
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from cryptography import x509
@@ -14,15 +15,16 @@ from broker_trio.broker.config import BrokerConfig, ReplicationSection, check
 from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.model.errors import ConfigError, RemoteProtocolError
 from broker_trio.model.settings.load import load
-from broker_trio.model.tls.certificate import read_certificate, read_certificates
 from broker_trio.model.tls.settings import TlsSection
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.host import read_file
 from broker_trio.runtime.tls.openssl import OpenSslClient
+from broker_trio.runtime.tls.own_certificates import split_pem
+from broker_trio.runtime.tls.refused_certificates import read_certificate
 from broker_trio.runtime.tls.seam import TlsError
 from tests.fuzz.mutate import hunt
 from tests.seeds import short_and_long
-from tests.tls_files import authority, identity_of, shake_hands
+from tests.tls_files import LONG_AGO, authority, hide_cryptography, identity_of, shake_hands
 
 BEGIN = b"-----BEGIN CERTIFICATE"
 
@@ -60,7 +62,8 @@ def company_certificate(curve, purpose) -> bytes:
 def test_certificates_read_as_another_library_reads_them(files):
     """The CA expires after 2049, which DER writes in another form."""
     pem = files.certificate("a.example", "10.0.0.1", "fd00::1") + files.ca()
-    ours = read_certificates(pem)
+    ours = loaded(files, pem, files.ca()).chain
+    assert ours == [read_certificate(der) for der in split_pem(pem)]
     assert [(each.expires_s, each.fingerprint) for each in ours] == [
         (each.not_valid_after_utc.timestamp(), each.fingerprint(hashes.SHA256()).hex()[:8])
         for each in x509.load_pem_x509_certificates(pem)
@@ -161,6 +164,53 @@ def test_only_our_own_ca_counts_for_expiry(files):
     own = files.write(files.certificate("host"))
     section = TlsSection(mode="enforcing", certificate_file=own, ca_file=files.write(bundle))
     assert TlsNetwork(None, section).first_to_expire()["ca"].subject == "ours"
+
+
+def test_pinned_certificates_in_ca_file_have_fingerprints_and_only_ours_expires(files):
+    own = files.certificate("host")
+    pinned = halves(files.certificate("old", expired=True))[1] + halves(own)[1]
+    section = TlsSection(
+        mode="enforcing", certificate_file=files.write(own), ca_file=files.write(pinned)
+    )
+    network = TlsNetwork(None, section)
+    expected = [read_certificate(der) for der in split_pem(pinned)]
+    assert [each.fingerprint for each in expected] == network.known()["ca"]
+    assert {"server": expected[1], "ca": expected[1]} == network.first_to_expire()
+
+
+def test_a_damaged_certificate_among_good_ones_is_named(files):
+    damaged = BEGIN + b"-----\nMIIB\n-----END CERTIFICATE-----\n"
+    with pytest.raises(ConfigError, match=r"ca_file \S+pem: a certificate is damaged"):
+        loaded(files, files.certificate("host"), files.ca() + damaged)
+
+
+def test_expiry_and_reloads_need_no_cryptography(files, monkeypatch):
+    section = files.section("host", expired=True)
+    renewed = files.certificate("host")
+    expected = read_certificate(split_pem(renewed)[0])
+    hide_cryptography(monkeypatch)
+    network = TlsNetwork(None, section)
+    assert network.expiries()["server"] == LONG_AGO.timestamp()
+    Path(section.certificate_file).write_bytes(renewed)
+    network.reload()
+    assert expected.expires_s == network.expiries()["server"]
+    assert [expected.fingerprint] == network.known()["certificate"]
+
+
+@pytest.mark.parametrize(
+    ("name", "options", "text"),
+    [
+        ("host", {"issuer": "other"}, "signed by a CA that is not in ca_file"),
+        ("elsewhere", {}, "its certificate is not for host"),
+        ("host", {"expired": True}, "has expired: renew it"),
+    ],
+)
+def test_refusal_names_its_cause_without_cryptography(files, monkeypatch, name, options, text):
+    server = identity_of(files.section(name, **options)).accept()
+    client = files.client().connect("host")
+    hide_cryptography(monkeypatch)
+    with pytest.raises(TlsError, match=text):
+        shake_hands(client, server)
 
 
 def test_every_mistake_of_the_section_is_listed():
