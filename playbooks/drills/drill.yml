@@ -1,6 +1,7 @@
 ---
-# Runs a drill; the playbooks beside this one name the drill. A host that the fault spares keeps the ledger, and
-# the report is fetched into the directory drill_keep of the controller.
+# Runs a drill; the playbooks beside this one name the drill. A host that the fault spares runs the ledger and the
+# conductor, which takes the steps and asks this play to inject and undo the faults. The report is fetched into the
+# directory drill_keep of the controller.
 - name: Choose the ledger's host
   hosts: nameservers[0]
   gather_facts: false
@@ -21,6 +22,7 @@
   vars:
     drill_root: /var/lib/broker-trio-drills
     drill_unit: broker-trio-drill.service
+    drill_conductor_unit: broker-trio-drill-conductor.service
     drill_person: "{{ human | default(false) | bool }}"
     drill_person_s: 900 # that a person has to recover the cluster
   tasks:
@@ -40,18 +42,12 @@
 
     - name: Run the drill
       block:
-        - name: Wait for a steady state, arm the reverts
-          ansible.builtin.include_tasks: tasks/arm.yml
+        - name: Start the conductor
+          ansible.builtin.include_tasks: tasks/conduct.yml
 
-        - name: Run each step
-          ansible.builtin.include_tasks: "tasks/{{ drill_step.kind }}.yml"
-          loop: "{{ drill_plan }}"
-          loop_control: {loop_var: drill_step, label: "{{ drill_person | bool | ternary('…', drill_step.do ~ ' ' ~ drill_step.whom) }}"}
-      rescue:
-        - name: Remember that the drill was aborted
-          ansible.builtin.set_fact:
-            drill_must_heal: "{{ not drill_healed | default(false) }}"
-
+        - name: Serve the conductor's requests
+          ansible.builtin.include_tasks: tasks/serve.yml
+      rescue: # the conductor did not start, or has died
         - name: Record the abort in the ledger
           ansible.builtin.shell:
             cmd: printf '{"at_ms":%s,"name":"aborted","text":"%s"}\n' "$(date +%s%3N)" "$why" >> {{ drill_folder }}/marks.jsonl
@@ -60,6 +56,12 @@
               {{ (ansible_failed_task.name ~ ': ' ~ (ansible_failed_result.stderr | default('', true) or ansible_failed_result.msg | default('failed')))
                  | regex_replace('[^ -~]|["\\]', ' ') | truncate(300) }}
           changed_when: true
+
+        - name: Heal without the conductor
+          ansible.builtin.include_tasks: tasks/heal.yml
+
+        - name: Disarm without the conductor
+          ansible.builtin.include_tasks: tasks/disarm.yml
       always:
-        - name: Revert the faults, verify the ledger and fetch the report
+        - name: Verify the ledger and fetch the report
           ansible.builtin.include_tasks: tasks/finish.yml

@@ -121,18 +121,18 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
     watched.wait_until_whole()
     run, out, folder = begun(watched, "cut_pair", drill_revert=30, drill_steady=5)
     slave = slave_of(watched)
-    try:
-        wait_for(noted(watched, folder, "fault"), out.read_text()[-2000:], 300)
-    finally:
-        os.killpg(run.pid, signal.SIGKILL)
-        run.wait()
     rules = "nft list table inet broker_trio_drill"
     timer = "systemctl is-active broker-trio-drill-revert.timer"
 
     def cut() -> bool:
         return not watched.lab.ssh(slave, rules, check=False).returncode
 
-    wait_for(cut, "the cut", 30)
+    try:
+        wait_for(noted(watched, folder, "fault"), out.read_text()[-2000:], 300)
+        wait_for(cut, "the cut", 30)
+    finally:
+        os.killpg(run.pid, signal.SIGKILL)
+        run.wait()
     assert watched.lab.ssh(slave, timer).stdout.strip() == "active"
     died = time.monotonic()
     wait_for(lambda: not cut(), "the host's own healing", 90)

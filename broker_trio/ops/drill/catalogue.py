@@ -1,7 +1,6 @@
 """Lists all drills as data: the steps of each, and the demands that it must meet.
 
-    Drill ─ steps ─▶ run/laptop.py on a laptop             the same rows,
-                 └─▶ playbooks/drills/*.yml on a fleet     carried out in two ways
+    Drill ─ steps ─▶ conductor/sequence.py, on a local cluster and on hosts
 
 A step is a verb and its target. `kill`, `stall` … break; `heal` undoes all faults; `promote` and
 `switchover` are orders of an operator; `refused` is a promotion that a guard must refuse; `whole`
@@ -19,6 +18,7 @@ Do = Literal[
 Whom = Literal["", "master", "slave", "last", "others", "all", "proxy"]
 
 WRITER_TASKS: Final = 16  # of the ledger: so many sends are in flight at most
+RECOVERY_S: Final = 900.0  # that an operator has in a practice drill
 
 BREAKS: Final = frozenset({
     "kill", "poweroff", "cut", "isolate", "fill", "slow", "hang", "stall", "forget", "key",

@@ -8,9 +8,8 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple, final
 
 from broker_trio.model.pair import CAUSES, AutomaticOrder
-from broker_trio.ops.drill.records import DrillMark, DrillRun
+from broker_trio.ops.drill.records import AUTOMATIC, DrillMark, DrillRun
 
-AUTOMATIC: Final = "automatic"
 REASONS: Final[dict[str, str]] = {cause: words for cause, (_, words) in CAUSES.items()}
 
 
@@ -60,7 +59,7 @@ def decisions_in(run: DrillRun, marks: Iterable[DrillMark]) -> list[Decision]:
         elif mark.name == "decided" and run.human:
             found.append(Decision(mark.at_ms, "a person", "a new epoch", "sends failed"))
         elif mark.name == "decided":
-            # A playbook notes the whole command line, with the program's path and the addresses.
+            # The playbooks up to 0.8 noted the full command line, with path and addresses.
             order = mark.text.partition(" --replica")[0].split("/broker-trio ")[-1]
             found.append(Decision(mark.at_ms, "the drill", order, "it stands in for an operator"))
     return sorted(found, key=lambda one: one.at_ms)

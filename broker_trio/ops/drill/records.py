@@ -22,6 +22,7 @@ DrillMode = Literal["manual", "auto", "paused"]
 
 LINES_MAX: Final = 2_000_000
 SILENT: Final = "silent"
+AUTOMATIC: Final = "automatic"  # the mark of an action that a replica took by itself
 READER: Final = "reads"  # `who` in samples of the reader
 READ: Final = "read"  # its `state` after a success; else the cause
 
@@ -69,7 +70,7 @@ class DrillRun(msgspec.Struct, frozen=True, kw_only=True):
     guards: list[DrillGuard] = []
     takeover: DrillMode = "manual"
     goes_on_alone: bool = False  # each replica would, without the other
-    steps: tuple[Step, ...] = ()  # for the playbook that conducts the drill
+    steps: tuple[Step, ...] = ()  # as they fit the pair's kind of failover
 
 
 class DrillMark(msgspec.Struct, frozen=True, kw_only=True):
@@ -117,6 +118,15 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     severity: str
     firing: bool
+
+
+def whom(step: Step, run: DrillRun) -> list[str]:
+    """The targets of a step: replicas as NAME/ID, nameservers by their addresses."""
+    return {
+        "": [], "master": [run.master], "slave": [run.slave],
+        "last": run.nameservers[-1:], "others": run.nameservers[1:], "all": run.nameservers,
+        "proxy": run.proxies[-1:],
+    }[step.whom]  # fmt: skip
 
 
 def lines_of(items: Iterable[msgspec.Struct]) -> bytes:

@@ -17,8 +17,7 @@ from broker_trio.metrics.catalogue import DRILL_FAMILIES
 from broker_trio.ops.drill.catalogue import BY_NAME
 from broker_trio.ops.drill.compare import FigureChange
 from broker_trio.ops.drill.modes import IN_WORDS, drill_of
-from broker_trio.ops.drill.records import DrillRun
-from broker_trio.ops.drill.state import whom
+from broker_trio.ops.drill.records import DrillRun, whom
 from broker_trio.ops.drill.timeline import in_order_of_time
 from broker_trio.ops.drill.verdict import DrillOutcome
 

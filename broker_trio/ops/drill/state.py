@@ -9,8 +9,8 @@ from typing import Final
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.pair import MemberStatus, state_text
-from broker_trio.ops.drill.catalogue import Drill, Step
-from broker_trio.ops.drill.records import SILENT, DrillRun, StatusSample
+from broker_trio.ops.drill.catalogue import Drill
+from broker_trio.ops.drill.records import SILENT, DrillRun, StatusSample, whom
 
 SILENCE_MS: Final = 15_000
 
@@ -44,15 +44,6 @@ def _nameservers(run: DrillRun, now: Mapping[str, StatusSample], owner: str) -> 
         if now[who].shows != run.replicas[owner]:
             return f"{who} does not show {owner} as the master"
     return ""
-
-
-def whom(step: Step, run: DrillRun) -> list[str]:
-    """The targets of a step: replicas as NAME/ID, nameservers by their addresses."""
-    return {
-        "": [], "master": [run.master], "slave": [run.slave],
-        "last": run.nameservers[-1:], "others": run.nameservers[1:], "all": run.nameservers,
-        "proxy": run.proxies[-1:],
-    }[step.whom]  # fmt: skip
 
 
 def beyond_plan(drill: Drill, run: DrillRun, heard: Mapping[str, int], now_ms: int) -> str:

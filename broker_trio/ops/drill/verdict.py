@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from broker_trio.model.pair import PairState
-from broker_trio.ops.drill.catalogue import Drill
+from broker_trio.ops.drill.catalogue import RECOVERY_S, Drill
 from broker_trio.ops.drill.decisions import Decision, decisions_in, decisive
 from broker_trio.ops.drill.modes import drill_of
 from broker_trio.ops.drill.records import READ, READER, Alert, DrillMark, DrillRun, StatusSample
@@ -36,7 +36,6 @@ from broker_trio.ops.ledger.report import Demands, Report, Verdict
 
 STEADY_MIN: Final = 10  # acknowledgements before the fault that prove a steady state
 READS_MIN: Final = 5  # reads during the fault that prove anything
-PATIENCE_S: Final = 900.0  # for a person to repair the pair
 BROKEN: Final = {
     "whole again": "the pair did not become healthy again",
     "the other took over": "the wrong replica is the master",
@@ -332,7 +331,7 @@ def _times(made: DrillOutcome, folder: Folder, drill: Drill, fault: int | None) 
     found = []
     still_s = stood_still_s(folder.marks, fault or 0)
     still = f"; the observer itself stalled for {still_s:.1f} s"
-    rto_max_s = PATIENCE_S if folder.run.human and drill.rto_max_s else drill.rto_max_s
+    rto_max_s = RECOVERY_S if folder.run.human and drill.rto_max_s else drill.rto_max_s
     goals = (
         ("recovery (RTO)", made.rto_s, rto_max_s),
         ("recovery after the healing", made.after_heal_s, drill.after_heal_max_s),

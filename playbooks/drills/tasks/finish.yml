@@ -1,25 +1,4 @@
 ---
-- name: Heal after a failed step
-  when: drill_must_heal | default(false) # judged anew for each task, so healing must not change it
-  block:
-    - name: Heal
-      ansible.builtin.include_tasks: heal.yml
-
-    - name: Wait until the pair is healthy
-      ansible.builtin.include_tasks: whole.yml
-  rescue:
-    - name: Report that the cluster did not recover
-      ansible.builtin.debug:
-        msg: "{{ ansible_failed_task.name }}: {{ ansible_failed_result.stderr | default(ansible_failed_result.msg | default('failed'), true) }}; \
-          try broker_trio.cluster.drills.heal"
-
-- name: Wait up to 40 s for steady sends
-  ansible.builtin.shell:
-    cmd: >-
-      end=$(($(date +%s) + 40));
-      until grep -q '"name":"quiet"' {{ drill_folder }}/marks.jsonl || [ "$(date +%s)" -ge "$end" ]; do sleep 0.2; done
-  changed_when: false
-
 - name: Stop the ledger, which reads back and verifies the messages
   ansible.builtin.command:
     argv: [systemctl, stop, "{{ drill_unit }}"]
@@ -44,15 +23,6 @@
   ansible.builtin.slurp:
     src: "{{ drill_folder }}/report.json"
   register: drill_report
-
-- name: Disarm the reverts
-  ansible.builtin.command:
-    argv: [/run/broker-trio-drill.sh, disarm]
-  delegate_to: "{{ drill_host }}"
-  loop: "{{ drill_plan | default([]) | broker_trio.cluster.bt_drill_hosts }}"
-  loop_control: {loop_var: drill_host}
-  changed_when: true
-  ignore_unreachable: true
 
 - name: Show the verdict
   ansible.builtin.debug:

@@ -43,12 +43,3 @@
   loop_control: {loop_var: drill_host}
   changed_when: true
   ignore_unreachable: true
-
-- name: Record that the faults are reverted
-  ansible.builtin.shell:
-    cmd: printf '{"at_ms":%s,"name":"healed"}\n' "$(date +%s%3N)" >> {{ drill_folder }}/marks.jsonl
-  changed_when: true
-
-- name: Remember that the hosts are healed
-  ansible.builtin.set_fact:
-    drill_healed: true

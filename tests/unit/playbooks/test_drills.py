@@ -6,14 +6,13 @@ import shutil
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args
 
 import pytest
 
 from broker_trio.cli.drill import told_of
 from broker_trio.ops.drill.catalogue import BREAKS, DRILLS, find
-from broker_trio.ops.drill.records import marks_in
-from broker_trio.ops.lab.processes import wait_until
+from broker_trio.ops.drill.conductor.playbook import PlaybookAction
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, tree
 
 f = filters()
@@ -56,11 +55,10 @@ def test_every_drill_has_its_playbook() -> None:
         assert play["vars"] == {"drill": drill.name}
 
 
-def test_every_kind_of_step_has_its_tasks() -> None:
+def test_every_request_has_its_tasks() -> None:
     """A file for each, and the script knows each verb that breaks."""
-    kinds = {step["kind"] for drill in DRILLS for step in steps_of(drill.name)}
-    assert kinds == {"fault", "order", "hold", "heal", "whole"}
-    assert all((FOLDER / "tasks" / f"{kind}.yml").is_file() for kind in kinds)
+    requests = set(get_args(PlaybookAction)) - {"end"}
+    assert all((FOLDER / "tasks" / f"{request}.yml").is_file() for request in requests)
     script = (FOLDER / "files/fault.sh").read_text()
     for verb in (*BREAKS, "start", "nothing", "arm", "disarm", "heal"):
         assert f"\n{verb})\n" in script, verb
@@ -72,8 +70,7 @@ def test_faults_hit_the_current_master() -> None:
     (target,) = kill["targets"]
     assert (target["host"], target["who"]) == ("a1", "broker-a/2")
     assert target["words"] == ["kill", "broker-trio-broker@broker-a-2.service"]
-    promote = steps_of("kill_master")[1]
-    assert promote["command"] == ["promote", "broker-a/1", "--one-copy"]
+    assert steps_of("kill_master")[1]["targets"] == []
 
 
 def test_kill_proxy_hits_the_last_proxy_of_the_run() -> None:
@@ -87,8 +84,7 @@ def test_the_steps_of_the_run_replace_those_of_the_row() -> None:
     """Only the run knows whether its pair decides by itself."""
     run = {**RUN, "steps": [{"do": "await", "whom": "slave"}]}
     (step,) = f.drill_steps(told_of(DRILLS[0])["steps"], run, HOSTVARS, GROUPS)
-    assert (step["kind"], step["command"]) == ("await", [])
-    assert (FOLDER / "tasks/await.yml").is_file()
+    assert step == {"do": "await", "whom": "slave", "targets": []}
 
 
 def test_each_fault_has_the_words_it_needs() -> None:
@@ -173,7 +169,7 @@ def test_drill_check_mode_changes_nothing() -> None:
             assert said & task.keys(), task["name"]
 
 
-@pytest.mark.parametrize("name", ["fault.sh", "order.sh", "whole.sh"])
+@pytest.mark.parametrize("name", ["fault.sh", "exchange.sh"])
 def test_scripts_are_sound(name: str) -> None:
     """sh can read them."""
     done = subprocess.run(["sh", "-n", FOLDER / "files" / name], capture_output=True, check=False)
@@ -261,55 +257,3 @@ def test_a_hosts_own_disk_is_not_filled(
     assert (done.returncode, list(tmp_path.glob(".drill-fill*"))) == (1, [])
     assert "/ cannot be filled" in done.stderr
     assert host("heal").stdout == ""
-
-
-def order(tmp_path: Path, *words: str, hit: str = "") -> tuple[int, list[str]]:
-    """Run order.sh; its exit code and the marks that it left."""
-    marks = tmp_path / "marks.jsonl"
-    done = subprocess.run(
-        ["sh", FOLDER / "files/order.sh", marks, *words],
-        capture_output=True, timeout=30, check=False, env={**os.environ, "HIT": hit},
-    )  # fmt: skip
-    return done.returncode, [mark.name for mark in marks_in(marks.read_bytes())]
-
-
-def test_an_order_is_noted_before_and_after(tmp_path: Path) -> None:
-    """With the moment that the hit host told, and whatever the command prints."""
-    words = ("sh", "-c", 'printf \'{"verdict": "done\\n"}\\\\\'')
-    assert order(tmp_path, "promoted", "5", "0", *words, hit="1234") == (
-        0, ["hit", "decided", "promoted"],
-    )  # fmt: skip
-
-
-def test_an_order_that_must_be_refused_is_given_once(tmp_path: Path) -> None:
-    """Exit code 3 is what is wanted; a promotion that is done instead is noted as such."""
-    assert order(tmp_path, "refused", "5", "3", "sh", "-c", "exit 3") == (0, ["decided", "refused"])
-    other = tmp_path / "other"
-    other.mkdir()
-    assert order(other, "refused", "5", "3", "true") == (1, ["decided", "not_refused"])
-
-
-@pytest.mark.parametrize(("word", "code"), [("whole", 0), ("not_whole", 1)])
-def test_the_watchers_word_on_the_pair_is_waited_for(tmp_path: Path, word: str, code: int) -> None:
-    """One that was said before is none."""
-    marks = tmp_path / "marks.jsonl"
-    marks.write_text('{"at_ms":1,"name":"whole"}\n')
-    with subprocess.Popen(
-        ["sh", FOLDER / "files/whole.sh", marks], stderr=subprocess.PIPE
-    ) as asked:
-        wait_until(lambda: "awaited" in marks.read_text(), "the question", 10)
-        with marks.open("a") as file:
-            file.write(f'{{"at_ms":3,"name":"{word}","text":"b is silent"}}\n')
-        _, said = asked.communicate(timeout=10)
-    assert (asked.returncode, b"b is silent" in said) == (code, code == 1)
-
-
-@pytest.mark.slow
-def test_an_order_is_tried_again_until_its_time_is_over(tmp_path: Path) -> None:
-    """And then it is said that it was not done."""
-    counter = tmp_path / "counter"
-    script = f'echo x >> {counter}; [ "$(wc -l < {counter})" -ge 3 ]'
-    assert order(tmp_path, "promoted", "20", "0", "sh", "-c", script)[0] == 0
-    assert counter.read_text() == "x\n" * 3
-    code, marks = order(tmp_path, "degrade", "0", "0", "false")
-    assert (code, marks[-1]) == (1, "not_degrade")

@@ -12,12 +12,11 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.ops.drill.catalogue import Drill
+from broker_trio.ops.drill.catalogue import RECOVERY_S, Drill
 from broker_trio.ops.drill.records import StatusSample
 from broker_trio.ops.drill.run.observer import Observer
 from broker_trio.ops.drill.run.polling import until
 from broker_trio.ops.drill.state import acted
-from broker_trio.ops.drill.verdict import PATIENCE_S
 
 QUIET_S: Final = 5.0
 LOOK_S: Final = 0.2
@@ -42,7 +41,7 @@ class Game:
             f"is running. There are {len(self._hints)} hints; {how}. Commands need {commands}"
         )
         done = False
-        with trio.move_on_after(PATIENCE_S):
+        with trio.move_on_after(RECOVERY_S):
             async with trio.open_nursery() as nursery:
                 if sys.stdin.isatty():
                     nursery.start_soon(self._give_hints)

@@ -30,9 +30,8 @@ from typing import Final, final
 import trio
 
 from broker_trio.ops.drill.catalogue import Step
-from broker_trio.ops.drill.records import DrillRun
+from broker_trio.ops.drill.records import DrillRun, whom
 from broker_trio.ops.drill.run.polling import until
-from broker_trio.ops.drill.state import whom
 from broker_trio.ops.errors import Failure
 
 POLL_S: Final = 0.1
@@ -101,7 +100,7 @@ def find_home(folder: Path | None, nameservers: tuple[str, ...] = ()) -> Path:
 
 @final
 class Laptop:
-    """The processes of one `up`, and the faults that were injected."""
+    """Implements `FaultInjector` for the processes of one `up`."""
 
     def __init__(self, home: Path, run: DrillRun) -> None:
         self.home = home
@@ -109,7 +108,7 @@ class Laptop:
         self._slave_folder = home / run.slave.replace("/", "-")
         self._stalled: set[str] = set()
         self._gone: dict[str, int] = {}  # killed processes, with their pids
-        self._revert: subprocess.Popen[bytes] | None = None
+        self._revert: trio.Process | None = None
 
     def child(self, who: str) -> UpProcess | None:
         """The present process of a replica or nameserver."""
@@ -118,7 +117,7 @@ class Laptop:
 
     # -- breaking --------------------------------------------------------------------------------
 
-    async def carry_out(self, step: Step) -> None:
+    async def inject(self, step: Step) -> None:
         """Carry out a step that breaks, or that resumes a stalled process. Raises `Failure`."""
         for who in whom(step, self._run):
             match step.do:
@@ -171,7 +170,7 @@ class Laptop:
         self._end(who, signal.SIGTERM)
         await self._back([who])
 
-    async def keep_away(self) -> None:
+    async def keep_down(self) -> None:
         """Stall each killed process that `up` starts again, until `heal`."""
         while True:
             for who in self._gone:
@@ -206,10 +205,10 @@ class Laptop:
         now = self.child(who)
         return now is not None and now.pid != self._gone[who]
 
-    def arm(self, seconds: float) -> None:
+    async def arm(self, seconds: float) -> None:
         """Start the process that heals after so many seconds, even if this one is killed."""
         script = f"sleep {seconds:g}\n{self.revert_script()}"
-        self._revert = subprocess.Popen(
+        self._revert = await trio.lowlevel.open_process(
             ["/bin/sh", "-c", script], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL, start_new_session=True,
         )  # fmt: skip
@@ -218,11 +217,11 @@ class Laptop:
         """The shell command that runs `revert`, which looks up the pids that `up` has by then."""
         return shlex.join([sys.executable, "-m", __name__, str(self.home), str(self._slave_folder)])
 
-    def disarm(self) -> None:
+    async def disarm(self) -> None:
         """End the process that would heal: it is done."""
         if self._revert is not None and self._revert.poll() is None:
             os.killpg(self._revert.pid, signal.SIGKILL)
-            self._revert.wait()
+            await self._revert.wait()
         self._revert = None
 
 

@@ -30,15 +30,14 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import MemberStatus
 from broker_trio.ops.drill.catalogue import WRITER_TASKS
+from broker_trio.ops.drill.conductor.marks import MarkFile
 from broker_trio.ops.drill.decisions import OrderWatch
 from broker_trio.ops.drill.records import (
     SILENT,
     Alert,
-    DrillMark,
     DrillRun,
     StatusSample,
     lines_of,
-    marks_in,
 )
 from broker_trio.ops.drill.run.monitoring import firing
 from broker_trio.ops.drill.run.polling import until
@@ -100,7 +99,7 @@ class Observer:
         self._statuses: dict[str, MemberStatus] = {}  # the newest of each replica
         self.clock = RealClock()
         self._mq, self._prometheus = mq, prometheus
-        self._marks = RecordLines(folder / "marks.jsonl")
+        self.marks = MarkFile(folder)
         self._samples = RecordLines(folder / "samples.jsonl")
         self._alerts = RecordLines(folder / "alerts.jsonl")
         self._epochs: dict[str, list[tuple[int, int]]] = {}
@@ -108,13 +107,7 @@ class Observer:
 
     def mark(self, name: str, text: str = "") -> int:
         """Record an event of the drill, and return its time."""
-        at_ms = self.clock.wall_ms()
-        self._marks.add(DrillMark(at_ms=at_ms, name=name, text=text))
-        return at_ms
-
-    def marks(self) -> list[DrillMark]:
-        """All marks so far, including those that a playbook appended."""
-        return marks_in(self._marks.path.read_bytes())
+        return self.marks.add(name, text)
 
     @property
     def acknowledged(self) -> int:
@@ -181,7 +174,7 @@ class Observer:
             await reader.run()
 
     def close(self) -> None:
-        for lines in (self._marks, self._samples, self._alerts):
+        for lines in (self._samples, self._alerts):
             lines.close()
 
     # -- sampling --------------------------------------------------------------------------------
@@ -229,7 +222,7 @@ class Observer:
                 self._note(self._sample_of(who, status))
                 orders = status.takeover.orders if status.takeover else ()
                 for mark in watch.marks(orders, asked, self.clock.wall_ms()):
-                    self._marks.add(mark)
+                    self.marks.append(mark)
             else:
                 self._note(StatusSample(at_ms=asked, who=who, state=SILENT))
             await trio.sleep(LOOK_S)

@@ -9,10 +9,10 @@ import trio
 from broker_trio.client.admin.admin import Admin
 from broker_trio.client.errors import ClientError
 from broker_trio.model.pair import SUSPEND_S_MAX
+from broker_trio.ops.drill.conductor.sequence import STEADY_TRIES
 from broker_trio.ops.drill.records import DrillRun
 from broker_trio.remoting.client import Unreachable
 
-STEADY_TRIES: Final = 3  # as long as a playbook waits for a steady state
 SPARE_S: Final = 120.0
 
 

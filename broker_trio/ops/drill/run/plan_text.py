@@ -5,8 +5,7 @@ from collections.abc import Callable
 from broker_trio.ops.drill.catalogue import Drill, Step, seconds_of
 from broker_trio.ops.drill.guards import CALM, LEDGER, NAMED, PAIR_ADDRESS, PROXIES, refused_by
 from broker_trio.ops.drill.modes import IN_WORDS
-from broker_trio.ops.drill.records import DrillGuard, DrillRun
-from broker_trio.ops.drill.state import whom
+from broker_trio.ops.drill.records import DrillGuard, DrillRun, whom
 from broker_trio.ops.errors import GuardRefused
 
 

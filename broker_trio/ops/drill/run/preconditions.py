@@ -19,14 +19,12 @@ from broker_trio.client.errors import ClientError
 from broker_trio.model.addresses import host_of
 from broker_trio.model.pair import MemberStatus
 from broker_trio.ops.doctor.cluster_facts import listed_proxies
-from broker_trio.ops.drill.catalogue import OF_THE_HOST, Drill, fault_seconds
+from broker_trio.ops.drill.catalogue import OF_THE_HOST, RECOVERY_S, Drill, fault_seconds
 from broker_trio.ops.drill.guards import StateBefore, guards_of, roles
 from broker_trio.ops.drill.modes import drill_of, mode_of
-from broker_trio.ops.drill.records import DrillGuard, DrillRun
+from broker_trio.ops.drill.records import DrillGuard, DrillRun, whom
 from broker_trio.ops.drill.run.monitoring import firing
 from broker_trio.ops.drill.run.observer import shown_at
-from broker_trio.ops.drill.state import whom
-from broker_trio.ops.drill.verdict import PATIENCE_S
 from broker_trio.ops.errors import Failure, NobodyReached
 from broker_trio.ops.text import now_ms
 from broker_trio.remoting.client import Unreachable
@@ -182,7 +180,7 @@ async def run_of(
 
 def revert_of(drill: Drill, asked: DrillOptions) -> float:
     """The seconds until the fault is undone by itself. Human mode adds the person's time limit."""
-    return asked.revert_s or fault_seconds(drill) + (PATIENCE_S if asked.human else 0.0)
+    return asked.revert_s or fault_seconds(drill) + (RECOVERY_S if asked.human else 0.0)
 
 
 async def settings_of(

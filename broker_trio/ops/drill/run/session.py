@@ -4,6 +4,7 @@ lock ─▶ state, guards ─▶ folder ─▶ topic ─▶ conduct │ wait for
 """
 
 import functools
+import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
@@ -19,19 +20,19 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.access.run import ClusterTarget, run_connected
 from broker_trio.ops.access.run import run as run_cluster
 from broker_trio.ops.drill.catalogue import Drill
+from broker_trio.ops.drill.conductor.sequence import WHOLE_S, Conductor
+from broker_trio.ops.drill.decisions import REASONS
 from broker_trio.ops.drill.modes import drill_of
 from broker_trio.ops.drill.records import DrillGuard, DrillRun
 from broker_trio.ops.drill.run import folders, laptop
-from broker_trio.ops.drill.run.conductor import QUIET_S, WHOLE_S, Conductor
 from broker_trio.ops.drill.run.human import Game
 from broker_trio.ops.drill.run.monitoring import annotate
 from broker_trio.ops.drill.run.observer import Observer, plan_of
 from broker_trio.ops.drill.run.pause import paused
 from broker_trio.ops.drill.run.plan_text import refuse, show_plan
-from broker_trio.ops.drill.run.polling import until
 from broker_trio.ops.drill.run.preconditions import TOPIC, DrillOptions, before
 from broker_trio.ops.drill.run.proxy_account import proxy_account
-from broker_trio.ops.drill.state import beyond_plan
+from broker_trio.ops.drill.run.watchers import watched
 from broker_trio.ops.errors import Failure, GuardRefused
 from broker_trio.ops.ledger.through_client import options_of
 
@@ -39,8 +40,6 @@ if TYPE_CHECKING:
     from broker_trio.client.connect import Client
 
 QUEUES: Final = 4
-LOOK_S: Final = 0.2
-STEADY_SHARE: Final = 0.8  # least share of the steady time without any failure
 READ_S: Final = 120.0
 
 Signals = Callable[[], AbstractContextManager[AsyncIterator[int]]]
@@ -91,7 +90,7 @@ def port_of(address: str) -> tuple[int, str]:
 
 @final
 class DrillSession:
-    """One drill, conducted here or watched while a playbook conducts it."""
+    """One drill, conducted in this process, or watched while a playbook's conductor runs."""
 
     def __init__(
         self,
@@ -119,13 +118,7 @@ class DrillSession:
         with folders.alone(home / "drill.lock") as running:
             run = self._checked(running)
             made = folders.make_folder(keep, run)
-            stage = laptop.Laptop(home, run)
-            game = Game(what, self.say) if self._human else None
-
-            async def conduct(observer: Observer) -> None:
-                words = self._target.identity_words
-                await Conductor(drill_of(run), observer, stage, self.say, game, words).run()
-
+            conduct = functools.partial(self._conduct, laptop.Laptop(home, run))
             document = self._drilled(run, made, keep, textfile, conduct)
         if grafana is not None:
             try:
@@ -133,6 +126,20 @@ class DrillSession:
             except Failure as error:  # the drill is done, and its result counts without it
                 self.say(f"no annotation: {error.message}")
         return document
+
+    async def _conduct(self, faults: laptop.Laptop, observer: Observer) -> None:
+        conductor = Conductor(
+            observer.run,
+            observer.marks,
+            faults,
+            self.say,
+            program=[sys.executable, "-m", "broker_trio"],
+            identity_words=self._target.identity_words,
+            reasons=REASONS,
+        )
+        game = Game(self._what, self.say) if self._human else None
+        async with watched(observer, game):
+            await conductor.run()
 
     # -- on a fleet ------------------------------------------------------------------------------
 
@@ -148,59 +155,13 @@ class DrillSession:
             return self._drilled(run, made, folder.parent, textfile, until_asked)
 
     async def _until_asked(self, most_s: float, signals: Signals, observer: Observer) -> None:
+        game = Game(self._what, self.say) if self._human else None
         with signals() as received:
-            async with observer.watching():
-                async with trio.open_nursery() as nursery:
-                    nursery.start_soon(note_steady, observer)
-                    nursery.start_soon(self._note_whole, observer)
-                    nursery.start_soon(self._note_harm, observer)
-                    nursery.start_soon(self._note_quiet, observer)
-                    if self._human:
-                        nursery.start_soon(self._follow_person, observer)
-                    with trio.move_on_after(most_s) as patience:
-                        await anext(received)
-                    if patience.cancelled_caught:
-                        await end_alone(most_s, observer)
-                    nursery.cancel_scope.cancel()
-
-    async def _note_harm(self, observer: Observer) -> None:
-        """Mark `beyond` when a program is down that the drill does not break."""
-        run, clock, text = observer.run, observer.clock, ""
-        while not text:
-            await trio.sleep(LOOK_S)
-            text = beyond_plan(self._what, run, observer.heard, clock.wall_ms())
-        observer.mark("beyond", text)
-
-    async def _note_whole(self, observer: Observer) -> None:
-        """Mark `whole` when the pair is, or `not_whole`, after each mark that waits for it."""
-        noted = 0
-        while True:
-            await trio.sleep(LOOK_S)
-            waits = [m.at_ms for m in observer.marks() if m.name in {"healed", "awaited"}]
-            if waits and waits[-1] > noted:
-                noted = waits[-1]
-                await observer.note_whole(noted, WHOLE_S)
-
-    async def _note_quiet(self, observer: Observer) -> None:
-        """Mark `quiet` when sends have succeeded for long enough since the healing."""
-        await until(lambda: any(mark.name == "healed" for mark in observer.marks()), LOOK_S)
-        await observer.until_quiet(QUIET_S)
-        observer.mark("quiet")
-
-    async def _follow_person(self, observer: Observer) -> None:
-        """Let a person repair the pair: note the first act, and write a hint each minute.
-
-        Marks `served` when sends succeed again after the fault, `given_up` if they never do.
-        """
-        await until(lambda: any(mark.name == "fault" for mark in observer.marks()), LOOK_S)
-        failed = observer.failed  # the mark precedes the fault, by seconds on a slow controller
-        await until(lambda: observer.failed > failed, LOOK_S)
-        fault, game = observer.mark("game"), Game(self._what, self.say)
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(game.write_hints, observer.folder / "hints.txt")
-            served = await game.played(observer, fault)
-            nursery.cancel_scope.cancel()
-        observer.mark("served" if served else "given_up")
+            async with watched(observer, game):
+                with trio.move_on_after(most_s) as patience:
+                    await anext(received)
+                if patience.cancelled_caught:
+                    await end_alone(most_s, observer)
 
     # -- shared ----------------------------------------------------------------------------------
 
@@ -241,34 +202,6 @@ class DrillSession:
             document = folders.write_report(folder) | {"folder": str(folder)}
             folders.write_metrics(keep, textfile, run.cluster)
         return document
-
-
-async def note_steady(observer: Observer) -> None:
-    """Until the fault, mark `ready` when sends have been steady, and `unsteady` when one fails.
-
-    A playbook needs seconds to arm the reverts, and injects its fault only after a last `ready`.
-    `steady` marks the beginning of each period that is judged.
-    """
-
-    def has_fault() -> bool:
-        return any(mark.name == "fault" for mark in observer.marks())
-
-    def has_failures() -> bool:
-        return observer.failed > failed
-
-    await until(lambda: observer.acknowledged, LOOK_S)
-    seconds = observer.run.steady_s
-    while not has_fault():
-        failed = observer.failed
-        observer.mark("steady")
-        await trio.sleep(seconds)
-        await until(lambda: not observer.is_barred(), LOOK_S)
-        if has_failures() or observer.quiet_s() < STEADY_SHARE * seconds:
-            continue
-        observer.mark("ready")
-        await until(has_failures, LOOK_S)
-        if not has_fault():
-            observer.mark("unsteady", "sends began to fail before the fault")
 
 
 async def end_alone(most_s: float, observer: Observer) -> None:

@@ -3,10 +3,12 @@
 drill's steps + master and slave of the pair + inventory ──▶ steps with hosts and arguments
 """
 
+import base64
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from broker_trio.ops.drill.catalogue import CUT_OFF, find
+from broker_trio.ops.drill.catalogue import BREAKS, CUT_OFF, find
+from broker_trio.ops.drill.conductor.archive import pack_conductor
 
 from .instances import (
     NAMESERVER_UNIT,
@@ -25,11 +27,8 @@ Target = dict[str, Any]
 Run = Mapping[str, Any]
 """The drill's run.json: `pair`, and `master` and `slave` as NAME/ID."""
 
-FAULTS = (
-    "kill", "poweroff", "cut", "isolate", "fill", "slow", "stall", "forget", "key", "restart",
-    "start", "hang",
-)  # fmt: skip
-ORDERS = ("promote", "refused", "switchover", "degrade")
+FAULTS = BREAKS | {"start"}
+"""The steps that fault.sh carries out. The conductor takes the others by itself."""
 
 
 def targets_of(whom: str, run: Run, hostvars: HostVars, groups: Groups) -> list[Target]:
@@ -94,17 +93,6 @@ def arguments_of(fault: str, target: Target, hostvars: HostVars) -> list[str]:
     return [fault, *more.get(fault, [target["unit"]])]
 
 
-def command_of(step: Step, run: Run) -> list[str]:
-    """The arguments of `broker-trio` that carry an order out; none for other steps."""
-    who = run.get(step["whom"], "")
-    return {
-        "promote": ["promote", who, "--one-copy"],
-        "refused": ["promote", who, "--one-copy"],
-        "switchover": ["switchover", run["master"], run["slave"]],
-        "degrade": ["degrade", who],
-    }.get(step["do"], [])
-
-
 def hidden(targets: Sequence[Target], groups: Groups) -> list[Target]:
     """These targets among all hosts of the cluster, where fault.sh does `nothing` to the others."""
     hit = {target["host"]: target for target in targets}
@@ -115,7 +103,7 @@ def hidden(targets: Sequence[Target], groups: Groups) -> list[Target]:
 def drill_steps(
     steps: Sequence[Step], run: Run, hostvars: HostVars, groups: Groups, human: bool = False
 ) -> list[Step]:
-    """Each step with its `kind` (a file of drills/tasks), its targets, and its command.
+    """Each step with its `targets`: the hosts on which fault.sh runs, and its arguments there.
 
     The run's own steps fit its pair's takeover; `steps` count where an older release wrote none.
     With `human`, the play's output does not show which host is hit.
@@ -123,13 +111,18 @@ def drill_steps(
     found = []
     for step in run.get("steps") or steps:
         do = step["do"]
-        kind = "fault" if do in FAULTS else "order" if do in ORDERS else do
-        targets = targets_of(step["whom"], run, hostvars, groups) if kind == "fault" else []
+        targets = targets_of(step["whom"], run, hostvars, groups) if do in FAULTS else []
         targets = [{**each, "words": arguments_of(do, each, hostvars)} for each in targets]
         if human and targets:
             targets = hidden(targets, groups)
-        found.append({**step, "kind": kind, "targets": targets, "command": command_of(step, run)})
+        found.append({**step, "targets": targets})
     return found
+
+
+def drill_conductor(steps: Sequence[Step]) -> str:
+    """The conductor of these steps, as a zip application in base64."""
+    plain = [{key: step[key] for key in ("do", "whom", "seconds")} for step in steps]
+    return base64.b64encode(pack_conductor(plain)).decode()
 
 
 def drill_ledger_host(drill: str, pair: str, hostvars: HostVars, groups: Groups) -> str:

@@ -1,7 +1,5 @@
 """Drills on a pair under automatic takeover: their steps, their demands, and who decided."""
 
-import subprocess
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
@@ -18,7 +16,7 @@ from broker_trio.ops.drill.guards import StateBefore, guards_of, refused_by
 from broker_trio.ops.drill.modes import drill_of, mode_of
 from broker_trio.ops.drill.page import page
 from broker_trio.ops.drill.plot import rows_of
-from broker_trio.ops.drill.records import DrillMark, DrillRun, lines_of, marks_in
+from broker_trio.ops.drill.records import DrillMark, DrillRun
 from broker_trio.ops.drill.report import document, markdown
 from broker_trio.ops.drill.run import preconditions
 from broker_trio.ops.drill.run.pause import paused
@@ -34,7 +32,6 @@ from tests.unit.ops.drills import (
     status_of,
 )
 from tests.unit.ops.ledgers import wall
-from tests.unit.playbooks.playbooks import PLAYBOOKS
 
 ARMED = TakeoverStatus(peer_is_auto=True, goes_on_alone=True)
 TAKEOVER = DrillMark(
@@ -186,15 +183,3 @@ async def test_a_pause_outlasts_the_fault_and_ends_with_an_interrupted_drill() -
                 scope.cancel()
                 await trio.sleep_forever()
     assert asked == [350, 0]
-
-
-@pytest.mark.parametrize(("order", "code", "last"), [(1, 0, "automatic"), (-1, 1, "not_decided")])
-def test_a_playbook_waits_for_an_order_after_the_fault(
-    tmp_path: Path, order: int, code: int, last: str
-) -> None:
-    """One from before the fault does not count."""
-    marks = tmp_path / "marks.jsonl"
-    marks.write_bytes(lines_of([DrillMark(at_ms=1, name="fault"), TAKEOVER][::order]))
-    command = ["sh", str(PLAYBOOKS / "drills/files/await.sh"), str(marks), TWO, "0"]
-    done = subprocess.run(command, capture_output=True, check=False)
-    assert (done.returncode, marks_in(marks.read_bytes())[-1].name) == (code, last)

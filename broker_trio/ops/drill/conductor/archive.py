@@ -1,0 +1,42 @@
+"""Packs the conductor as a zip application, which a playbook copies to the ledger's host.
+
+The hosts may run an older release than the controller. The archive takes the place of their package
+`broker_trio`, and uses only their Python, Trio and msgspec.
+"""
+
+import io
+import json
+import zipfile
+from collections.abc import Mapping, Sequence
+from importlib.resources import files
+from pathlib import PurePosixPath
+from typing import Any, Final
+
+MAIN: Final = "broker_trio.ops.drill.conductor.playbook"
+MODULES: Final = (
+    MAIN,
+    "broker_trio.ops.drill.conductor.sequence",
+    "broker_trio.ops.drill.conductor.marks",
+    "broker_trio.ops.drill.run.polling",
+    "broker_trio.ops.drill.catalogue",
+    "broker_trio.ops.drill.records",
+    "broker_trio.ops.errors",
+    "broker_trio.runtime.ambient",
+)
+"""The main module, and all of ours that it imports."""
+
+
+def pack_conductor(steps: Sequence[Mapping[str, Any]]) -> bytes:
+    """The archive that takes these steps. Its packages are empty, so they import nothing more."""
+    main = f"from {MAIN} import main\n\nmain({json.dumps(steps)!r})\n"
+    sources = {"__main__.py": main.encode()}
+    for module in MODULES:
+        path = PurePosixPath(*module.split(".")).with_suffix(".py")
+        sources[str(path)] = files("broker_trio").joinpath(*path.parts[1:]).read_bytes()
+        for package in path.parents[:-1]:
+            sources[f"{package}/__init__.py"] = b""
+    packed = io.BytesIO()
+    with zipfile.ZipFile(packed, "w") as archive:
+        for name, source in sources.items():
+            archive.writestr(zipfile.ZipInfo(name), source, zipfile.ZIP_DEFLATED)
+    return packed.getvalue()

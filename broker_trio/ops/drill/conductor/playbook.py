@@ -1,0 +1,111 @@
+"""Conducts a drill on the ledger's host, and has the playbook inject and undo its faults.
+
+    conductor ─▶ DIRECTORY/.request ─▶ playbooks/drills/tasks/serve.yml ─▶ fault.sh on the hosts
+              ◀─ DIRECTORY/.reply   ◀─
+
+Only the playbook reaches the other hosts. If its controller dies, no reply comes: the hosts then
+heal by their own timers, and systemd stops this process together with the ledger.
+"""
+
+import sys
+from pathlib import Path
+from typing import Literal, final
+
+import msgspec
+import trio
+
+from broker_trio.ops.drill.catalogue import Step
+from broker_trio.ops.drill.conductor.marks import MarkFile
+from broker_trio.ops.drill.conductor.sequence import Conductor
+from broker_trio.ops.drill.records import DrillRun
+from broker_trio.ops.drill.run.polling import until
+from broker_trio.ops.errors import Failure
+
+PlaybookAction = Literal["arm", "inject", "heal", "disarm", "end"]
+"""All but the last one name a file in playbooks/drills/tasks."""
+
+
+class PlaybookRequest(msgspec.Struct, frozen=True):
+    """`step` is the index of the step to inject. `output` has the lines since the last request."""
+
+    do: PlaybookAction
+    step: int
+    output: list[str]
+
+
+class PlaybookReply(msgspec.Struct, frozen=True):
+    """`error` is empty after a success. `hit_ms` is the time of a fault on the host that it hit."""
+
+    error: str = ""
+    hit_ms: int = 0
+
+
+@final
+class PlaybookFaults:
+    """Implements `FaultInjector` by requests to the playbook, one at a time."""
+
+    def __init__(self, folder: Path, run: DrillRun) -> None:
+        self._folder = folder
+        self._steps = run.steps
+        self._output: list[str] = []
+
+    def say(self, line: str) -> None:
+        """Have the playbook print a line when it gets the next request."""
+        self._output.append(line)
+
+    async def arm(self, seconds: float) -> None:
+        await self._request("arm")  # the playbook has read the seconds from run.json
+
+    async def inject(self, step: Step) -> int | None:
+        reply = await self._request("inject", self._steps.index(step))
+        return reply.hit_ms or None
+
+    async def keep_down(self) -> None:
+        """Nothing is to do: fault.sh has told systemd not to restart what it killed."""
+
+    async def heal(self) -> None:
+        await self._request("heal")
+
+    async def disarm(self) -> None:
+        await self._request("disarm")
+
+    def end(self) -> None:
+        """Tell the playbook that no more requests come."""
+        self._write("end")
+
+    async def _request(self, action: PlaybookAction, step: int = 0) -> PlaybookReply:
+        """Raises `Failure` if a task of the playbook failed."""
+        self._write(action, step)
+        path = self._folder / ".reply"
+        await until(path.exists)
+        reply = msgspec.json.decode(path.read_bytes(), type=PlaybookReply, strict=False)
+        path.unlink()
+        if reply.error:
+            raise Failure(reply.error)
+        return reply
+
+    def _write(self, action: PlaybookAction, step: int = 0) -> None:
+        unfinished = self._folder / ".request.new"
+        unfinished.write_bytes(msgspec.json.encode(PlaybookRequest(action, step, self._output)))
+        unfinished.replace(self._folder / ".request")
+        self._output = []
+
+
+async def conduct(folder: Path, run: DrillRun, program: str) -> None:
+    faults = PlaybookFaults(folder, run)
+    try:
+        await Conductor(run, MarkFile(folder), faults, faults.say, program=[program]).run()
+    except Failure as error:
+        faults.say(f"{error.message}; try broker_trio.cluster.drills.heal")
+    faults.end()
+
+
+def main(steps_json: str) -> None:
+    """The process's arguments are the drill's directory, and the path of `broker-trio`.
+
+    The steps are packed into the archive, so that `ps` does not reveal them to a drilled operator.
+    """
+    folder = Path(sys.argv[1])
+    run = msgspec.json.decode((folder / "run.json").read_bytes(), type=DrillRun)
+    steps = msgspec.json.decode(steps_json, type=tuple[Step, ...])
+    trio.run(conduct, folder, msgspec.structs.replace(run, steps=steps), sys.argv[2])

@@ -1,0 +1,305 @@
+"""Conducts a drill: steady state, armed revert, steps, healing.
+
+    steady? ─▶ arm the revert ─▶ T0 steps … heal ─▶ healthy? ─▶ quiet ─▶ disarm
+       │ no: nothing is broken        │ any error: heal all the same, aborted
+       ▼                              ▼
+   inconclusive                   inconclusive or fail
+
+Whatever happens in between, even Ctrl-C, healing is tried, shielded, before the drill ends.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final, NamedTuple, Protocol, final
+
+import trio
+
+from broker_trio.ops.drill.catalogue import BREAKS, RECOVERY_S, Step
+from broker_trio.ops.drill.conductor.marks import MarkFile
+from broker_trio.ops.drill.records import AUTOMATIC, DrillMark, DrillRun, whom
+from broker_trio.ops.drill.run.polling import until
+from broker_trio.ops.errors import Failure
+from broker_trio.runtime.ambient import wall_ms
+
+STEADY_TRIES: Final = 3  # periods of `steady_s` that may pass, beside `TRY_S`
+TRY_S: Final = 60.0  # of repeating a command, or of waiting for the pair's own action
+RETRY_PAUSE_S: Final = 0.3
+WHOLE_S: Final = 180.0  # after which the watchers mark `not_whole`
+WATCHERS_LATE_S: Final = 20.0  # a mark that is this much overdue will not come
+QUIET_MAX_S: Final = 40.0
+REFUSED: Final = 3  # the exit code of a command that a safety check refused
+
+
+class FaultInjector(Protocol):
+    """One way to break a cluster. Each method may raise `Failure`."""
+
+    async def arm(self, seconds: float) -> None:
+        """Arrange that all faults are undone after so long, even if this process dies."""
+        ...
+
+    async def inject(self, step: Step) -> int | None:
+        """Break or start the step's targets. Returns the time on their host, if that is another."""
+        ...
+
+    async def keep_down(self) -> None:
+        """Keep killed servers from coming back, until cancelled."""
+        ...
+
+    async def heal(self) -> None:
+        """Undo all faults."""
+        ...
+
+    async def disarm(self) -> None:
+        """Cancel what `arm` arranged."""
+        ...
+
+
+class CommandResult(NamedTuple):
+    code: int
+    stderr: str
+
+
+@final
+class Conductor:
+    """Conducts one drill.
+
+    `program` is the command line of `broker-trio`, and `identity_words` are its options for an
+    account and TLS. `reasons` has the words for the causes of automatic actions.
+    """
+
+    def __init__(
+        self,
+        run: DrillRun,
+        marks: MarkFile,
+        faults: FaultInjector,
+        say: Callable[[str], None],
+        *,
+        program: Sequence[str],
+        identity_words: Sequence[str] = (),
+        reasons: Mapping[str, str] | None = None,
+    ) -> None:
+        self._run = run
+        self._marks = marks
+        self._faults = faults
+        self._say = say
+        self._program = program
+        self._identity_words = identity_words
+        self._reasons = reasons or {}
+        self._fault_ms: int | None = None
+        self._hit_ms: int | None = None
+        self._is_healed = False
+
+    async def run(self) -> None:
+        """Take all steps, or mark `aborted`.
+
+        Raises `Failure` only if the faults cannot be undone. The revert then stays armed.
+        """
+        try:
+            await self._wait_until_steady()
+            await self._faults.arm(self._run.revert_s)
+            for step in self._run.steps:
+                await self._take(step)
+        except Failure as error:
+            self._marks.add("aborted", error.message)
+            self._say(f"aborted: {error.message}")
+        except BaseException:  # Ctrl-C: heal, then end
+            self._marks.add("aborted", "interrupted")
+            raise
+        finally:
+            with trio.CancelScope(shield=True):  # each wait inside has its own limit
+                await self._clean_up()
+        if self._is_healed:
+            with trio.move_on_after(QUIET_MAX_S):
+                await until(lambda: self._marks.latest("quiet"))
+
+    async def _clean_up(self) -> None:
+        """Heal if the steps did not get that far, and cancel the armed revert."""
+        if self._fault_ms is not None and not self._is_healed:
+            await self._heal()
+            await self._find_out_health()
+        await self._faults.disarm()
+
+    async def _take(self, step: Step) -> None:
+        match step.do:
+            case do if do in BREAKS:
+                await self._break(step)
+            case "start":
+                self._marks.add("started", f"{step.do} {step.whom}")
+                await self._faults.inject(step)
+            case "hold":
+                await self._hold(step.seconds)
+            case "await":
+                await self._wait_for_automatic_action(step)
+            case "promote" if self._run.human:
+                await self._wait_for_operator()
+            case "refused":
+                await self._run_refused_command(step)
+            case "heal":
+                await self._heal()
+            case "whole":
+                await self._require_health()
+            case _:
+                await self._repeat_command(step)
+
+    def _tell(self, text: str) -> None:
+        since_s = 0.0 if self._fault_ms is None else (wall_ms() - self._fault_ms) / 1_000
+        self._say(f"T0{since_s:+6.1f} s  {text}")
+
+    # -- the fault -------------------------------------------------------------------------------
+
+    async def _wait_until_steady(self) -> None:
+        """Raises `Failure`, with nothing broken, if sends do not succeed for long enough."""
+        self._say(f"steady state for {self._run.steady_s:g} s")
+        limit_s = STEADY_TRIES * self._run.steady_s + TRY_S
+        with trio.move_on_after(limit_s):
+            await until(self._is_steady)
+            return
+        raise Failure(f"no steady state within {limit_s:g} s")
+
+    def _is_steady(self) -> bool:
+        return self._marks.latest_name("ready", "unsteady") == "ready"
+
+    async def _break(self, step: Step) -> None:
+        # Arming the reverts on hosts takes seconds.
+        if self._fault_ms is None and not self._is_steady():
+            raise Failure("sends began to fail before the fault, so it was not injected")
+        # The mark comes first, so that a recovery never looks shorter than it was.
+        marked_ms = self._marks.add("fault", f"{step.do} {step.whom}")
+        self._fault_ms = self._fault_ms or marked_ms
+        if not self._run.human:
+            self._tell(f"{step.do} {step.whom}: {', '.join(whom(step, self._run))}")
+        self._hit_ms = await self._faults.inject(step)
+
+    def _mark_hit(self) -> None:
+        """Let a failover be timed from the fault on its host, which is later than the mark.
+
+        Other drills keep the mark: a disk refuses sends before its host has finished filling it.
+        """
+        if self._hit_ms is not None:
+            self._marks.add("hit", by_host_ms=self._hit_ms)
+
+    async def _hold(self, seconds: float) -> None:
+        """Wait. Raises `Failure` when a server is down that the drill does not break."""
+        if self._run.human:  # the fault has lasted for as long as the operator needed
+            return
+        with trio.move_on_after(seconds):
+            await until(lambda: self._marks.latest("beyond"))
+        if beyond := self._marks.latest("beyond"):
+            raise Failure(beyond.text)
+
+    async def _keep_down_until(self, condition: Callable[[], object], limit_s: float) -> None:
+        with trio.move_on_after(limit_s):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._faults.keep_down)
+                await until(condition)
+                nursery.cancel_scope.cancel()
+
+    # -- the failover ----------------------------------------------------------------------------
+
+    async def _wait_for_automatic_action(self, step: Step) -> None:
+        """Raises `Failure` if the replica does not act by itself in time."""
+        (who,) = whom(step, self._run)
+        self._mark_hit()
+        await self._keep_down_until(lambda: self._find_automatic_action(who), TRY_S)
+        action = self._find_automatic_action(who)
+        if action is None:
+            self._marks.add("not_decided")
+            raise Failure(f"{who} took no automatic action within {TRY_S:g} s")
+        self._tell(f"{action.text} by {who}: {self._reasons.get(action.cause, action.cause)}")
+
+    def _find_automatic_action(self, who: str) -> DrillMark | None:
+        """The first one of this replica after the fault."""
+        is_after_fault = False
+        for mark in self._marks.read():
+            if mark.name == "fault":
+                is_after_fault = True
+            elif is_after_fault and mark.name == AUTOMATIC and mark.who == who:
+                return mark
+        return None
+
+    async def _wait_for_operator(self) -> None:
+        """Raises `Failure` unless a person makes sends succeed again in time."""
+        limit_s = RECOVERY_S + WATCHERS_LATE_S
+        await self._keep_down_until(lambda: self._marks.latest("served", "given_up"), limit_s)
+        if self._marks.latest("served") is None:
+            raise Failure("it was not brought back in time")
+
+    async def _repeat_command(self, step: Step) -> None:
+        """Run an operator's command until it succeeds. Raises `Failure` after too long."""
+        words = command_of(step, self._run)
+        text = " ".join(words)
+        done = "promoted" if step.do == "promote" else step.do
+        self._mark_hit()
+        self._marks.add("decided", text)
+        self._tell(f"broker-trio {text}")
+        result = CommandResult(-1, "")
+        with trio.move_on_after(TRY_S):
+            result = await self._run_command(words)
+            while result.code != 0:
+                await trio.sleep(RETRY_PAUSE_S)
+                result = await self._run_command(words)
+        if result.code != 0:
+            self._marks.add(f"not_{done}", result.stderr)
+            raise Failure(f"{text} did not finish within {TRY_S:g} s: {result.stderr}")
+        self._marks.add(done, text)
+        self._tell("done")
+
+    async def _run_refused_command(self, step: Step) -> None:
+        """Run once what a safety check must refuse. Raises `Failure` if none does."""
+        words = command_of(step, self._run)
+        text = " ".join(words)
+        self._mark_hit()
+        self._marks.add("decided", text)
+        result = await self._run_command(words)
+        reply = result.stderr or f"exit code {result.code}"
+        if result.code != REFUSED:
+            self._marks.add("not_refused", reply)
+            raise Failure(f"{text} was not refused: {reply}")
+        self._marks.add("refused", reply)
+        self._tell(f"broker-trio {text}: {reply.splitlines()[0]}")
+
+    async def _run_command(self, words: Sequence[str]) -> CommandResult:
+        command = [*self._program, *words]
+        command += ["-n", ";".join(self._run.nameservers)]
+        command += ["--replica", ";".join(self._run.replicas.values())]
+        command += ["--yes", "--json", "--timeout", "2", *self._identity_words]
+        done = await trio.run_process(
+            command, stdin=b"", capture_stdout=True, capture_stderr=True, check=False
+        )
+        return CommandResult(done.returncode, done.stderr.decode(errors="replace").strip())
+
+    # -- the recovery ----------------------------------------------------------------------------
+
+    async def _heal(self) -> None:
+        self._tell("heal")
+        await self._faults.heal()
+        self._is_healed = True
+        self._marks.add("healed")
+
+    async def _require_health(self) -> None:
+        """Wait until both replicas are in sync. Raises `Failure` with the reason if they aren't."""
+        problem = await self._find_out_health()
+        if problem:
+            self._tell(f"not healthy: {problem}")
+            raise Failure(f"not healthy after {WHOLE_S:g} s: {problem}")
+        self._tell("healthy: both replicas are in sync")
+
+    async def _find_out_health(self) -> str:
+        """Ask the watchers, who wait for the pair. Returns why it is not healthy, or ""."""
+        names = ("awaited", "whole", "not_whole")
+        self._marks.add("awaited")
+        with trio.move_on_after(WHOLE_S + WATCHERS_LATE_S):
+            await until(lambda: self._marks.latest_name(*names) != "awaited")
+        reply = self._marks.latest(*names)
+        if reply is None or reply.name == "awaited":
+            return "the ledger has stopped"
+        return reply.text if reply.name == "not_whole" else ""
+
+
+def command_of(step: Step, run: DrillRun) -> list[str]:
+    """The arguments of `broker-trio` that an operator would type for this step."""
+    (who,) = whom(step, run)
+    if step.do == "switchover":
+        return ["switchover", run.master, run.slave]
+    if step.do == "degrade":
+        return ["degrade", who]
+    return ["promote", who, "--one-copy"]
