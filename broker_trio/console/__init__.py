@@ -1,7 +1,7 @@
 """The web console: `broker-trio console`, a process of its own; see docs/console.md.
 
     browser ─▶ server.py ─▶ front.py ─▶ site.py ─▶ visit.py ─▶ pages/ ─▶ ops/ ─▶ cluster
-               Hypercorn    Host, size,  routes     session,    templates/
+               HTTP, TLS    Host, size,  routes     session,    templates/
                             headers                 connection
 
 It has no account of its own: every request to the cluster is signed with the visitor's account.

@@ -1,8 +1,7 @@
 """Checks each HTTP request before it is routed, and adds the security headers to each response.
 
 It refuses an unknown Host (DNS rebinding), a form from another site, and a large or slow body. It
-also cancels the work on a page whose browser has left, and reads what a reverse proxy says about
-the browser.
+reads what a reverse proxy says about the browser, and hands the request to Starlette by ASGI.
 """
 
 from collections.abc import Iterable
@@ -14,9 +13,10 @@ from urllib.parse import parse_qsl
 import trio
 from starlette.datastructures import Headers, MutableHeaders
 from starlette.responses import PlainTextResponse, Response
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from starlette.types import ASGIApp, Message, Scope
 
-from broker_trio.model.addresses import is_loopback
+from broker_trio.model.addresses import host_of, is_loopback
+from broker_trio.remoting.http.connection import HttpHeaders, HttpRequest, HttpResponse, Respond
 
 FORM_BYTES_MAX: Final = 128 << 10
 FORM_S_MAX: Final = 10.0
@@ -36,8 +36,9 @@ HEADERS: Final = {
 
 @final
 class Front:
-    """ASGI middleware. It puts `form`, and `held` for what lasts until the response is sent, into
-    the request's state.
+    """Runs an ASGI application for the HTTP server.
+
+    It puts `form`, and `held` for what lasts until the response is sent, into the request's state.
     """
 
     def __init__(self, app: ASGIApp, hosts: Iterable[str], forwarded_from: Iterable[str]) -> None:
@@ -45,40 +46,51 @@ class Front:
         self._forwarders = [ip_network(network) for network in forwarded_from]
         self._hosts = {host.strip("[]").lower() for host in hosts} - {"0.0.0.0", "::"}  # noqa: S104
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] != "http":
-            await self._app(scope, receive, send)
-            return
-        form, working = await _read_form(receive), trio.CancelScope()
-        is_answering = False
-        request_headers = Headers(scope=scope)
-        if scope.get("client"):
-            scope["client"] = (self._find_browser(scope["client"][0], request_headers), 0)
+    async def handle(self, request: HttpRequest, respond: Respond) -> None:
+        """Implements `HttpHandler`."""
+        scope = self._scope_of(request)
+        is_forwarded_https = request.header("x-forwarded-proto") == "https"
+        unread = [request.body or b""]
+        start: Message = {}
+        pieces: list[bytes] = []
 
-        async def send_secured(message: Message) -> None:
-            nonlocal is_answering
-            is_answering = True
+        async def receive() -> Message:
+            if not unread:
+                await trio.sleep_forever()  # the server cancels the page when its browser leaves
+            return {"type": "http.request", "body": unread.pop()}
+
+        async def send(message: Message) -> None:
             if message["type"] == "http.response.start":
-                headers = MutableHeaders(scope=message)
-                for name, value in HEADERS.items():
-                    headers.setdefault(name, value)
-                if request_headers.get("x-forwarded-proto") == "https":
-                    _mark_cookie_secure(headers)
-            await send(message)
+                start.update(message)
+                return
+            pieces.append(message.get("body", b""))
+            if not message.get("more_body"):
+                headers = _secure_headers(start["headers"], is_forwarded_https=is_forwarded_https)
+                await respond(HttpResponse(start["status"], headers, pieces))
 
-        async def watch() -> None:
-            """Hypercorn would also wait for ever if nobody took the rest of a refused body."""
-            while (await receive())["type"] != "http.disconnect":
-                pass
-            if not is_answering:
-                working.cancel()
-
-        async with trio.open_nursery() as nursery, AsyncExitStack() as held:
-            nursery.start_soon(watch)
+        form = None
+        if request.body is not None:
+            form = dict(parse_qsl(request.body.decode(errors="replace")))
+        async with AsyncExitStack() as held:
             scope["state"] = {"form": form, "held": held}
-            with working:
-                await (self._refusal(scope, form) or self._app)(scope, receive, send_secured)
-            nursery.cancel_scope.cancel()
+            await (self._refusal(scope, form) or self._app)(scope, receive, send)
+
+    def _scope_of(self, request: HttpRequest) -> Scope:
+        raw_path, _, query = request.target.partition(b"?")
+        headers = list(request.headers)
+        peer = host_of(request.peer.address).strip("[]")
+        return {
+            "type": "http",
+            "asgi": {"version": "3.0", "spec_version": "2.4"},
+            "http_version": "1.1",
+            "method": request.method,
+            "scheme": "https" if request.peer.is_tls else "http",
+            "path": request.path,
+            "raw_path": raw_path,
+            "query_string": query,
+            "headers": headers,
+            "client": (self._find_browser(peer, Headers(raw=headers)), 0),
+        }
 
     def _refusal(self, scope: Scope, form: dict[str, str] | None) -> Response | None:
         headers = Headers(scope=scope)
@@ -140,21 +152,18 @@ def _without_port(authority: str) -> str:
     return name if colon and port.isdecimal() else authority
 
 
+def _secure_headers(own: HttpHeaders, *, is_forwarded_https: bool) -> HttpHeaders:
+    """The headers of a response, with the security headers that it has not set itself."""
+    headers = MutableHeaders(raw=list(own))
+    for name, value in HEADERS.items():
+        headers.setdefault(name, value)
+    if is_forwarded_https:
+        _mark_cookie_secure(headers)
+    return headers.raw
+
+
 def _mark_cookie_secure(headers: MutableHeaders) -> None:
     """TLS ends at the reverse proxy, so the console itself may not know that browsers use it."""
     cookie = headers.get("set-cookie")
     if cookie is not None and "; Secure" not in cookie:
         headers["set-cookie"] = f"{cookie}; Secure"
-
-
-async def _read_form(receive: Receive) -> dict[str, str] | None:
-    """The fields of the request's body; None if that is too large, too slow or incomplete."""
-    body = bytearray()
-    with trio.move_on_after(FORM_S_MAX):
-        while (message := await receive())["type"] == "http.request":
-            body += message.get("body", b"")
-            if len(body) > FORM_BYTES_MAX:
-                break
-            if not message.get("more_body"):
-                return dict(parse_qsl(body.decode(errors="replace")))
-    return None

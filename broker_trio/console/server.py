@@ -1,16 +1,14 @@
-"""Runs the console: listens, serves HTTP or HTTPS with Hypercorn, and follows the TLS files."""
+"""Runs the console: listens, serves HTTP or HTTPS, and follows the TLS files."""
 
 import os
 import socket
-from ssl import SSLContext
-from typing import Any, Final, final
+from typing import Final, final
 
 import structlog
 import trio
-from hypercorn.config import Config
-from hypercorn.trio import serve
 
 from broker_trio.console.config import ConsoleConfig, check
+from broker_trio.console.front import FORM_BYTES_MAX, FORM_S_MAX
 from broker_trio.console.site import application
 from broker_trio.console.visit import Console
 from broker_trio.model.addresses import host_of
@@ -18,16 +16,25 @@ from broker_trio.model.errors import ConfigError
 from broker_trio.model.parse.addresses import split_address
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import Connect
+from broker_trio.remoting.http.connection import HttpLimits
+from broker_trio.remoting.http.listener import HttpServer
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.host import release_memory
-from broker_trio.runtime.network import RealNetwork, resolve
-from broker_trio.runtime.tls.openssl import browser_context
+from broker_trio.runtime.network import BACKLOG, RealNetwork, TcpListener, resolve
+from broker_trio.runtime.tls.openssl import OpenSslSession, browser_context
+from broker_trio.runtime.tls.stream import HandshakeTurns, TlsStream
 
-HEADER_BYTES_MAX: Final = 64 << 10  # the URL of a search has the offsets of all its queues
+LIMITS: Final = HttpLimits(
+    connections_max=4_096,
+    idle_s=5.0,
+    head_bytes_max=64 << 10,  # the URL of a search has the offsets of all its queues
+    head_s=5.0,
+    body_bytes_max=FORM_BYTES_MAX,
+    body_s=FORM_S_MAX,
+)
 UNREAD_MS_MAX: Final = 30_000
 TIDY_S: Final = 10.0
-AGAIN_S: Final = 0.1
 
 log = structlog.get_logger("console")
 
@@ -63,13 +70,16 @@ class ConsoleApp:
     ) -> None:
         """Serve until `stopping` is set. Raises `OSError` if the address is taken."""
         with self._listener or _listen(self._config.listen) as listener:
-            if hasattr(socket, "TCP_USER_TIMEOUT"):  # Hypercorn waits for ever for a stalled client
+            if hasattr(
+                socket, "TCP_USER_TIMEOUT"
+            ):  # a stalled browser must not hold a turn for long
                 listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNREAD_MS_MAX)
+            listener.listen(BACKLOG)
             port = listener.getsockname()[1]
             self.address = self.http_address = f"{host_of(self._config.listen)}:{port}"
             async with trio.open_nursery() as nursery:
                 console = Console(self._config, self._connect, nursery, port)
-                nursery.start_soon(self._serve, application(console), listener)
+                nursery.start_soon(self._serve, console, listener)
                 nursery.start_soon(self.tls.watch, RealClock())
                 nursery.start_soon(self._tidy, console)
                 log.info("console.started", url=self.url)
@@ -79,16 +89,23 @@ class ConsoleApp:
                 await stopping.wait()
                 nursery.cancel_scope.cancel()
 
-    async def _serve(self, app: Any, listener: socket.socket) -> None:
-        """Hypercorn stops at an error in any one connection, so it is started again."""
-        while True:
-            config = _HypercornConfig(self._context)
-            config.bind = [f"fd://{os.dup(listener.fileno())}"]
-            try:
-                await serve(app, config, mode="asgi")
-            except* Exception as errors:  # noqa: BLE001 -- no client may end the process
-                log.warning("console.connection_failed", problem=repr(errors))
-            await trio.sleep(AGAIN_S)
+    async def _serve(self, console: Console, listener: socket.socket) -> None:
+        is_https = self._context is not None
+        accept_tls = self._accept_tls if is_https else None
+        server = HttpServer(application(console).handle, LIMITS, accept_tls, tls_only=is_https)
+        await server.serve([TcpListener(trio.socket.from_stdlib_socket(listener))])
+
+    async def _accept_tls(
+        self, plain: trio.abc.Stream, first: bytes, turns: HandshakeTurns
+    ) -> TlsStream:
+        """Implements `AcceptTls`. Unlike the cluster's clients, browsers show no certificate."""
+        assert self._context is not None
+        stream = TlsStream(plain, OpenSslSession(self._context, is_server=True))
+        try:
+            await stream.handshake(first, turns)
+        except OSError as error:
+            raise trio.BrokenResourceError(str(error)) from error
+        return stream
 
     async def _tidy(self, console: Console) -> None:
         while True:
@@ -105,26 +122,6 @@ class ConsoleApp:
         if self.tls.is_current:
             self._context.load_cert_chain(self._config.tls.certificate_file)
             self._known = self.tls.known()
-
-
-@final
-class _HypercornConfig(Config):
-    """Hypercorn's settings, with a TLS context whose certificate can be replaced."""
-
-    graceful_timeout = 0.0
-    h11_max_incomplete_size = HEADER_BYTES_MAX
-    include_server_header = False
-    loglevel = "WARNING"
-
-    def __init__(self, context: SSLContext | None) -> None:
-        self._context, self.ssl_handshake_timeout = context, 10.0
-
-    @property
-    def ssl_enabled(self) -> bool:
-        return self._context is not None
-
-    def create_ssl_context(self) -> SSLContext | None:
-        return self._context
 
 
 def _listen(address: str) -> socket.socket:

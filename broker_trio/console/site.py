@@ -90,7 +90,7 @@ log = structlog.get_logger("console")
 
 
 def application(console: Console) -> Front:
-    """The ASGI application."""
+    """All routes, behind the checks of each request."""
     fixed = {
         "/livez": PlainTextResponse("alive\n"),
         "/readyz": JSONResponse({"ready": True, "reasons": [], "progress": {}}),

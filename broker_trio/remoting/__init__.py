@@ -2,5 +2,5 @@
 
 `RemotingServer` accepts them, `Connection` reads requests and sends answers, and `Dispatcher` finds
 the handler of each request. `RemotingClient` opens connections and sends requests; bridge.py lets
-it use a program's `Network`. wire/ has the format of the frames.
+it use a program's `Network`. wire/ has the format of the frames. http/ serves HTTP.
 """

@@ -1,30 +1,34 @@
 """Serves /livez, /readyz and /metrics of a worker, one request a connection.
 
-It runs on the worker's own event loop, so a blocked loop fails /livez. The brokers' HTTP server
-would bring Trio and a web framework into every worker.
+It runs on the worker's own event loop, so a blocked loop fails /livez.
 """
 
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, final
 
 import anyio
 from anyio.abc import SocketAttribute, SocketStream
-from anyio.streams.buffered import BufferedByteReceiveStream
 
 from broker_trio.model.errors import ConfigError
+from broker_trio.remoting.http.connection import (
+    HttpConnection,
+    HttpLimits,
+    HttpPeer,
+    HttpRequest,
+    Respond,
+    response_of,
+)
 from broker_trio.worker.app import LOG
 from broker_trio.worker.stats import WorkerReport, metrics_of
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
-CONNECTIONS_MAX: Final = 64
-HEAD_BYTES_MAX: Final = 16_384
 REQUEST_S: Final = 5.0
-TEXT: Final = "text/plain; version=0.0.4; charset=utf-8"
-BROKEN: Final = (anyio.BrokenResourceError, anyio.IncompleteRead, anyio.DelimiterNotFound)
+LIMITS: Final = HttpLimits(connections_max=64, keeps_alive=False)
+TEXT: Final = {"content-type": "text/plain; version=0.0.4; charset=utf-8"}
 
 
 @final
@@ -58,37 +62,32 @@ class WorkerProbes:
     async def _serve(self, stream: SocketStream) -> None:
         self._connections += 1
         try:
-            with suppress(*BROKEN), anyio.move_on_after(REQUEST_S):
-                if self._connections <= CONNECTIONS_MAX:
-                    reader = BufferedByteReceiveStream(stream)
-                    head = await reader.receive_until(b"\r\n\r\n", HEAD_BYTES_MAX)
-                    await stream.send(self._response(head))
+            if self._connections <= LIMITS.connections_max:
+                peer = HttpPeer("unknown")  # no page depends on it
+                with anyio.move_on_after(REQUEST_S):
+                    await HttpConnection(stream, peer, self._handle, LIMITS).serve()
         finally:
             self._connections -= 1
             await anyio.aclose_forcefully(stream)
 
-    def _response(self, head: bytes) -> bytes:
-        method, _, rest = head.partition(b" ")
+    async def _handle(self, request: HttpRequest, respond: Respond) -> None:
         status, body = HTTPStatus.METHOD_NOT_ALLOWED, b"only GET and HEAD\n"
-        if method in {b"GET", b"HEAD"}:
+        if request.method in {"GET", "HEAD"}:
             try:
-                status, body = self._page(rest.partition(b" ")[0].partition(b"?")[0])
+                status, body = self._page(request.path)
             except Exception:  # noqa: BLE001 -- an application's collector must not end the worker
                 LOG.exception("cannot collect the metrics")
                 status, body = HTTPStatus.INTERNAL_SERVER_ERROR, b"see the worker's log\n"
-        return (
-            f"HTTP/1.1 {status.value} {status.phrase}\r\nContent-Type: {TEXT}\r\n"
-            f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n"
-        ).encode() + (b"" if method == b"HEAD" else body)
+        await respond(response_of(status, [body], TEXT))
 
-    def _page(self, path: bytes) -> tuple[HTTPStatus, bytes]:
-        if path == b"/livez":
+    def _page(self, path: str) -> tuple[HTTPStatus, bytes]:
+        if path == "/livez":
             return HTTPStatus.OK, b"ok\n"
-        if path == b"/readyz":
+        if path == "/readyz":
             problems = self._report().problems
             status = HTTPStatus.SERVICE_UNAVAILABLE if problems else HTTPStatus.OK
             return status, "".join(f"{line}\n" for line in problems or ["ready"]).encode()
-        if path == b"/metrics":
+        if path == "/metrics":
             from prometheus_client import generate_latest  # noqa: PLC0415
 
             return HTTPStatus.OK, generate_latest(self)

@@ -94,7 +94,7 @@ def console(path: Path | None, *, check_only: bool, inherited: int | None, **giv
     release_large_blocks_at_once()
     role = Alone(lambda: app) if inherited is None else AsChild(lambda: app)
 
-    async def main() -> int:  # not `run_role`: Hypercorn's cycles need Python's own collector
+    async def main() -> int:  # not `run_role`: the pages' cycles need Python's own collector
         return await supervise("console", role, grace_s=GRACE_S, notifier=Notifier(os.environ))
 
     sys.exit(trio.run(main))

@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 import trio
 from msgspec.structs import replace
-from structlog.testing import capture_logs
 
 from broker_trio.console import front, sessions, site
 from broker_trio.console.config import ConsoleAuth, ConsoleConfig, check
@@ -266,11 +265,9 @@ async def test_large_form_is_refused(web):
     assert answer.startswith(b"HTTP/1.1 413")
 
 
-async def test_console_survives_a_request_that_stops_hypercorn(web):
+async def test_console_survives_a_malformed_upgrade(web):
     upgrade = b"GET / HTTP/1.1\r\nhost: localhost\r\nupgrade: h2c\r\nhttp2-settings: A\r\n\r\n"
-    with capture_logs() as logs:
-        await trio.to_thread.run_sync(exchange, web.address, upgrade)
-        with trio.fail_after(60):
-            while not any(line["event"] == "console.connection_failed" for line in logs):  # noqa: ASYNC110
-                await trio.sleep(0.01)
+    assert (await trio.to_thread.run_sync(exchange, web.address, upgrade)).startswith(
+        b"HTTP/1.1 200"
+    )
     assert (await web.get("/livez")).status == 200

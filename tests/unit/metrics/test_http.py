@@ -8,7 +8,7 @@ import trio
 
 from broker_trio.metrics.collector import Identity, MetricsCollector
 from broker_trio.metrics.exposition import Exposition
-from broker_trio.metrics.http import Observed, OneByOne, Readiness, serve
+from broker_trio.metrics.http import Observed, Readiness, serve
 
 
 def observed(readiness: Callable[[], Readiness]) -> Observed:
@@ -70,15 +70,6 @@ async def test_listener_answers_on_a_free_port_and_stops_when_cancelled() -> Non
         nursery.cancel_scope.cancel()
     with pytest.raises(OSError, match="all attempts to connect"):
         await get(address, "/livez")
-
-
-async def test_a_page_leaves_in_its_pieces() -> None:
-    """All of them in their order; a reader that goes in the middle leaves nothing to clean up."""
-    pieces = [b"a", b"bc", b"d"]
-    assert [piece async for piece in OneByOne(pieces)] == pieces
-    async for piece in OneByOne(pieces):
-        assert piece == b"a"
-        break
 
 
 @pytest.mark.slow

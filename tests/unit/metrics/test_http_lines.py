@@ -7,11 +7,12 @@ from contextlib import asynccontextmanager
 import h11
 import pytest
 import trio
+from structlog.testing import capture_logs
 from trio.testing import MockClock
 
 from broker_trio.metrics import http
 from broker_trio.metrics.http import Observed, Readiness
-from broker_trio.metrics.http_line import HttpLimits
+from broker_trio.remoting.http.connection import HttpLimits
 from broker_trio.runtime.seams import Network
 from broker_trio.sim.network import SimNetwork
 
@@ -180,7 +181,7 @@ async def test_listener_survives_arbitrary_client_input(autojump_clock: MockCloc
 async def test_client_that_leaves_as_the_answer_begins_does_not_end_the_server(
     autojump_clock: MockClock,
 ) -> None:
-    """A scrape that times out on a busy broker. Hypercorn then tries to send a second answer."""
+    """A scrape that times out on a busy broker."""
     async with serving() as (network, _):
         for steps in list(range(40)) * 5:  # five tries each, as Trio shuffles its tasks
             stream = await network.host("prometheus").connect(DOOR)
@@ -190,3 +191,68 @@ async def test_client_that_leaves_as_the_answer_begins_does_not_end_the_server(
             await stream.aclose()
             await trio.sleep(1)
         assert await Scraper(network.host("prometheus")).scrape() == len(PAGE)
+
+
+async def exchange(network: SimNetwork, sent: bytes) -> bytes:
+    """All that comes until the server closes the connection."""
+    async with await network.host("user").connect(DOOR) as stream:
+        await stream.send_all(sent)
+        return b"".join([part async for part in stream])
+
+
+@pytest.mark.parametrize(
+    ("sent", "status", "part"),
+    [
+        (b"GET /livez HTTP/1.0\r\n\r\n", 200, b"\r\n\r\nalive\n"),
+        (b"GET /%6civez?a=b HTTP/1.0\r\n\r\n", 200, b"alive"),
+        (b"GET /metrics/ HTTP/1.0\r\n\r\n", 307, b"location: /metrics\r\n"),
+        (b"GET //example.com/ HTTP/1.0\r\n\r\n", 404, b"Not Found"),
+        (b"PUT /livez HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\nab", 405, b"allow: GET"),
+        (b"GET /livez HTTP/1.1\r\n\r\n", 400, b"connection: close"),
+        (b"GET /" + b"a" * 40_000, 431, b"connection: close"),
+    ],
+    ids=range(7),
+)
+async def test_unusual_requests_get_their_status(sent, status, part, autojump_clock) -> None:
+    async with serving() as (network, _), await network.host("user").connect(DOOR) as stream:
+        await stream.send_all(sent)
+        await trio.sleep(1)
+        response = await stream.receive_some()
+    assert int(response.split()[1]) == status
+    assert part.lower() in response.lower()
+
+
+async def test_pipelined_requests_are_served_in_order_and_head_has_no_body(autojump_clock) -> None:
+    rest = b" HTTP/1.1\r\nHost: x\r\n\r\n"
+    async with serving(SHORT) as (network, _):
+        response = await exchange(network, b"HEAD /metrics" + rest + b"GET /livez" + rest)
+    first, second, body = response.split(b"\r\n\r\n")
+    assert b"content-length: %d" % len(PAGE) in first
+    assert (second[:12], body) == (b"HTTP/1.1 200", b"alive\n")
+
+
+async def test_a_failing_page_is_a_500_and_is_logged(autojump_clock, monkeypatch) -> None:
+    monkeypatch.setattr(Page, "pieces", None)
+    with capture_logs() as logs:
+        async with serving() as (network, _):
+            response = await exchange(network, b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n")
+    assert response.startswith(b"HTTP/1.1 500")
+    assert [line["event"] for line in logs] == ["http.connection_failed"]
+
+
+async def test_work_on_a_page_ends_when_its_client_leaves(autojump_clock, monkeypatch) -> None:
+    ended = trio.Event()
+
+    async def work_for_ever(_page):
+        try:
+            await trio.sleep_forever()
+        finally:
+            ended.set()
+
+    monkeypatch.setattr(Page, "pieces", work_for_ever)
+    async with serving() as (network, _):
+        async with await network.host("user").connect(DOOR) as stream:
+            await stream.send_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n")
+            await trio.sleep(1)
+        with trio.fail_after(1):
+            await ended.wait()
