@@ -7,7 +7,6 @@ A worker that ends is started again. Its counters stay in the sums, or they woul
 """
 
 import os
-import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -22,6 +21,7 @@ from broker_trio.metrics.collector import Sample, sample
 from broker_trio.metrics.families import MetricKind
 from broker_trio.proxy.app import ProxyApp
 from broker_trio.proxy.stats import summed
+from broker_trio.runtime.children import start_server
 
 REPORT_S: Final = 0.5
 SILENT_S: Final = 10.0
@@ -87,35 +87,24 @@ class ProxyWorkers:
                 log.error("proxy.worker_restarted", worker=number, exit_code=exit_code)
 
     async def _run_once(self, number: int, stopping: trio.Event) -> int:
-        process = await trio.lowlevel.open_process(
-            self._command,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            env=self._environ,
-            pass_fds=[self._descriptor],
-            start_new_session=True,  # Ctrl-C reaches only the first
-        )
-        stdin, stdout = process.stdin, process.stdout
-        assert stdin is not None
-        assert stdout is not None
+        child = await start_server(self._command, self._environ, pass_fds=[self._descriptor])
 
-        async def stop() -> None:
+        def note_report(line: bytes) -> None:
+            report = msgspec.json.decode(line, type=ProxyReport)
+            self._reports[number] = (trio.current_time(), report)
+
+        async def stop_when_asked() -> None:
             await stopping.wait()
-            await stdin.aclose()
+            child.close_stdin()
 
         try:
-            async with stdin, stdout, trio.open_nursery() as nursery:
-                nursery.start_soon(stop)
-                rest = b""
-                async for data in stdout:
-                    *lines, rest = (rest + data).split(b"\n")
-                    if lines:
-                        report = msgspec.json.decode(lines[-1], type=ProxyReport)
-                        self._reports[number] = (trio.current_time(), report)
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(stop_when_asked)
+                exit_code = await child.follow(note_report)
                 nursery.cancel_scope.cancel()
-            return await process.wait()
         finally:
-            process.kill()
+            await child.kill()
+        return exit_code
 
 
 async def report_to_first(app: ProxyApp, stopping: trio.Event) -> None:

@@ -26,7 +26,7 @@ from broker_trio.worker.stats import WorkerReport
 
 REPORT_FD: Final = "BROKER_TRIO_WORKER_REPORT_FD"
 """The variable by which a supervisor gives its child a pipe for lines of `WorkerReport`."""
-START_FAILED: Final = b"\0"
+START_FAILED: Final = b"\0\n"
 """What a child writes to that pipe if its lifespan or joining a group raised. No JSON has it."""
 REPORT_S: Final = 1.0
 EXIT_S: Final = 15.0  # after the drain: to commit, to end the lifespan, and to exit

@@ -6,18 +6,16 @@ import, lifespan or joining fails ends all of them, since the next one would fai
 with --reload the supervisor waits for a change instead.
 """
 
-import os
 import sys
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, final
 
 import anyio
 import msgspec
-from anyio.abc import Process
 
+from broker_trio.runtime.children import ChildProcess, start_application
 from broker_trio.worker.app import LOG
 from broker_trio.worker.probes import WorkerProbes
 from broker_trio.worker.process import REPORT_FD, START_FAILED, StopSignals
@@ -29,7 +27,7 @@ SILENT_S: Final = 10.0  # without a report: the child's event loop is blocked
 
 @dataclass(slots=True)
 class _WorkerChild:
-    process: Process
+    process: ChildProcess
     report: WorkerReport = field(default_factory=lambda: WorkerReport(["starting"]))
     reported_at: float | None = None
     start_failed: bool = False
@@ -38,9 +36,12 @@ class _WorkerChild:
     def has_started(self) -> bool:
         return self.reported_at is not None and not self.start_failed
 
-    def terminate(self) -> None:
-        with suppress(ProcessLookupError):
-            self.process.terminate()
+    def read_report(self, line: bytes) -> None:
+        if line.endswith(START_FAILED.rstrip(b"\n")):
+            self.start_failed = True
+            return
+        self.report = msgspec.json.decode(line, type=WorkerReport)
+        self.reported_at = anyio.current_time()
 
 
 @final
@@ -85,7 +86,7 @@ class WorkerSupervisor:
                     await _first_of(signals, self._changed)
                     self._stopping = True
                     for child in self._children.values():
-                        child.terminate()
+                        child.process.terminate()
             watching.cancel_scope.cancel()
 
     async def _watch_files(self) -> None:
@@ -115,26 +116,12 @@ class WorkerSupervisor:
             await anyio.sleep(RESTART_S)
 
     async def _run_child(self) -> _WorkerChild:
-        reading, writing = os.pipe()
-        try:
-            process = await anyio.open_process(
-                self._command,
-                stdin=None,
-                stdout=None,
-                stderr=None,
-                env={**os.environ, REPORT_FD: str(writing)},
-                pass_fds=[writing],
-            )
-        finally:
-            os.close(writing)
-        child = self._children[process.pid] = _WorkerChild(process)
+        process = await start_application(self._command, REPORT_FD)
+        child = _WorkerChild(process)
+        self._children[process.pid] = child
         if self._stopping:
-            child.terminate()
-        async with anyio.create_task_group() as tasks:
-            tasks.start_soon(_read_reports, child, reading)
-            await process.wait()
-            tasks.cancel_scope.deadline = anyio.current_time() + 0.2  # a fork may hold the pipe
-        os.close(reading)
+            process.terminate()
+        await process.follow(child.read_report)
         del self._children[process.pid]
         last = [msgspec.structs.replace(one, in_flight=0) for one in child.report.stats]
         self._ended = summed([*self._ended, *last])
@@ -149,17 +136,3 @@ async def _first_of(*events: StopSignals | anyio.Event) -> None:
     async with anyio.create_task_group() as tasks:
         for event in events:
             tasks.start_soon(wait, event)
-
-
-async def _read_reports(child: _WorkerChild, fd: int) -> None:
-    rest = b""
-    while True:
-        await anyio.wait_readable(fd)
-        data = os.read(fd, 1 << 16)
-        if not data:
-            return
-        child.start_failed |= START_FAILED in data
-        *lines, rest = (rest + data).split(b"\n")
-        for line in lines:
-            child.report = msgspec.json.decode(line, type=WorkerReport)
-            child.reported_at = anyio.current_time()

@@ -1,14 +1,8 @@
 """Starts, watches, restarts and stops the child processes of `up`.
 
-A child runs `broker-trio <kind> --config … --child`. Three pipes lead to it:
-
-    stdout ─▶ one JSON line when it is ready, nothing else
-    stderr ─▶ its log file; its last lines are shown when the child dies
-    stdin  ─▶ held open and never written: when `up` dies, for whatever reason, the child reads the
-              end of file and stops as if asked to. No child outlives its `up`.
-
-A child has a session of its own, so that Ctrl-C at the terminal reaches `up` alone, which then
-stops brokers before nameservers.
+A child runs `broker-trio <kind> --config … --child`. It prints one JSON line when it is ready.
+Its stderr is its log file, whose last lines are shown when it dies. `up` stops brokers before
+nameservers.
 
 A nameserver or a replica of a pair that dies is started again after a while, as systemd would do it
 (at once after SIGTERM): meanwhile the other replica can be made the master. `up` ends when any
@@ -18,10 +12,8 @@ other child dies, when one dies before it was ready, and when a disk fails.
 import os
 import re
 import secrets
-import subprocess
 import sys
 from collections.abc import Callable
-from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, final
@@ -30,12 +22,11 @@ import msgspec
 import trio
 
 from broker_trio.cli.up.plan import Process, UpPlan, environment_of, toml_of
+from broker_trio.runtime.children import ChildProcess, start_server, stop_all
 
 STOP_GRACE_S: Final = 20.0  # more than the children's own grace, then they are killed
 TAIL_LINES: Final = 20
 TAIL_BYTES: Final = 16 << 10
-READY_BYTES_MAX: Final = 4 << 10
-CAPTURE: Final = subprocess.PIPE
 DISK_FAILED: Final = 74
 RESTARTED_S: Final = 0.5
 KEY_BYTES: Final = 32
@@ -58,7 +49,7 @@ class Child:
     """One running process. `ready` is set when its ready line has arrived."""
 
     plan: Process
-    process: trio.Process
+    process: ChildProcess
     ready: trio.Event = field(default_factory=trio.Event)
     ended: trio.Event = field(default_factory=trio.Event)
     log_start: int = 0  # earlier runs wrote the log up to this offset
@@ -90,6 +81,11 @@ class Child:
         except OSError:
             return 0
         return int(pages) * os.sysconf("SC_PAGE_SIZE")
+
+    def read_ready_line(self, line: bytes) -> None:
+        if not self.ready.is_set():
+            self.reported = msgspec.json.decode(line, type=Ready)
+            self.ready.set()
 
     def log_tail(self) -> list[str]:
         """The last lines that it logged."""
@@ -137,7 +133,6 @@ class Fleet:
         self._restart_after_s = restart_after_s
         self._new = not any((process.store / PAIR_FILE).exists() for process in plan.brokers)
         self._stopping = False
-        self._stack = ExitStack()
 
     async def start(self, nursery: trio.Nursery) -> None:
         """Start nameservers, wait until they are ready, then brokers; returns when all are ready.
@@ -163,17 +158,11 @@ class Fleet:
         process.config.write_text(
             toml_of(process, self.plan.nameservers, new=self._new, secure=self.plan.secure)
         )
-        log = self._stack.enter_context(process.log.open("ab"))
-        log_start = log.tell()
         command = [sys.executable, "-m", "broker_trio", process.kind]
-        running = await trio.lowlevel.open_process(
-            [*command, "--config", str(process.config), "--child"],
-            stdin=CAPTURE,
-            stdout=CAPTURE,
-            stderr=log,
-            env=environment_of(process, self._environ),
-            start_new_session=True,
-        )
+        command += ["--config", str(process.config), "--child"]
+        with process.log.open("ab") as log:
+            log_start = log.tell()
+            running = await start_server(command, environment_of(process, self._environ), log=log)
         child = Child(process, running, log_start=log_start)
         self.children.append(child)
         nursery.start_soon(self._watch, child, nursery)
@@ -181,11 +170,8 @@ class Fleet:
 
     async def _watch(self, child: Child, nursery: trio.Nursery) -> None:
         """Read its ready line, wait for its end, and restart it where that is allowed."""
-        async with trio.open_nursery() as listening:
-            listening.start_soon(self._listen, child)
-            await child.process.wait()
-            child.ended.set()
-            listening.cancel_scope.cancel()
+        await child.process.follow(child.read_ready_line)
+        child.ended.set()
         if self._stopping:
             return
         again = self._comes_again(child)
@@ -214,32 +200,14 @@ class Fleet:
         if not child.ended.is_set():
             self._restarted(child)
 
-    async def _listen(self, child: Child) -> None:
-        assert child.process.stdout is not None
-        data = bytearray()
-        async for chunk in child.process.stdout:
-            data += chunk
-            if b"\n" in data and not child.ready.is_set():
-                child.reported = msgspec.json.decode(data.partition(b"\n")[0], type=Ready)
-                child.ready.set()
-            del data[:-READY_BYTES_MAX]
-
     async def stop(self) -> bool:
         """Stop brokers, then nameservers; returns whether all ended by themselves with code 0."""
         self._stopping = True
-        clean = True
+        exit_codes: list[int] = []
         for kind in ("broker", "nameserver"):
-            group = [child for child in self.children if child.plan.kind == kind]
-            for child in group:
-                child.process.terminate()
-            with trio.move_on_after(STOP_GRACE_S):
-                for child in group:
-                    await child.process.wait()
-            for child in group:
-                child.process.kill()
-                clean = await child.process.wait() == 0 and clean
-        self._stack.close()
-        return clean
+            group = [child.process for child in self.children if child.plan.kind == kind]
+            exit_codes += await stop_all(group, STOP_GRACE_S)
+        return not any(exit_codes)
 
 
 def write_key(path: Path) -> None:

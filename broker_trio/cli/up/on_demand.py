@@ -6,7 +6,6 @@ connection, and never stops the cluster.
 
 import json
 import socket
-import subprocess
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable
@@ -18,6 +17,7 @@ import trio
 from broker_trio.cli.up import ports
 from broker_trio.cli.up.plan import SETTING, UpPlan
 from broker_trio.ops.user_folders import user_folder
+from broker_trio.runtime.children import start_server
 
 AGAIN_S: Final = 1.0
 PROXY_SETTING: Final = "BROKER_TRIO_PROXY__"
@@ -69,23 +69,15 @@ class OnDemand(ABC):
         config = self._folder / "config.toml"
         config.write_text(self._toml(listener.getsockname()[1]))
         command = [sys.executable, "-m", "broker_trio", self._kind, "--config", str(config)]
+        command += self._options(listener.fileno())
         with (self._folder / "log").open("ab") as log:
-            process = await trio.lowlevel.open_process(
-                [*command, *self._options(listener.fileno())],
-                stdin=subprocess.PIPE,  # it stops at the end of this, as the other children do
-                stdout=subprocess.DEVNULL,
-                stderr=log,
-                env=self._environ,
-                pass_fds=[listener.fileno()],
-                start_new_session=True,
+            child = await start_server(
+                command, self._environ, log=log, pass_fds=[listener.fileno()]
             )
         try:
-            return await process.wait()
+            return await child.follow(lambda _ready_line: None)
         finally:
-            process.kill()  # it has nothing to save
-            with trio.CancelScope(shield=True):
-                await process.wait()
-                await process.stdin.aclose()  # type: ignore[union-attr]
+            await child.kill()  # it has nothing to save
 
     def _toml(self, port: int) -> str:
         plan, hosts = self._plan, self._plan.hosts

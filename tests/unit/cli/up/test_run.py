@@ -12,6 +12,7 @@ from trio.testing import MockClock
 from broker_trio.cli.up import run as up
 from broker_trio.cli.up.children import Child, Fleet
 from broker_trio.model.errors import ConfigError
+from broker_trio.runtime.children import start_server
 from tests.unit.cli.commands import invoke
 from tests.unit.cli.up.test_plan import plan_of
 
@@ -69,7 +70,9 @@ async def test_children_are_stopped_after_their_watchers_are_cancelled(tmp_path:
     """After an error of ours their watchers are cancelled first: that is no reason to wait."""
     plan = plan_of(tmp_path, single=True)
     fleet = Fleet(plan, {}, lambda *_: None, lambda *_: None, restart_after_s=0)
-    sleeping = await trio.lowlevel.open_process(["sleep", "60"])
+    sleeping = await start_server(["sleep", "60"], os.environ)
+    with trio.move_on_after(0):
+        await sleeping.follow(print)
     fleet.children.append(Child(plan.brokers[0], sleeping))
     with trio.fail_after(10):
         assert not await fleet.stop(), "sleep does not end with 0"
