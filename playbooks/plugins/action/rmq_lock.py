@@ -9,7 +9,7 @@ import shlex
 import time
 
 from ansible.errors import AnsibleError
-from ansible.plugins.action import ActionBase
+from ansible.plugins.action import ActionBase, raw
 
 from ..plugin_utils import run_lock
 
@@ -39,6 +39,15 @@ OPTIONS = {
 
 
 class ActionModule(ActionBase):
+    def __init__(self, task, connection, play_context, loader, templar, shared_loader_obj=None):
+        super().__init__(task, connection, play_context, loader, templar, shared_loader_obj)
+        # The action `raw` runs a command on this task's connection, and needs no Python there.
+        self.raw_task = task.copy()
+        self.raw_task.environment = []
+        self.raw = raw.ActionModule(
+            self.raw_task, connection, play_context, loader, templar, shared_loader_obj
+        )
+
     def run(self, tmp=None, task_vars=None):
         super().run(tmp, task_vars)
         self.options = self.validate_argument_spec(OPTIONS)[1]
@@ -70,7 +79,8 @@ class ActionModule(ActionBase):
         lock = self.lock
         words = [self.options["path"], action, str(self.options["seconds"])]
         words += [lock.token, " ".join(lock.finished_tokens), printable(lock.holder)]
-        done = self._low_level_execute_command(shlex.join(["sh", "-c", SCRIPT, "sh", *words]))
+        self.raw_task.args = {"_raw_params": shlex.join(["sh", "-c", SCRIPT, "sh", *words])}
+        done = self.raw.run()
         if done["rc"] == HELD:
             return printable(done["stdout"].partition("held by ")[2].strip())
         if done["rc"] != 0:

@@ -13,13 +13,15 @@ has -v, --check or --diff. A terminal also shows the current task, in a line tha
 The message of a task with the tag `summary` comes last, after the recap.
 """
 
-import os
 import shutil
 import sys
 import time
 
 from ansible import constants, context
 from ansible.plugins.callback.default import CallbackModule as Default
+from ansible.utils.display import Display
+
+from ..plugin_utils import run_facts
 
 DOCUMENTATION = """
 name: progress
@@ -36,6 +38,7 @@ extends_documentation_fragment:
 
 BRIEF = {"site.yml", "upgrade.yml", "rollback.yml", "scale_out.yml", "replace_nameserver.yml"}
 RESTARTING = "broker_trio.cluster.rmq_service"
+SHOWING_ALL = ("display_skipped_hosts", "display_ok_hosts")
 INDENT = " " * 7
 SAYING = {"debug", "ansible.builtin.debug"}
 REFUSING = {"assert", "ansible.builtin.assert"}
@@ -58,7 +61,12 @@ class CallbackModule(Default):
 
     def __init__(self):
         super().__init__()
+        self.display = Display()
+        self._playbook_files = run_facts.playbook_files()
         self._unnamed = None  # the play that has begun and whose name is not printed yet
+        self._unnamed_task = None  # the same for a task
+        self._is_handler = False
+        self._claims_to_show_all = False
         self._is_brief = False
         self._began = time.monotonic()
         self._shown = set()  # the lines of a brief run, which are not repeated for each host
@@ -66,20 +74,20 @@ class CallbackModule(Default):
 
     def set_options(self, task_keys=None, var_options=None, direct=None):
         super().set_options(task_keys=task_keys, var_options=var_options, direct=direct)
-        if self._display.verbosity:
+        if self.display.verbosity:
             self.set_option("display_skipped_hosts", True)
 
     def v2_playbook_on_start(self, playbook):
         super().v2_playbook_on_start(playbook)
         wants_tasks = any(context.CLIARGS.get(name) for name in ("check", "diff", "step"))
         self._is_brief = (
-            os.path.basename(playbook._file_name) in BRIEF
+            next(self._playbook_files, "") in BRIEF
             and not wants_tasks
             and not self.get_option("display_skipped_hosts")
         )
 
     def v2_playbook_on_play_start(self, play):
-        self._play = self._unnamed = play
+        self._unnamed = play
         if self.get_option("display_skipped_hosts"):
             self._name_play()
 
@@ -100,21 +108,61 @@ class CallbackModule(Default):
             super().v2_playbook_on_no_hosts_matched()
 
     def v2_playbook_on_task_start(self, task, is_conditional):
-        super().v2_playbook_on_task_start(task, is_conditional)
-        self._name_at_once(task)
+        self._begin_task(task, is_handler=False)
 
     def v2_playbook_on_handler_task_start(self, task):
-        super().v2_playbook_on_handler_task_start(task)
-        self._name_at_once(task)
+        self._begin_task(task, is_handler=True)
 
-    def _name_at_once(self, task):
+    def _begin_task(self, task, is_handler):
+        self._unnamed_task = task
+        self._is_handler = is_handler
         if self._is_brief:
             self._show_status(INDENT + task.get_name().rpartition(" : ")[2])
             return
         surely = not task.when and task.loop is None
         waits = self._unnamed is None and task.action in WAITING
-        if (surely or waits) and self._last_task_banner != task._uuid:
-            self._print_task_banner(task)
+        shows_all = all(map(self.get_option, SHOWING_ALL))
+        if surely or waits or shows_all:
+            self._name_task()
+
+    def _name_task(self):
+        """Print the names of the play and the task, unless that is done."""
+        self._show_status("")
+        self._name_play()
+        task, self._unnamed_task = self._unnamed_task, None
+        if task is None:
+            return
+        if self._is_brief:
+            return  # the default output knows no play then, and names a task with its result
+        self._claims_to_show_all = True
+        if self._is_handler:
+            super().v2_playbook_on_handler_task_start(task)
+        else:
+            super().v2_playbook_on_task_start(task, is_conditional=False)
+        self._claims_to_show_all = False
+
+    def get_option(self, k, hostvars=None):
+        """The default output names a task at its start only if it is to show all results."""
+        if self._claims_to_show_all and k in SHOWING_ALL:
+            return True
+        return super().get_option(k)
+
+    def _name_task_if_shown(self, result):
+        if result.result.get("changed") or self.get_option("display_ok_hosts"):
+            self._name_task()
+
+    def v2_on_file_diff(self, result):
+        items = result.result.get("results", [result.result])
+        if any(
+            isinstance(item, dict) and item.get("diff") and item.get("changed") for item in items
+        ):
+            self._name_task()
+        super().v2_on_file_diff(result)
+
+    def v2_runner_on_skipped(self, result):
+        if self.get_option("display_skipped_hosts"):
+            self._name_task()
+        super().v2_runner_on_skipped(result)
 
     def v2_runner_on_ok(self, result):
         lines = result.result.get("msg") if result.task.action in SAYING else None
@@ -128,11 +176,12 @@ class CallbackModule(Default):
         elif is_list:
             self._show_lines(result, lines, "ok: [%s]", constants.COLOR_OK)
         else:
+            self._name_task_if_shown(result)
             super().v2_runner_on_ok(result)
 
     def _show_briefly(self, result, lines):
         self._name_play()
-        self._handle_warnings_and_exception(result)
+        self._show_warnings(result)
         if result.task.action == RESTARTING and result.task.args.get("state") == "restarted":
             self._show("%srestarted a server on %s" % (INDENT, result.host.get_name()))
         for line in map(str, lines):
@@ -144,25 +193,29 @@ class CallbackModule(Default):
         if self._is_brief and ignore_errors:
             return
         text = result.result.get("msg") if result.task.action in REFUSING else None
-        if isinstance(text, str) and not ignore_errors and self._display.verbosity == 0:
+        if isinstance(text, str) and not ignore_errors and self.display.verbosity == 0:
             result.result.pop("exception", None)  # repeats the message
             lines = text.splitlines()
             self._show_lines(result, lines, "fatal: [%s]: FAILED!", constants.COLOR_ERROR)
         else:
+            self._name_task()
             super().v2_runner_on_failed(result, ignore_errors)
 
     def v2_runner_on_unreachable(self, result):
         if not (self._is_brief and result.task.ignore_unreachable):
+            self._name_task()
             super().v2_runner_on_unreachable(result)
 
     def v2_runner_item_on_ok(self, result):
         if self._is_brief:
             self._show_briefly(result, [])
         else:
+            self._name_task_if_shown(result)
             super().v2_runner_item_on_ok(result)
 
     def v2_runner_item_on_failed(self, result):
         if not (self._is_brief and result.task.ignore_errors):
+            self._name_task()
             super().v2_runner_item_on_failed(result)
 
     def v2_runner_retry(self, result):
@@ -177,11 +230,11 @@ class CallbackModule(Default):
         self._show_status("")
         super().v2_playbook_on_stats(stats)
         for line in self._summary:
-            self._display.display(line)
+            self.display.display(line)
 
     def _show(self, line):
         self._show_status("")
-        self._display.display(line)
+        self.display.display(line)
 
     def _show_status(self, text):
         """Replace the terminal's last line, and leave the cursor at its start."""
@@ -191,13 +244,17 @@ class CallbackModule(Default):
             sys.stdout.flush()
 
     def _show_lines(self, result, lines, head, color):
-        if self._last_task_banner != result.task._uuid:
-            self._print_task_banner(result.task)
-        self._handle_warnings_and_exception(result)
+        is_unnamed = self._unnamed_task is not None
+        self._name_task()
+        if self._is_brief and is_unnamed:
+            self.display.banner("TASK [%s]" % result.task.get_name().strip())
+        self._show_warnings(result)
         text = "\n".join("    " + each if each else "" for each in lines)
-        self._display.display("%s\n%s" % (head % self.host_label(result), text), color=color)
+        self.display.display("%s\n%s" % (head % self.host_label(result), text), color=color)
 
-    def _print_task_banner(self, task):
-        self._show_status("")
-        self._name_play()
-        super()._print_task_banner(task)
+    def _show_warnings(self, result):
+        for warning in result.result.pop("warnings", ()):
+            self.display.warning(warning)
+        for each in result.result.pop("deprecations", ()):
+            details = {name: each.get(name) for name in ("version", "date", "collection_name")}
+            self.display.deprecated(each["msg"], **details)

@@ -23,8 +23,9 @@ import time
 
 from ansible import context
 from ansible.plugins.callback import CallbackBase
+from ansible.utils.display import Display
 
-from ..plugin_utils import run_lock
+from ..plugin_utils import run_facts, run_lock
 
 DOCUMENTATION = """
 name: recap_json
@@ -64,15 +65,14 @@ class CallbackModule(CallbackBase):
         self.unreachable = []
 
     def v2_playbook_on_start(self, playbook):
-        self.playbook = self.playbook or os.path.basename(playbook._file_name)
+        self.playbook = self.playbook or next(run_facts.playbook_files(), "")
 
     def v2_playbook_on_play_start(self, play):
-        hosts = play.get_variable_manager()._inventory.hosts
-        if not hosts:
+        if not run_facts.has_hosts(play):
             self._end(2, NOBODY)
         if self.run_lock or self.playbook in READ_ONLY or context.CLIARGS.get("check"):
             return
-        sources = {host.vars.get("inventory_file") for host in hosts.values()} - {None}
+        sources = run_facts.files_with_hosts(play)
         finished = [self._take_lock(path) for path in sorted(set(map(lock_path, sources)))]
         self.run_lock = run_lock.RunLock(self.playbook, finished)
         run_lock.current = self.run_lock
@@ -87,7 +87,7 @@ class CallbackModule(CallbackBase):
 
     def _end(self, code, text):
         """End the run. Ansible would turn an exception of a callback into a warning."""
-        self._display.error(text)
+        Display().error(text)
         sys.stdout.flush()
         os._exit(code)
 

@@ -5,13 +5,17 @@ of a host that is written twice. The playbooks would then take a part of the clu
 """
 
 import os
+import re
 import sys
 from pathlib import Path
 
 import yaml
 from ansible import context
-from ansible.inventory.manager import IGNORED
+from ansible.inventory.manager import IGNORED, InventoryManager
 from ansible.plugins.callback import CallbackBase
+from ansible.utils.display import Display
+
+from ..plugin_utils import run_facts
 
 DOCUMENTATION = """
 name: strict_inventory
@@ -30,6 +34,14 @@ def files_of(source):
     names = [name for name in sorted(os.listdir(source)) if name not in KEY_FOLDERS]
     paths = [os.path.join(source, name) for name in names if not IGNORED.search(os.fsencode(name))]
     return [file for path in paths for file in files_of(path)]
+
+
+def all_files_of(source):
+    """The files that Ansible tries to parse, in its order."""
+    if not os.path.isdir(source):
+        return [source]
+    names = [name for name in sorted(os.listdir(source)) if not IGNORED.search(os.fsencode(name))]
+    return [file for name in names for file in all_files_of(os.path.join(source, name))]
 
 
 def repeated_keys(node):
@@ -65,13 +77,25 @@ def syntax_problems(file):
             yield "%s is not YAML at line %d: %s" % (file, mark.line + 1, cause)
 
 
-def problems_of(inventory, sources):
+def is_dynamic(file):
+    """Whether a source of hosts is a script, or the settings of an inventory plugin."""
+    text = Path(file).read_bytes() if os.path.isfile(file) else b""
+    return text.startswith(b"#!") or re.search(rb"^plugin:", text, re.MULTILINE) is not None
+
+
+def problems_of(loader, sources):
+    """Ansible does not tell which files it could parse, so they are parsed once more."""
     for source in sources:
         for file in yaml_files_of(source) if "," not in source else ():
             yield from syntax_problems(file)
-    parsed = {os.path.realpath(each) for each in inventory.processed_sources if each}
-    for file in [file for source in sources if "," not in source for file in files_of(source)]:
-        if os.path.realpath(file) not in parsed:
+    paths = [source for source in sources if "," not in source]
+    tried = [file for path in paths for file in all_files_of(path)]
+    if len(sources) == len(tried) == 1 and is_dynamic(tried[0]):
+        return  # all hosts came from it, and it may be slow
+    inventory = InventoryManager(loader, parse=False)
+    parsed = {file for file in tried if inventory.parse_source(file, cache=True)}
+    for file in [file for path in paths for file in files_of(path)]:
+        if file not in parsed:
             yield "%s could not be parsed: fix it, or move it out of the inventory" % file
         elif file.endswith((".yml", ".yaml")):
             with open(file, "rb") as text:
@@ -88,10 +112,11 @@ class CallbackModule(CallbackBase):
     CALLBACK_NAME = "strict_inventory"
 
     def v2_playbook_on_start(self, playbook):
-        inventory = playbook.get_plays()[0].get_variable_manager()._inventory._inventory
         sources = context.CLIARGS.get("inventory") or ()
         sources = [sources] if isinstance(sources, str) else sources
-        if inventory.hosts and (problems := list(problems_of(inventory, sources))):
-            self._display.error("\n".join(problems))
+        if not run_facts.has_hosts(playbook.get_plays()[0]):
+            return
+        if problems := list(problems_of(playbook.get_loader(), sources)):
+            Display().error("\n".join(problems))
             sys.stdout.flush()
             os._exit(2)  # Ansible would turn an exception of a callback into a warning

@@ -4,6 +4,10 @@ UTF-8 with a byte order mark, UTF-16 ──▶ read; Ansible's own plugin takes 
 another encoding ──────────────────────▶ refused with the line, except in comments
 """
 
+import tempfile
+from pathlib import Path
+
+from ansible.errors import AnsibleParserError
 from ansible.plugins.inventory.ini import InventoryModule as Ini
 
 DOCUMENTATION = """
@@ -20,24 +24,40 @@ class InventoryModule(Ini):
     NAME = "any_ini"
 
     def parse(self, inventory, loader, path, cache=True):
-        super().parse(inventory, Decoding(loader), path, cache)
-
-
-class Decoding:
-    """A loader that decodes files to UTF-8 without a byte order mark."""
-
-    def __init__(self, loader):
-        self.loader = loader
-
-    def __getattr__(self, name):
-        return getattr(self.loader, name)  # the plugin also reads the values of -e with it
-
-    def _get_file_contents(self, path):
         # Imported here, so that a missing package is reported as an error of the inventory.
         from ..plugin_utils import rmq_inventory  # noqa: F401, PLC0415 - finds the package
 
         # isort: split
         from broker_trio.model.parse.text_files import decode_commented  # noqa: PLC0415
 
-        data, private = self.loader._get_file_contents(path)
-        return decode_commented(data, COMMENTS).encode(), private
+        data = read_decrypted(loader, path)
+        if is_plain_utf_8(data):
+            super().parse(inventory, loader, path, cache)
+            return
+        try:
+            decoded = decode_commented(data, COMMENTS).encode()
+        except ValueError as error:
+            raise AnsibleParserError("Failed to parse inventory.") from error
+        # Ansible's plugin reads only files. This one has the same name, for its error messages.
+        with tempfile.TemporaryDirectory(prefix="utf-8-copy-") as folder:
+            copy = Path(folder, Path(path).name)
+            copy.write_bytes(decoded)
+            super().parse(inventory, loader, str(copy), cache)
+
+
+def is_plain_utf_8(data):
+    """UTF-16 without a byte order mark may be valid UTF-8, but has zero bytes."""
+    try:
+        text = data.decode()
+    except UnicodeDecodeError:
+        return False
+    return not text.startswith("\ufeff") and "\0" not in text
+
+
+def read_decrypted(loader, path):
+    """The bytes of a file, which may be encrypted by ansible-vault."""
+    readable = loader.get_real_file(path)
+    try:
+        return Path(readable).read_bytes()
+    finally:
+        loader.cleanup_tmp_file(readable)

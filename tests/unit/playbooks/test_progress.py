@@ -28,7 +28,7 @@ class Run:
 
     def __init__(self, *, skips: bool = False) -> None:
         self.callback, self.screen = progress.CallbackModule(), Screen()
-        self.callback._display = self.screen
+        self.callback._display = self.callback.display = self.screen
         self.callback._plugin_options = {
             "display_skipped_hosts": skips,
             "display_ok_hosts": True,
@@ -125,10 +125,9 @@ def test_a_refusal_with_many_reasons_has_a_line_for_each(run: Run) -> None:
 def test_warning_of_a_list_message_is_shown(monkeypatch: pytest.MonkeyPatch) -> None:
     """Ansible's own output does the same: a template may warn about its input."""
     run = Run()
-    run.screen._warning = run.screen.lines.append  # type: ignore[attr-defined]
+    run.screen.warning = run.screen.lines.append  # type: ignore[attr-defined]
     run.play("Status")
     run.begins("Show it", "debug")
-    run.callback._current_task_result = types.SimpleNamespace(warnings=["a host twice"])
     run.callback.v2_runner_on_ok(run.result(msg=["a0"], warnings=["a host twice"]))
     assert run.screen.lines[2:] == ["a host twice", "ok: [a0]\n    a0"]
 
@@ -155,7 +154,7 @@ def test_everything_is_shown_where_it_is_asked_for(monkeypatch: pytest.MonkeyPat
     assert run.screen.lines == ["PLAY [Preflight]", "TASK [Read]", "skipping: [a0]"]
     chosen = dict[str, bool]()
     loud = progress.CallbackModule()
-    loud._display = Screen(verbosity=1)
+    loud.display = Screen(verbosity=1)
     monkeypatch.setattr(progress.Default, "set_options", lambda *_, **__: None)
     monkeypatch.setattr(
         progress.CallbackModule, "set_option", lambda _, *told: chosen.update([told])

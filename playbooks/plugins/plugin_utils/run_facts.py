@@ -1,0 +1,34 @@
+"""Tells callbacks the run's playbooks and hosts, which Ansible's objects hold only privately."""
+
+import os
+from collections.abc import Iterator
+from typing import Any
+
+from ansible import context  # type: ignore[import-untyped]
+from ansible.errors import AnsibleError  # type: ignore[import-untyped]
+
+
+def playbook_files() -> Iterator[str]:
+    """The file name of each playbook on the command line, also of one named by its collection."""
+    for argument in context.CLIARGS.get("args") or ():
+        if os.path.exists(argument):
+            yield os.path.basename(argument)
+        else:
+            yield argument.rpartition(".")[2] + ".yml"
+
+
+def has_hosts(play: Any) -> bool:
+    """Whether the inventory has any host."""
+    return bool(play.get_variable_manager().get_vars()["groups"]["all"])
+
+
+def files_with_hosts(play: Any) -> set[str]:
+    """The inventory's files that name a host, once this play has started."""
+    variables = play.get_variable_manager().get_vars()
+    files = set()
+    for host in variables["groups"]["all"]:
+        try:
+            files.add(variables["hostvars"][host].get("inventory_file"))
+        except AnsibleError:
+            continue  # its variables cannot be read, which the play reports if it needs the host
+    return {str(file) for file in files if file}
