@@ -30,7 +30,7 @@ from broker_trio.ops.lab.plan import (
     parse_mount,
     parse_size,
     parse_volume,
-    size_text,
+    size_as_option,
 )
 
 DEFAULT_VOLUME: Final = Volume(DATA_PATH, DATA_BYTES)
@@ -58,7 +58,7 @@ def lab() -> None:
 )
 @click.option("--spares", type=click.IntRange(0), help="Hosts without a role yet.")
 @click.option(
-    "--disk", default=size_text(DISK_BYTES), show_default=True, help="Disk size of each host."
+    "--disk", default=size_as_option(DISK_BYTES), show_default=True, help="Disk size of each host."
 )
 @click.option(
     "--volume",
@@ -67,7 +67,7 @@ def lab() -> None:
     metavar="PATH=SIZE",
     help=(
         "A separate file system at PATH; may be repeated, `none` for none. [default: "
-        f"{DATA_PATH}={size_text(DATA_BYTES)}]"
+        f"{DATA_PATH}={size_as_option(DATA_BYTES)}]"
     ),
 )
 @click.option(

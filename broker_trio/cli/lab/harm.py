@@ -7,7 +7,7 @@ import click
 from broker_trio.cli.lab.options import lab_option
 from broker_trio.ops.lab.faults import Faults
 from broker_trio.ops.lab.machines import Lab
-from broker_trio.ops.lab.plan import parse_size, size_text
+from broker_trio.ops.lab.plan import parse_size, size_as_option
 
 
 @click.command()
@@ -95,7 +95,7 @@ def kill(*, host: str, unit: str, lab_name: str) -> None:
 def fill(*, host: str, volume: str, leave: str, lab_name: str) -> None:
     """Fill a disk of HOST."""
     taken = Faults(Lab(lab_name)).fill(host, volume, parse_size(leave))
-    click.echo(f"took {size_text(taken)} of {volume} on {host}")
+    click.echo(f"took {size_as_option(taken)} of {volume} on {host}")
 
 
 @click.command(context_settings={"ignore_unknown_options": True})

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple, final
 
 from broker_trio.ops.lab import network
 from broker_trio.ops.lab.machines import Lab
-from broker_trio.ops.lab.plan import Host, LabError, size_text
+from broker_trio.ops.lab.plan import Host, LabError, size_as_option
 from broker_trio.ops.lab.processes import run, wait_until
 
 FILL_FILE: Final = ".lab-fill"
@@ -159,7 +159,7 @@ class Faults:
         place = self.lab.volume_place(self._running(name), volume)
         taken = free_bytes(place) - leave
         if taken <= 0:
-            raise LabError(f"{volume} of {name} has only {size_text(taken + leave)} left")
+            raise LabError(f"{volume} of {name} has only {size_as_option(taken + leave)} left")
         run(["fallocate", f"--length={taken}", str(place / FILL_FILE)])
         return taken
 
@@ -234,7 +234,7 @@ class Faults:
         narrow = self.lab.inside("tc", "qdisc", "show", "dev", host.link).stdout
         rate = re.search(r"rate (\S+)", narrow)
         found += [f"limit {rate[1]}"] if rate else []
-        found += [f"full {size_text(file.stat().st_size)}" for file in self._fill_files(host)]
+        found += [f"full {size_as_option(file.stat().st_size)}" for file in self._fill_files(host)]
         shift = self._clock_shift(host)
         return [*found, f"clock {shift} s"] if shift else found
 

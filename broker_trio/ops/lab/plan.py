@@ -199,8 +199,8 @@ def check_sizes(disk: int, volumes: Sequence[Volume]) -> None:
     """Raises LabError for a disk that is too small for a file system."""
     for what, size in (("the disk", disk), *((each.path, each.size) for each in volumes)):
         if size < DISK_BYTES_MIN:
-            least = size_text(DISK_BYTES_MIN)
-            raise LabError(f"{what} of a host needs at least {least}, not {size_text(size)}")
+            least = size_as_option(DISK_BYTES_MIN)
+            raise LabError(f"{what} of a host needs at least {least}, not {size_as_option(size)}")
 
 
 def check_paths(paths: Sequence[str]) -> None:
@@ -233,8 +233,8 @@ def parse_mount(text: str) -> Mount:
     return Mount(source, path)
 
 
-def size_text(size: int) -> str:
-    """The largest unit that leaves no rest."""
+def size_as_option(size: int) -> str:
+    """The inverse of `parse_size`, as `2G`: in the largest unit that leaves no rest."""
     for unit in ("G", "M", "K"):
         if size and size % UNITS[unit] == 0:
             return f"{size // UNITS[unit]}{unit}"

@@ -19,7 +19,7 @@ from broker_trio.ops.lab.plan import (
     parse_mount,
     parse_size,
     parse_volume,
-    size_text,
+    size_as_option,
     with_host,
 )
 from broker_trio.ops.lab.processes import weigh
@@ -89,7 +89,7 @@ def test_sizes_are_parsed_and_formatted() -> None:
     assert [parse_size(text) for text in ("2G", "512M", "4GiB", "77")] == [
         2 << 30, 512 << 20, 4 << 30, 77,
     ]  # fmt: skip
-    assert [size_text(size) for size in (2 << 30, 3 << 20, 77)] == ["2G", "3M", "77"]
+    assert [size_as_option(size) for size in (2 << 30, 3 << 20, 77)] == ["2G", "3M", "77"]
     assert parse_volume("/srv/disk2=1G") == Volume("/srv/disk2", 1 << 30)
     for wrong in ("1T", "", "-1", "4 G"):
         with pytest.raises(LabError, match="is not a size"):
