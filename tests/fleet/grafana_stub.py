@@ -7,10 +7,18 @@ and unit, and grafana_server.py as its program.
 import hashlib
 import os
 import subprocess
+import sys
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from broker_trio.ops.lab.machines import Lab
+from broker_trio.ops.lab.plan import CONTROLLER
+
+MIRROR_PORT: Final = 8000
+MIRROR_URL: Final = f"http://{CONTROLLER}:{MIRROR_PORT}"
 CONTROL: Final = """Package: grafana
 Version: 10.0.0-stub
 Architecture: all
@@ -92,6 +100,19 @@ def build_repository(folder: Path) -> Path:
         finally:
             subprocess.run(["gpgconf", "--homedir", home, "--kill", "gpg-agent"], check=True)
     return out
+
+
+@contextmanager
+def grafana_mirror(lab: Lab, folder: Path) -> Iterator[None]:
+    """Serve the repository at `MIRROR_URL` in the lab's network, signed with a new key."""
+    serve = [sys.executable, "-u", "-m", "http.server", str(MIRROR_PORT), "--bind", CONTROLLER]
+    serve += ["--directory", str(build_repository(folder))]
+    with subprocess.Popen(lab.network_command(serve), stdout=subprocess.PIPE) as server:
+        try:
+            assert b"Serving HTTP" in server.stdout.readline()
+            yield
+        finally:
+            server.terminate()
 
 
 def sha256(content: bytes) -> str:

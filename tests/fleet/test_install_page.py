@@ -10,10 +10,7 @@ import os
 import re
 import shlex
 import subprocess
-import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -21,7 +18,7 @@ import pytest
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import CONTROLLER, HostCounts
 from tests.fleet.controller import ROOT, operator_environment
-from tests.fleet.grafana_stub import build_repository
+from tests.fleet.grafana_stub import MIRROR_URL, grafana_mirror
 from tests.fleet.plays import PLAY_SECONDS, booted, figure
 
 pytestmark = pytest.mark.fleet
@@ -32,12 +29,11 @@ HOSTS = {
     "10.20.0.21": "broker-a0", "10.20.0.22": "broker-a1",
     "10.20.0.23": "broker-b0", "10.20.0.24": "broker-b1",
 }  # fmt: skip
-MIRROR_PORT = 8000
 SHOP_SECRET = "the-secret-of-the-shop"
 EDITOR = f"""#!/bin/sh -e
 sed -i 's/# - {{name: shop/- {{name: shop/' "$1"
 echo 'vault_shop_secret: {SHOP_SECRET}' >> "$1"
-echo 'grafana_repository: http://{CONTROLLER}:{MIRROR_PORT}' >> "$1"
+echo 'grafana_repository: {MIRROR_URL}' >> "$1"
 """
 PROVISION = """
 useradd --create-home --no-user-group --shell /bin/bash operator
@@ -70,25 +66,13 @@ def provision(lab: Lab) -> None:
     assert umask == "0027\n"
 
 
-@contextmanager
-def grafana_mirror(lab: Lab, home: Path) -> Iterator[None]:
-    """A repository in the lab's network, and an $EDITOR that enters it into the inventory."""
-    (home / "editor").write_text(EDITOR)
-    (home / "editor").chmod(0o755)
-    serve = [sys.executable, "-m", "http.server", str(MIRROR_PORT), "--bind", CONTROLLER]
-    serve += ["--directory", str(build_repository(home / "grafana"))]
-    with subprocess.Popen(lab.network_command(serve)) as server:
-        try:
-            yield
-        finally:
-            server.terminate()
-
-
 def type_page(lab: Lab, home: Path) -> str:
     """Run the page's commands in an empty directory; returns their output.
 
     The check of the monitoring comes last, which gives Prometheus time for a scrape.
     """
+    (home / "editor").write_text(EDITOR)
+    (home / "editor").chmod(0o755)
     *first, monitoring, encrypt = blocks("Use the cluster")
     later = filled_in("".join([*first, encrypt, monitoring]), lab)
     bash = ["bash", "-e", "-o", "pipefail", "-c"]
@@ -139,7 +123,7 @@ def test_install_page_deploys_a_secured_monitored_cluster(tmp_path: Path) -> Non
     and Grafana take their sign-ins, all targets are up, and a second run changes nothing."""
     assert len("".join(blocks("Deploy")).replace("\\\n", "").splitlines()) == 4
     began = time.monotonic()
-    with booted("page", EXAMPLE) as lab, grafana_mirror(lab, tmp_path):
+    with booted("page", EXAMPLE) as lab, grafana_mirror(lab, tmp_path / "grafana"):
         provision(lab)
         output = type_page(lab, tmp_path)
         signed, denied = (send_by_grpc(lab, tmp_path, one) for one in ("orders", "payroll"))

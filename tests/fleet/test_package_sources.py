@@ -1,20 +1,14 @@
 """What others do to a host's packages: Grafana's repository and its key, and needrestart."""
 
-import subprocess
-import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from broker_trio.ops.lab.plan import CONTROLLER
-from tests.fleet.grafana_stub import build_repository
+from tests.fleet.grafana_stub import MIRROR_URL, grafana_mirror
 from tests.fleet.watched import UNITS, Watched
 
 pytestmark = pytest.mark.fleet
 
-PORT = 8000
 WITHOUT_GRAFANA = """
 systemctl stop grafana-server && dpkg --purge grafana && systemctl daemon-reload
 rm -f /etc/apt/sources.list /etc/apt/sources.list.d/*
@@ -29,26 +23,13 @@ perl -e 'do "/etc/needrestart/conf.d/broker-trio.conf"; die $@ if $@;
 """
 
 
-@contextmanager
-def serving(fleet: Watched, folder: Path) -> Iterator[None]:
-    """Grafana's repository, signed with a new key."""
-    serve = [sys.executable, "-u", "-m", "http.server", str(PORT), "--bind", CONTROLLER]
-    serve += ["--directory", str(build_repository(folder))]
-    with subprocess.Popen(fleet.lab.network_command(serve), stdout=subprocess.PIPE) as server:
-        try:
-            assert b"Serving HTTP" in server.stdout.readline()
-            yield
-        finally:
-            server.terminate()
-
-
 def test_cluster_is_deployed_without_grafanas_repository(watched: Watched) -> None:
     watched.shell("monitor1", WITHOUT_GRAFANA)
     del watched.variables["grafana_package"]
     watched.variables |= {
         "grafana_install": True,
         "grafana_admin_password": "long enough",
-        "grafana_repository": f"http://{CONTROLLER}:{PORT}",
+        "grafana_repository": MIRROR_URL,
     }
     summary = watched.play("site", "--limit", "monitor1,ns1").output.rpartition("PLAY RECAP")[2]
     assert "Grafana is not installed on monitor1" in summary
@@ -57,11 +38,11 @@ def test_cluster_is_deployed_without_grafanas_repository(watched: Watched) -> No
 
 
 def test_patch_renews_a_replaced_key(watched: Watched, tmp_path: Path) -> None:
-    with serving(watched, tmp_path / "old"):
+    with grafana_mirror(watched.lab, tmp_path / "old"):
         watched.play("monitoring", "--limit", "monitor1")
     assert watched.shell("monitor1", "systemctl is-active grafana-server") == "active\n"
     watched.shell("monitor1", "rm -r /var/lib/apt/lists/*")  # the new index has the old one's date
-    with serving(watched, tmp_path / "new"):
+    with grafana_mirror(watched.lab, tmp_path / "new"):
         update = watched.lab.execute("monitor1", "apt-get", "update", check=False)
         assert "NO_PUBKEY" in update.stdout + update.stderr
         play = watched.play("patch", "--limit", "monitor1")
