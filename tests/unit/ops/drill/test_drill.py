@@ -11,7 +11,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from broker_trio.metrics.catalogue import DRILL_FAMILIES
 from broker_trio.model.pair import BalancerStatus, MemberStatus
 from broker_trio.ops.drill.catalogue import BREAKS, DRILLS, fault_seconds, find, seconds_of
-from broker_trio.ops.drill.compare import compare
+from broker_trio.ops.drill.compare import FigureChange, compare
 from broker_trio.ops.drill.guards import PAIR_ADDRESS, StateBefore, guards_of, in_window, refused_by
 from broker_trio.ops.drill.page import page
 from broker_trio.ops.drill.plot import round_up, tick_of
@@ -534,6 +534,24 @@ def test_the_page_stands_alone_and_says_the_verdict_first() -> None:
     for label in ("T0", "T5", "T8"):
         assert f">{label}<title>" in text
     assert "None of" in text
+
+
+def test_no_text_of_a_run_becomes_markup_in_the_page() -> None:
+    evil = "<i>"
+    names = ("run", "pair", "where", "topic", "mode", "flush", "pair_address")
+    run = run_of(
+        **dict.fromkeys(names, evil),
+        versions={evil: evil},
+        config={evil: evil},
+        proxies=[evil],
+        guards=[DrillGuard(evil, ok=False, fact=evil)],
+    )
+    made = Made(run=run)
+    made.marks.append(DrillMark(at_ms=wall(FAULT_S + 1), name="aborted", text=evil))
+    made.marks.append(DrillMark(at_ms=wall(FAULT_S + 1), name="decided", text=evil))
+    text = page(run, made.outcome(), None, [FigureChange(evil, evil, evil, "other")])
+    assert evil not in text
+    assert text.count("&lt;i&gt;") >= 20
 
 
 def test_a_page_without_a_fault_draws_nothing() -> None:
