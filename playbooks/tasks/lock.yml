@@ -5,7 +5,7 @@
   become: true
   delegate_to: "{{ lock_host }}"
   loop: "{{ [] if lock_is_taken is defined else groups['nameservers'] | default([]) | sort }}"
-  loop_control: {loop_var: lock_host, break_when: [lock_is_taken.is_held]}
+  loop_control: {loop_var: lock_host, break_when: [lock_is_taken.is_held | default(false)]}
   register: lock_is_taken
   run_once: true
   tags: [always]
