@@ -47,9 +47,6 @@ class Tracing:
         """Whether there is no surrounding span and no SDK that would export a new one."""
         if self._current():
             return False
-        # Without a provider the public function searches the environment each time, which is slow.
-        if getattr(self._trace, "_TRACER_PROVIDER", "unknown") is None:
-            return True
         return isinstance(self._trace.get_tracer_provider(), self._trace.ProxyTracerProvider)
 
     @contextmanager
