@@ -71,7 +71,7 @@ class EpochRequest(NamedTuple):
     risk: Risk | None = None  # force
 
 
-class Membership(NamedTuple):
+class EpochMembers(NamedTuple):
     """The stores that count as in sync in an epoch, and how many copies a send needs."""
 
     members: tuple[StoreId, ...]
@@ -370,7 +370,7 @@ class Machine:
         if not self.leads or self.unsaved is not None:
             raise refuse("it is not the master")
         wanted = self._choose_membership(request)
-        if proposed is not None and wanted != Membership(proposed.members, proposed.min):
+        if proposed is not None and wanted != EpochMembers(proposed.members, proposed.min):
             raise refuse(f"epoch {proposed.epoch} is proposed but not in effect: finish it first")
         settled = self.state.settled
         if request.purpose == "restore" and proposed is None and len(settled.members) != 1:
@@ -378,16 +378,16 @@ class Machine:
         if request.purpose == "restore" and request.follower in {"", self.store_id}:
             raise refuse("no slave is attached that could be counted as in sync")
 
-    def _choose_membership(self, request: EpochRequest) -> Membership:
+    def _choose_membership(self, request: EpochRequest) -> EpochMembers:
         match request.purpose:
             case "first":
-                return Membership((self.store_id,), request.min)
+                return EpochMembers((self.store_id,), request.min)
             case "degrade" | "force":
-                return Membership((self.store_id,), min_copies=1)
+                return EpochMembers((self.store_id,), min_copies=1)
             case "restore":
-                return Membership((self.store_id, request.follower), request.min)
+                return EpochMembers((self.store_id, request.follower), request.min)
         settled = self.state.settled
-        return Membership(settled.members, settled.min)
+        return EpochMembers(settled.members, settled.min)
 
     def _next_epoch(self, above: int) -> Epoch:
         """Return an epoch of this store that is higher than every one it knows of."""
