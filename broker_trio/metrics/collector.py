@@ -28,7 +28,7 @@ from prometheus_client.registry import Collector, CollectorRegistry
 from broker_trio.metrics.catalogue import SERIES_MAX, by_name, exposed
 from broker_trio.metrics.families import IDENTITY, Family, MetricKind
 from broker_trio.metrics.process import ProcessMetrics
-from broker_trio.model.histogram import Histogram
+from broker_trio.runtime.histogram import Histogram
 
 STEP_LINES: Final = 250
 """Samples or lines of one step, which blocks the event loop for a few milliseconds."""

@@ -7,7 +7,7 @@ its test allows exactly these.
 from typing import Final
 
 from broker_trio.metrics.families import FamilyStatus, counter, gauge, histogram, table
-from broker_trio.model.histogram import (
+from broker_trio.runtime.histogram import (
     CREATE_MILLISECONDS,
     MESSAGE_BYTES,
     PUT_SECONDS,

@@ -16,7 +16,7 @@ from broker_trio.metrics.families import (
     histogram,
     table,
 )
-from broker_trio.model.histogram import PUT_SECONDS
+from broker_trio.runtime.histogram import PUT_SECONDS
 from broker_trio.runtime.loop_lag import BOUNDS_S as LOOP_LAG_SECONDS
 
 # fmt: off

@@ -8,7 +8,7 @@ a pair has few.
 from typing import Final
 
 from broker_trio.metrics.families import counter, gauge, histogram, table
-from broker_trio.model.histogram import PUT_SECONDS
+from broker_trio.runtime.histogram import PUT_SECONDS
 
 REFUSED_REASONS: Final = (
     "limit", "timeout", "protocol", "version", "cluster", "key", "duplicate", "role", "epoch",

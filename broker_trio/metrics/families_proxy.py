@@ -3,7 +3,7 @@
 from typing import Final
 
 from broker_trio.metrics.families import PROXY, counter, gauge, histogram, table
-from broker_trio.model.histogram import PUT_SECONDS
+from broker_trio.runtime.histogram import PUT_SECONDS
 
 # fmt: off
 PROXY_FAMILIES: Final = table(

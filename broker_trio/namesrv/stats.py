@@ -2,7 +2,7 @@
 
 from typing import Final, final
 
-from broker_trio.model.histogram import PUT_SECONDS, Histogram
+from broker_trio.runtime.histogram import PUT_SECONDS, Histogram
 
 EXPIRED_NAMES_MAX: Final = 1_024
 """Broker names counted apart; further ones share `OTHER`, so that labels stay bounded."""

@@ -7,8 +7,8 @@ from operator import add
 from typing import final
 
 from broker_trio.metrics.collector import Distribution, Sample, sample
-from broker_trio.model.histogram import PUT_SECONDS, Histogram
 from broker_trio.proxy.shares import TenantShares
+from broker_trio.runtime.histogram import PUT_SECONDS, Histogram
 
 
 @final

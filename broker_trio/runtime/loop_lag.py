@@ -9,7 +9,7 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.model.histogram import Histogram
+from broker_trio.runtime.histogram import Histogram
 
 INTERVAL_S: Final = 0.1
 LATE_S: Final = 0.05

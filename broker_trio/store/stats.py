@@ -5,7 +5,7 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.model.histogram import PUT_SECONDS, Histogram
+from broker_trio.runtime.histogram import PUT_SECONDS, Histogram
 
 REFUSE_REASONS: Final = ("disk_full", "busy", "too_large", "stopping")
 """The store refuses a message if the disk is full or too slow, if the record fits no segment of the

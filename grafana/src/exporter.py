@@ -8,7 +8,7 @@ A test has the 89 names as a list of its own. They have no colon on purpose: the
 
 from typing import Final
 
-from broker_trio.model.histogram import PUT_SECONDS
+from broker_trio.runtime.histogram import PUT_SECONDS
 from grafana.src.recording import RecordingRule
 from grafana.src.scrapes import last_minute
 

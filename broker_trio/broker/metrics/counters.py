@@ -19,7 +19,7 @@ import msgspec
 import trio
 
 from broker_trio.model.codes import ResponseCode
-from broker_trio.model.histogram import MESSAGE_BYTES
+from broker_trio.runtime.histogram import MESSAGE_BYTES
 from broker_trio.runtime.seams import Clock
 from broker_trio.runtime.slices import Slices, in_slices
 from broker_trio.store.stats import PUT_TIME_MS

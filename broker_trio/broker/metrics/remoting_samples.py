@@ -10,9 +10,9 @@ from typing import Final
 
 from broker_trio.metrics.collector import Distribution, Sample, sample
 from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.model.histogram import CREATE_MILLISECONDS, PUT_SECONDS, RPC_MILLISECONDS
 from broker_trio.remoting.dispatch import Dispatcher
 from broker_trio.remoting.stats import LATENCY_BOUNDS_S, CodeStats, RemotingStats
+from broker_trio.runtime.histogram import CREATE_MILLISECONDS, PUT_SECONDS, RPC_MILLISECONDS
 
 PULL_CODES: Final = (RequestCode.PULL_MESSAGE, RequestCode.LITE_PULL_MESSAGE)
 SEND_CODES: Final = frozenset(

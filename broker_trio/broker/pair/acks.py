@@ -29,7 +29,7 @@ from broker_trio.broker.pair.role import PairRole
 from broker_trio.broker.pair.stream.followers import Followers
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.histogram import PUT_SECONDS, Histogram
+from broker_trio.runtime.histogram import PUT_SECONDS, Histogram
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.replica import NO_BOUND

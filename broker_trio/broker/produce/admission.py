@@ -19,10 +19,10 @@ from broker_trio.broker.produce.quotas import Quotas
 from broker_trio.broker.role import BrokerRole
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.histogram import MESSAGE_BYTES
 from broker_trio.model.lite import is_lite_parent
 from broker_trio.model.names import is_retry
 from broker_trio.model.topic import TopicConfig
+from broker_trio.runtime.histogram import MESSAGE_BYTES
 from broker_trio.store.log.appender import Appender
 from broker_trio.store.store import Store
 

@@ -9,7 +9,7 @@ import msgspec
 from broker_trio.broker.transactions.table import OpenTransaction, OpenTransactions
 from broker_trio.metrics.collector import PAUSE, Sample, sample
 from broker_trio.metrics.families_transactions import CHECK_RESULTS, FINISH_SECONDS
-from broker_trio.model.histogram import Histogram
+from broker_trio.runtime.histogram import Histogram
 
 AT_ONCE: Final = 1_024
 GROUPS_MAX: Final = 100  # producers choose their group's name freely

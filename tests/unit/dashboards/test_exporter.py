@@ -2,7 +2,7 @@
 
 from prometheus_client.utils import floatToGoString
 
-from broker_trio.model.histogram import PUT_SECONDS
+from broker_trio.runtime.histogram import PUT_SECONDS
 from grafana.src.exporter import EXPORTED, UNSAID
 from grafana.src.exporter_cases import BUCKETS, SAYS
 

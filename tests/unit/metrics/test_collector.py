@@ -22,7 +22,7 @@ from broker_trio.metrics.collector import (
 )
 from broker_trio.metrics.exposition import Exposition
 from broker_trio.metrics.families import MetricKind
-from broker_trio.model.histogram import PUT_SECONDS, Histogram
+from broker_trio.runtime.histogram import PUT_SECONDS, Histogram
 
 BROKER = Identity("c", "broker", "a")
 IN = "rocketmq_messages_in_total"

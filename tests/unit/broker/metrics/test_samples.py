@@ -28,11 +28,11 @@ from broker_trio.metrics.collector import (
 )
 from broker_trio.metrics.exposition import Exposition
 from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.model.histogram import CREATE_MILLISECONDS, PUT_SECONDS, RPC_MILLISECONDS
 from broker_trio.model.hosts import encode_host
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.stats import LATENCY_BOUNDS_S, RemotingStats
+from broker_trio.runtime.histogram import CREATE_MILLISECONDS, PUT_SECONDS, RPC_MILLISECONDS
 from broker_trio.runtime.seams import Usage
 from broker_trio.sim.clock import ManualClock
 from broker_trio.sim.disk import SimDisk

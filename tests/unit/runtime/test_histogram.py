@@ -2,7 +2,7 @@
 
 import pytest
 
-from broker_trio.model.histogram import Histogram
+from broker_trio.runtime.histogram import Histogram
 
 
 def test_a_value_equal_to_a_bound_counts_below_it() -> None:
