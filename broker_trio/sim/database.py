@@ -7,17 +7,15 @@ losses, errors, a full disk and flipped bits strike it as they strike any other 
 import sqlite3
 from collections.abc import Sequence
 from contextlib import closing
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
 from broker_trio.runtime.database.seam import Rows, Statement
 from broker_trio.runtime.database.sqlite import run_transaction, translate_errors
-from broker_trio.sim.device import READ_S
+from broker_trio.runtime.seams import Disk
+from broker_trio.sim.device import READ_S, SimDevice
 from broker_trio.sim.disk_faults import Dead
-
-if TYPE_CHECKING:
-    from broker_trio.sim.disk import SimDisk
 
 PAGE_BYTES: Final = 512  # simulated disks are small
 
@@ -26,20 +24,21 @@ PAGE_BYTES: Final = 512  # simulated disks are small
 class SimDatabase:
     """A database, made by `SimDisk.open_database`; useless once its process was killed."""
 
-    def __init__(self, disk: "SimDisk", path: str) -> None:
+    def __init__(self, disk: Disk, device: SimDevice, path: str) -> None:
         self._disk = disk
+        self._device = device
         self._path = path
-        self._boot = disk.boot
+        self._boot = device.boot
         self._image = disk.read(path) if disk.exists(path) else b""
         self._writing = trio.StrictFIFOLock()
         self._is_closed = False
 
     async def query(self, statement: Statement) -> Rows:
         self._check_open()
-        self._disk.enter("read", self._path)
+        self._device.enter("read", self._path)
         with translate_errors(self._path), closing(self._connect()) as connection:
             rows = connection.execute(*statement).fetchall()
-        await self._disk.wait(READ_S)
+        await self._device.wait(READ_S)
         return rows
 
     async def commit(self, statements: Sequence[Statement]) -> None:
@@ -59,7 +58,7 @@ class SimDatabase:
                 pass
 
     def _check_open(self) -> None:
-        if self._boot != self._disk.boot:
+        if self._boot != self._device.boot:
             raise Dead
         if self._is_closed:
             raise trio.ClosedResourceError(self._path)

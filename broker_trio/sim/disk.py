@@ -63,7 +63,7 @@ class SimDisk(SimDevice):
         return SimFile(self, path, inode)
 
     def open_database(self, path: str) -> Database:
-        return SimDatabase(self, path)
+        return SimDatabase(disk=self, device=self, path=path)
 
     def _create(self, path: str) -> Inode:
         if max(len(name.encode()) for name in path.split("/")) > NAME_BYTES_MAX:

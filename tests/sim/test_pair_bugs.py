@@ -242,7 +242,7 @@ def announces_before_it_kept(patch: pytest.MonkeyPatch) -> None:
                 while (state := self.machine.state) is not self.machine.kept:
                     await self._write(state)
                     self.machine.saved(state)
-        self.look()
+        self.notify_if_changed()
 
     patch.setattr(Machine, "unsaved", None)
     patch.setattr(replicas.PairReplica, "save", save)

@@ -34,7 +34,7 @@ MEMBERS_MAX: Final = 10 * PROXY_CLIENTS_MAX  # pairs of client and group or topi
 LOOKED_A_SLICE: Final = 500
 
 
-class Member(NamedTuple):
+class ClientRole(NamedTuple):
     """A client as the consumer of a group, or as the producer of a topic."""
 
     is_consumer: bool
@@ -49,7 +49,7 @@ class ProxyRoster:
     def __init__(self, table: LeaseTable, sessions: Sessions) -> None:
         self._table = table
         self._sessions = sessions
-        self._parts: dict[int, dict[int, dict[Member, None]]] = {}  # by connection and part
+        self._parts: dict[int, dict[int, dict[ClientRole, None]]] = {}  # by connection and part
 
     def routes(self) -> tuple[Route[Any], ...]:
         note = "ours: the clients of a proxy"
@@ -64,12 +64,12 @@ class ProxyRoster:
         self._check(body, is_new=body.part not in parts)
         for client in body.restarted:
             self._release_inherited(client)
-        members: dict[Member, None] = {}
+        members: dict[ClientRole, None] = {}
         for client in body.clients:
             if client.group:
-                members[Member(True, client.group, client.client_id)] = None
+                members[ClientRole(True, client.group, client.client_id)] = None
             for topic in client.topics:
-                members[Member(False, topic, client.client_id)] = None
+                members[ClientRole(False, topic, client.client_id)] = None
             with suppress(Refused, RemoteProtocolError):  # it is only missing from the lists
                 self._sessions.join_proxied(request, client)
         before = parts.get(body.part, {})
@@ -125,7 +125,7 @@ class ProxyRoster:
                 table.release(queue, lease)
                 table.events["released"] += 1
 
-    def _start_grace_time(self, member: Member) -> None:
+    def _start_grace_time(self, member: ClientRole) -> None:
         """Another proxy that has the client names it again within 5 s."""
         if (holder := self._table.holders.get(member.client_id)) is not None:
             holder.until_ms = min(holder.until_ms, self._table.now_ms() + GONE_MS)

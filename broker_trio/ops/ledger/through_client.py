@@ -73,7 +73,7 @@ async def open_reader(
     mq: Client, path: Path, topic: str, patience_s: float
 ) -> AsyncIterator[LedgerReader]:
     """A reader that pulls by this client and records in the file at `path`."""
-    source = TopicSource(mq, topic)
+    source = LedgerTopicSource(mq, topic)
     with closing(await open_path(path)) as file:
         yield LedgerReader(file, source, RealClock(), _new_id(), topic, patience_s=patience_s)
 
@@ -135,7 +135,7 @@ def failed(error: ClientError, *, resend: bool) -> SendResult:
 
 
 @final
-class TopicSource:
+class LedgerTopicSource:
     """A topic's queues as `ledger read` wants them, by the client's pull API."""
 
     def __init__(self, mq: Client, topic: str) -> None:

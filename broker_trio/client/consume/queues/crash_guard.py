@@ -34,7 +34,7 @@ NO_HISTORY: Final = ReportHandlingResponseHeader()
 CAUSE: Final = "the process died while it handled only this message"
 
 
-class MessageSource(Protocol):
+class GuardedSource(Protocol):
     def restore(self, taken: Taken) -> None:
         """Take back a message that no handler has got."""
 
@@ -51,7 +51,7 @@ class CrashGuard:
         self,
         member: Membership,
         gate: HandlerGate,
-        source: MessageSource,
+        source: GuardedSource,
         may_hand_out: Callable[[Taken], bool],
         discard: Callable[[Taken, Outcome], None],
     ) -> None:

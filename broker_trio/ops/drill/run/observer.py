@@ -43,7 +43,7 @@ from broker_trio.ops.drill.run.monitoring import firing
 from broker_trio.ops.drill.run.polling import until
 from broker_trio.ops.drill.run.reader import Looker
 from broker_trio.ops.drill.state import why_not_whole
-from broker_trio.ops.ledger.through_client import TopicSource, open_reader, open_writer
+from broker_trio.ops.ledger.through_client import LedgerTopicSource, open_reader, open_writer
 from broker_trio.ops.ledger.write import LedgerWriter, WritingPlan
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.runtime.clock import RealClock
@@ -157,7 +157,7 @@ class Observer:
                 if self._prometheus:
                     asking.start_soon(self._watch_alerts)
                 asking.start_soon(self._watch_failures)
-                source = TopicSource(self._mq, run.topic)
+                source = LedgerTopicSource(self._mq, run.topic)
                 asking.start_soon(Looker(source, self.clock, self._samples.add).run)
                 async with trio.open_nursery() as writing:
                     writing.start_soon(self._writer.run)

@@ -2,7 +2,7 @@
 
 from broker_trio.client.produce.receipt import Durability, Receipt
 from broker_trio.model.message import MessageExt, SysFlag
-from broker_trio.ops.ledger.through_client import TopicSource, body_of, sent_of
+from broker_trio.ops.ledger.through_client import LedgerTopicSource, body_of, sent_of
 from broker_trio.testing import RocketMQ
 
 BODY = b"x" * 6_000
@@ -19,7 +19,7 @@ async def test_compressed_bodies_are_read_as_they_were_sent(rocketmq_simulated: 
     await rocketmq_simulated.create_topic("drill")
     async with rocketmq_simulated.connect(compress_above_bytes=100) as mq:
         await mq.send("drill", BODY)
-        batch = await TopicSource(mq, "drill").pull("broker-a", 0, 0, 10)
+        batch = await LedgerTopicSource(mq, "drill").pull("broker-a", 0, 0, 10)
         async with (
             mq.subscribe("drill", group="g", start="first") as messages,
             await anext(messages) as message,
