@@ -2,8 +2,8 @@
 # Serves one request of the conductor, and includes itself for the next one. The requests are those of
 # broker_trio/ops/drill/conductor/playbook.py.
 - name: Wait while the conductor takes its steps
-  ansible.builtin.shell:
-    cmd: sh -s -- {{ drill_folder | quote }} {{ drill_conductor_unit }}
+  ansible.builtin.command:
+    argv: [sh, -s, --, "{{ drill_folder }}", "{{ drill_conductor_unit }}"]
     stdin: "{{ lookup('ansible.builtin.file', 'files/exchange.sh') }}"
   environment:
     DRILL_REPLY: "{{ drill_reply | to_json if drill_reply is defined else '' }}"
