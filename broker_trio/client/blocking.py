@@ -84,7 +84,8 @@ class BlockingClient:
     """
 
     def __init__(self, client: Client, backend: Backend) -> None:
-        self._client, self._backend = client, backend
+        self._client = client
+        self._backend = backend
         self._loop: LoopThread | None = None
         self._entered: AbstractContextManager[Client] | None = None
         self._process = process_id()
@@ -98,7 +99,8 @@ class BlockingClient:
         except BaseException:
             loop.stop(cancel=True)  # after Ctrl-C the client may be entered, and nobody leaves it
             raise
-        self._loop, self._entered = loop, entered
+        self._loop = loop
+        self._entered = entered
         return self
 
     def __exit__(
@@ -107,7 +109,8 @@ class BlockingClient:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> bool | None:
-        loop, entered = self._loop, self._entered
+        loop = self._loop
+        entered = self._entered
         if loop is None or entered is None or self._process != process_id():
             return None  # a forked child has neither the thread nor a connection to close
         try:
@@ -295,7 +298,8 @@ class _Loop:
     """Calls functions on the event loop's thread; refuses in a forked process."""
 
     def __init__(self, portal: BlockingPortal) -> None:
-        self.portal, self._process = portal, process_id()
+        self.portal = portal
+        self._process = process_id()
 
     @overload
     def call(self, function: Callable[..., Awaitable[T]], *args: object) -> T: ...
@@ -333,7 +337,8 @@ class BlockingSubscription:
     """
 
     def __init__(self, portal: BlockingPortal, subscription: Subscription) -> None:
-        self._loop, self.subscription = _Loop(portal), subscription
+        self._loop = _Loop(portal)
+        self.subscription = subscription
         self._life: Future[None] | None = None
         self._coming: dict[type, _Call[Any]] = {}
         """Waits that Ctrl-C interrupted, by type of iterator: the next call resumes them."""

@@ -78,7 +78,8 @@ class CallRefused(BrokerTrioError):
 
     def __init__(self, code: StatusCode, text: str, delay_s: float = 0.0) -> None:
         super().__init__(f"{code.name}: {text}")
-        self.code, self.text = code, text
+        self.code = code
+        self.text = text
         self.delay_s = BUSY_DELAY_S if code is StatusCode.TOO_MANY_REQUESTS else delay_s
 
 

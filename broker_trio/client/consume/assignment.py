@@ -38,7 +38,8 @@ class Assignment:
     """Finds the queues of one member, and remembers which ones existed when it joined."""
 
     def __init__(self, member: Membership, handover: QueueHandover | None = None) -> None:
-        self._member, self._handover = member, handover
+        self._member = member
+        self._handover = handover
         self._first: dict[str, frozenset[MessageQueue]] = {}
         self._missing: dict[str, bool] = {}  # whether the nameservers called it unknown
         self._silent = False  # whether no nameserver answered the last request
@@ -51,7 +52,8 @@ class Assignment:
     async def look(self) -> OwnQueues:
         """Ask for all topics. A failure is no exception: it makes the result incomplete."""
         by_topic: dict[str, list[MessageQueue]] = {}
-        complete, self._disagreement = True, None
+        complete = True
+        self._disagreement = None
         session = self._member.session
         for topic in self._member.options.topics:
             if not complete and self._silent and session.routes.known(topic) is None:

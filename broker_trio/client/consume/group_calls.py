@@ -108,7 +108,9 @@ class GroupCalls:
     def __init__(
         self, calls: Calls, group: str, client_id: str = "", *, handover: bool = False
     ) -> None:
-        self._calls, self.group, self._client_id = calls, group, client_id
+        self._calls = calls
+        self.group = group
+        self._client_id = client_id
         self._holder = client_id + HANDOVER_SUFFIX if handover else client_id
 
     # ---- offsets

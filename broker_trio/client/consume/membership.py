@@ -30,7 +30,8 @@ class Backoff:
     """Doubling pauses between attempts, with a random quarter, so that clients spread out."""
 
     def __init__(self, session: ClientSession, most_s: float = BACKOFF_MAX_S) -> None:
-        self._entropy, self._most_s = session.entropy, most_s
+        self._entropy = session.entropy
+        self._most_s = most_s
         self.failures = 0
 
     async def pause(self) -> None:
@@ -48,7 +49,8 @@ class Membership:
     """One client as a member of one group."""
 
     def __init__(self, session: ClientSession, options: ConsumerOptions) -> None:
-        self.session, self.options = session, options
+        self.session = session
+        self.options = options
         self.calls = GroupCalls(
             session.calls, options.group, session.client_id, handover=options.hands_over
         )

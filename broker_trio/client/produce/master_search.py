@@ -27,7 +27,8 @@ class MasterSearch:
     """Searches new masters for the sends of one client."""
 
     def __init__(self, session: "ClientSession") -> None:
-        self._session, self._routes = session, session.routes
+        self._session = session
+        self._routes = session.routes
         self._until: dict[str, float] = {}  # the end of each topic's search
 
     def search(self, topic: str) -> None:

@@ -32,7 +32,8 @@ class _Fault:
     __slots__ = ("count", "until")
 
     def __init__(self) -> None:
-        self.count, self.until = 0, 0.0
+        self.count = 0
+        self.until = 0.0
 
 
 @final
@@ -40,7 +41,8 @@ class FaultWindows:
     """The suspected brokers. `now` is in seconds of any clock that never goes back."""
 
     def __init__(self, first_s: float, max_s: float) -> None:
-        self._first_s, self._max_s = first_s, max_s
+        self._first_s = first_s
+        self._max_s = max_s
         self.faults: dict[str, _Fault] = {}
 
     def failed(self, broker_name: str, now: float) -> float:
@@ -113,7 +115,8 @@ def queue_of_key(queues: Sequence[MessageQueue], key: str) -> MessageQueue:
     seed = crc32(key.encode("utf-8", "surrogatepass"))
 
     def weight(queue: MessageQueue) -> tuple[int, str, int]:
-        name, queue_id = queue.broker_name, queue.queue_id
+        name = queue.broker_name
+        queue_id = queue.queue_id
         return (_mixed(seed ^ _seed_of(name, queue_id)), name, queue_id)
 
     return max(queues, key=weight)

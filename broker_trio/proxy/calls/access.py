@@ -7,7 +7,7 @@ so it counts only over TLS, from loopback, or from `tls.plaintext_from`.
 import hmac
 import re
 from functools import lru_cache
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 import msgspec
 
@@ -26,11 +26,20 @@ from broker_trio.remoting.tls.network import TlsNetwork
 CLIENT_ID_CHARS_MAX: Final = 255
 NOT_SIGNED_IN: Final = "not allowed: give the access key and the secret of an enabled account"
 TLS_ONLY: Final = "enable TLS in the client, or add its network to tls.plaintext_from of the proxy"
-NO_ACCOUNTS: Final = (StatusCode.TOO_MANY_REQUESTS, "the proxy waits for the accounts", 0.0)
 _AUTHORIZATION: Final = re.compile(
     rb"MQv2-HMAC-SHA1 +Credential=([^/, ]*)[^,]*,.*\bSignature=([0-9A-Fa-f]{40})?"
 )
 _DATE: Final = re.compile(rb"[0-9TZ:.+-]{8,40}")  # so that no remoting signature can stand in
+
+
+class SenderProblem(NamedTuple):
+    """Why every call of a sender is refused."""
+
+    code: StatusCode
+    text: str
+
+
+NO_ACCOUNTS: Final = SenderProblem(StatusCode.TOO_MANY_REQUESTS, "the proxy waits for the accounts")
 
 
 @final
@@ -40,9 +49,10 @@ class CallSender:
     __slots__ = ("client_id", "known", "problem", "user")
 
     def __init__(self, client_id: str) -> None:
-        self.client_id, self.user = client_id, ""
+        self.client_id = client_id
+        self.user = ""
         self.known: RequestSender | None = None
-        self.problem: tuple[StatusCode, str, float] | None = None  # refuses each of its calls
+        self.problem: SenderProblem | None = None
 
     @property
     def is_checked(self) -> bool:
@@ -62,12 +72,14 @@ class CallSender:
 
     def may(self, *needs: Need) -> bool:
         """Whether it has the rights now. Nothing is counted or logged."""
+        if self.problem is not None:
+            return False
         known = self.known
-        if self.problem is not None or known is None:
-            return self.problem is None
-        return all([known.may(need) for need in needs]) and (  # noqa: C419 -- `may` refreshes
-            known.account is not None or not known.is_enforced
-        )
+        if known is None:
+            return True
+        rights = [known.may(need) for need in needs]  # this also refreshes `known.account`
+        is_signed_in = known.account is not None or not known.is_enforced
+        return all(rights) and is_signed_in
 
 
 @final
@@ -75,20 +87,23 @@ class CallAccess:
     """The checks of one worker."""
 
     def __init__(self, access: AccessControl, tls: TlsNetwork) -> None:
-        self._access, self._tls = access, tls
+        self._access = access
+        self._tls = tls
         self._needs_tls = tls.settings.mode == "enforcing"
         listed = msgspec.structs.replace(tls.settings, mode="enforcing").allows_plaintext
         self._is_listed = lru_cache(1_024)(lambda host: listed(f"{host}:0"))
 
     def sender_of(self, call: GrpcCall) -> CallSender:
-        sender, connection = CallSender(call.header(b"x-mq-client-id")), call.connection
+        sender = CallSender(call.header(b"x-mq-client-id"))
+        connection = call.connection
         peer = connection.peer_address
         if self._needs_tls and not connection.is_tls and not self._is_listed(host_of(peer)):
             self._tls.refused_plaintext(peer)
-            sender.problem = (StatusCode.UNAUTHORIZED, f"this port speaks TLS only: {TLS_ONLY}", 0)
+            text = f"this port speaks TLS only: {TLS_ONLY}"
+            sender.problem = SenderProblem(StatusCode.UNAUTHORIZED, text)
         elif not 0 < len(sender.client_id) <= CLIENT_ID_CHARS_MAX:
             text = f"the metadata x-mq-client-id must have 1 to {CLIENT_ID_CHARS_MAX} characters"
-            sender.problem = (StatusCode.CLIENT_ID_REQUIRED, text, 0)
+            sender.problem = SenderProblem(StatusCode.CLIENT_ID_REQUIRED, text)
         elif self._access.not_ready:
             sender.problem = NO_ACCOUNTS
         elif self._access.gate is not None:
@@ -96,12 +111,14 @@ class CallAccess:
         return sender
 
     def _sign_in(self, sender: CallSender, call: GrpcCall) -> None:
-        gate, connection = self._access.gate, call.connection
+        gate = self._access.gate
+        connection = call.connection
         assert gate is not None
         found = _AUTHORIZATION.match(call.metadata.get(b"authorization", b""))
         user = found[1].decode("utf-8", "replace") if found else ""
         signature = found[2].lower() if found and found[2] else b""
-        date, peer = call.metadata.get(b"x-mq-date-time", b""), connection.peer_address
+        date = call.metadata.get(b"x-mq-date-time", b"")
+        peer = connection.peer_address
         is_private = connection.is_tls or is_loopback(peer) or self._is_listed(host_of(peer))
         may_try = user != INNER and connection.sign_in_failures < FAILURES_MAX
 
@@ -109,9 +126,11 @@ class CallAccess:
             right = hmac.digest(secret.reveal().encode(), date, "sha1").hex().encode()
             return hmac.compare_digest(right, signature) and may_try and bool(_DATE.fullmatch(date))
 
-        known = sender.known = gate.sender_by(user, is_proven, peer, connection.is_tls)
+        known = gate.sender_by(user, is_proven, peer, connection.is_tls)
+        sender.known = known
         if user and not is_private:  # whatever the signature, so that none is confirmed here
-            known.account, known.cause = None, "plaintext"
+            known.account = None
+            known.cause = "plaintext"
         if known.account is not None:
             sender.user = known.account.name
             if user:  # anybody could put an unsigned call between two guesses
@@ -124,8 +143,9 @@ class CallAccess:
     def require(self, sender: CallSender, *needs: Need) -> None:
         """Count the check, and raise `CallRefused` unless the sender may do that."""
         if sender.problem is not None:
-            raise CallRefused(*sender.problem)
-        gate, known = self._access.gate, sender.known
+            raise CallRefused(sender.problem.code, sender.problem.text)
+        gate = self._access.gate
+        known = sender.known
         if gate is None or known is None:
             return
         known.needs = needs

@@ -5,6 +5,7 @@ proxy without nameservers serves what it knows.
 """
 
 from collections.abc import Awaitable, Callable, Hashable
+from dataclasses import dataclass
 from typing import Final, Generic, TypeVar, final
 
 import trio
@@ -25,13 +26,26 @@ K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
 
 
+@dataclass(frozen=True, slots=True)
+class KeptValue(Generic[V]):
+    """A value, and when its last load ended."""
+
+    value: V
+    loaded_at: float
+
+
 @final
 class CacheLoad:
     """One load, which all callers of its key share."""
 
     def __init__(self) -> None:
         self.done = trio.Event()
-        self.refusal = (StatusCode.PROXY_TIMEOUT, "no nameserver or master has responded in time")
+        self.code = StatusCode.PROXY_TIMEOUT  # this and `text` refuse a call, if it has no value
+        self.text = "no nameserver or master has responded in time"
+
+    def note_failure(self, code: StatusCode, text: str) -> None:
+        self.code = code
+        self.text = text
 
 
 @final
@@ -44,33 +58,35 @@ class FactCache(Generic[K, V]):
         tasks: TaskPool,
         now: Callable[[], float],
     ) -> None:
-        self._load, self._tasks, self._now = load, tasks, now
-        self._kept: dict[K, tuple[V, float]] = {}  # the latest load is the last
+        self._load = load
+        self._tasks = tasks
+        self._now = now
+        self._kept: dict[K, KeptValue[V]] = {}  # the latest load is the last
         self._loads: dict[K, CacheLoad] = {}
 
     def peek(self, key: K) -> V | None:
         """The kept value, without waiting for the load that this may begin."""
         kept = self._kept.get(key)
-        if kept is None or self._now() - kept[1] > FRESH_S:
+        if kept is None or self._now() - kept.loaded_at > FRESH_S:
             self.refresh(key)
-        return None if kept is None else kept[0]
+        return None if kept is None else kept.value
 
     async def get(self, key: K, deadline: float) -> V:
         """Raises `CallRefused`."""
         kept = self._kept.get(key)
-        if kept is not None and (age_s := self._now() - kept[1]) < OLD_S:
+        if kept is not None and (age_s := self._now() - kept.loaded_at) < OLD_S:
             if age_s > FRESH_S:
                 self.refresh(key)
-            return kept[0]
+            return kept.value
         while True:
             load = self.refresh(key)
             until = deadline if kept is None else min(deadline, self._now() + OLD_WAIT_S)
             with trio.move_on_at(until):
                 await load.done.wait()
             if (kept := self._kept.get(key)) is not None:
-                return kept[0]
-            if load.refusal[0] is not StatusCode.PROXY_TIMEOUT or self._now() + AGAIN_S > deadline:
-                raise CallRefused(*load.refusal)
+                return kept.value
+            if load.code is not StatusCode.PROXY_TIMEOUT or self._now() + AGAIN_S > deadline:
+                raise CallRefused(load.code, load.text)
             await trio.sleep(AGAIN_S)
 
     def refresh(self, key: K) -> CacheLoad:
@@ -82,24 +98,25 @@ class FactCache(Generic[K, V]):
                 self._loads[key] = load
                 self._tasks.run(self._run, key, load)
             else:
-                load.refusal = (StatusCode.TOO_MANY_REQUESTS, f"{LOADS_MAX} lookups are running")
+                load.note_failure(StatusCode.TOO_MANY_REQUESTS, f"{LOADS_MAX} lookups are running")
                 load.done.set()
         return load
 
     async def _run(self, key: K, load: CacheLoad) -> None:
-        value = kept[0] if (kept := self._kept.get(key)) else None
+        kept = self._kept.get(key)
+        value = None if kept is None else kept.value
         try:
             value = await self._load(key, value, self._now() + LOAD_S)
         except CallRefused as refusal:
-            load.refusal = (refusal.code, refusal.text)
+            load.note_failure(refusal.code, refusal.text)
             if refusal.code in (StatusCode.TOPIC_NOT_FOUND, StatusCode.CONSUMER_GROUP_NOT_FOUND):
                 value = None
         except RemoteProtocolError as error:
-            load.refusal = (StatusCode.INTERNAL_SERVER_ERROR, str(error))
+            load.note_failure(StatusCode.INTERNAL_SERVER_ERROR, str(error))
         self._kept.pop(key, None)
         if value is not None:
             if len(self._kept) >= ENTRIES_MAX:
                 del self._kept[next(iter(self._kept))]
-            self._kept[key] = (value, self._now())
+            self._kept[key] = KeptValue(value, self._now())
         del self._loads[key]
         load.done.set()

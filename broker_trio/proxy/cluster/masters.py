@@ -68,15 +68,19 @@ class BrokerMasters:
     def __init__(
         self, remoting: RemotingClient, nameservers: Sequence[str], stats: ProxyStats
     ) -> None:
-        self.calls, self.now = Calls(remoting, timeout_s=NAMESERVER_S), remoting.now
+        self.calls = Calls(remoting, timeout_s=NAMESERVER_S)
+        self.now = remoting.now
         self.has_heard = False  # from any nameserver, ever
-        self._remoting, self._nameservers, self._stats = remoting, nameservers, stats
+        self._remoting = remoting
+        self._nameservers = nameservers
+        self._stats = stats
         self._addresses: dict[str, str] = {}
         self._views: dict[str, dict[str, str]] = {}  # masters, by the nameservers that respond
         self._faults = FaultWindows(SEARCH_S, AVOIDED_S_MAX)  # by address
         self._causes: dict[str, str] = {}  # of the last fault, by broker name
         self._connecting: dict[str, trio.Event] = {}
-        self._doubt, self._moved = trio.Event(), trio.Event()
+        self._doubt = trio.Event()
+        self._moved = trio.Event()
         self._nursery: trio.Nursery | None = None
         self.on_new_master: Callable[[str], None] = lambda _address: None
 
@@ -113,10 +117,11 @@ class BrokerMasters:
     def start(self, nursery: trio.Nursery) -> None:
         self._nursery = nursery
         for address in self._nameservers:
-            nursery.start_soon(self._follow, address)
+            nursery.start_soon(self._poll_nameserver, address)
 
-    async def _follow(self, address: str) -> None:
-        nameserver, problem = Nameservers(self.calls, [address]), ""
+    async def _poll_nameserver(self, address: str) -> None:
+        nameserver = Nameservers(self.calls, [address])
+        problem = ""
         while True:
             doubt = self._doubt
             try:
@@ -137,7 +142,8 @@ class BrokerMasters:
         """Follow a change in this nameserver's list; what it repeats counts only after a fault."""
         before = self._views.get(nameserver, {})
         view = {name: data.master for name, data in brokers.items() if data.master}
-        self._views[nameserver], self.has_heard = view, True
+        self._views[nameserver] = view
+        self.has_heard = True
         for name, address in view.items():
             old = self._addresses.setdefault(name, address)
             if old != address and (before.get(name) != address or old in self._faults.faults):
@@ -202,33 +208,38 @@ class BrokerMasters:
         body: bytes | BodyOf = b"",
     ) -> Command:
         """Send a request once. Returns a master's response, or raises `MasterAway`."""
-        address, remoting, faults = self._address_of(broker_name), self._remoting, self._faults
+        address = self._find_address(broker_name)
+        remoting = self._remoting
+        faults = self._faults
         if remoting.spoken(address) is None:
-            await self._connected(broker_name, address, deadline)
+            await self._wait_for_connection(broker_name, address, deadline)
         if (serialize := remoting.spoken(address)) is None:
-            raise self._away(broker_name, address, f"no connection to {address}")
+            raise self._note_fault(broker_name, address, f"no connection to {address}")
         began = self.now()
         try:
             response = await remoting.call(
                 address, request(code, header, body, serialize), deadline
             )
         except Unreachable as error:
-            raise self._away(broker_name, address, str(error), is_unknown=error.sent) from None
+            raise self._note_fault(
+                broker_name, address, str(error), is_unknown=error.sent
+            ) from None
         except TimeoutError:
             why = f"no response from {address} within {deadline - began:.3g} s"
             if deadline - began < SILENT_S:  # one client's short deadline must not harm the others
                 raise MasterAway(broker_name, why, is_unknown=True) from None
             remoting.drop_silent(address, began)
-            raise self._away(broker_name, address, why, is_unknown=True) from None
+            raise self._note_fault(broker_name, address, why, is_unknown=True) from None
         if response.code and await self._is_deposed(broker_name, address, response):
-            raise self._away(broker_name, address, response.remark or "it is not the master")
+            raise self._note_fault(broker_name, address, response.remark or "it is not the master")
         if faults.faults:
             faults.succeeded(address)
         return response
 
-    def _address_of(self, broker_name: str) -> str:
+    def _find_address(self, broker_name: str) -> str:
         """Raises `MasterAway` soon after a fault. Then one request tries, and the others wait."""
-        address, faults = self._addresses.get(broker_name), self._faults
+        address = self._addresses.get(broker_name)
+        faults = self._faults
         if address is None or (address in faults.faults and faults.until(address, self.now())):
             raise MasterAway(broker_name, self._causes.get(broker_name, "it has no master"))
         if faults.faults:
@@ -252,7 +263,7 @@ class BrokerMasters:
         is_named = any(view.get(broker_name) == address for view in self._views.values())
         return self._addresses[broker_name] != address or (self.has_nameserver and not is_named)
 
-    def _away(
+    def _note_fault(
         self, broker_name: str, address: str, why: str, *, is_unknown: bool = False
     ) -> MasterAway:
         self._faults.failed(address, self.now())
@@ -260,7 +271,7 @@ class BrokerMasters:
         self._poll_soon()
         return MasterAway(broker_name, why, is_unknown=is_unknown)
 
-    async def _connected(self, broker_name: str, address: str, deadline: float) -> None:
+    async def _wait_for_connection(self, broker_name: str, address: str, deadline: float) -> None:
         if address not in self._connecting:
             assert self._nursery is not None
             self._connecting[address] = trio.Event()
