@@ -11,6 +11,7 @@ from broker_trio.model.message import (
     OUR_SENDER,
     PROPERTY_CLUSTER,
     PROPERTY_LITE_TOPIC,
+    PROPERTY_POP_CK,
     PROPERTY_REPLY_TO_CLIENT,
     PROPERTY_SHARDING_KEY,
     MessageExt,
@@ -82,7 +83,7 @@ class Received:
     def lite_offset(self) -> int | None:
         """Its offset in its lite topic, from 0. None without one, and for a dead letter."""
         position = lite_position(self.record)
-        if position is None:
+        if position is None or PROPERTY_POP_CK in self.properties:  # or it was sent back
             return None
         _, offset = position
         return offset

@@ -61,8 +61,9 @@ class SubscribedLiteTopics:
 
     def wants(self, lite_topic: str) -> bool:
         """Whether a popped message is for this member. A pop may overlap a change of the set."""
-        if not self.has_subscribed or lite_topic in self.names:
-            return True
+        return not self.has_subscribed or lite_topic in self.names or self._is_adding(lite_topic)
+
+    def _is_adding(self, lite_topic: str) -> bool:
         return any(lite_topic in names for names in self._adding)
 
     # ---- the whole set
@@ -133,9 +134,15 @@ class SubscribedLiteTopics:
         Only its home decides. Two members that change it at once must not both give it up.
         """
         route = self._session.routes.known(self.parent)
-        if route is None or lite_topic not in self.names:
+        if route is None:
             return
         home = self._find_home(route, lite_topic)
+        if self._is_adding(lite_topic):
+            # The notice may be older than the change, or newer. The whole set brings it again.
+            self.note_outdated(home)
+            return
+        if lite_topic not in self.names:
+            return
         others = [data for data in route.broker_datas if data.broker_name != home]
         if any(address in data.broker_addrs.values() for data in others):
             return

@@ -3,8 +3,8 @@
 A member pops only for tasks that wait for a message, because a message that waits here is kept from
 idle members. Pops that wait at several brokers can still bring too many; those are given back.
 
-A message of a lite topic is offered to handlers only after the one before it was acknowledged or
-rejected. If that one comes again, those behind it are given back, so that they come again after it.
+A message of a lite topic is offered to handlers only after the one before it was acknowledged, or
+is a dead letter. If that one comes again, those behind it are given back, and come again after it.
 """
 
 from collections import deque
@@ -119,8 +119,7 @@ class HeldLeases:
 
     def release_lite_topic(self, lite_topic: str) -> None:
         """Give back the messages of a lite topic that no handler has."""
-        for follower in self._sequences.remove_followers(lite_topic):
-            self._end(follower, LeaseAction.GIVE_BACK)
+        self._give_back_followers(lite_topic)
         for head in [lease for lease in self._waiting if lease.lite_topic == lite_topic]:
             self._waiting.remove(head)
             self._end(head, LeaseAction.GIVE_BACK)
@@ -180,7 +179,7 @@ class HeldLeases:
             lease.dropped = True
             lease.delay_s = None
         self._updates.put(lease)
-        if lease.lite_topic is not None:
+        if lease.lite_topic is not None and action is not LeaseAction.DEAD_LETTER:
             self._continue_sequence(lease)
 
     def _continue_sequence(self, ended: HeldLease) -> None:
@@ -197,9 +196,14 @@ class HeldLeases:
             self._waiting.append(following)
             self._member.changed()
             return
-        for follower in self._sequences.remove_followers(following.lite_topic):
-            self._end(follower, LeaseAction.GIVE_BACK)
-        self._end(following, LeaseAction.GIVE_BACK)
+        self._give_back_followers(following.lite_topic)
+        if following.action is LeaseAction.RENEW:
+            self._end(following, LeaseAction.GIVE_BACK)
+
+    def _give_back_followers(self, lite_topic: str) -> None:
+        for follower in self._sequences.remove_followers(lite_topic):
+            if follower.action is LeaseAction.RENEW:  # else it was given back at the end
+                self._end(follower, LeaseAction.GIVE_BACK)
 
     def _forget(self, lease: HeldLease) -> None:
         was_full = self.full
@@ -207,6 +211,8 @@ class HeldLeases:
         self._size -= lease.held.message.size
         if was_full:
             self._wake_pollers()
+        if lease.action is LeaseAction.DEAD_LETTER:  # only now, so that dead letters keep the order
+            self._continue_sequence(lease)
 
     # ---- time and leaving
 
