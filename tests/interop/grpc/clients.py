@@ -13,6 +13,10 @@ A driver takes the lines `NUMBER COMMAND NAME key=value…`, where NAME is one o
                              70 s for the body "slow"
     close
 
+Java's and Node's also have lite topics: `lite` for a send, the consumer `lite_push` (Java's also
+`lite_simple`), and its commands `subscribe` (lite, start, value), `unsubscribe` and `lite_topics`.
+The listener suspends a body that begins with "pause" once, for a second.
+
 Only Java's has `sql` (a filter, in hex) for consumers, and for producers `answer` (to all checks:
 commit, rollback or unknown; also a command), `checks` (those that it got) and `recall`.
 

@@ -32,17 +32,21 @@ ACCOUNTS: Final = [
 ]
 SETTINGS: Final = {
     "BROKER_TRIO__REPLICATION__TAKEOVER": "auto",
+    "BROKER_TRIO__TOPICS__LITE_EXPIRATION_MINUTES_MIN": "1",
     "BROKER_TRIO__TRANSACTIONS__TIMEOUT_MS": "1000",
     "BROKER_TRIO__TRANSACTIONS__CHECK_INTERVAL_MS": "1000",
     "BROKER_TRIO__TRANSACTIONS__CHECKS_MAX": "300",
 }
 
 
-def proxy_program(folder: Path, nameserver: str, sections: str = "", http: str = "") -> Program:
+def proxy_program(
+    folder: Path, nameserver: str, sections: str = "", http: str = "", workers: int = 1
+) -> Program:
     """Not yet started."""
     address = f"127.0.0.1:{take_port()}"
     folder.mkdir(parents=True)
-    command = ours("proxy", folder, {"listen": address, "nameservers": [nameserver]}, http)
+    settings = {"listen": address, "nameservers": [nameserver], "workers": workers}
+    command = ours("proxy", folder, settings, http)
     with (folder / "config.toml").open("a") as file:
         file.write(sections)
     return Program(command, address, folder, {}, listens)
@@ -51,13 +55,17 @@ def proxy_program(folder: Path, nameserver: str, sections: str = "", http: str =
 class GrpcSite(Pair):
     """With `files` it enforces accounts and TLS. `access` has the options of a gRPC client."""
 
-    def __init__(self, folder: Path, files: SecureFiles | None, stack: ExitStack) -> None:
+    def __init__(
+        self, folder: Path, files: SecureFiles | None, stack: ExitStack, proxy_workers: int = 1
+    ) -> None:
         super().__init__(folder, settings=SETTINGS)
         self._files, self._stack = files, stack
         self.sections = "\n".join(files.toml_lines()) if files else ""
         self.start()
         stack.callback(self.stop)
-        self.proxy = proxy_program(folder / "proxy", self.nameserver.address, self.sections).start()
+        nameserver = self.nameserver.address
+        proxy = proxy_program(folder / "proxy", nameserver, self.sections, workers=proxy_workers)
+        self.proxy = proxy.start()
         stack.callback(self.proxy.stop, kill=True)
         self.access = {"endpoint": self.proxy.address, **({"tls": 1, **SHOP} if files else {})}
 

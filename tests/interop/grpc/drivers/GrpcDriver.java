@@ -17,6 +17,7 @@ public class GrpcDriver {
     static final Map<String, MessageView> RECEIVED = new ConcurrentHashMap<>();
     static final Map<String, Transaction> OPEN = new ConcurrentHashMap<>();
     static final Map<String, SendReceipt> SENT = new ConcurrentHashMap<>();
+    static final Set<String> PAUSED = ConcurrentHashMap.newKeySet();
     static final Map<String, String> ANSWERS = new ConcurrentHashMap<>();
 
     public static void main(String[] unused) throws IOException {
@@ -61,30 +62,68 @@ public class GrpcDriver {
                     .setConsumerGroup(o.get("group")).setSubscriptionExpressions(subscriptions(o))
                     .setAwaitDuration(seconds(o, "wait_s")).build());
                 break;
+            case "lite_simple":
+                CLIENTS.put(name, PROVIDER.newLiteSimpleConsumerBuilder().setClientConfiguration(configuration(o))
+                    .setConsumerGroup(o.get("group")).bindTopic(o.get("topics")).setAwaitDuration(seconds(o, "wait_s")).build());
+                break;
+            case "lite_push":
+                SEEN.put(name, new CopyOnWriteArrayList<>());
+                CLIENTS.put(name, PROVIDER.newLitePushConsumerBuilder().setClientConfiguration(configuration(o))
+                    .setConsumerGroup(o.get("group")).bindTopic(o.get("topics")).setEnableFifoConsumeAccelerator(true)
+                    .setMessageListener(m -> listen(name, m)).build());
+                break;
+            case "subscribe": subscribe(CLIENTS.get(name), o); break;
+            case "unsubscribe": ((LitePushConsumer) CLIENTS.get(name)).unsubscribeLite(o.get("lite")); break;
+            case "lite_topics": return ((LitePushConsumer) CLIENTS.get(name)).getLiteTopicSet();
             case "receive":
-                List<MessageView> messages = ((SimpleConsumer) CLIENTS.get(name)).receive(16, seconds(o, "invisible_s"));
+                List<MessageView> messages = CLIENTS.get(name) instanceof LiteSimpleConsumer lite
+                    ? lite.receive(16, seconds(o, "invisible_s"))
+                    : ((SimpleConsumer) CLIENTS.get(name)).receive(16, seconds(o, "invisible_s"));
                 for (MessageView m : messages) RECEIVED.put(name + m.getMessageId(), m);
                 return messages.stream().map(GrpcDriver::fields).collect(Collectors.toList());
-            case "ack": ((SimpleConsumer) CLIENTS.get(name)).ack(RECEIVED.get(name + o.get("message"))); break;
+            case "ack":
+                if (CLIENTS.get(name) instanceof LiteSimpleConsumer lite) lite.ack(RECEIVED.get(name + o.get("message")));
+                else ((SimpleConsumer) CLIENTS.get(name)).ack(RECEIVED.get(name + o.get("message")));
+                break;
             case "change":
-                ((SimpleConsumer) CLIENTS.get(name)).changeInvisibleDuration(RECEIVED.get(name + o.get("message")), seconds(o, "invisible_s"));
+                MessageView changed = RECEIVED.get(name + o.get("message"));
+                if (CLIENTS.get(name) instanceof LiteSimpleConsumer lite) lite.changeInvisibleDuration(changed, seconds(o, "invisible_s"));
+                else ((SimpleConsumer) CLIENTS.get(name)).changeInvisibleDuration(changed, seconds(o, "invisible_s"));
                 break;
             case "push":
                 SEEN.put(name, new CopyOnWriteArrayList<>());
                 CLIENTS.put(name, PROVIDER.newPushConsumerBuilder().setClientConfiguration(configuration(o))
                     .setConsumerGroup(o.get("group")).setSubscriptionExpressions(subscriptions(o))
-                    .setMessageListener(m -> {
-                        SEEN.get(name).add(fields(m));
-                        if (body(m).equals("slow")) new CompletableFuture<>().completeOnTimeout(true, 70, TimeUnit.SECONDS).join();
-                        boolean fails = body(m).startsWith("poison") || body(m).startsWith("flaky") && m.getDeliveryAttempt() == 1;
-                        return fails ? ConsumeResult.FAILURE : ConsumeResult.SUCCESS;
-                    }).build());
+                    .setMessageListener(m -> listen(name, m)).build());
                 break;
             case "seen": return SEEN.get(name);
             case "close": CLIENTS.remove(name).close(); break;
             default: throw new IllegalArgumentException(command);
         }
         return true;
+    }
+
+    static ConsumeResult listen(String name, MessageView m) {
+        SEEN.get(name).add(fields(m));
+        if (body(m).equals("slow")) new CompletableFuture<>().completeOnTimeout(true, 70, TimeUnit.SECONDS).join();
+        if (body(m).startsWith("pause") && PAUSED.add(name + m.getMessageId())) return ConsumeResultSuspend.of(Duration.ofSeconds(1));
+        boolean fails = body(m).startsWith("poison") || body(m).startsWith("flaky") && m.getDeliveryAttempt() == 1;
+        return fails ? ConsumeResult.FAILURE : ConsumeResult.SUCCESS;
+    }
+
+    static void subscribe(Closeable consumer, Map<String, String> o) throws ClientException {
+        long value = Long.parseLong(o.getOrDefault("value", "0"));
+        OffsetOption start = switch (o.getOrDefault("start", "none")) {
+            case "min" -> OffsetOption.MIN_OFFSET;
+            case "max" -> OffsetOption.MAX_OFFSET;
+            case "last" -> OffsetOption.LAST_OFFSET;
+            case "offset" -> OffsetOption.ofOffset(value);
+            case "tail" -> OffsetOption.ofTailN(value);
+            case "time" -> OffsetOption.ofTimestamp(value);
+            default -> null;
+        };
+        if (consumer instanceof LiteSimpleConsumer simple) simple.subscribeLite(o.get("lite"), start);
+        else ((LitePushConsumer) consumer).subscribeLite(o.get("lite"), start);
     }
 
     static TransactionResolution check(String name, MessageView m) {
@@ -100,6 +139,7 @@ public class GrpcDriver {
         if (o.containsKey("key")) m.setKeys(o.get("key"));
         if (o.containsKey("colour")) m.addProperty("colour", o.get("colour"));
         if (o.containsKey("fifo")) m.setMessageGroup(o.get("fifo"));
+        if (o.containsKey("lite")) m.setLiteTopic(o.get("lite"));
         if (o.containsKey("at_s")) m.setDeliveryTimestamp(Long.parseLong(o.get("at_s")) * 1000);
         if (!o.containsKey("transaction")) {
             SendReceipt receipt = producer.send(m.build());
@@ -136,7 +176,7 @@ public class GrpcDriver {
         return Map.of(
             "id", m.getMessageId().toString(), "topic", m.getTopic(), "body", body(m), "tag", m.getTag().orElse(""),
             "keys", m.getKeys(), "properties", m.getProperties(), "fifo", m.getMessageGroup().orElse(""),
-            "attempt", m.getDeliveryAttempt(), "seen_ms", System.currentTimeMillis());
+            "lite", m.getLiteTopic().orElse(""), "attempt", m.getDeliveryAttempt(), "seen_ms", System.currentTimeMillis());
     }
 
     static synchronized void answer(Object value) { System.out.println("@" + json(value)); }

@@ -1,9 +1,11 @@
 // Runs the commands that clients.py lists on the official Node client.
 const readline = require('node:readline');
-const { ConsumeResult, Producer, PushConsumer, SimpleConsumer } = require('rocketmq-client-nodejs');
+const {
+  ConsumeResult, ConsumeResultSuspend, LitePushConsumerBuilder, OffsetOption, Producer, PushConsumer, SimpleConsumer,
+} = require('rocketmq-client-nodejs');
 const { TransactionResolution } = require('rocketmq-client-nodejs/proto/apache/rocketmq/v2/definition_pb');
 
-const clients = {}, seen = {}, received = {}, open = {};
+const clients = {}, seen = {}, received = {}, open = {}, paused = new Set();
 
 const configuration = o => ({
   endpoints: o.endpoint,
@@ -22,10 +24,34 @@ const consuming = o => ({
 const fields = m => ({
   id: m.messageId, topic: m.topic, body: m.body.toString(), tag: m.tag ?? '', keys: m.keys,
   properties: Object.fromEntries(m.properties), fifo: m.messageGroup ?? '',
-  attempt: m.deliveryAttempt, seen_ms: Date.now(),
+  lite: m.liteTopic ?? '', attempt: m.deliveryAttempt, seen_ms: Date.now(),
 });
 
 const start = (name, client) => (clients[name] = client).startup();
+
+function listener(name) {
+  seen[name] = [];
+  const consume = m => {
+    const one = fields(m);
+    seen[name].push(one);
+    if (one.body.startsWith('pause') && !paused.has(name + one.id)) {
+      paused.add(name + one.id);
+      return ConsumeResultSuspend.of(1000);
+    }
+    const fails = one.body.startsWith('poison') || (one.body.startsWith('flaky') && one.attempt === 1);
+    return fails ? ConsumeResult.FAILURE : ConsumeResult.SUCCESS;
+  };
+  return { consume };
+}
+
+const starts = {
+  min: () => OffsetOption.MIN_OFFSET,
+  max: () => OffsetOption.MAX_OFFSET,
+  last: () => OffsetOption.LAST_OFFSET,
+  offset: OffsetOption.ofOffset,
+  tail: OffsetOption.ofTailN,
+  time: OffsetOption.ofTimestamp,
+};
 
 const commands = {
   producer: (name, o) => start(name, new Producer({
@@ -42,6 +68,7 @@ const commands = {
       keys: o.key && [o.key],
       properties: o.colour && new Map([['colour', o.colour]]),
       messageGroup: o.fifo,
+      liteTopic: o.lite,
       deliveryTimestamp: o.at_s && new Date(o.at_s * 1000),
     }, transaction);
     open[messageId] = transaction;
@@ -57,16 +84,15 @@ const commands = {
   },
   ack: (name, o) => clients[name].ack(received[name + o.message]),
   change: (name, o) => clients[name].changeInvisibleDuration(received[name + o.message], o.invisible_s * 1000),
-  push(name, o) {
-    seen[name] = [];
-    const consume = m => {
-      const one = fields(m);
-      seen[name].push(one);
-      const fails = one.body.startsWith('poison') || (one.body.startsWith('flaky') && one.attempt === 1);
-      return fails ? ConsumeResult.FAILURE : ConsumeResult.SUCCESS;
-    };
-    return start(name, new PushConsumer({ ...consuming(o), messageListener: { consume } }));
+  push: (name, o) => start(name, new PushConsumer({ ...consuming(o), messageListener: listener(name) })),
+  async lite_push(name, o) {
+    clients[name] = await new LitePushConsumerBuilder().setClientConfiguration(configuration(o))
+      .setConsumerGroup(o.group).bindTopic(o.topics).setEnableFifoConsumeAccelerator(true)
+      .setMessageListener(listener(name)).build();
   },
+  subscribe: (name, o) => clients[name].subscribeLite(o.lite, o.start && starts[o.start](Number(o.value))),
+  unsubscribe: (name, o) => clients[name].unsubscribeLite(o.lite),
+  lite_topics: name => [...clients[name].getLiteTopicSet()],
   seen: name => seen[name],
   close: name => clients[name].shutdown(),
 };
