@@ -38,6 +38,7 @@ SECTIONS = {
 EXAMPLES = {name: blocks for name, blocks in SECTIONS.items() if blocks}
 ON_TRIO = re.findall(r"(?m)^\| `(.*asyncio.*)` \| `(.*)` \|$", PAGES["client"])
 WAITS = ("consuming: In order", "consuming: Retry or reject a message")  # a second, for a retry
+LITE_SET_UP = "lite-topics: Set up"  # the other sections of its page build on it
 
 
 def compiled(block: str) -> CodeType:
@@ -67,6 +68,8 @@ def test_the_blocks_of_a_section_run(
 ) -> None:
     """As they stand there, but for the cluster's address."""
     blocks = EXAMPLES[section]
+    if section.startswith("lite-topics: ") and section != LITE_SET_UP:
+        blocks = EXAMPLES[LITE_SET_UP] + blocks
     programs = [block for block in blocks if re.match(r"# \w+\.py\n", block)]
     for program in programs:
         text = program.replace(URL, rocketmq_threaded.url)

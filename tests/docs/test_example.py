@@ -1,4 +1,4 @@
-"""The order service of docs/examples/orders: its own tests, and its page typed into a shell."""
+"""The services of docs/examples: their own tests, and a page typed into a shell."""
 
 import json
 import os
@@ -39,6 +39,14 @@ def test_page_quotes_the_files_as_they_are() -> None:
 def test_tests_of_the_example_pass(copy: Path) -> None:
     done = shell(TESTS, copy, PATH=PATH, PYTEST_ADDOPTS="-W error -p no:cacheprovider")
     count = (EXAMPLE / "test_orders.py").read_text().count("def test_")
+    assert (done.returncode, f" {count} passed" in done.stdout) == (0, True), done.stdout
+
+
+@pytest.mark.slow
+def test_tests_of_the_chat_example_pass(tmp_path: Path) -> None:
+    chats = shutil.copytree(DOCS / "examples" / "chats", tmp_path / "chats")
+    done = shell("pytest", chats, PATH=PATH, PYTEST_ADDOPTS="-W error -p no:cacheprovider")
+    count = (chats / "test_chats.py").read_text().count("def test_")
     assert (done.returncode, f" {count} passed" in done.stdout) == (0, True), done.stdout
 
 
