@@ -77,6 +77,12 @@ KEYWORDS = {
     "outbox pattern": "client/transactions",
     "message ttl": "operating/topics",
     "pub sub fan out": "client/consuming",
+    "getting started": "tutorial",
+    "retention": "operating/topics",
+    "spring boot": "clients",
+    "queue per conversation": "client/lite-topics",
+    "lite topic": "client/lite-topics",
+    "connection refused": "operating/troubleshooting",
     "chaos testing": "operating/drills",
 }
 """The words of other brokers and of the field, with which a newcomer searches."""
