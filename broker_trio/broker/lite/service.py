@@ -37,6 +37,7 @@ from broker_trio.model.names import pop_retry_topic_v2
 from broker_trio.remoting.dispatch import Route
 from broker_trio.remoting.rate_limited_log import LogLimit
 from broker_trio.wire.balance import Balance
+from broker_trio.wire.pop.handles import popped_topic
 
 RETIRE_S: Final = 1.0
 TIDY_S: Final = 5.0
@@ -210,13 +211,17 @@ class BrokerLite:
             await self._watermarks.follow(group, binding.parent, is_owed=binding.is_wildcard)
             await self._watermarks.follow(group, retry_parent, is_owed=True)
 
+    def _is_bound(self, group: str, parent: str) -> bool:
+        binding = self._bindings.get(group)
+        return binding is not None and binding.parent == popped_topic(group, parent)
+
     async def _end_void_leases(self, parent: str, group: str) -> None:
         """A group without members does not pop, so nothing else would end these leases."""
         leases = self._state.table.lite.get((parent, group))
         leased = [] if leases is None else [one for one in leases.queues.values() if one.count]
         for begin in range(0, len(leased), RETIRED_A_STEP):
             for queue in await self._cursors.load(parent, leased[begin : begin + RETIRED_A_STEP]):
-                if group not in self._bindings:
+                if not self._is_bound(group, parent):
                     self._cursors.release(queue)
                     continue
                 lowest = queue.lowest

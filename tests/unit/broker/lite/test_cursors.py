@@ -198,6 +198,16 @@ async def test_a_deleted_group_loses_leases_and_maybe_offsets(autojump_clock, cl
         assert [one.offset for one in await rig.drain()] == expected
 
 
+async def test_a_group_that_is_bound_anew_keeps_no_lease_in_its_old_parent(autojump_clock):
+    async with opened() as rig:
+        await rig.subscribe("a")
+        await rig.put("a")
+        await rig.pop()
+        rig.bind(attributes={"lite.bind.topic": "U"})
+        await trio.sleep(10)
+        assert rig.table.groups == {}
+
+
 async def test_the_offset_in_the_parent_is_at_the_oldest_unfinished_message(autojump_clock):
     async with opened() as rig:
         parts = rig.parts
