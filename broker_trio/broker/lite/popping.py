@@ -10,6 +10,7 @@ from typing import Any, final
 
 from broker_trio.broker.lite.cursors import LiteCursors
 from broker_trio.broker.lite.members import LiteMembers
+from broker_trio.broker.lite.read_ahead import ReadAhead
 from broker_trio.broker.lite.ready import ReadyLists
 from broker_trio.broker.lite.subscriptions import LiteClient, LiteSubscriptions, name_line
 from broker_trio.broker.lite.watermarks import LiteWatermarks
@@ -72,6 +73,7 @@ class LitePopRequests:
         self._state = pop.state
         self._pops = pop.pops
         self._taker = PopTaker(pop.state, cursors, pop.dead_letters)
+        self._read_ahead = ReadAhead(pop.state.store, cursors, self._taker)
         self._subscriptions = subscriptions
         self._members = members
         self._lists = lists
@@ -218,7 +220,11 @@ class LitePopRequests:
                 is_owed = group.is_owed(name.parent)
                 queue = self._cursors.open(name.parent, topic, group.name, is_owed=is_owed)
                 batch.queues.append(queue)
-                self._taker.take_from(batch, [queue])
+                try:
+                    self._taker.take_from(batch, [queue])
+                except Unfinished as unfinished:
+                    arguments = (batch.wish, client.ready, name.parent, unfinished.wait)
+                    raise Unfinished(partial(self._read_ahead.read, *arguments)) from None
                 client.ready.discard(name)
                 if not queue.has_running_lease:
                     self._lists.offer(group, name)

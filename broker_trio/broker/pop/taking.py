@@ -233,11 +233,18 @@ class PopTaker:
         try:
             return self._source.get_nowait(place, count, wanted)
         except trio.WouldBlock:
-            raise Unfinished(partial(self._read_cold, wish, place, count, wanted)) from None
+            raise Unfinished(partial(self._wait_for_read, wish, place, count, wanted)) from None
 
-    async def _read_cold(self, wish: PopWish, place: Place, count: int, wanted: Wanted) -> None:
+    async def _wait_for_read(self, wish: PopWish, place: Place, count: int, wanted: Wanted) -> None:
+        await self.read_cold(wish, place, count, wanted)
+
+    async def read_cold(
+        self, wish: PopWish, place: Place, count: int, wanted: Wanted = None
+    ) -> GetResult:
+        """Read from the device, and keep the result for the pop's next try."""
         key = ColdRead(place, count, wanted is not None, self._log.openings)
         wish.cold[key] = await self._source.get(place, count, wanted)
+        return wish.cold[key]
 
     @staticmethod
     def _count_empty_read(batch: PopBatch) -> None:

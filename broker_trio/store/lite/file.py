@@ -281,6 +281,14 @@ class LiteFile:
         parameters = {"topic": topic_id, "begin": begin, "end": end, "count": count}
         return sorted(await self._query_json(sql, parameters, list[LiteUnit]))
 
+    async def read_next_units(self, starts: list[tuple[int, int]], count: int) -> list[LiteUnit]:
+        """The units of `count` lite offsets from each start, which is an id and an offset."""
+        sql = f"""SELECT json_group_array(json_array(topic, lite_offset, position, size))
+            FROM json_each(:starts) CROSS JOIN units ON topic = {_ITEM[0]}
+                AND lite_offset >= {_ITEM[1]} AND lite_offset < {_ITEM[1]} + :count"""
+        parameters: Parameters = {"starts": _encode(starts), "count": count}
+        return await self._query_json(sql, parameters, list[LiteUnit])
+
     # -- retention --------------------------------------------------------------------------------
 
     async def list_trimmed(

@@ -5,6 +5,7 @@ one is skipped and counted, as in `StoreReader`. A sound one of another name sho
 damaged, which is then rebuilt.
 """
 
+from collections.abc import Sequence
 from typing import Final, final
 
 import structlog
@@ -81,6 +82,20 @@ class LiteReader:
                     GetStatus.MESSAGE_WAS_REMOVING, next_offset, now.first, now.end, []
                 )
             return self._verify(follower, (parent, name), now, units, records)
+
+    async def fetch_units(self, starts: Sequence[tuple[int, int]]) -> bool:
+        """Bring units of many lite topics into memory, each named by its id and a lite offset.
+
+        Returns whether this has brought the first one.
+        """
+        follower = self._index.follower
+        if follower is None or not starts or follower.table.find_unit(*starts[0]) is not None:
+            return False
+        missing = [start for start in starts if follower.table.find_unit(*start) is None]
+        follower.table.add_fetched_units(
+            await follower.file.read_next_units(missing, UNITS_FETCHED)
+        )
+        return follower.table.find_unit(*starts[0]) is not None
 
     async def _fetch_units(self, follower: LiteFollower, topic: LiteTopic, offset: int) -> int:
         """Bring the units from `offset` on into memory; returns the first offset that has one."""

@@ -1,5 +1,7 @@
 """Tests lite pops, acks and changes at one broker."""
 
+import random
+
 import pytest
 import trio
 
@@ -7,6 +9,8 @@ from broker_trio.broker.config import PopSection
 from broker_trio.broker.lite import cursors, ready
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.message import MessageExt
+from broker_trio.sim.clock import SimClock
+from broker_trio.sim.disk import SimDisk
 from broker_trio.store.store import Draft
 from broker_trio.wire.pop.bodies import BatchAck, BatchAckRequest
 from broker_trio.wire.pop.headers import DeadLetterRequestHeader, NotificationRequestHeader
@@ -179,6 +183,24 @@ async def test_at_a_limit_only_redeliveries_go_on(autojump_clock, monkeypatch, l
         assert seen(again) == [("a", 0, 2), ("b", 0, 2)]
         await rig.ack(again[0])
         assert seen(await rig.pop(poll=3)) == [("c", 0, 1)]
+
+
+@pytest.mark.parametrize("missing", ["units", "messages"])
+async def test_a_backlog_on_the_device_comes_in_full_batches(autojump_clock, missing):
+    def would_block(*_):
+        raise trio.WouldBlock
+
+    disk = SimDisk(random.Random(1), clock=SimClock())
+    names = [f"chat-{number:02}" for number in range(32)]
+    async with opened(WILDCARD, disk) as rig:
+        await rig.put(*names, *names)
+        await rig.store.lite.save()
+    async with opened(disk=disk) as rig:
+        if missing == "messages":
+            rig.store.log.read_nowait = would_block
+        for batch in (names[:16], names[16:]):
+            expected = [(name, offset, 1) for name in batch for offset in (0, 1)]
+            assert seen(await rig.pop(poll=1)) == expected
 
 
 async def test_a_paused_group_gets_nothing_until_it_is_resumed(autojump_clock):

@@ -1,0 +1,76 @@
+"""Reads the next names of a ready list from the device, for a pop that has found one not in memory.
+
+A pop reads only the queue at which it has stopped. That is enough for a few long queues, but a
+backlog in many short lite topics would then come one name in a response.
+"""
+
+from collections.abc import Awaitable, Callable
+from itertools import chain, islice
+from typing import Final, NamedTuple, final
+
+from broker_trio.broker.lite.cursors import LiteCursors
+from broker_trio.broker.lite.subscriptions import ReadyNames
+from broker_trio.broker.pop.taking import BYTES_MAX, PopTaker, PopWish
+from broker_trio.model.lite import lite_queue_name
+from broker_trio.store.store import Store
+
+NAMES_AHEAD: Final = 128
+
+
+class NextRead(NamedTuple):
+    """Where a group goes on in a lite topic. `repeats` counts the ready leases there."""
+
+    name: str
+    topic_id: int
+    offset: int
+    repeats: int
+
+
+@final
+class ReadAhead:
+    """Brings units into the index's cache, or else messages into the pop's own cold reads."""
+
+    def __init__(self, store: Store, cursors: LiteCursors, taker: PopTaker) -> None:
+        self._index = store.lite
+        self._reader = store.lite_reader
+        self._cursors = cursors
+        self._taker = taker
+
+    async def read(
+        self, wish: PopWish, ready: ReadyNames, parent: str, wait: Callable[[], Awaitable[None]]
+    ) -> None:
+        """`wait` is what the pop itself would wait for. Raises `Refused` and `OSError`."""
+        listed = islice(chain(ready.repeats, ready.fresh), NAMES_AHEAD)
+        names = [one.name for one in listed if one.parent == parent]
+        await self._index.load(parent, names)
+        reads = self._plan(wish.group, parent, names)
+        if await self._reader.fetch_units([(one.topic_id, one.offset) for one in reads]):
+            return  # the messages themselves are probably in the page cache
+        room = wish.count
+        size = 0
+        for one in reads:
+            if room <= 0 or size >= BYTES_MAX:
+                break
+            place = (lite_queue_name(parent, one.name), 0, one.offset)
+            got = await self._taker.read_cold(wish, place, min(one.repeats or room, room))
+            room -= got.count
+            size += got.bytes
+        await wait()
+        await self._index.load(parent, names)
+        for one in reads:
+            topic = self._index.find_nowait(parent, one.name)
+            if topic is None or topic.id != one.topic_id:
+                wish.cold.clear()  # a name has expired, and its offsets mean other messages now
+
+    def _plan(self, group: str, parent: str, names: list[str]) -> list[NextRead]:
+        reads = []
+        for name in names:
+            topic = self._index.find_nowait(parent, name)
+            queue = self._cursors.find(parent, name, group)
+            if topic is None or (queue is not None and queue.has_running_lease):
+                continue
+            cursor = topic.cursor_of(group) if queue is None else queue.lowest
+            offset = max(cursor or 0, topic.first)
+            if offset < topic.end:
+                reads.append(NextRead(name, topic.id, offset, 0 if queue is None else queue.ready))
+        return reads
