@@ -63,6 +63,7 @@ class PopCalls:
         self._options = member.options
         retries_max = member.options.retries_max
         self._attempts_max = None if retries_max is None else retries_max + 1
+        self._attempt_ids: dict[str, str] = {}  # by broker, of a lite pop without a response
 
     async def pop(self, topic: str, broker_name: str, count: int, wait_s: float) -> PopResult:
         """Lease up to `count` messages of any queue, and wait up to `wait_s` for the first."""
@@ -97,8 +98,11 @@ class PopCalls:
     async def pop_lite(self, topic: str, broker_name: str, count: int, wait_s: float) -> PopResult:
         """The same for the member's lite topics.
 
-        A broker that does not know them refuses with SUBSCRIPTION_NOT_EXIST.
+        A broker that does not know them refuses with SUBSCRIPTION_NOT_EXIST. After a lost response
+        the same attempt id gets the same messages, or their lite topics would wait for the leases.
         """
+        if broker_name not in self._attempt_ids:
+            self._attempt_ids[broker_name] = self._member.session.entropy.randbytes(12).hex()
         header = PopLiteMessageRequestHeader(
             client_id=self._member.session.client_id,
             consumer_group=self._options.group,
@@ -110,11 +114,13 @@ class PopCalls:
             max_attempts=self._attempts_max,
             finds_crashes=True,
             needs_subscription=True,
+            attempt_id=self._attempt_ids[broker_name],
         )
         address = await self._member.session.broker_address(broker_name)
         answer = await self._calls.ask(
             address, RequestCode.POP_LITE_MESSAGE, header, accept=POPPED, longer_s=wait_s
         )
+        del self._attempt_ids[broker_name]
         if answer.code != ResponseCode.SUCCESS:
             return PopResult([], has_more=False)
         found = answered(answer, PopLiteMessageResponseHeader)
