@@ -127,7 +127,9 @@ class AllHoldings:
         # Counted first, so that a dead letter that is sent back meanwhile cannot be missed.
         returned = await self._count_returned(address, topics)
         queues = await self._bounds(address, topics)
-        full = {q: at for q, at in queues.items() if at.max_offset > at.min_offset}
+        # A lite group has all its lag in queue 0, even if that queue is empty.
+        used = {queue.topic for queue, at in queues.items() if at.max_offset > at.min_offset}
+        full = {queue: at for queue, at in queues.items() if queue.topic in used}
         lags = await self._offsets.everything()
         readers = await self._readers({queue.topic for queue in full}, lags)
         parts = parted(full, readers, lags, returned)
