@@ -7,8 +7,11 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from broker_trio.broker.lite import balances as lite_balances
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
+from broker_trio.broker.pop.leases import QueueLeases
 from broker_trio.broker.pop.state import PopState
+from broker_trio.broker.pop.taking import PopTaker
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.tallies import GroupTallies
 from broker_trio.cli.sim.command import sim
@@ -92,6 +95,38 @@ STOPPED = """
     send 4 tagged red, plain; handlers succeed
 """
 
+LITE = """
+    broker-a is a single broker
+    a member joins billing: lite shared, filter *
+    send 1 tagged red, plain; handlers take 45 s
+    a member of billing crashes, and starts again on its host
+    send 4 tagged red, plain; handlers succeed
+"""
+EXPIRING = """
+    broker-a is a single broker
+    a member joins billing: lite wildcard, filter *
+    the members of billing stop
+    send 4 tagged red, plain; handlers succeed
+    all lite topics expire
+    send 1 tagged red, plain; handlers succeed
+"""
+
+
+def a_lite_topic_ignores_its_leases(patch):
+    patch.setattr(QueueLeases, "has_running_lease", property(lambda _: False))
+    take_from = PopTaker.take_from
+
+    def impatient(taker, batch, queues):
+        take_from(taker, batch, queues)
+        if not batch.deliveries:
+            taker._take_new(batch, *queues)
+
+    patch.setattr(PopTaker, "take_from", impatient)
+
+
+def expired_messages_count_as_done(patch):
+    patch.setattr(lite_balances, "_excuse_before_start", lambda skipped, *_: skipped.clear())
+
 
 def a_dead_letter_is_not_stored(patch):
     patch.setattr(
@@ -131,6 +166,8 @@ def offsets_run_ahead(patch):
         (dead_letters_are_not_counted, POPPING, "I48"),
         (filtered_messages_count_as_done, FILTERING, "I48"),
         (offsets_run_ahead, STOPPED, "I48"),
+        (a_lite_topic_ignores_its_leases, LITE, "I49"),
+        (expired_messages_count_as_done, EXPIRING, "I48"),
     ],
 )
 def test_planted_bug_is_found(plant, steps, invariant, monkeypatch):

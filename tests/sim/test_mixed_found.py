@@ -303,3 +303,15 @@ def test_balance_includes_a_broker_that_a_stopped_group_has_never_contacted():
         the slave of broker-a gets an empty disk
     """
     take_steps(steps, seed=9501596)
+
+
+def test_a_broker_with_unread_lite_topics_is_not_removed():
+    """Their lag is in the parent's queue 0, which is empty here."""
+    take_steps("""
+        broker-a is a single broker
+        a member joins billing: lite wildcard, filter *
+        the members of billing stop
+        add broker-b
+        send 1 tagged blue, plain; handlers succeed
+        drain broker-b, and remove it if it holds nothing
+    """)

@@ -16,6 +16,7 @@ from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.client.connect import Client
 from broker_trio.client.errors import ClientError, NoRoute
 from broker_trio.model.codes import RequestCode
+from broker_trio.model.lite import LiteMode
 from broker_trio.model.message import MessageExt
 from broker_trio.model.names import dlq_topic, retry_topic
 from broker_trio.sim.checkers.verdict import Violation
@@ -31,7 +32,13 @@ ROUTE_S: Final = 2.0  # between two requests of the producer for its routes
 INSIST_S: Final = 150.0
 DRAIN_LOOKS: Final = 4
 DRAIN_LOOK_S: Final = 5.0
+EXPIRY_S: Final = 75.0  # a minute, and the time until the master has searched
 QUEUES_MAX: Final = 6
+LITE_MODES: Final[dict[ConsumerKind, LiteMode]] = {
+    ConsumerKind.LITE_SHARED: "shared",
+    ConsumerKind.LITE_EXCLUSIVE: "exclusive",
+    ConsumerKind.LITE_WILDCARD: "wildcard",
+}
 FULL_SHARE: Final = 0.88  # of a disk: old segments are deleted, and sends are not refused yet
 
 
@@ -100,7 +107,9 @@ class MixedOperator:
         await self._require_masters()
         for topic, queues in ((TOPIC, self._queues), (OTHER_TOPIC, 1)):
             changes = {"read_queue_nums": queues, "write_queue_nums": queues}
-            await self._admin.topics.create(topic, changes)
+            is_parent = topic == TOPIC and self._model.has_lite_topics
+            attributes = "+message.type=LITE" if is_parent else ""
+            await self._admin.topics.create(topic, changes, attributes=attributes)
 
     async def _publish_topics(self) -> None:
         await self._insist(self._create_topics)
@@ -115,7 +124,11 @@ class MixedOperator:
 
         async def create() -> None:
             await self._require_masters()
-            await self._admin.groups.create(group.name, changes)
+            if group.kind.is_lite:
+                mode = LITE_MODES[group.kind]
+                await self._admin.lite.create_group(group.name, TOPIC, mode=mode, retries=RETRIES)
+            else:
+                await self._admin.groups.create(group.name, changes)
 
         await self._insist(create)
 
@@ -137,13 +150,34 @@ class MixedOperator:
         on_their_way = [one for one in self._model.list_kept() if one.name not in stored]
         self._model.deleted_with_topic += len(stored) + len(on_their_way)
         self._model.delete(list(self._model.messages))
+        self._model.forget_lite_offsets()
         await self._insist(delete)
         for group in self._model.groups.values():
             group.may_repeat = True
+            if group.kind.is_lite:
+                continue  # it begins at the first message of each new lite topic
             group.lacks_offsets_until_s = trio.current_time() + PAUSE_S[group.kind]
             if not self._members.of_group[group.name]:
                 group.forget_start()
         await self._publish_topics()
+
+    async def expire_lite_topics(self) -> None:
+        """Let the parent have an expiration for as long as it takes, while nothing is sent."""
+
+        async def set_expiration(minutes: int) -> None:
+            await self._require_masters()
+            attributes = f"+lite.topic.expiration={minutes}"
+            await self._admin.topics.create(TOPIC, {}, attributes=attributes, accept_loss=True)
+
+        if not self._model.has_lite_topics:
+            return
+        await self._faults.wait_for_repairs()
+        await self._producer.finish()
+        self._model.expire_lite_topics()
+        await self._insist(partial(set_expiration, 1))
+        await trio.sleep(EXPIRY_S)
+        await self._insist(partial(set_expiration, -1))
+        self._model.forget_lite_offsets()
 
     async def delete_group(self, group: ModelGroup) -> None:
         async def delete() -> None:
@@ -219,7 +253,10 @@ class MixedOperator:
         self._cluster.in_service.append(broker)
         if len(self._cluster.in_service) > 1:
             self._model.before_new_broker = set(self._model.messages)
+            self._model.forget_lite_offsets()
         await self._faults.wait_for_repairs()
+        if self._model.has_lite_topics:
+            await self._insist(self._create_topics)  # a lite group needs its parent
         for group in self._model.groups.values():
             await self.configure(group)
         await self._publish_topics()
@@ -243,6 +280,8 @@ class MixedOperator:
             group.interrupt(PAUSE_S[group.kind])
             if group.kind is ConsumerKind.BROADCAST:  # no broker knows what its members have read
                 group.forgive(names)
+            if group.kind.names_lite_topics and not self._members.of_group[group.name]:
+                group.forgive(names)  # nor which new lite topics its next members will name
         cluster.in_service.remove(broker)
         for host in reversed(hosts):
             await cluster.stop(host)

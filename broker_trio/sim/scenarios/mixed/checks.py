@@ -3,6 +3,7 @@
 I46  every acknowledged message is stored, and is handled by each group or is its dead letter
 I47  no group stands still for longer than the documented time
 I48  what the product reports about a group agrees with the model
+I49  a lite group handles the messages of a lite topic in their order
 """
 
 from collections import Counter
@@ -20,6 +21,7 @@ from broker_trio.sim.scenarios.mixed.members import MixedMembers
 from broker_trio.sim.scenarios.mixed.model import (
     ACCOUNTED,
     MOVING,
+    ORDERED,
     REPORTED,
     DeliveryModel,
     ModelGroup,
@@ -43,7 +45,7 @@ def _show(names: list[str]) -> str:
 
 @final
 class MixedChecks:
-    """The three checks. Each raises `Violation`."""
+    """The four checks. Each raises `Violation`."""
 
     def __init__(
         self, admin: Admin, cluster: MixedCluster, model: DeliveryModel, members: MixedMembers
@@ -62,6 +64,8 @@ class MixedChecks:
 
     async def check_all(self) -> None:
         await self.check_delivery()
+        if self._model.disorders:
+            raise Violation(ORDERED, self._model.disorders[0])
         for group in self._model.groups.values():
             if group.has_started and group.kind is not ConsumerKind.BROADCAST:
                 await self._check_dead_letters(group)

@@ -3,11 +3,13 @@
 Every broker flushes and replicates synchronously, so that no fault may lose a message.
 """
 
+from functools import partial
 from typing import ClassVar, Final, final
 
 import msgspec
 import trio
 
+from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.config import BrokerConfig, PullSection, ReplicationSection, TopicsSection
 from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.model.addresses import BROKER_PORT
@@ -21,11 +23,24 @@ from broker_trio.sim.scenarios.mixed.model import StoredCopy
 from broker_trio.sim.scenarios.mixed.steps import BROKERS
 from broker_trio.sim.scenarios.proxy.scenarios import PATIENT
 from broker_trio.sim.world import Node, World
+from broker_trio.store.lite.table import LiteLimits
 
 STORE: Final = msgspec.structs.replace(SYNC, delete_when_hours=tuple(range(24)))
 """Every hour is one of deletion, so that the machine's time zone does not change a run."""
 PULL: Final = PullSection(young_queue_bytes=SYNC.commit_log_segment_bytes)
-TOPICS: Final = TopicsSection(auto_create_topic_enable=False)
+TOPICS: Final = TopicsSection(auto_create_topic_enable=False, lite_expiration_minutes_min=1)
+
+SMALL_CACHES: Final = LiteLimits(names_cached=3, units_cached=4, commit_interval_s=0.5)
+"""In every other seed the few lite topics are read from the index's file, as a million would be."""
+
+
+def _shrink_lite_caches(plant: Plant, app: BrokerApp) -> None:
+    assert app.parts is not None
+    index = app.parts.store.lite
+    index.limits = SMALL_CACHES
+    if index.follower is not None:
+        index.reopen()
+    plant(app)
 
 
 @final
@@ -43,7 +58,7 @@ class MixedCluster(SimCluster):
             nameservers=3 if has_pairs else 1,
             store=STORE,
             tolerates=(StoreFailed,),
-            plant=plant,
+            plant=partial(_shrink_lite_caches, plant) if world.seed % 2 else plant,
         )
         world.cells = None  # the table of promises is about one broker name
         world.broker_settings.update(transactions=PATIENT, pull=PULL, topics=TOPICS)

@@ -10,6 +10,7 @@ from broker_trio.sim.scenarios.mixed.steps import (
     BROKERS,
     EVERY_TAG,
     GROUPS,
+    TAGS,
     ConsumerKind,
     Handling,
     MessageForm,
@@ -60,7 +61,7 @@ VERBS: Final = {
     "wrong clocks": (StepVerb.CLOCK, StepVerb.CLOCK, StepVerb.CLOCK_DRIFTS),
 }
 FEATURES: Final = (
-    *map(str, ConsumerKind),
+    *(str(kind) for kind in ConsumerKind if not kind.is_lite),
     *{**FORMS, **HANDLINGS, **VERBS},
     "changes of kind",
     "filters",
@@ -75,9 +76,11 @@ CHANCES: Final = {
     "pairs": 0.3,
 }
 """Much goes wrong only while a group is away. The others make a run long."""
+LITE_CHANCE: Final = 0.3
+LITE_KINDS: Final = tuple(kind for kind in ConsumerKind if kind.is_lite)
+LITE_VERBS: Final = {"expiry": (StepVerb.EXPIRE,)}
 
 STEPS: Final = (15, 35)
-TAGS: Final = ("red", "blue")
 CHANGES_OF_ROUTES: Final = (StepVerb.ADD_QUEUES, StepVerb.ADD_BROKER, StepVerb.RECREATE_TOPIC)
 ENDS_OF_MEMBERS: Final = (StepVerb.STOP, StepVerb.CRASH, StepVerb.RESTART)
 REPLICAS: Final = (StepTarget.MASTER, StepTarget.MASTER, StepTarget.SLAVE)
@@ -104,7 +107,16 @@ def draw_plan(seed: int) -> MixedPlan:
     """Return the plan of a seed."""
     rng = random.Random(f"{seed}/mixed")
     features = [name for name in FEATURES if rng.random() < CHANCES.get(name, CHANCE)]
-    return StepDrawer(rng, features).draw()
+    return StepDrawer(rng, features + _draw_lite_features(seed)).draw()
+
+
+def _draw_lite_features(seed: int) -> list[str]:
+    """Lite topics rule out most forms of messages, so they are on together, in some seeds."""
+    rng = random.Random(f"{seed}/lite")
+    if rng.random() >= LITE_CHANCE:
+        return []
+    features = [str(kind) for kind in rng.sample(LITE_KINDS, rng.randint(1, 2))]
+    return features + [name for name in LITE_VERBS if rng.random() < CHANCE]
 
 
 @final
@@ -115,11 +127,12 @@ class StepDrawer:
         self._rng = rng
         self._features = features
         kinds = [kind for kind in ConsumerKind if kind in features]
-        self._kinds = [
+        self._kinds: list[ConsumerKind] = [
             kind
             for kind in kinds
             if kind is not ConsumerKind.BROADCAST and (has_packages() or not kind.uses_proxy)
         ]
+        self._lite_kinds = [kind for kind in kinds if kind.is_lite]
         self._last_join: dict[str, MixedStep] = {}
         self._has_broadcast = False
         self._brokers: Sequence[str] = BROKERS[:1]
@@ -148,7 +161,7 @@ class StepDrawer:
     def _draw_send(self, counts: Sequence[int] = (1, 4, 8)) -> MixedStep:
         rng = self._rng
         form = MessageForm.PLAIN
-        if rng.random() < 0.5:
+        if rng.random() < 0.5 and not self._lite_kinds:
             form = self._choose(FORMS, form)
         handling = Handling.SUCCEEDS
         if rng.random() < 0.5:
@@ -169,7 +182,7 @@ class StepDrawer:
     def _draw_join(self, group: str) -> MixedStep:
         rng = self._rng
         step = self._last_join.get(group)
-        kind = rng.choice(self._kinds or [ConsumerKind.PULL])
+        kind = rng.choice(self._list_kinds(group) or [ConsumerKind.PULL])
         if step is None:
             step = MixedStep(StepVerb.JOIN, group, kind)
         elif "changes of kind" in self._features:
@@ -179,6 +192,13 @@ class StepDrawer:
         self._last_join[group] = step
         return step
 
+    def _list_kinds(self, group: str) -> list[ConsumerKind]:
+        """The first group is the lite one. Whatever the second begins with, it stays so."""
+        last = self._last_join.get(group)
+        if last is not None:
+            return [kind for kind in self._kinds if kind.is_lite == last.kind.is_lite]
+        return self._lite_kinds if self._lite_kinds and group == GROUPS[0] else self._kinds
+
     def _draw_pause(self) -> MixedStep:
         if self._rng.random() < 0.15:
             return MixedStep(StepVerb.CHECK)
@@ -186,7 +206,7 @@ class StepDrawer:
 
     def _draw_event(self) -> MixedStep:
         rng = self._rng
-        verb = self._choose(VERBS, StepVerb.WAIT)
+        verb = self._choose(VERBS | LITE_VERBS, StepVerb.WAIT)
         if verb is StepVerb.ADD_BROKER:
             self._brokers = BROKERS
         groups = list(self._last_join)

@@ -1,14 +1,17 @@
 """Starts, stops and crashes the members of groups, each a process on a machine of its own."""
 
 from collections import defaultdict
-from functools import partial
+from contextlib import suppress
 from typing import Final, final
 
 import trio
 
-from broker_trio.client.connect import connect
+from broker_trio.client.connect import Client, connect
+from broker_trio.client.consume.lite.subscription import LiteSubscription
 from broker_trio.client.consume.options import SubscribeNames
 from broker_trio.client.consume.queues.delivered import Delivered
+from broker_trio.client.consume.subscribe import Subscription
+from broker_trio.client.errors import ClientError
 from broker_trio.remoting.bridge import through
 from broker_trio.sim.clock import START_MS
 from broker_trio.sim.scenarios.mixed.cluster import MixedCluster
@@ -20,12 +23,14 @@ from broker_trio.sim.scenarios.mixed.steps import (
     TOPIC,
     ConsumerKind,
     Handling,
+    list_lite_topics,
 )
 from broker_trio.sim.world import Node
 
 DEATHS_MAX: Final = RETRIES + 3  # two crashes until a message runs alone, then its attempts
 WORK_S: Final = 0.05
 SLOW_S: Final = 45.0
+TAKE_BACK_S: Final = 20.0
 MEMBERS_MAX: Final = 2  # of one group
 OPTIONS: Final[dict[ConsumerKind, SubscribeNames]] = {
     ConsumerKind.PULL: {},
@@ -41,6 +46,9 @@ PAUSE_S: Final = {
     ConsumerKind.GRPC_SIMPLE: 30.0,
     ConsumerKind.GRPC_PUSH: 60.0,  # the lease of a message whose proxy has failed
     ConsumerKind.GRPC_ORDERED: 60.0,
+    ConsumerKind.LITE_SHARED: 50.0,
+    ConsumerKind.LITE_EXCLUSIVE: 50.0,
+    ConsumerKind.LITE_WILDCARD: 50.0,
 }
 """How long a group may stand still after a fault, a crash or a change of routes."""
 
@@ -70,21 +78,41 @@ class MixedMember:
                 await GrpcMember(self, tasks).run()
                 tasks.cancel_scope.cancel()
             return
-        group = self.group
         client = connect(
             self.cluster.nameserver_addresses,
             connect=through(node.network),
             wall_ms=read_true_clock_ms,
             entropy=node.entropy,
         )
-        subscribe = partial(client.subscribe, TOPIC, group=group.name, filter=group.tag)
-        async with client, subscribe(**OPTIONS[group.kind]) as subscription:
+        async with client, self._subscribe(client) as subscription:
             self.has_joined = True
             async with trio.open_nursery() as tasks:
                 tasks.start_soon(subscription.each, self._settle)
+                if self.group.kind is ConsumerKind.LITE_EXCLUSIVE:
+                    assert isinstance(subscription, LiteSubscription)
+                    tasks.start_soon(self._take_back, subscription)
                 await node.stopping.wait()
                 await subscription.close()
                 tasks.cancel_scope.cancel()
+
+    def _subscribe(self, client: Client) -> Subscription:
+        group = self.group
+        if not group.kind.is_lite:
+            return client.subscribe(
+                TOPIC, group=group.name, filter=group.tag, **OPTIONS[group.kind]
+            )
+        names = list_lite_topics(group.tag) if group.kind.names_lite_topics else []
+        return client.subscribe_lite(TOPIC, group=group.name, lite_topics=names, lease_s=LEASE_S)
+
+    async def _take_back(self, subscription: LiteSubscription) -> None:
+        """The member that has displaced this one may be gone. If not, the two take turns."""
+        names = list_lite_topics(self.group.tag)
+        while True:
+            await trio.sleep(TAKE_BACK_S)
+            lost = [name for name in names if name not in subscription.lite_topics]
+            if lost:
+                with suppress(ClientError):  # under a fault, the next turn tries again
+                    await subscription.add(lost)
 
     async def _settle(self, message: Delivered) -> None:
         handling = await self.handle(message.body)

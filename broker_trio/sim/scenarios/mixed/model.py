@@ -17,11 +17,17 @@ from typing import Final, NamedTuple, final
 import trio
 
 from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.scenarios.mixed.steps import EVERY_TAG, ConsumerKind, Handling
+from broker_trio.sim.scenarios.mixed.steps import (
+    EVERY_TAG,
+    ConsumerKind,
+    Handling,
+    list_lite_topics,
+)
 
 ACCOUNTED: Final = "I46"
 MOVING: Final = "I47"
 REPORTED: Final = "I48"
+ORDERED: Final = "I49"
 
 
 @dataclass(slots=True)
@@ -35,6 +41,9 @@ class ModelMessage:
     may_arrive: bool = True  # not so in a transaction that is not committed
     is_acknowledged: bool = False
     is_deleted: bool = False
+    lite_topic: str | None = None
+    has_expired: bool = False  # with its lite topic; plain groups still find it in the parent
+    follows: tuple[str, ...] = ()  # the messages of its lite topic that were acknowledged before
 
 
 class StoredCopy(NamedTuple):
@@ -78,6 +87,10 @@ class ModelGroup:
     knows_new_broker: bool = False
     """Whether it has passed a check with a member since the second broker was added."""
     may_wait_until_s: float = 0.0
+    started_lite_topics: set[str] = field(default_factory=set)
+    """Those in which it has an offset for certain, and so a lag while it has no member."""
+    overtaken: dict[str, str] = field(default_factory=dict)
+    """The unhandled messages of which a successor in their lite topic was delivered."""
 
     @property
     def has_lost_offsets(self) -> bool:
@@ -90,7 +103,8 @@ class ModelGroup:
 
     def owe(self, messages: Iterable[ModelMessage]) -> None:
         for message in messages:
-            if self.has_started and self.selects(message):
+            is_gone = message.has_expired and self.kind.is_lite
+            if self.has_started and self.selects(message) and not is_gone:
                 self.debts[message.name] = message
 
     def forgive(self, names: Iterable[str]) -> None:
@@ -103,6 +117,8 @@ class ModelGroup:
         self.lacks_offsets_until_s = 0.0
         self.may_repeat = True
         self.debts.clear()
+        self.overtaken.clear()
+        self.started_lite_topics.clear()
 
     def change_filter(self, tag: str, lingers_s: float) -> None:
         self.filters_until_s[self.tag] = trio.current_time() + lingers_s
@@ -135,9 +151,11 @@ class ModelGroup:
 class DeliveryModel:
     """All messages and groups of a run."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, has_lite_topics: bool = False) -> None:
+        self.has_lite_topics = has_lite_topics
         self.messages: dict[str, ModelMessage] = {}
         self.groups: dict[str, ModelGroup] = {}
+        self.disorders: list[str] = []  # not raised at once: a client catches a handler's errors
         self.deliveries = 0
         self.successes = 0
         self.has_clock_stepped = False
@@ -148,6 +166,14 @@ class DeliveryModel:
     def add_message(self, tag: str, handling: Handling, delay_s: float) -> ModelMessage:
         name = f"m{len(self.messages) + 1}"
         message = ModelMessage(name, tag, handling, trio.current_time() + delay_s)
+        if self.has_lite_topics:
+            names = list_lite_topics(tag)
+            message.lite_topic = names[len(self.messages) % len(names)]
+            message.follows = tuple(
+                one.name
+                for one in self.messages.values()
+                if one.lite_topic == message.lite_topic and one.is_acknowledged
+            )
         self.messages[name] = message
         for group in self.groups.values():
             group.owe([message])
@@ -161,13 +187,22 @@ class DeliveryModel:
         return [message for message in self.messages.values() if not message.is_deleted]
 
     def start(self, group: ModelGroup) -> None:
-        """A new group begins at the end: it is owed all that reaches a queue from now on."""
-        if not group.has_started:
-            group.has_started = True
+        """A new group begins at the end: it is owed all that reaches a queue from now on.
+
+        A lite group begins at the first message, unless a reset has moved it before.
+        """
+        if group.has_started:
+            return
+        group.has_started = True
+        if group.kind.is_lite and not group.was_reset:
+            group.owe(self.list_kept())
+        else:
             group.owe(filter(self._is_ahead, self.list_kept()))
 
     def join_during_fault(self, group: ModelGroup) -> None:
         """A new broker lets the client choose if none responds that knows the start."""
+        if group.kind.is_lite:
+            return
         if self.before_new_broker is not None and not group.knows_new_broker:
             group.forgive(group.debts.keys() - self.before_new_broker)
 
@@ -180,6 +215,19 @@ class DeliveryModel:
             self.messages[name].is_deleted = True
         for group in self.groups.values():
             group.forgive(names)
+
+    def expire_lite_topics(self) -> None:
+        for message in self.messages.values():
+            message.has_expired = True
+        for group in self.groups.values():
+            if group.kind.is_lite:
+                group.debts.clear()
+        self.forget_lite_offsets()
+
+    def forget_lite_offsets(self) -> None:
+        """The lite topics are gone, or their next messages may go to another broker."""
+        for group in self.groups.values():
+            group.started_lite_topics.clear()
 
     def forget_deleted_topics(self) -> None:
         """Once their segments are gone, a deleted topic's records look like expired ones."""
@@ -196,13 +244,34 @@ class DeliveryModel:
         self.deliveries += 1
         is_repeat = name in group.tried
         group.tried.add(name)
+        if group.kind.is_lite:
+            self._note_lite_delivery(group, message)
         if name in group.cured or group.kind is ConsumerKind.BROADCAST:
             return Handling.SUCCEEDS
         if is_repeat and message.handling in (Handling.FAILS_ONCE, Handling.SLOW):
             return Handling.SUCCEEDS
         return message.handling
 
+    def _note_lite_delivery(self, group: ModelGroup, message: ModelMessage) -> None:
+        """A second broker takes some lite topics over, while the first still has older messages."""
+        if self.before_new_broker is not None or message.name in group.cured:
+            return
+        if message.lite_topic is not None and not (message.has_expired or message.is_deleted):
+            group.started_lite_topics.add(message.lite_topic)
+        for earlier in message.follows:
+            if earlier not in group.handled:
+                group.overtaken[earlier] = message.name
+
+    def _note_order(self, group: ModelGroup, name: str) -> None:
+        """An overtaken message may have become a dead letter, but then it is not handled later."""
+        later = group.overtaken.pop(name, None)
+        message = self.messages[name]
+        is_gone = message.is_deleted or message.has_expired
+        if later is not None and not (is_gone or group.was_reset or name in group.cured):
+            self.disorders.append(f"{group.name} got {later} before it had handled {name}")
+
     def succeed(self, group: ModelGroup, name: str) -> None:
+        self._note_order(group, name)
         self.successes += 1
         group.successes += 1
         group.handled.add(name)

@@ -61,12 +61,16 @@ class MixedProducer:
     async def send_to(self, broker: str, tag: str) -> None:
         """Send one message, and return at the moment of its outcome."""
         message = self._model.add_message(tag, Handling.SUCCEEDS, 0.0)
-        queue = MessageQueue(TOPIC, broker, 0)
+        queue = MessageQueue(TOPIC, broker, 0) if message.lite_topic is None else None
         with suppress(ClientError):  # the message is then not acknowledged, and not owed
-            receipt = await self._client.send(TOPIC, message.name, tag=tag, queue=queue)
+            receipt = await self._client.send(
+                TOPIC, message.name, tag=tag, queue=queue, lite_topic=message.lite_topic
+            )
             message.is_acknowledged = receipt.complete
 
     async def _send_all(self, step: MixedStep) -> None:
+        if self._model.has_lite_topics:
+            step = step._replace(form=MessageForm.PLAIN)
         for _ in range(step.messages):
             message = self._model.add_message(step.tag, step.handling, DELAY_S.get(step.form, 0.0))
             with suppress(ClientError):  # the message is then not acknowledged, and not owed
@@ -83,6 +87,7 @@ class MixedProducer:
             TOPIC,
             message.name,
             tag=message.tag,
+            lite_topic=message.lite_topic,
             ordering_key="customer" if form is MessageForm.KEYED else None,
             delay=DelayLevel(DELAY_LEVEL) if form is MessageForm.DELAYED else None,
             at=due if form is MessageForm.TIMER else None,

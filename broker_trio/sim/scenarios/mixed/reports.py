@@ -91,6 +91,7 @@ class ExpectedReport:
             "filtered": FigureBounds(0, self._count_rejected() + deleted),
             "skipped by reset": FigureBounds(0, stored if group.was_reset else 0),
             "skipped by retention": FigureBounds(0, deleted),
+            "skipped by expired": FigureBounds(0, self._count_expired()),
             "skipped by damaged": FigureBounds(0, 0),
             "unknown": FigureBounds(0, stored if group.may_repeat else 0),
         }
@@ -104,11 +105,29 @@ class ExpectedReport:
         return {name for name in group.handled - group.debts.keys() if copies[name] == 1}
 
     def _bound_open(self) -> FigureBounds:
-        if self._is_running:
-            return FigureBounds(0, 0)
+        group = self._group
+        if self._is_running:  # lite topics that an earlier member has named stay in the lag
+            left = [
+                one for one in self._stored if not group.selects(self._model.messages[one.name])
+            ]
+            return FigureBounds(0, len(left) if group.kind.names_lite_topics else 0)
         finished = self._list_finished()
         unfinished = [one for one in self._stored + self._retries if one.name not in finished]
-        return FigureBounds(len(self._group.list_unpaid(self._dead)), len(unfinished))
+        unpaid = [name for name in group.list_unpaid(self._dead) if not self._may_be_unnamed(name)]
+        return FigureBounds(len(unpaid), len(unfinished))
+
+    def _may_be_unnamed(self, name: str) -> bool:
+        """Whether a message may be in a lite topic that the group has no offset in."""
+        group = self._group
+        if self._is_running or not group.kind.names_lite_topics:
+            return False
+        return self._model.messages[name].lite_topic not in group.started_lite_topics
+
+    def _count_expired(self) -> int:
+        if not self._group.kind.is_lite:
+            return 0
+        expired = sum(self._model.messages[copy.name].has_expired for copy in self._stored)
+        return expired + self._model.deleted_for_space
 
     def _bound_dead(self) -> FigureBounds:
         group = self._group
@@ -123,5 +142,11 @@ class ExpectedReport:
 
     def _count_rejected(self) -> int:
         filters = {self._group.tag, *self._group.filters_until_s} - {EVERY_TAG}
-        tags = [self._model.messages[copy.name].tag for copy in self._stored]
-        return sum(bool(filters - {tag}) for tag in tags)
+        count = 0
+        for copy in self._stored:
+            message = self._model.messages[copy.name]
+            is_gone = (
+                message.has_expired and self._group.kind.is_lite
+            )  # perhaps before it was named
+            count += bool(filters - {message.tag}) or is_gone or self._may_be_unnamed(copy.name)
+        return count

@@ -1,4 +1,4 @@
-"""Takes the steps of a plan, and checks the cluster at the end (I46 to I48).
+"""Takes the steps of a plan, and checks the cluster at the end (I46 to I49).
 
 steps ─▶ all is repaired ─▶ check ─▶ every stopped group starts again ─▶ check
 """
@@ -17,12 +17,21 @@ from broker_trio.sim.scenarios.mixed import producer
 from broker_trio.sim.scenarios.mixed.changes import ROUTE_S, MixedOperator
 from broker_trio.sim.scenarios.mixed.checks import MixedChecks
 from broker_trio.sim.scenarios.mixed.cluster import MixedCluster
-from broker_trio.sim.scenarios.mixed.draw import TAGS, draw_plan
+from broker_trio.sim.scenarios.mixed.draw import draw_plan
 from broker_trio.sim.scenarios.mixed.faults import FAULTS, MixedFaults
 from broker_trio.sim.scenarios.mixed.members import PAUSE_S, MixedMember, MixedMembers
 from broker_trio.sim.scenarios.mixed.model import DeliveryModel, ModelGroup
 from broker_trio.sim.scenarios.mixed.producer import MixedProducer
-from broker_trio.sim.scenarios.mixed.steps import BROKERS, TOPIC, MixedPlan, MixedStep, StepVerb
+from broker_trio.sim.scenarios.mixed.steps import (
+    BROKERS,
+    EVERY_TAG,
+    TAGS,
+    TOPIC,
+    ConsumerKind,
+    MixedPlan,
+    MixedStep,
+    StepVerb,
+)
 from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 
@@ -48,7 +57,7 @@ async def run_plan(plan: MixedPlan, world: World, *, plant: Plant = sound) -> Pa
         cluster, producer.HOST, route_poll_s=ROUTE_S, heartbeat_s=5.0, send_timeout_s=3.0
     )
     async with sender, client_on(cluster, "operator") as operator, trio.open_nursery() as tasks:
-        run = MixedRun(cluster, sender, operator, tasks)
+        run = MixedRun(cluster, sender, operator, tasks, has_lite_topics=plan.has_lite_topics)
         passed = await run.take_all(plan)
         tasks.cancel_scope.cancel()
     return passed
@@ -59,10 +68,16 @@ class MixedRun:
     """Hands each step to the one who takes it."""
 
     def __init__(
-        self, cluster: MixedCluster, sender: Client, operator: Client, tasks: trio.Nursery
+        self,
+        cluster: MixedCluster,
+        sender: Client,
+        operator: Client,
+        tasks: trio.Nursery,
+        *,
+        has_lite_topics: bool,
     ) -> None:
         self._cluster = cluster
-        self._model = DeliveryModel()
+        self._model = DeliveryModel(has_lite_topics=has_lite_topics)
         self._members = MixedMembers(cluster, self._model)
         self._producer = MixedProducer(sender, self._model, tasks)
         self._faults = MixedFaults(cluster, self._model, self._members, tasks)
@@ -107,6 +122,7 @@ class MixedRun:
             StepVerb.ADD_BROKER: partial(operator.add_broker, BROKERS[1]),
             StepVerb.REMOVE_BROKER: partial(operator.remove_broker, step.broker),
             StepVerb.RECREATE_TOPIC: operator.recreate_topic,
+            StepVerb.EXPIRE: operator.expire_lite_topics,
             StepVerb.SWITCHOVER: partial(operator.switch_over, step.broker),
             StepVerb.HASTY_SWITCHOVER: partial(operator.try_to_switch_over, step.broker),
             StepVerb.REPLACE_DISK: partial(operator.replace_disk, step.broker),
@@ -147,6 +163,10 @@ class MixedRun:
     async def _join(self, step: MixedStep) -> None:
         """All members of a group need the same kind and filter, so a change stops the old ones."""
         group = self._model.groups.get(step.group)
+        if group is not None and group.kind.is_lite != step.kind.is_lite:
+            return  # lite and plain consumers have no offsets in common
+        if step.kind is ConsumerKind.LITE_WILDCARD:
+            step = step._replace(tag=EVERY_TAG)
         if group is None:
             group = ModelGroup(step.group, step.kind, step.tag)
             self._model.groups[step.group] = group

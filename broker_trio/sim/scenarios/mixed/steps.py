@@ -12,8 +12,16 @@ BROKERS: Final = ("broker-a", "broker-b")
 GROUPS: Final = ("billing", "audit")
 BROADCAST_GROUP: Final = "screens"
 EVERY_TAG: Final = "*"
+TAGS: Final = ("red", "blue")
+LITE_TOPICS_A_TAG: Final = 3
 RETRIES: Final = 2  # of every group
 LEASE_S: Final = 10.0
+
+
+def list_lite_topics(tag: str) -> list[str]:
+    """Return the lite topics of the messages with a tag."""
+    tags = TAGS if tag == EVERY_TAG else (tag,)
+    return [f"{one}-{number}" for one in tags for number in range(LITE_TOPICS_A_TAG)]
 
 
 class ConsumerKind(StrEnum):
@@ -26,10 +34,22 @@ class ConsumerKind(StrEnum):
     GRPC_SIMPLE = "gRPC simple"
     GRPC_PUSH = "gRPC push"
     GRPC_ORDERED = "gRPC ordered"
+    LITE_SHARED = "lite shared"
+    LITE_EXCLUSIVE = "lite exclusive"
+    LITE_WILDCARD = "lite wildcard"
 
     @property
     def uses_proxy(self) -> bool:
         return self.startswith("gRPC")
+
+    @property
+    def is_lite(self) -> bool:
+        return self.startswith("lite")
+
+    @property
+    def names_lite_topics(self) -> bool:
+        """Whether its members subscribe to the lite topics of their filter's tag."""
+        return self.is_lite and self is not ConsumerKind.LITE_WILDCARD
 
 
 class MessageForm(StrEnum):
@@ -90,6 +110,7 @@ class StepVerb(StrEnum):
     RESET_TO_LAST = "reset {group} to the end"
     SEND_BACK = "send back the dead letters of {group} with tag {tag}"
     RECREATE_TOPIC = "delete the topic, and create it again"
+    EXPIRE = "all lite topics expire"
     DELETE_GROUP = "delete {group} with its offsets, and create it again"
     SWITCHOVER = "switch {broker} over"
     HASTY_SWITCHOVER = "try to switch {broker} over, without waiting for repairs"
@@ -143,6 +164,11 @@ class MixedPlan(NamedTuple):
 
     has_pairs: bool
     steps: tuple[MixedStep, ...]
+
+    @property
+    def has_lite_topics(self) -> bool:
+        """Then the topic is a parent, and each message is a plain one in a lite topic."""
+        return any(step.verb is StepVerb.JOIN and step.kind.is_lite for step in self.steps)
 
     def __str__(self) -> str:
         first = "broker-a is a pair" if self.has_pairs else "broker-a is a single broker"
