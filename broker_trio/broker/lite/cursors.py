@@ -207,6 +207,22 @@ class LiteCursors:
             if count % RETIRED_A_STEP == 0:
                 await trio.lowlevel.checkpoint()
 
+    async def log_busy(self, parent: str, group: str) -> None:
+        """Log the cursors that have moved in names with leases. Raises `Refused`.
+
+        If the leases are lost, as under an older release, a name goes on from the index. One that
+        never falls idle would repeat all its messages.
+        """
+        leases = self._table.lite.get((parent, group))
+        busy = [] if leases is None else [one for one in leases.queues.values() if one.count]
+        for begin in range(0, len(busy), RETIRED_A_STEP):
+            queues = await self.load(parent, busy[begin : begin + RETIRED_A_STEP])
+            self._write(map(_describe, filter(self._is_ahead_of_index, queues)))
+
+    def _is_ahead_of_index(self, queue: QueueLeases) -> bool:
+        topic = self._find_topic(queue)
+        return topic is not None and queue.lowest > (topic.cursor_of(queue.group) or 0)
+
     async def _log_start(self, parent: str, group: str, leases: LiteLeases) -> None:
         """A group's losses count from its first cursor, which must not wait for an idle name."""
         totals = self._index.totals(parent)

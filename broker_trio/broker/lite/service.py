@@ -204,6 +204,7 @@ class BrokerLite:
         self._members.forget_silent()
         for parent, group in list(self._state.table.lite):
             await self._end_void_leases(parent, group)
+            await self._cursors.log_busy(parent, group)
         for group, binding in list(self._bindings.items()):
             if self._state.topics.get(binding.parent) is not None and group in self._bindings:
                 self._watermarks.note_consumer(group, binding.parent)  # its lag needs no member
