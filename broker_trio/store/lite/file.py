@@ -166,11 +166,21 @@ class LiteFile:
         """The state of the newest commit; None if there is none."""
         sql = "SELECT serial, state, checksum FROM commits ORDER BY serial DESC LIMIT 1"
         for serial, text, checksum in await self._query(sql, {}):
-            if not isinstance(text, str) or crc32(text.encode()) != checksum:
-                raise self.report_damage("the newest commit has a wrong checksum")
             self._serial = serial
-            return self._decode(text, LiteState)
+            return self._decode_state(text, checksum)
         return None
+
+    async def read_oldest_state(self) -> LiteState | None:
+        """The state to which all commits that can be undone lead back."""
+        sql = "SELECT state, checksum FROM commits ORDER BY serial LIMIT 1"
+        for text, checksum in await self._query(sql, {}):
+            return self._decode_state(text, checksum)
+        return None
+
+    def _decode_state(self, text: object, checksum: object) -> LiteState:
+        if not isinstance(text, str) or crc32(text.encode()) != checksum:
+            raise self.report_damage("a commit has a wrong checksum")
+        return self._decode(text, LiteState)
 
     async def undo_commit(self) -> None:
         """Take back the commit whose state was read last."""

@@ -24,6 +24,9 @@ async def rewind_to_log(
     """Take commits back from `state` on until one fits; None if none does. Raises `OSError`."""
     if state.anchor is not None and state.anchor.position < commit_log.min_offset:
         return state
+    oldest = await file.read_oldest_state()
+    if oldest is not None and oldest.anchor is not None and oldest.anchor.end > dispatched_offset:
+        return None  # to undo them all first would take as long as it took to make them
     older: LiteState | None = state
     while older is not None and older.anchor is not None:
         anchor = older.anchor
