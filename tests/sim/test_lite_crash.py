@@ -8,16 +8,20 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from broker_trio.model.errors import Refused
 from broker_trio.sim.cluster.pair_closing import bytes_of
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.disk_faults import Dead
+from broker_trio.store.lite.file import LITE_INDEX_PATH
+from broker_trio.store.lite.table import LiteLimits
 from broker_trio.store.store import Store
-from tests.sim.lite_workload import LiteWorkload, running_lite
+from tests.sim.lite_workload import LiteWorkload, read_all, running_lite
 from tests.sim.store_workload import ASYNC, SYNC, arm
 
 pytestmark = pytest.mark.slow
 
 SEEDS = range(8)
+FLIPS = 150
 EXPIRING = msgspec.structs.replace(
     ASYNC, retention_hours=0, delete_when_hours=tuple(range(24)), retention_interval_ms=10**9
 )
@@ -104,3 +108,38 @@ def test_index_agrees_with_the_log_after_a_power_loss_at_any_operation(config):
 
     operations = next(k for k in itertools.count(1) if not simulate(run, k))
     assert operations > 50
+
+
+def test_flipped_bit_in_the_file_never_stops_the_store_or_delivers_another_message():
+    """It may hide a name or a unit, because the keys of rows have no checksum."""
+
+    async def read_or_wait(store: Store, parent: str, name: str) -> dict[int, bytes]:
+        try:
+            return await read_all(store, name, parent)
+        except Refused:
+            assert store.lite.rebuild_count == 1
+            return await read_all(store, name, parent)
+
+    async def run():
+        rng = random.Random(1)
+        workload = LiteWorkload(rng)
+        disk = SimDisk(rng)
+        async with running_lite(disk, limits=LiteLimits(), stop=True) as store:
+            await workload.run(store, 20)
+        used = [at for at, byte in enumerate(disk.read(LITE_INDEX_PATH)) if byte]
+        disk.crash(power=False)
+        image = disk.image()
+        rebuilds = 0
+        for at in rng.sample(used, FLIPS):
+            disk.put_in(image)
+            disk.flip_bit(LITE_INDEX_PATH, at * 8 + rng.randrange(8))
+            disk.restart()
+            async with running_lite(disk, limits=LiteLimits(), stop=True) as store:
+                for (parent, name), topic in workload.replay().items():
+                    sent = {offset: body for offset, (_, body) in enumerate(topic.messages)}
+                    assert (await read_or_wait(store, parent, name)).items() <= sent.items()
+                rebuilds += store.lite.rebuild_count
+            disk.crash(power=False)
+        assert rebuilds > FLIPS // 10
+
+    simulate(run)
