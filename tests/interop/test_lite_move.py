@@ -78,8 +78,14 @@ def send(broker: Program, name: str) -> None:
 def subscribe(connection: raw.Connection, *names: str) -> None:
     change = {"clientId": CLIENT, "group": GROUP, "topic": PARENT, "liteTopicSet": names}
     body = json.dumps({"subscriptionSet": [{"action": "COMPLETE_ADD", **change}]}).encode()
-    response = connection.ask(RequestCode.LITE_SUBSCRIPTION_CTL, body=body)
-    assert response.code == 0, response.remark
+
+    def is_subscribed() -> bool:
+        """A new master is busy until it has read the leases in its commit log."""
+        response = connection.ask(RequestCode.LITE_SUBSCRIPTION_CTL, body=body)
+        assert response.code in {0, ResponseCode.SYSTEM_BUSY}, response.remark
+        return response.code == 0
+
+    wait_for(is_subscribed, "a master that serves subscriptions", 30)
 
 
 def consume(connection: raw.Connection, count: int) -> list[tuple[str, int]]:
