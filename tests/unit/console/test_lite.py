@@ -9,10 +9,16 @@ import trio
 
 from broker_trio.client.errors import NotAllowed
 from broker_trio.model.codes import RequestCode
+from broker_trio.model.route import MessageQueue
+from broker_trio.ops.diagnosis.facts import GroupFacts, LiteFacts, LiteSample
+from broker_trio.ops.diagnosis.judge import judge
+from broker_trio.wire.balance import Balance
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.group import GroupDeletion
+from broker_trio.wire.bodies.offsets import OffsetWrapper
 from broker_trio.wire.bodies.topic_config import TopicDeletion
 from broker_trio.wire.lite import headers
+from broker_trio.wire.lite.listing import LiteProgress
 
 from .served import ADMIN, command_at, typed
 
@@ -166,6 +172,8 @@ async def test_why_names_the_lite_topics_that_stand_still(rocketmq, mq):
         assert causes.keys() == expected.keys()
         for cause, text in expected.items():
             assert causes[cause][-1].startswith(text)
+        (lag,) = (await run_json(rocketmq, "group", "lag", "bots"))["groups"]
+        assert [row["name"] for row in lag["lite_topics"]] == ["held", "failed", "left", "paused"]
 
 
 async def test_why_finds_a_healthy_group_and_a_parent_that_is_none(rocketmq, mq):
@@ -177,6 +185,20 @@ async def test_why_finds_a_healthy_group_and_a_parent_that_is_none(rocketmq, mq)
         assert (await run_json(rocketmq, "group", "why", "bots"))["healthy"]
     await mq.admin.topics.create("chats", {}, attributes="+message.type=NORMAL")
     assert ("not_a_parent", "fail") in await causes_of(rocketmq)
+
+
+def test_why_reports_an_expiry_and_subscribers_that_do_not_pop():
+    now_ms = 10_000_000
+    progress = LiteProgress(offset=0, oldest_unread_ms=now_ms - 60_000, subscriber_count=1)
+    balance = Balance(topic="chats", stored=5, waiting=2, skipped={"expired": 3})
+    facts = GroupFacts("bots", now_ms, balances={"chats": balance}, consumed_per_s=0.1)
+    facts.offsets = {MessageQueue("chats", "broker-a", 0): OffsetWrapper(in_flight=0, lag=2)}
+    facts.lite = LiteFacts("chats", samples=[LiteSample("ada", 2, progress)])
+    stuck, expired = judge(facts).causes
+    assert (stuck.kind, expired.kind) == ("stuck_member", "expired_unread")
+    assert "expired with 3 messages" in expired.text
+    balance.delivered_ago_ms = 100
+    assert [cause.kind for cause in judge(facts).causes] == ["expired_unread"]
 
 
 async def test_console_creates_a_parent_and_a_group_as_its_commands_do(rocketmq, web):

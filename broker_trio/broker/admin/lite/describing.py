@@ -185,17 +185,19 @@ class LiteDescriptions:
         info = msgspec.structs.replace(info, total_lag_count=0 if balance is None else balance.lag)
         if top_k <= 0:
             return info
-        backlog = await self._lookup.reader.backlog(
-            info.parent_topic, info.group, min(top_k, TOP_MAX), with_cursor=not is_wildcard
+        count = min(top_k, TOP_MAX)
+        backlog = await self._lookup.find_worst(
+            info.parent_topic, info.group, count, started_only=not is_wildcard
         )
         largest = [await self._read_lag(info, topic) for topic in backlog.largest]
         oldest = [await self._read_lag(info, topic) for topic in backlog.oldest]
         oldest = [lag for lag in oldest if lag.lag_count]
+        oldest.sort(key=lambda lag: lag.earliest_unconsumed_timestamp)
         return msgspec.structs.replace(
             info,
             earliest_unconsumed_timestamp=oldest[0].earliest_unconsumed_timestamp if oldest else -1,
             lag_count_top_k=[lag for lag in largest if lag.lag_count],
-            lag_timestamp_top_k=oldest,
+            lag_timestamp_top_k=oldest[:count],
         )
 
     async def _read_lag(self, info: bodies.LiteGroupInfo, topic: LiteTopic) -> bodies.LiteLagInfo:

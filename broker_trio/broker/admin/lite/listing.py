@@ -102,8 +102,10 @@ class LiteListing:
             leased = (name for name, queue in queues.items() if queue.count)
             names = heapq.nsmallest(header.count, leased, lambda name: self._rank(queues[name]))
             return await self._find_all(header.topic, names)
-        backlog = await reader.backlog(header.topic, group, header.count, with_cursor=started_only)
-        return backlog.largest if header.order == "backlog" else backlog.oldest
+        worst = await self._lookup.find_worst(
+            header.topic, group, header.count, started_only=started_only
+        )
+        return worst.largest if header.order == "backlog" else worst.oldest
 
     async def _find_all(self, parent: str, names: list[str]) -> list[LiteTopic]:
         found = [await self._lookup.find(parent, name) for name in names]

@@ -4,7 +4,11 @@ The index has a group's offset as of a second ago. While a name is in work, the 
 newer one.
 """
 
-from typing import final
+import heapq
+from contextlib import suppress
+from typing import NamedTuple, final
+
+import trio
 
 from broker_trio.broker.pop.leases import QueueLeases
 from broker_trio.broker.pop.table import LeaseTable
@@ -17,6 +21,13 @@ from broker_trio.model.lite import bound_parent, check_lite_topic, is_lite_paren
 from broker_trio.model.topic import TopicConfig
 from broker_trio.store.lite.state import LiteTopic
 from broker_trio.store.store import Store
+
+
+class WorstBacklogs(NamedTuple):
+    """`largest` is sorted. `oldest` are candidates, which the caller sorts by their store times."""
+
+    largest: list[LiteTopic]
+    oldest: list[LiteTopic]
 
 
 def invalid(remark: str) -> Refused:
@@ -92,6 +103,24 @@ class LiteLookup:
     def backlog_of(self, parent: str, topic: LiteTopic, group: str) -> int:
         offset = self.offset_of(parent, topic, group) or 0
         return max(topic.end - max(offset, topic.first), 0)
+
+    async def find_worst(
+        self, parent: str, group: str, count: int, *, started_only: bool
+    ) -> WorstBacklogs:
+        """Scan all names of the parent. Some that it finds may have no backlog any more."""
+        indexed = await self.reader.backlog(parent, group, count, with_cursor=started_only)
+        # A name that is stuck at its first message has no offset in the index yet.
+        in_work = []
+        for name, queue in self.in_work(parent, group).items():
+            with suppress(trio.WouldBlock):  # it has left the cache, which holds the recent names
+                if queue.count and (topic := self.index.find_nowait(parent, name)) is not None:
+                    in_work.append(topic)
+        largest = {topic.name: topic for topic in (*indexed.largest, *in_work)}.values()
+        oldest = heapq.nsmallest(count, in_work, lambda topic: topic.first_position)
+        return WorstBacklogs(
+            heapq.nlargest(count, largest, lambda topic: self.backlog_of(parent, topic, group)),
+            list({topic.name: topic for topic in (*indexed.oldest, *oldest)}.values()),
+        )
 
     async def read_unread_ms(self, parent: str, topic: LiteTopic, group: str) -> int:
         """The store time of the group's first unacknowledged message; -1 without one."""
