@@ -1,7 +1,7 @@
 """Creates the parents of lite topics and their groups, and lists both and the lite topics."""
 
 from functools import partial
-from typing import NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from broker_trio.client.admin.asking import Asked, ask_each
 from broker_trio.client.admin.brokers import Brokers, headless
@@ -26,6 +26,8 @@ from broker_trio.wire.lite.listing import (
     LiteOrder,
     LiteTopicList,
 )
+
+SCAN_S: Final = 20.0  # added to the timeout of a request that may read all names of a parent
 
 
 class LiteParent(NamedTuple):
@@ -197,7 +199,10 @@ class LiteAdmin:
         return merge_page(request, asked.some(), count, reasons(asked.problems))
 
     async def _list_at(self, request: ListLiteTopicsRequestHeader, address: str) -> LiteTopicList:
-        response = await self._calls.ask(address, RequestCode.LIST_LITE_TOPICS, request)
+        is_scan = request.order in {"backlog", "age"} or request.contains or request.unread_only
+        response = await self._calls.ask(
+            address, RequestCode.LIST_LITE_TOPICS, request, longer_s=SCAN_S if is_scan else 0.0
+        )
         return decode_body(response.body, response.serialize, LiteTopicList)
 
 

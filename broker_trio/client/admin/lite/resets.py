@@ -2,12 +2,15 @@
 
 from collections.abc import Mapping
 from functools import partial
+from typing import Final
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.offsets import AtTime, Place
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode
 from broker_trio.wire.headers.offset import ResetOffsetRequestHeader
+
+RESET_ALL_S: Final = 300.0  # added to the timeout, since a group can have a million names
 
 
 async def reset_lite_topics(
@@ -29,5 +32,6 @@ async def reset_lite_topics(
         lite_topic=name,
     )
     code = RequestCode.INVOKE_BROKER_TO_RESET_OFFSET
-    asked = await ask_each(masters, partial(calls.ask, code=code, header=header))
+    longer_s = RESET_ALL_S if name is None else 0.0
+    asked = await ask_each(masters, partial(calls.ask, code=code, header=header, longer_s=longer_s))
     return list(asked.done())
