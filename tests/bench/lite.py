@@ -32,7 +32,7 @@ GROUP = "bots"
 NAMES = 10_000
 SECONDS = 8  # of each measured phase
 RATE = 300  # messages a second while the delivery time is measured
-WARM_UP_SHARES = {"ours": 0.5, "apache": 4}  # of `seconds`; Apache's JVMs compile meanwhile
+WARM_UP_PHASES = 2.5  # for both alike, since the client's JVM compiles meanwhile too
 ROWS = (
     ("subscriptions", "{:,.0f}/s", "subscribed_per_second"),
     ("first messages, which create the lite topics", "{:,.0f}/s", "created_per_second"),
@@ -42,6 +42,11 @@ ROWS = (
     ("… p99", "{:,.1f} ms", "p99_ms"),
     ("anonymous memory of the broker", "{:,.0f} MB", "memory_mb"),
     ("open files of the broker", "{:,.0f}", "files"),
+)
+FAULTS = (
+    ("failed sends", "failed"),
+    ("messages not delivered 40 s after the end", "missing"),
+    ("messages out of order", "out_of_order"),
 )
 
 
@@ -78,21 +83,21 @@ def measure(name: str, folder: Path, names: int, seconds: int) -> dict:
             "topic": PARENT,
             "group": GROUP,
             "names": names,
-            "warmup": int(seconds * WARM_UP_SHARES[name]),
+            "warmup": int(seconds * WARM_UP_PHASES),
             "seconds": seconds,
             "rate": RATE,
             "pids": ",".join(map(str, [cluster.broker_pid, *proxied.pids])),
         }
         done = subprocess.run(
             [cache.PEERS, "lite-load", *(f"{key}={value}" for key, value in options.items())],
-            capture_output=True, text=True, timeout=600, check=False,
+            stdout=subprocess.PIPE, text=True, timeout=600, check=False,
         )  # fmt: skip
         if done.returncode != 0:
-            raise peers.LoadError(f"the load at {name}: {done.stderr[-2_000:]}")
+            raise peers.LoadError(f"the load at {name} failed, as it has printed above")
         figures = json.loads(done.stdout)
         say(f"{name}: {figures}")
-        if peers.checked(figures)["out_of_order"]:
-            raise peers.LoadError(f"{name} delivered a lite topic out of order: {figures}")
+        if name == "ours" and peers.checked(figures)["out_of_order"]:
+            raise peers.LoadError(f"a lite topic was delivered out of order: {figures}")
         figures["memory_mb"] = cluster.memory() / 1e6
         figures["files"] = len(list(Path(f"/proc/{cluster.broker_pid}/fd").iterdir()))
         return figures
@@ -114,6 +119,8 @@ def main(arguments: list[str] | None = None) -> str:
             ours = measure("ours", folder, options.names, options.seconds)
             apache = measure("apache", folder, options.names, options.seconds)
     rows = [row(what, form, ours[key], apache[key]) for what, form, key in ROWS]
+    for what, key in FAULTS:
+        rows.append([what, f"{ours[key]:,}", f"{apache[key]:,}", "–"])
     text = table([f"{options.names:,} lite topics", "ours", "Apache 5.5.1", "ratio"], rows)
     text += (
         f"\n\nVersion {compare.machine()}. Other processes used {busy:.2f} cores before the run.\n"

@@ -22,7 +22,9 @@ public class LiteLoad {
     static final AtomicLong twice = new AtomicLong();
     static final AtomicLong outOfOrder = new AtomicLong();
     static final Set<Long> seen = ConcurrentHashMap.newKeySet();
-    static volatile Queue<Long> deliveryNanos = new ConcurrentLinkedQueue<>();
+    static final Queue<Long> deliveryNanos = new ConcurrentLinkedQueue<>();
+    static final long STARTED = System.nanoTime();
+    static volatile long firstTimed = Long.MAX_VALUE;
     static AtomicLongArray newestByName;
     static Semaphore undelivered;
     static Producer producer;
@@ -66,21 +68,29 @@ public class LiteLoad {
         producer = PROVIDER.newProducerBuilder().setClientConfiguration(configuration).setTopics(topic).setMaxAttempts(1).build();
 
         double subscribeSeconds = subscribe(configuration);
+        report("subscribed");
         double createdPerSecond = run(names, Double.MAX_VALUE, 0);
-        run(Long.MAX_VALUE, number("warmup", 15), 0);
+        report("created");
+        run(Long.MAX_VALUE, number("warmup", 20), 0);
+        report("warmed up");
 
         long before = delivered.get();
         long cpuBefore = cpuNanos();
         double perSecond = run(Long.MAX_VALUE, number("seconds", 10), 0);
         long cpuMicros = (cpuNanos() - cpuBefore) / 1000 / Math.max(1, delivered.get() - before);
+        waitForDeliveries(3);
+        report("measured the rate");
 
-        deliveryNanos = new ConcurrentLinkedQueue<>();
+        firstTimed = sent.get();
         double pacedPerSecond = run(Long.MAX_VALUE, number("seconds", 10), number("rate", 300));
+        waitForDeliveries(number("wait", 40));
+        report("measured the delivery time");
         long[] times = deliveryNanos.stream().mapToLong(Long::longValue).sorted().toArray();
         System.out.printf(Locale.ROOT,
-            "{\"messages\":%d,\"complete\":%b,\"failed\":%d,\"twice\":%d,\"out_of_order\":%d,\"subscribed_per_second\":%.0f,"
+            "{\"messages\":%d,\"complete\":%b,\"missing\":%d,\"failed\":%d,\"twice\":%d,\"out_of_order\":%d,\"subscribed_per_second\":%.0f,"
                 + "\"created_per_second\":%.0f,\"per_second\":%.0f,\"cpu_us\":%d,\"paced_per_second\":%.0f,\"p50_ms\":%.1f,\"p99_ms\":%.1f}%n",
-            sent.get(), delivered.get() == sent.get(), failed.get(), twice.get(), outOfOrder.get(), names / subscribeSeconds,
+            sent.get(), delivered.get() == sent.get(), Math.max(0, sent.get() - failed.get() - delivered.get()),
+            failed.get(), twice.get(), outOfOrder.get(), names / subscribeSeconds,
             createdPerSecond, perSecond, cpuMicros, pacedPerSecond, quantileMillis(times, .5), quantileMillis(times, .99));
         System.out.flush();
     }
@@ -116,16 +126,16 @@ public class LiteLoad {
             return ConsumeResult.SUCCESS;
         }
         if (newestByName.getAndAccumulate((int) (number % names), number, Math::max) > number) outOfOrder.incrementAndGet();
-        deliveryNanos.add(now - sentAt);
+        if (number >= firstTimed) deliveryNanos.add(now - sentAt);
         delivered.incrementAndGet();
         undelivered.release();
         return ConsumeResult.SUCCESS;
     }
 
-    /** Sends `count` messages, or for `seconds`, at `rate` (0: unlimited); returns the rate up to the last delivery. */
+    /** Sends `count` messages, or for `seconds`, at `rate` (0: unlimited); returns the deliveries a second meanwhile. */
     static double run(long count, double seconds, int rate) throws Exception {
         long began = System.nanoTime();
-        long before = sent.get();
+        long before = delivered.get();
         AtomicLong turns = new AtomicLong();
         Callable<Void> work = () -> {
             while ((System.nanoTime() - began) / 1e9 < seconds) {
@@ -133,16 +143,24 @@ public class LiteLoad {
                 if (turn >= count) break;
                 long due = rate == 0 ? 0 : began + turn * 1_000_000_000L / rate;
                 while (rate != 0 && System.nanoTime() < due) LockSupport.parkNanos(due - System.nanoTime());
-                if (!undelivered.tryAcquire(number("wait", 60), TimeUnit.SECONDS)) throw new TimeoutException("deliveries have stopped");
+                if (!undelivered.tryAcquire(number("wait", 40), TimeUnit.SECONDS)) throw new TimeoutException("deliveries have stopped");
                 // A paced message counts from when it was due, so that a stall cannot hide behind fewer sends.
                 send(sent.getAndIncrement(), rate == 0 ? System.nanoTime() : due);
             }
             return null;
         };
         for (Future<Void> done : pool.invokeAll(Collections.nCopies(threads, work))) done.get();
-        long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(number("wait", 60));
+        return (delivered.get() - before) / ((System.nanoTime() - began) / 1e9);
+    }
+
+    static void waitForDeliveries(int seconds) throws InterruptedException {
+        long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(seconds);
         while (delivered.get() + failed.get() < sent.get() && System.nanoTime() < deadline) Thread.sleep(2);
-        return (sent.get() - before) / ((System.nanoTime() - began) / 1e9);
+    }
+
+    static void report(String phase) {
+        long seconds = TimeUnit.NANOSECONDS.toSeconds(System.nanoTime() - STARTED);
+        System.err.println(seconds + " s: " + phase + "; " + sent + " sent, " + delivered + " delivered");
     }
 
     static void send(long number, long sentAt) {
