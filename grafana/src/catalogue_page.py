@@ -20,7 +20,7 @@ Brokers and nameservers expose these metrics at `/metrics` on their HTTP port, w
 """
 
 COMPARED = """
-Labels and values match those of Apache RocketMQ 5.4.0, as `tests/interop/test_exposed.py` checks, with these exceptions:
+Labels and values match those of Apache RocketMQ 5.5.1, as `tests/interop/test_exposed.py` checks, with these exceptions:
 
 """
 
