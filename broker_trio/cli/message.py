@@ -244,6 +244,7 @@ def print_way(way: dict[str, Any]) -> None:
 @click.option("--tag", default="", help="Tag of the message.")
 @click.option("--key", "keys", multiple=True, help="May be repeated.")
 @click.option("--property", "properties", multiple=True, metavar="NAME=VALUE", help="Repeatable.")
+@click.option("--lite-topic", metavar="NAME", help="Send to this lite topic of the parent TOPIC.")
 @cluster_command
 def send(
     *,
@@ -252,6 +253,7 @@ def send(
     tag: str,
     keys: tuple[str, ...],
     properties: tuple[str, ...],
+    lite_topic: str | None,
     target: ClusterTarget,
     as_json: bool,
 ) -> None:
@@ -263,7 +265,16 @@ def send(
     """
     data = sys.stdin.buffer.read() if body == "-" else body.encode()
     named = named_values(properties, "--property")
-    sending = partial(send_message, target, topic, data, tag=tag, keys=keys, properties=named)
+    sending = partial(
+        send_message,
+        target,
+        topic,
+        data,
+        tag=tag,
+        keys=keys,
+        properties=named,
+        lite_topic=lite_topic,
+    )
     receipt = run(target, lambda _cluster: sending(), changes=True)
     answer(receipt_tree(receipt), receipt_text(receipt), as_json=as_json)
 

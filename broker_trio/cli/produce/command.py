@@ -168,6 +168,7 @@ def refuse_more(ctx: click.Context, _param: click.Parameter, words: tuple[str, .
 @click.argument("more", nargs=-1, metavar="", expose_value=False, callback=refuse_more)
 @click.option("--tag", "tags", default="", help="Tag of every message.")
 @click.option("--key", "keys", default="", help="Keys of each, separated by spaces.")
+@click.option("--lite-topic", metavar="NAME", help="Send to this lite topic of the parent TOPIC.")
 @click.option("--group", type=GroupName(), default="broker-trio-produce", show_default=True)
 @click.option("--delay", type=Delay(), help="Deliver after this delay: 45s, 90m, 3d.")
 @click.option("--at", "at_ms", type=When(), help="Deliver at this time: 2027-01-31T09:00.")
@@ -193,6 +194,7 @@ def produce(
     topic: str,
     tags: str,
     keys: str,
+    lite_topic: str | None,
     group: str,
     delay: float | None,
     at_ms: int | None,
@@ -215,8 +217,11 @@ def produce(
     if rejected is not None and rejected.exists():
         raise click.BadParameter(f"{rejected} exists already", param_hint="--rejected")
     later = later_of(delay, delay_level, at_ms)
+    if lite_topic is not None:
+        check_lite_options(lite_topic, later)
     tally = SendTally(rejected)
-    sending = Sending(topic, tags, keys.split(), later, target, tally, quiet, as_json)
+    options: SendNames = {"lite_topic": lite_topic, **later}
+    sending = Sending(topic, tags, keys.split(), options, target, tally, quiet, as_json)
 
     async def work(cluster: Cluster) -> None:
         if not await cluster.admin.brokers.replicas():
@@ -226,6 +231,8 @@ def produce(
         client = client_of(target, group, send_timeout_s=deadline_s, attempts_max=ATTEMPTS_MAX)
         async with client as mq:
             again = f"broker-trio produce{nameserver_option(target)} {topic}"
+            if lite_topic is not None:
+                again += f" --lite-topic {lite_topic}"
             lines = lines_of(stdin_reader(), again)
             await send_all(lines, partial(sending.one, mq), senders, tally)
 
@@ -257,6 +264,18 @@ def later_of(delay: float | None, level: int, at_ms: int | None) -> "SendNames":
     return {"at": datetime.fromtimestamp(at_ms / 1_000, UTC)}
 
 
+def check_lite_options(lite_topic: str, later: "SendNames") -> None:
+    """Refuse once what every line would be refused for. Raises `click.UsageError`."""
+    from broker_trio.model.lite import check_lite_topic  # noqa: PLC0415
+
+    if any(later.values()):
+        raise click.UsageError("a message for a lite topic takes no --delay and no --at")
+    try:
+        check_lite_topic(lite_topic)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--lite-topic") from error
+
+
 @dataclass(frozen=True, slots=True)
 class Sending:
     """Sends lines as messages, and prints and counts the results."""
@@ -264,7 +283,7 @@ class Sending:
     topic: str
     tag: str
     keys: list[str]
-    later: "SendNames"
+    options: "SendNames"
     target: ClusterTarget
     tally: SendTally
     quiet: bool
@@ -274,7 +293,7 @@ class Sending:
         """Send one line until it is stored or its deadline is over. Cancelled: unknown."""
         from broker_trio.model.errors import BrokerTrioError  # noqa: PLC0415
 
-        named: SendNames = {"tag": self.tag, "keys": self.keys, **self.later}
+        named: SendNames = {"tag": self.tag, "keys": self.keys, **self.options}
         self.tally.begun += 1
         try:
             receipt = await mq.send(self.topic, line.body, **named)

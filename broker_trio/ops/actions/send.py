@@ -17,10 +17,13 @@ async def send_message(
     tag: str = "",
     keys: Sequence[str] = (),
     properties: Mapping[str, str] | None = None,
+    lite_topic: str | None = None,
 ) -> "Receipt":
     """Send the message at most once, with a client of its own."""
     async with client_of(target, "broker-trio-message") as mq:
-        return await mq.send(topic, body, tag=tag, keys=keys, properties=properties or {})
+        return await mq.send(
+            topic, body, tag=tag, keys=keys, properties=properties or {}, lite_topic=lite_topic
+        )
 
 
 def receipt_tree(receipt: "Receipt") -> dict[str, Any]:

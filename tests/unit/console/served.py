@@ -128,7 +128,7 @@ async def typed(page, *more, code=0):
     return await trio.to_thread.run_sync(partial(invoke, *words, *more, code=code))
 
 
-async def command_at(rocketmq, *words, code=0):
+async def command_at(rocketmq, *words, code=0, **named):
     """Run a command against the test's cluster."""
-    run = partial(invoke, *words, "-n", rocketmq.nameserver, code=code)
+    run = partial(invoke, *words, "-n", rocketmq.nameserver, code=code, **named)
     return await trio.to_thread.run_sync(run)

@@ -274,3 +274,15 @@ async def test_lite_requests_need_rights_on_the_parent_and_the_group(rocketmq, m
         ):
             with pytest.raises(NotAllowed):
                 await ask(rocketmq.address, request, body=partial(encode_body, body))
+
+
+async def test_commands_send_to_a_lite_topic(rocketmq, mq):
+    await fill(mq)
+    await command_at(rocketmq, "message", "send", "chats", "one", "--lite-topic", "ada")
+    await command_at(rocketmq, "produce", "chats", "--lite-topic", "ada", input="two\nthree\n")
+    await command_at(rocketmq, "produce", "chats", "--lite-topic", "a b", code=2)
+    await command_at(rocketmq, "produce", "chats", "--lite-topic", "ada", "--delay", "1m", code=2)
+    async with mq.subscribe_lite("chats", group="bots", lite_topics="ada") as chats:
+        for body in (b"one", b"two", b"three"):
+            async with await anext(chats) as message:
+                assert message.body == body
