@@ -16,7 +16,7 @@ CauseKind = Literal[
     "unassigned_queue", "dead_letters", "deleted_unread", "damaged_messages", "unreadable_queue",
     "filter_matches_nothing", "started_behind", "retries", "too_slow", "idle_members",
     "unordered_fifo", "empty_topic", "not_due", "no_subscriber", "suspended", "expired_unread",
-    "unexplained",
+    "no_lite_topic", "unexplained",
 ]  # fmt: skip
 
 

@@ -47,6 +47,7 @@ def lite_topics(facts: GroupFacts) -> Iterator[GroupCause]:
         evidence = (f"its message.type is not LITE on {listed(lite.plain_on)}",)
         advice = command("topic", "create", lite.parent, "--lite")
         yield GroupCause("not_a_parent", "fail", text, evidence, advice)
+    yield from _without_lite_topic(facts, lite)
     yield from _expired(facts, lite)
     if facts.is_consuming:
         yield from _unsubscribed(facts, lite)
@@ -78,6 +79,23 @@ def _backlog_text(facts: GroupFacts, sample: LiteSample) -> str:
 def _lease_text(sample: LiteSample) -> str:
     state = state_text(sample.backlog, sample.progress)
     return f"{sample.name}, with {counted(sample.backlog, 'unread message')}: {state}"
+
+
+def _without_lite_topic(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
+    """The balance does not count what is in the parent and in none of its lite topics."""
+    balance = facts.balances.get(lite.parent)
+    if balance is None or not balance.unknown or balance.estimated:
+        return
+    count = counted(balance.unknown, "message")
+    text = f"{lite.parent} has had {count} without a lite topic, which no lite group gets"
+    evidence = (
+        "a producer must name one: lite_topic= in Python, --lite-topic in the shell",
+        "messages from before the topic became a parent count too, and so can those that "
+        "retention deleted before this broker had its index",
+        "a plain group can read them",
+    )
+    advice = command("message", "peek", lite.parent)
+    yield GroupCause("no_lite_topic", "warn", text, evidence, advice)
 
 
 def _expired(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:

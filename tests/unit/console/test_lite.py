@@ -286,3 +286,14 @@ async def test_commands_send_to_a_lite_topic(rocketmq, mq):
         for body in (b"one", b"two", b"three"):
             async with await anext(chats) as message:
                 assert message.body == body
+
+
+async def test_why_names_messages_that_were_sent_without_a_lite_topic(rocketmq, mq):
+    await fill(mq, ada=1)
+    await consume(mq, "ada", 1)
+    await mq.send("chats", "forgotten")
+    with trio.fail_after(60):  # the balance is an estimate until the index has caught up
+        while ("no_lite_topic", "warn") not in await causes_of(rocketmq):  # noqa: ASYNC110
+            await trio.sleep(0.1)
+    why = await command_at(rocketmq, "group", "why", "bots")
+    assert "1 message without a lite topic" in why.stdout
