@@ -163,8 +163,10 @@ class Worker:
         return self._run is not None and not self._run.ended.is_set()
 
     def problems(self) -> list[str]:
-        """Why it is not ready: it is starting or stopping, or the cluster does not respond."""
-        problem = "not running" if self._run is None else self._run.problem
+        """Why it is not ready: it starts or stops, or the cluster is silent or refuses a group."""
+        if self._run is None:
+            return ["not running"]
+        problem = self._run.problem or self._run.find_refusal()
         return [problem] if problem else []
 
     async def caught_up(self) -> None:
@@ -260,14 +262,21 @@ class _WorkerRun:
             joined.set()
             await subscription.each(group.dispatcher(self._mq))
 
+    def find_refusal(self) -> str:
+        """Why a group gets no messages although the cluster responds, or ""."""
+        for group, subscription in self.subscriptions.items():
+            if subscription.refusal is not None:
+                return f"a broker refuses group {group.name}: {one_line(subscription.refusal)}"
+        return ""
+
     async def _watch_cluster(self, joined: Iterable[anyio.Event]) -> None:
         """Keep `problem` current, and log its changes."""
         for event in joined:
             await event.wait()
         while True:
-            problem = ""
             try:
                 await self._mq.ping()
+                problem = self.find_refusal()
             except ClientError as error:
                 problem = f"waiting for the cluster: {one_line(str(error))}"
             if self._stop.is_set():

@@ -84,7 +84,8 @@ class ConsumerReader:
             raise Refused(
                 ResponseCode.INVALID_PARAMETER,
                 f"group [{name}] is bound to the lite topics of [{bound_parent(group)}], and "
-                "serves only lite consumers: use one, or another group",
+                "serves only lite consumers: use one (in Python subscribe_lite or lite_handler), "
+                "or another group",
             )
         config = self._topics.get(topic) or self._topics.require(topic)
         if not config.perm & READ_PERMISSION:

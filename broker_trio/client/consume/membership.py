@@ -17,8 +17,10 @@ from broker_trio.client.consume.options import ConsumerOptions
 from broker_trio.client.consume.queues.inbox import Inbox
 from broker_trio.client.consume.queues.locks import LockTable
 from broker_trio.client.consume.queues.process_queue import ProcessQueue
+from broker_trio.client.errors import BrokerRefused
 from broker_trio.client.events import Event
 from broker_trio.client.routes.session import ClientSession
+from broker_trio.model.codes import ResponseCode
 from broker_trio.model.route import MASTER_ID, MessageQueue
 
 BACKOFF_FIRST_S: Final = 0.2
@@ -57,6 +59,7 @@ class Membership:
         self.inbox = Inbox(options.prefetch)
         self.locks = LockTable()
         self.log = ConsumerLog(options.group)
+        self.refusals: dict[str, str] = {}  # by topic: why a broker refuses this kind of consumer
         self._news = anyio.Event()
 
     @property
@@ -66,6 +69,11 @@ class Membership:
     def emit(self, event: Event) -> None:
         self.log.event(event, anyio.current_time())
         self.session.events.emit(event)
+
+    def note_read_error(self, topic: str, error: Exception) -> None:
+        """Keep a refusal that no retry ends, such as that of a plain consumer in a lite group."""
+        if isinstance(error, BrokerRefused) and error.code == ResponseCode.INVALID_PARAMETER:
+            self.refusals[topic] = error.remark
 
     # ---- waiting
 

@@ -156,6 +156,11 @@ class Subscription:
         return {held.queue: held.commit_offset for held in self._member.inbox}
 
     @property
+    def refusal(self) -> str | None:
+        """Why a broker refuses this kind of consumer, such as a plain one in a lite group."""
+        return next(iter(self._member.refusals.values()), None)
+
+    @property
     def paused(self) -> bool:
         """Whether `pause` holds messages back."""
         return self._in_flight.paused

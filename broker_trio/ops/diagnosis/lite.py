@@ -11,8 +11,10 @@ from broker_trio.ops.diagnosis.causes import GroupCause, command, counted, some
 from broker_trio.ops.diagnosis.facts import GroupFacts, LiteFacts, LiteSample
 from broker_trio.ops.text import age_text, span_text
 from broker_trio.ops.views.lite import LiteTopicState, state_of, state_text
+from broker_trio.wire.bodies.heartbeat import CONSUME_POP
 
 SAMPLES_MAX: Final = 50  # of each order
+LITE_CONSUMERS: Final = "only lite consumers are served: in Python subscribe_lite or lite_handler"
 
 
 async def gather_lite(cluster: Cluster, group: str, lite: LiteFacts) -> None:
@@ -49,11 +51,20 @@ def lite_topics(facts: GroupFacts) -> Iterator[GroupCause]:
         yield GroupCause("not_a_parent", "fail", text, evidence, advice)
     yield from _without_lite_topic(facts, lite)
     yield from _expired(facts, lite)
-    if facts.is_consuming:
+    if facts.online is not None and facts.online.consume_type != CONSUME_POP:
+        yield _plain_consumer(facts, lite)
+    elif facts.is_consuming:
         yield from _unsubscribed(facts, lite)
         yield from _held(facts, lite)
         yield from _resting(facts, lite)
         yield from _not_popped(facts, lite)
+
+
+def _plain_consumer(facts: GroupFacts, lite: LiteFacts) -> GroupCause:
+    text = f"a plain consumer has joined, and is refused: the group is bound to {lite.parent}"
+    evidence = ("its heartbeat says that it pulls, and lite consumers pop", LITE_CONSUMERS)
+    advice = command("client", "consumers", facts.group)
+    return GroupCause("plain_consumer", "fail", text, evidence, advice)
 
 
 def _in_state(lite: LiteFacts, state: LiteTopicState) -> list[LiteSample]:
@@ -122,6 +133,7 @@ def _unsubscribed(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
         level: Literal["info", "warn"] = "info" if has_consumed else "warn"
         evidence = (
             f"its members have {counted(lite.subscriptions, 'subscription')}; case counts in names",
+            *([] if lite.subscriptions else [LITE_CONSUMERS]),
             *some(_backlog_text(facts, sample) for sample in unknown),
         )
         yield GroupCause("no_subscriber", level, text, evidence, advice)

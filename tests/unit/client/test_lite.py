@@ -333,3 +333,21 @@ def test_the_blocking_client_consumes_lite_topics(rocketmq_threaded):
             chats.remove("b")
             with chats.handling(next(chats)) as message:
                 assert (message.body, chats.lite_topics) == (b"new", {"a"})
+
+
+@pytest.mark.parametrize("mode", ["cluster", "pop"])
+async def test_a_worker_with_a_plain_handler_in_a_lite_group_is_not_ready(mq, mode):
+    app = Worker()
+
+    @app.handler("chats", group="bots", mode=mode)
+    async def handle(text: str) -> None:
+        pass
+
+    async with app.running(mq):
+        await trio.sleep(1)
+        (problem,) = app.problems()
+        assert "lite_handler" in problem
+        await mq.admin.groups.create("bots", {}, attributes={"-lite.bind.topic": ""})
+        await mq.send("chats", "now it is a plain group")
+        await trio.sleep(60)
+        assert app.problems() == []

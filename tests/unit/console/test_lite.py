@@ -297,3 +297,10 @@ async def test_why_names_messages_that_were_sent_without_a_lite_topic(rocketmq, 
             await trio.sleep(0.1)
     why = await command_at(rocketmq, "group", "why", "bots")
     assert "1 message without a lite topic" in why.stdout
+
+
+async def test_why_names_a_plain_consumer_in_a_lite_group(rocketmq, mq):
+    await fill(mq, ada=1)
+    async with mq.subscribe("chats", group="bots"):
+        causes = await causes_of(rocketmq)
+    assert "lite_handler" in causes["plain_consumer", "fail"][-1]

@@ -85,6 +85,7 @@ class Pollers:
                     await self._begin(queues)
                     begun.set()
             except ClientError as error:
+                member.note_read_error(source.topic, error)
                 if not backoff.failures and not self._leases.is_closed:
                     member.emit(PullFailed(member.group, source, str(error)))
                 has_backlog = False
@@ -93,6 +94,7 @@ class Pollers:
                 continue
             if backoff.failures:
                 backoff.reset()
+                member.refusals.pop(source.topic, None)
                 member.emit(PullRecovered(member.group, source))
         self._begun.pop(source).set()
 

@@ -178,6 +178,7 @@ class QueuePuller:
 
     async def _failed(self, error: Exception) -> None:
         self._offsets.doubt(self.queue)  # the topic may have been deleted, with the group's offsets
+        self._member.note_read_error(self.queue.topic, error)
         if not self._failing:
             self._failing = True
             self._member.emit(PullFailed(self._member.group, self.queue, str(error)))
@@ -189,4 +190,5 @@ class QueuePuller:
         if self._failing:
             self._failing = False
             self._offsets.doubt(self.queue)  # a broker that was killed may have lost the newest
+            self._member.refusals.pop(self.queue.topic, None)
             self._member.emit(PullRecovered(self._member.group, self.queue))
