@@ -412,7 +412,7 @@ class BrokerParts:
         lookup = LiteLookup(store, topics, groups, self.pop.state.table)
         return (
             LiteDescriptions(lookup, self.lite, config.store.lite_topics_max),
-            LiteListing(lookup, self.lite.subscriptions, config.broker_name),
+            LiteListing(lookup, self.lite.subscriptions, config),
             TopicAdmin(
                 store,
                 topics,

@@ -70,6 +70,7 @@ def shown_settings(
         "haListenPort": port_of(identity.ha_address),
         "listenPort": port,
         "messageDelayLevel": levels_text(delay_levels_s),
+        "minLiteTTl": config.topics.lite_expiration_minutes_min * 60_000,
         "slaveReadEnable": replica is not None and config.pull.slave_read_enable,
         "useTLS": config.tls.is_on,
     }

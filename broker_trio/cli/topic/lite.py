@@ -9,6 +9,7 @@ from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.guard import was_typed
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import Column, Styled, answer, draw, make_table, print_table
+from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.access.advice import next_command
 from broker_trio.ops.access.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms, one_line
@@ -17,6 +18,8 @@ from broker_trio.ops.views.lite import (
     expiration_text,
     page_tree,
     parents_tree,
+    read_expiration_minimum,
+    real_expiration_text,
     search_lite_topics,
     state_level,
     state_text,
@@ -26,6 +29,7 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
 
     from broker_trio.client.admin.lite.pages import LitePage
+    from broker_trio.client.admin.lite.parents import LiteParent
 
 LIMIT_MAX: Final = 999
 
@@ -71,14 +75,23 @@ def lite(
 
 
 def list_parents(target: ClusterTarget, *, as_json: bool) -> None:
-    parents, problems = run(target, lambda cluster: cluster.admin.lite.parents())
+    minimums: dict[str, int] = {}
+
+    async def work(cluster: Cluster) -> "tuple[list[LiteParent], dict[str, str]]":
+        parents, problems = await cluster.admin.lite.parents()
+        expiring = {parent.broker for parent in parents if parent.expiration_minutes > 0}
+        for broker in sorted(expiring):
+            minimums[broker] = await read_expiration_minimum(cluster.admin, broker)
+        return parents, problems
+
+    parents, problems = run(target, work)
     columns = ("parent", "broker", "lite topics", "expire", "groups")
     rows = [
         (
             parent.topic,
             parent.broker,
             parent.lite_topics,
-            expiration_text(parent.expiration_minutes),
+            real_expiration_text(parent.expiration_minutes, minimums.get(parent.broker, 0)),
             ", ".join(parent.groups),
         )
         for parent in parents

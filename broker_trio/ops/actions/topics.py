@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker_trio.ops.actions.guard import Consent
-from broker_trio.ops.views.lite import expiration_text
+from broker_trio.ops.views.lite import read_expiration_minimum, real_expiration_text
 from broker_trio.ops.views.topics import config_tree
 
 if TYPE_CHECKING:
@@ -64,7 +64,9 @@ async def create_topic(
         present = lite_model.lite_expiration_minutes(next(iter(found.values())))
         minutes = lite_expiration_minutes or present
         tree["lite_expiration_minutes"] = minutes
-        lines.append(f"a parent of lite topics; they expire: {expiration_text(minutes)}")
+        minimum = await read_expiration_minimum(admin, next(iter(found))) if minutes > 0 else 0
+        expiration = real_expiration_text(minutes, minimum)
+        lines.append(f"a parent of lite topics; they expire: {expiration}")
     return CreatedTopic(tree, lines)
 
 

@@ -8,11 +8,13 @@ from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import span_text
 
 if TYPE_CHECKING:
+    from broker_trio.client.admin.admin import Admin
     from broker_trio.client.admin.lite.pages import LitePage
     from broker_trio.client.admin.lite.parents import LiteParent
     from broker_trio.client.admin.offsets import Lag
     from broker_trio.wire.lite.listing import LiteProgress, LiteTopicRow
 
+EXPIRATION_MINUTES_MIN: Final = 15  # the default of our broker and of Apache's
 EXPIRATION_DAYS_MAX: Final = 30
 LARGEST_COUNT: Final = 10
 
@@ -110,6 +112,24 @@ def state_level(backlog: int, progress: "LiteProgress") -> str:
     if state in {"retrying", "suspended", "no_subscriber"}:
         return "warn"
     return "dim" if state == "never_subscribed" else "ok"
+
+
+async def read_expiration_minimum(admin: "Admin", broker: str) -> int:
+    """The minutes before which a broker lets nothing expire; the default if it does not tell."""
+    from broker_trio.client.errors import ClientError  # noqa: PLC0415
+
+    try:
+        text = (await admin.statistics.settings(broker)).get("minLiteTTl", "")
+    except ClientError:  # reading the settings needs a right on the cluster
+        return EXPIRATION_MINUTES_MIN
+    return int(text) // 60_000 if text.isdecimal() else EXPIRATION_MINUTES_MIN
+
+
+def real_expiration_text(minutes: int, minimum: int) -> str:
+    """When lite topics expire at a broker with this minimum."""
+    if not 0 < minutes < minimum:
+        return expiration_text(minutes)
+    return f"{expiration_text(minimum)} (the broker's minimum), not {span_text(minutes * 60)}"
 
 
 def expiration_text(minutes: int) -> str:

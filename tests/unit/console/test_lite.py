@@ -304,3 +304,12 @@ async def test_why_names_a_plain_consumer_in_a_lite_group(rocketmq, mq):
     async with mq.subscribe("chats", group="bots"):
         causes = await causes_of(rocketmq)
     assert "lite_handler" in causes["plain_consumer", "fail"][-1]
+
+
+async def test_an_expiration_below_the_brokers_minimum_is_not_promised(rocketmq, mq):
+    create = ("topic", "create", "chats", "--lite", "--lite-expiration")
+    assert "15 min after the last send" in (await command_at(rocketmq, *create, "1m")).stdout
+    assert "minimum" in (await command_at(rocketmq, "topic", "lite")).stdout
+    assert (await run_json(rocketmq, "topic", "lite", "chats"))["expiration_minutes"] == 15
+    assert "minimum" not in (await command_at(rocketmq, *create, "15m")).stdout
+    assert (await mq.admin.statistics.settings("broker-a"))["minLiteTTl"] == "900000"

@@ -6,6 +6,7 @@ from typing import Any, final
 import msgspec
 
 from broker_trio.broker.admin.lite.lookup import LiteLookup, invalid
+from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.lite.subscriptions import LiteSubscriptions
 from broker_trio.broker.pop.leases import READY, UNCOUNTED, WAITING, PopLease, QueueLeases
 from broker_trio.model.codes import RequestCode
@@ -30,11 +31,12 @@ class LiteListing:
     """Lists lite topics with their backlog, and with one group's progress."""
 
     def __init__(
-        self, lookup: LiteLookup, subscriptions: LiteSubscriptions, broker_name: str
+        self, lookup: LiteLookup, subscriptions: LiteSubscriptions, config: BrokerConfig
     ) -> None:
         self._lookup = lookup
         self._subscriptions = subscriptions
-        self._broker_name = broker_name
+        self._broker_name = config.broker_name
+        self._expiration_minutes_min = config.topics.lite_expiration_minutes_min
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
@@ -60,6 +62,9 @@ class LiteListing:
             for group in lookup.groups_by_parent().get(header.topic, ())
             if request.caller is None or request.caller.may(on_group(GET, group))
         ]
+        minutes = lite_expiration_minutes(parent)
+        if minutes > 0:
+            minutes = max(minutes, self._expiration_minutes_min)
 
         async def later() -> Response:
             topics = await self._select(header, started_only=started_only)
@@ -69,7 +74,7 @@ class LiteListing:
             clients = self._subscriptions.clients_of(header.group or "")
             page = LiteTopicList(
                 count=await lookup.count(header.topic),
-                expiration_minutes=lite_expiration_minutes(parent),
+                expiration_minutes=minutes,
                 groups=groups,
                 subscriptions=sum(len(client.names) for client in clients),
                 rows=rows,
