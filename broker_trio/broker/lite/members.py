@@ -3,6 +3,7 @@
 Every refusal names its cause and the remedy, since clients show the remark to their users.
 """
 
+from shlex import quote
 from typing import Final, final
 
 from broker_trio.broker.consume.reading import ConsumerReader
@@ -52,7 +53,8 @@ class LiteMembers:
         if not is_lite_parent(self._state.topics.require(parent)):
             raise Refused(
                 ResponseCode.INVALID_PARAMETER,
-                f"topic [{parent}] has no lite topics: it needs the attribute message.type=LITE",
+                f"topic [{parent}] has no lite topics: it needs the attribute message.type=LITE, "
+                f"which `broker-trio topic create {parent} --lite` sets",
             )
         return config
 
@@ -94,7 +96,9 @@ class LiteMembers:
 
 
 def _refuse_binding(group: str, parent: str, bound: str | None, *, exists: bool) -> Refused:
-    attribute = f"{LITE_BIND_TOPIC}={parent}"
+    name = group if bound is None else "NAME"
+    command = f"broker-trio group create {quote(name)} --lite-parent {quote(parent)}"
+    attribute = f"{LITE_BIND_TOPIC}={parent}, by `{command}`"
     if not exists:
         text = f"lite group [{group}] does not exist: create it with the attribute {attribute}"
         return Refused(ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST, text)

@@ -81,7 +81,8 @@ def choose_lite_topic(target: SendTarget, scanned: Scanned) -> str:
         raise Refused(
             ResponseCode.MESSAGE_ILLEGAL,
             f"topic {topic} has no lite topics, because its message.type is not LITE: send "
-            f"without __LITE_TOPIC, or to a topic that was created with +message.type=LITE",
+            "without a lite topic (__LITE_TOPIC), or to a parent, which `broker-trio topic create "
+            "NAME --lite` or the attribute +message.type=LITE makes",
         )
     excluded = _find_excluded_feature(scanned)
     if excluded:

@@ -264,9 +264,9 @@ async def test_a_wrong_group_is_refused_with_the_remedy_and_is_not_created(rocke
     await rocketmq.create_lite_group("other", "jobs")
     await mq.admin.groups.create("plain", {})
     for group, text in [
-        ("missing", "does not exist"),
-        ("plain", "lite.bind.topic"),
-        ("other", "jobs"),
+        ("missing", "does not exist.*group create missing --lite-parent chats"),
+        ("plain", "lite.bind.topic.*group create plain --lite-parent chats"),
+        ("other", "jobs.*group create NAME --lite-parent chats"),
     ]:
         with pytest.raises(BrokerRefused, match=text):
             await mq.subscribe_lite("chats", group=group).start()

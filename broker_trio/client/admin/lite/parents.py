@@ -9,7 +9,7 @@ from broker_trio.client.admin.groups import Groups
 from broker_trio.client.admin.lite.pages import LitePage, merge_page
 from broker_trio.client.admin.problems import NoSuchGroup, listed, reasons
 from broker_trio.client.admin.topics import Topics
-from broker_trio.client.errors import ClientError, InvalidArgument
+from broker_trio.client.errors import ClientError, InvalidArgument, NoRoute
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import masters
 from broker_trio.model import lite
@@ -109,7 +109,15 @@ class LiteAdmin:
         Raises `NoRoute` or `InvalidArgument` if it cannot be bound: a group that has consumed
         something else would be refused there, and lose its backlog.
         """
-        configs = await self._topics.configs(parent)
+        try:
+            configs = await self._topics.configs(parent)
+        except NoRoute as error:
+            if not error.certain or parent in await self._topics.names():
+                raise
+            raise InvalidArgument(
+                f"topic {parent} does not exist: "
+                f"create the parent with `broker-trio topic create {parent} --lite`"
+            ) from error
         if plain := [name for name, config in configs.items() if not lite.is_lite_parent(config)]:
             raise InvalidArgument(
                 f"topic {parent} is no parent of lite topics on {listed(plain)}: "
@@ -125,8 +133,9 @@ class LiteAdmin:
         consumed = [topic for topic in await self._groups.topics_of(group) if not is_retry(topic)]
         if consumed:
             raise InvalidArgument(
-                f"group {group} consumes {listed(consumed)}, and is not bound to {parent}: "
-                "choose another name, or delete that group first"
+                f"group {group} exists and consumes {listed(consumed)} in another way, so it "
+                f"cannot become a lite group of {parent}: choose another name, or delete that "
+                "group first"
             )
         return None
 
