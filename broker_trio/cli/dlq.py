@@ -138,7 +138,7 @@ def peek(
         (
             each.queue_offset,
             time_text(each.store_timestamp_ms)[5:19],
-            origin_topic(each),
+            origin_text(origin_topic(each), each),
             " ".join([each.tags or "", *each.keys]).strip(),
             cause_of(each, attempts),
             preview(each),
@@ -154,6 +154,14 @@ def peek(
         Column("body", "cut"),
     )
     print_table("", columns, rows, empty=f"no dead letter of group {group} waits")
+
+
+def origin_text(topic: str, letter: "MessageExt") -> str:
+    """The topic that a dead letter came from, with its lite topic if it has one."""
+    from broker_trio.model.message import PROPERTY_LITE_TOPIC  # noqa: PLC0415
+
+    lite_topic = letter.properties.get(PROPERTY_LITE_TOPIC)
+    return f"{topic}/{lite_topic}" if lite_topic else topic
 
 
 @dlq.command()

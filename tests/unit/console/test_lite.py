@@ -315,3 +315,16 @@ async def test_an_expiration_below_the_brokers_minimum_is_not_promised(rocketmq,
     assert (await run_json(rocketmq, "topic", "lite", "chats"))["expiration_minutes"] == 15
     assert "minimum" not in (await command_at(rocketmq, *create, "15m")).stdout
     assert (await mq.admin.statistics.settings("broker-a"))["minLiteTTl"] == "900000"
+
+
+async def test_a_failure_and_its_dead_letter_name_the_lite_topic(rocketmq, mq, caplog):
+    await fill(mq, ada=1)
+    async with mq.subscribe_lite("chats", group="bots", lite_topics="ada", retries_max=0) as chats:
+        async with await anext(chats):
+            raise ValueError("cannot be handled")
+        await chats.caught_up()
+    assert "of chats, lite topic ada" in caplog.text
+    peek = partial(command_at, rocketmq, "dlq", "peek", "bots", code=None)
+    with trio.fail_after(60):
+        while "chats/ada" not in (await peek()).stdout:  # noqa: ASYNC110
+            await trio.sleep(0.1)

@@ -224,6 +224,8 @@ class InFlightMessages:
         dropped = False
         if error is not None:
             what = f"attempt {message.attempt} of message {message.message_id} of {message.topic}"
+            if message.lite_topic is not None:
+                what += f", lite topic {message.lite_topic}"
             dropped = is_failure(error) and self._member.options.on_error == "retry"
             if dropped:
                 self._member.log.handler_failed(what, error, anyio.current_time())
