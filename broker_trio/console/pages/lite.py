@@ -2,7 +2,9 @@
 
 from starlette.responses import Response
 
-from broker_trio.console.visit import ROWS_A_PAGE, BadRequest, Visit
+from broker_trio.client.errors import BrokerRefused
+from broker_trio.console.visit import ROWS_A_PAGE, BadRequest, NotFound, Visit
+from broker_trio.model.codes import ResponseCode
 from broker_trio.model.lite import is_lite_parent
 from broker_trio.ops.views.lite import (
     LiteSearch,
@@ -30,7 +32,14 @@ async def lite_topics(visit: Visit) -> Response:
         unread_only=shown == "backlog",
         largest=shown == "largest",
     )
-    page = await search_lite_topics(visit.cluster, search)
+    try:
+        page = await search_lite_topics(visit.cluster, search)
+    except BrokerRefused as refusal:  # the topic is no parent, or the group is not bound to it
+        if refusal.code == ResponseCode.INVALID_PARAMETER:
+            raise BadRequest(refusal.remark) from refusal
+        if refusal.code == ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST:
+            raise NotFound(refusal.remark) from refusal
+        raise
     visit.missing |= page.problems
     return visit.render(
         "lite_topics",
