@@ -48,6 +48,7 @@ async def create_topic(
         **({} if perm is None else {"perm": PERMS[perm]}),
         **({"order": True} if order else {}),
     }
+    notes = await _describe_conversion(admin, name) if lite else []
     found = await admin.topics.create(
         name, changes, cluster, broker, attributes=attributes, **consent
     )
@@ -67,7 +68,30 @@ async def create_topic(
         minimum = await read_expiration_minimum(admin, next(iter(found))) if minutes > 0 else 0
         expiration = real_expiration_text(minutes, minimum)
         lines.append(f"a parent of lite topics; they expire: {expiration}")
-    return CreatedTopic(tree, lines)
+    if notes:
+        tree["notes"] = notes
+    return CreatedTopic(tree, lines + notes)
+
+
+async def _describe_conversion(admin: "Admin", name: str) -> list[str]:
+    """What changes for the users of a plain topic that becomes a parent; empty for any other."""
+    from broker_trio.client.errors import NoRoute  # noqa: PLC0415
+    from broker_trio.model.lite import is_lite_parent  # noqa: PLC0415
+
+    try:
+        configs = await admin.topics.configs(name)
+    except NoRoute:
+        return []
+    if all(map(is_lite_parent, configs.values())):
+        return []
+    stored = (await admin.topics.state(name)).messages
+    before = next(config for config in configs.values() if not is_lite_parent(config))
+    kind = before.attributes.get("message.type", "NORMAL")
+    return [
+        f"warning: {name} was a plain topic. Its stored messages ({stored}) are in no lite topic, "
+        "so only plain groups get them, and proxies refuse sends without a lite topic",
+        f"to undo it: broker-trio topic create {name} --attributes +message.type={kind}",
+    ]
 
 
 def config_lines(name: str, rows: list[dict[str, Any]]) -> list[str]:

@@ -328,3 +328,23 @@ async def test_a_failure_and_its_dead_letter_name_the_lite_topic(rocketmq, mq, c
     with trio.fail_after(60):
         while "chats/ada" not in (await peek()).stdout:  # noqa: ASYNC110
             await trio.sleep(0.1)
+
+
+async def test_converting_a_plain_topic_warns_and_can_be_undone(rocketmq, mq):
+    await command_at(rocketmq, "topic", "create", "orders")
+    await mq.send("orders", "plain")
+    convert = ("topic", "create", "orders", "--lite")
+    assert "stored messages (1)" in (await command_at(rocketmq, *convert, "--dry-run")).stdout
+    undo = (await command_at(rocketmq, *convert)).stdout.partition("undo it: broker-trio ")[2]
+    assert "warning" not in (await command_at(rocketmq, *convert)).stdout
+    await command_at(rocketmq, *shlex.split(undo))
+    assert (await run_json(rocketmq, "topic", "lite"))["parents"] == []
+
+
+async def test_console_blames_the_request_for_a_group_that_is_not_bound(mq, web):
+    await fill(mq)
+    await mq.admin.groups.create("plain", {})
+    unbound = await web.get("/topics/chats/lite?group=plain")
+    assert unbound.status == 400
+    assert "consumes no lite topics" in unbound.text
+    assert (await web.get("/topics/chats/lite?group=absent")).status == 404
