@@ -24,6 +24,9 @@ from broker_trio.model.topic import TopicConfig
 LITE_TYPE: Final = "LITE"  # the parent's `message.type`
 LITE_NAME_LENGTH_MAX: Final = 64
 LITE_QUEUE_PREFIX: Final = LMQ_PREFIX + "$"
+RETURNED_OFFSETS: Final = 10**15
+"""A lite pop adds this to the offset of a dead letter that was sent back. Whatever a proxy keeps
+of the handle, the ack then cannot be taken for that of another message of the lite topic."""
 
 # Attributes of a parent
 LITE_EXPIRATION: Final = "lite.topic.expiration"  # minutes after the last send; -1 or 0: never

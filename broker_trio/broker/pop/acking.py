@@ -15,7 +15,6 @@ from typing import Any, Final, NamedTuple, final
 import trio
 
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome
-from broker_trio.broker.pop.answers import RETURNED_OFFSETS
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
 from broker_trio.broker.pop.leases import READY, UNCOUNTED, WAITING, PopLease, QueueLeases
 from broker_trio.broker.pop.popping import limit_invisible_ms
@@ -25,6 +24,7 @@ from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import GroupRetryPolicy, retry_delay_ms
+from broker_trio.model.lite import RETURNED_OFFSETS
 from broker_trio.model.names import pop_retry_topic_v2
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.wire.access.rights import (

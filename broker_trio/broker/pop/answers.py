@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from broker_trio.broker.pop.leases import QueueLeases, lite_part_of
 from broker_trio.broker.pop.taking import PopBatch, PopDelivery, PopWish, count_earlier_attempts
 from broker_trio.broker.produce.send_back import RECONSUME_TIMES_MAX
+from broker_trio.model.lite import RETURNED_OFFSETS
 from broker_trio.model.message import PROPERTIES_SIZE_MAX, PROPERTY_POP_CK
 from broker_trio.model.names import pop_retry_topic_v1
 from broker_trio.remoting.dispatch import Response
@@ -19,9 +20,6 @@ from broker_trio.wire.pop.headers import ORDERED_REVIVE_QID
 from broker_trio.wire.records.record import reconsume_times_of, rewritten, stored_properties
 
 HANDLE_NAME: Final = PROPERTY_POP_CK.encode() + b"\x01"
-RETURNED_OFFSETS: Final = 10**15
-"""A lite pop adds this to the offset of a dead letter that was sent back. Whatever a proxy keeps
-of the handle, the ack then cannot be taken for that of another message of the lite topic."""
 
 
 def pop_fields(wish: PopWish, pop_time: int, rest: int = 0) -> Ext:

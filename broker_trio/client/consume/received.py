@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from broker_trio.client.produce.message import RESERVED
-from broker_trio.model.lite import lite_position
+from broker_trio.model.lite import RETURNED_OFFSETS, lite_position
 from broker_trio.model.message import (
     OUR_DLQ_CAUSE,
     OUR_SENDER,
@@ -86,7 +86,7 @@ class Received:
         if position is None or PROPERTY_POP_CK in self.properties:  # or it was sent back
             return None
         _, offset = position
-        return offset
+        return offset if offset < RETURNED_OFFSETS else None
 
     @property
     def is_request(self) -> bool:
