@@ -212,7 +212,11 @@ def beside_apache(folder: Path, driver, scale: float, workers: int) -> list[list
 
 
 def row(what: str, form: str, ours: float, theirs: float) -> list[str]:
-    return [what, form.format(ours), form.format(theirs), f"{ours / theirs:.2f}"]
+    """A ratio above 1 favours us. Figures of a few hundredths are too coarse for one."""
+    ratio = "–"
+    if min(ours, theirs) >= 0.05:
+        ratio = f"{ours / theirs if form.endswith('/s') else theirs / ours:.2f}"
+    return [what, form.format(ours), form.format(theirs), ratio]
 
 
 def main(arguments: list[str] | None = None) -> str:
