@@ -5,8 +5,20 @@ import trio
 
 from broker_trio.broker.config import PopSection
 from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import Refused
 from broker_trio.model.topic import TopicConfig
-from broker_trio.wire.lite.bodies import COMPLETE_REMOVE, PARTIAL_REMOVE, OffsetOption
+from broker_trio.wire.access.rights import SUB, on_group, on_topic
+from broker_trio.wire.bodies.coding.codec import encode_body
+from broker_trio.wire.frames.command import Serialize
+from broker_trio.wire.lite.bodies import (
+    COMPLETE_REMOVE,
+    PARTIAL_ADD,
+    PARTIAL_REMOVE,
+    LiteSubscriptionChange,
+    LiteSubscriptionChanges,
+    OffsetOption,
+)
+from tests.unit.broker.fakes import request
 from tests.unit.broker.lite.rig import EXCLUSIVE, WILDCARD, opened, seen
 
 
@@ -43,6 +55,32 @@ async def test_a_refusal_names_its_cause_and_changes_nothing(
         assert response.code == code
         assert cause in response.remark
         assert rig.parts.lite.subscriptions.client_count == 0
+
+
+class CallerWithout:
+    """An account that has every right but one."""
+
+    def __init__(self, missing):
+        self.missing = missing
+
+    def require(self, *needs):
+        if self.missing in needs:
+            raise Refused(ResponseCode.NO_PERMISSION, "no right")
+
+
+@pytest.mark.parametrize(
+    "missing", [on_topic(SUB, "T"), on_group(SUB, "G")], ids=["topic", "group"]
+)
+async def test_each_change_needs_the_rights_to_its_topic_and_group(autojump_clock, missing):
+    changes = [
+        LiteSubscriptionChange(PARTIAL_ADD, "c1", "other", "U", ["a"]),
+        LiteSubscriptionChange(PARTIAL_ADD, "c1", "G", "T", ["a"]),
+    ]
+    body = encode_body(LiteSubscriptionChanges(changes), Serialize.JSON)
+    asked = request(RequestCode.LITE_SUBSCRIPTION_CTL, body=body)
+    asked.caller = CallerWithout(missing)
+    async with opened() as rig:
+        assert rig.broker.dispatcher.dispatch(asked).code == ResponseCode.NO_PERMISSION
 
 
 async def test_deliveries_stop_with_a_subscription_and_the_offset_stays(autojump_clock):
