@@ -209,8 +209,8 @@ async def test_balance_counts_a_broker_that_the_group_never_contacted(world, oth
     async with client(cluster, "tool") as mq:
         balance = (await mq.admin.offsets.lag("G")).balances["T"]
     assert balance.stored == len(OLD + NEW)
-    assert balance.waiting == len(NEW)
-    assert balance.skipped == {"started_later": len(OLD)}
+    assert balance.waiting == len(NEW) + len(OLD) // 2  # a consumer may still choose those at b1
+    assert balance.skipped == {"started_later": len(OLD) // 2}
 
 
 @every_reader

@@ -31,7 +31,7 @@ def queue_balance(
     first = min(queue.min_offset, end)
     reads = offsets.tallies.find_reads(key, queue.queue_id)
     tally = offsets.tallies.find(key, queue.queue_id)
-    offset = offsets.query(group, queue.topic, queue.queue_id)
+    offset = offsets.query_chosen(group, queue.topic, queue.queue_id)
     balance = Balance(topic=queue.topic, stored=end)
     if offset == NONE:
         # Until a member has chosen its start, every stored message may be wanted.

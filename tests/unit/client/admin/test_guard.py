@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 import pytest
+import trio
 
 from broker_trio.client.admin.guard import (
     Loss,
@@ -331,9 +332,12 @@ async def test_a_group_forgets_a_topic_that_it_has_left(cluster: Running) -> Non
     """Its lag there would grow for ever; where it never was there is nothing to forget."""
     await filled(cluster)
     offsets = cluster.admin.offsets
+    with trio.fail_after(10):  # until broker-b has heard of the start
+        while len((await offsets.lag("billing")).queues) < 16:  # noqa: ASYNC110
+            await trio.sleep(0.01)
     with pytest.raises(LossRefused, match="6 messages of orders wait for group billing"):
         await offsets.forget("billing", "orders")
-    assert await offsets.forget("billing", "orders", accept_loss=True) == ["broker-a"]
+    assert await offsets.forget("billing", "orders", accept_loss=True) == ["broker-a", "broker-b"]
     assert (await offsets.lag("billing")).queues == {}
     with pytest.raises(BadPlace, match="group billing has no offset in topic orders"):
         await offsets.forget("billing", "orders", accept_loss=True)
