@@ -30,9 +30,9 @@ def test_pages_get_the_medians_and_keep_earlier_stages(tmp_path):
     services.save({"quota": Stage("one", 3, 0.5, [point(300, sides=(FLOODED, CALM))])}, tmp_path)
     page = (tmp_path / "benchmarks/README.md").read_text()
     assert "| highest rate, messages/s | 2,580 / 1,290 (2.00) |" in page
-    assert "| … of that in the kernel, µs | 60 / 30 (2.00) |" in page
-    assert "| at half of Apache's highest rate: send, p99, ms | 16.0 / 8.0 (2.00) |" in page
-    assert "| delivery, p50, ms | 10.0 / 5.0 (2.00) |" in page
+    assert "| … of that in the kernel, µs | 60 / 30 (0.50) |" in page
+    assert "| at half of Apache's highest rate: send, p99, ms | 16.0 / 8.0 (0.50) |" in page
+    assert "| delivery, p50, ms | 10.0 / 5.0 (0.50) |" in page
     assert "| **plan with** | **1,200** |" in (tmp_path / "operating/capacity.md").read_text()
     plot = ET.parse(tmp_path / "benchmarks/services.svg")
     assert len(plot.findall("{*}polyline")) == 8

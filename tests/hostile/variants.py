@@ -55,6 +55,7 @@ CBOR_ONLY: Final = (1.5, float("nan"), b"bytes", 2**64 - 1, cbor2.undefined, {1:
 """Values of other types: JSON headers take them as text, CBOR headers as they are."""
 
 NAMES: Final = {
+    "order": "name",
     "topic": "hostile", "consumerGroup": "hostile", "producerGroup": "hostile", "group": "hostile",
     "groupName": "hostile", "srcGroup": "hostile", "destGroup": "hostile2", "subscription": "*",
     "defaultTopic": "TBW102", "topicFilterType": "SINGLE_TAG", "properties": "KEYS\x01k\x02",

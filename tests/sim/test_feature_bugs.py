@@ -60,7 +60,7 @@ def a_reply_is_confirmed_and_not_pushed(patch: pytest.MonkeyPatch) -> None:
     async def push(*arguments):
         return arguments[-1]
 
-    patch.setattr(ReplyRelay, "_push", push)
+    patch.setattr(ReplyRelay, "_push_reply", push)
 
 
 def replies_go_to_the_first_connection(patch: pytest.MonkeyPatch) -> None:

@@ -394,8 +394,12 @@ def drops_locks(patch):
 
 
 def drops_commits(patch):
-    frame = consumers._commit_frame
-    patch.setattr(consumers, "_commit_frame", lambda _group, *rest: frame("unknown", *rest))
+    encode = consumers._encode_commit
+
+    def encode_for_no_group(queue, commit):
+        return encode(queue._replace(group="unknown"), commit)
+
+    patch.setattr(consumers, "_encode_commit", encode_for_no_group)
 
 
 def loads_transactions_slowly(patch):

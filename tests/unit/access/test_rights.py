@@ -15,12 +15,21 @@ BODY = {
     "clientId": "c",
     "groupName": "g",
     "groupConfigList": [{"groupName": "g"}, {"groupName": "h"}],
+    "topicList": ["t"],
+    "groupNameList": ["g"],
     "topicConfigList": [{"topicName": "t"}, {"topicName": "%DLQ%g"}],
 }
 OURS = {
-    (400, 401, 200_151): "",  # their handlers ask
+    (400, 401, 200_071, 200_151): "",  # their handlers ask
     (26_402, 26_430): "Sub Topic:t, Sub Group:g",
-    (26_403,): "Get Topic:t, Get Group:g",
+    (26_403, 26_410, 200_077): "Get Topic:t, Get Group:g",
+    (200_070,): "Sub Topic:t, Sub Group:g",
+    (200_074,): "Get Cluster:own",
+    (200_075, 200_076): "Get Topic:t",
+    (200_078,): "Sub|Get Group:g",
+    (200_079,): "Update Group:g",
+    (5002,): "Delete Topic:t",
+    (5003,): "Delete Group:g",
     (402,): "Get Cluster:own",
     (26_150, 26_153, 26_401): " the cluster's own programs",
     (33, 34, 37, 46, 106, 3004, 3009, 26_102, 26_105, 26_202): "",
@@ -60,6 +69,7 @@ def needs_of(code, **ext):
 
 def test_rights_that_are_ours():
     fields = {"topic": "t", "group": "g", "consumerGroup": "g", "clusterName": "claimed"}
+    fields["parentTopic"] = "t"
     assert {code: ", ".join(needs_of(code, **fields)) for code in BY_CODE} == BY_CODE
 
 
@@ -82,7 +92,7 @@ def test_brokers_and_nameservers_agree_on_a_shared_code():
 
 
 def test_audited_requests():
-    changes = {17, 18, 200, 207, 215, 222, 225, 314, 353, 401, 26_101, 26_103, 26_104}
+    changes = {17, 18, 200, 207, 215, 222, 225, 314, 353, 401, 5002, 5003, 26_101, 26_103, 26_104}
     settings = {25, 100, 102, 104, 205, 216, 306, 316, 318, 323, 327, 329, 26_004, 26_005}
     accounts = {3001, 3002, 3003, 3006, 3007, 3008}
     assert {route.code for route in all_routes() if route.effect == "changes"} == changes

@@ -13,8 +13,11 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from ansible import context
 from ansible.inventory.manager import InventoryManager
 from ansible.parsing.dataloader import DataLoader
+from ansible.vars.hostvars import HostVars
+from ansible.vars.manager import VariableManager
 
 from tests.unit.playbooks.modules import NS, Played, run
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, page_of, plugin, tree
@@ -496,6 +499,7 @@ def begins(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable
         raise Exited(code, said[-1])
 
     monkeypatch.setattr(recap.os, "_exit", ended)
+    monkeypatch.setattr(recap, "Display", lambda: types.SimpleNamespace(error=said.append))
 
     for name in ("mine/hosts.yml", "mine/staging.yml", "yours/hosts.yml"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
@@ -505,14 +509,15 @@ def begins(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable
     (tmp_path / "lab").chmod(0o755)
 
     def begin(book: str, *, check: bool = False, inventory: str = "mine") -> Any:
-        hosts = InventoryManager(DataLoader(), [str(tmp_path / inventory)])
-        variables = types.SimpleNamespace(_inventory=hosts)
-        options = types.SimpleNamespace(CLIARGS={"inventory": (inventory,), "check": check})
-        monkeypatch.setattr(recap, "context", options)
+        loader = DataLoader()
+        hosts = InventoryManager(loader, [str(tmp_path / inventory)])
+        variables = VariableManager(loader, hosts)
+        HostVars(hosts, variables, loader)  # it registers itself, as at the start of a play
+        arguments = {"args": (f"broker_trio.cluster.{book}",), "check": check}
+        monkeypatch.setattr(context, "CLIARGS", arguments | {"inventory": (inventory,)})
         begun = recap.CallbackModule()
         all_begun.append(begun)
-        begun._display = types.SimpleNamespace(error=said.append)
-        begun.v2_playbook_on_start(types.SimpleNamespace(_file_name=f"/x/{book}.yml"))
+        begun.v2_playbook_on_start(None)
         for _ in range(2):
             play = types.SimpleNamespace(get_variable_manager=lambda: variables)
             begun.v2_playbook_on_play_start(play)

@@ -28,6 +28,8 @@ JSON, ROCKETMQ, CBOR = Serialize
 POP_CODES = {
     200050: 3442, 200051: 3443, 200052: 3444, 200053: 3445, 200054: 3446, 200055: 3447,
     200056: 3448, 200151: 3543,
+    200070: 3462, 200071: 3463, 200072: 3464, 200073: 3465, 200074: 3466, 200075: 3467,
+    200076: 3468, 200077: 3469, 200078: 3470, 200079: 3471,
 }  # fmt: skip
 
 
@@ -91,7 +93,7 @@ def test_pop_codes_survive_the_binary_header(code, short):
 
 
 def test_no_other_code_is_mapped():
-    """The eight POP codes are all request codes beyond 16 bits, and no request uses their place."""
+    """Only the codes of pop and lite topics exceed 16 bits, and no request uses their place."""
     assert set(POP_CODES) == {code for code in RequestCode if code > 0x7FFF}
     assert not {code for code in RequestCode if code in POP_CODES.values()}
 
