@@ -186,7 +186,7 @@
           - "{{ nameserver_addresses | join(';') }}"
           - --json
       register: restore_status
-      until: ansible_check_mode or restore_status.stdout | default('') | broker_trio.cluster.bt_owner_known(restore_first.replica) | length > 0
+      until: ansible_check_mode or restore_status.stdout | default('') | broker_trio.cluster.bt_master_known(restore_first.replica) | length > 0
       retries: 20
       delay: 1
       changed_when: false
@@ -209,7 +209,7 @@
       run_once: true
       when: >-
         pair_members | length > 1 and not ansible_check_mode
-        and restore_status.stdout | default('') | broker_trio.cluster.bt_owner_known(restore_first.replica) != 'own'
+        and restore_status.stdout | default('') | broker_trio.cluster.bt_master_known(restore_first.replica) != 'own'
 
     - name: Promote the first member if the epoch record names lost replicas
       ansible.builtin.debug:

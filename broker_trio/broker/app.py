@@ -376,12 +376,12 @@ class BrokerApp:
         """The role that metrics show. It follows the pair's record, never the configuration."""
         if self._config.classic.follow and self.parts is not None:
             classic = self.parts.classic
-            return "slave" if classic is not None and not classic.owns else "master"
+            return "slave" if classic is not None and not classic.is_master else "master"
         if not self._config.replication.is_on:
             return "master"
         if self.parts is None or self.parts.pairing is None:
             return "joining"
-        return "master" if self.parts.pairing.replica.owns else "slave"
+        return "master" if self.parts.pairing.replica.is_master else "slave"
 
     def is_master(self) -> bool:
         """Whether this broker may acknowledge sends now. In a pair that takes a valid lease."""

@@ -152,15 +152,15 @@ class Pairing:
         self._register(registrar)
 
     def _register(self, registrar: Registrar) -> None:
-        """Register as the master while this replica owns the pair, and else as a slave.
+        """Register as the master while this replica has that role, and else as a slave.
 
         A master stays registered while it makes its next record. Otherwise a client that asked for
         the route in that moment would have no master for half a minute.
         """
         replica = self.replica
         state, store_id = replica.machine.state, replica.store_id
-        goes_on = state.settled.owner == store_id == state.promised.owner and not state.fenced
-        is_master = replica.owns or (goes_on and not replica.machine.must_renew)
+        goes_on = state.settled.master == store_id == state.promised.master and not state.fenced
+        is_master = replica.is_master or (goes_on and not replica.machine.must_renew)
         registrar.become(MASTER_ID if is_master else replica.settings.replica_id, store_id)
 
     def routes(self) -> tuple[Route[Any], ...]:

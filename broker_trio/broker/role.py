@@ -77,7 +77,7 @@ class BrokerRole:
     # -- before a write ---------------------------------------------------------------------------
 
     def is_master(self) -> bool:
-        return self._is_single if self.replica is None else self.replica.owns
+        return self._is_single if self.replica is None else self.replica.is_master
 
     def check_master(self) -> None:
         """Raise `Refused` on a slave, and on a master that is fenced, paused or has no lease."""

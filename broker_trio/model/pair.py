@@ -1,11 +1,11 @@
 """Defines the epochs, records and statuses of a pair, and the rule for accepting a record.
 
-    Epoch    (counter, owner)                 only the future owner makes one; nobody makes it twice
+    Epoch    (counter, master)                only a future master makes one; none makes it twice
     Record   epoch, members, min, floor …     what an epoch means: whose copies count from now on
     state    settled ≤ promised, proposed     what a replica has on disk: `DurableState`
 
       counter  1            2              3
-      record   {A,B} min 2  {A} min 1      {A,D} min 2        every change of owner or of copies
+      record   {A,B} min 2  {A} min 1      {A,D} min 2        each change of master or of copies
       floor    1            2 = its own    3 = its own        is a new record, never an edit
 
 A store whose settled epoch is below the floor may lack acknowledged messages. `why_not` is rule 1
@@ -29,13 +29,13 @@ StoreId = str
 
 
 class Epoch(NamedTuple):
-    """Numbers a record. It includes the owner, so two replicas never make the same epoch."""
+    """Numbers a record. It includes the master, so two replicas never make the same epoch."""
 
     counter: int
-    owner: StoreId
+    master: StoreId
 
     def __str__(self) -> str:
-        return f"{self.counter} by {self.owner[:8]}" if self.owner else "none"
+        return f"{self.counter} by {self.master[:8]}" if self.master else "none"
 
 
 NO_EPOCH: Final = Epoch(0, "")
@@ -50,21 +50,21 @@ class Risk(msgspec.Struct, frozen=True):
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
-    """Says what an epoch means. `start` is the owner's fsynced log end when it made the record."""
+    """Says what an epoch means. `start` is the master's fsynced log end when it made the record."""
 
     epoch: Epoch
-    members: tuple[StoreId, ...]  # one or two, the owner among them
+    members: tuple[StoreId, ...]  # one or two, the master among them
     min: int  # copies that SEND_OK needs; 2 with one member acknowledges nothing until a restore
     floor: Epoch
-    prev: Epoch  # the owner's settled epoch when it made this record
+    prev: Epoch  # the master's settled epoch when it made this record
     start: int
     wait: bool = False  # one lease must pass before the first write
     handover: bool = False
     risk: Risk | None = None  # a forced record has one
 
     @property
-    def owner(self) -> StoreId:
-        return self.epoch.owner
+    def master(self) -> StoreId:
+        return self.epoch.master
 
     @property
     def forced(self) -> bool:
@@ -106,18 +106,18 @@ class DurableState(msgspec.Struct, frozen=True, kw_only=True):
 class PairState(StrEnum):
     """Names the state of a replica, as brokers, `pair status --json` and drills write it.
 
-    A state that only a later release knows is read as `UNKNOWN`: it neither owns nor follows.
+    A state that only a later release knows is read as `UNKNOWN`: it neither leads nor follows.
     """
 
-    OWNER = "owner"
+    MASTER = "owner"
     PAUSED = "owner, paused"  # for a switchover, at most ten seconds
-    NO_LEASE = "owner, no lease"  # another replica may own the pair by now
+    NO_LEASE = "owner, no lease"  # another replica may be the master by now
     RESTARTED = "restarted owner"  # makes a new record before it writes again
     PROPOSING = "proposing"  # made a record that is not in force yet
     SLAVE = "slave"  # follows its master, and its copy counts
     CATCHING_UP = "catching up"  # follows, and its copy counts once it has settled the record
     LEARNER = "learner"  # follows, and its copy does not count
-    DETACHED = "detached"  # owns nothing and follows nobody
+    DETACHED = "detached"  # is no master and follows nobody
     FENCED = "fenced"
     NEW = "new"  # its store never was in a pair
     FOLLOWING_APACHE = "following Apache"
@@ -131,12 +131,12 @@ class PairState(StrEnum):
         return cls.UNKNOWN
 
 
-LEADING: Final = frozenset({PairState.OWNER, PairState.PAUSED})
-"""In these states a replica owns the pair with a lease. A state's text can be looked up, too."""
-OWNING: Final = LEADING | {PairState.NO_LEASE}
+LEADING: Final = frozenset({PairState.MASTER, PairState.PAUSED})
+"""In these states a replica is the master with a lease. A state's text can be looked up, too."""
+MASTER_STATES: Final = LEADING | {PairState.NO_LEASE}
 """In these states a replica is registered as the master, with or without a lease."""
 STATE_TEXTS: Final[dict[str, str]] = {
-    PairState.OWNER: "the master",
+    PairState.MASTER: "the master",
     PairState.PAUSED: "the master, paused for a switchover",
     PairState.NO_LEASE: "a master without a lease",
     PairState.RESTARTED: "a master that has just restarted",
@@ -253,7 +253,7 @@ LogCount = Annotated[int, msgspec.Meta(ge=-1, le=COUNTER_MAX)]
 
 
 class Vitals(msgspec.Struct, frozen=True, kw_only=True):
-    """Says how long ago an owner's lease was renewed and its disk answered.
+    """Says how long ago a master's lease was renewed and its disk answered.
 
     Its slave held the log up to `slave_end` (-1 if unknown), and `slave_lacks` messages follow.
     """
@@ -268,8 +268,8 @@ class Vitals(msgspec.Struct, frozen=True, kw_only=True):
         return max(self.lease_ms, self.disk_ms)
 
 
-class HeardOwner(msgspec.Struct, frozen=True):
-    """Says how long ago an owner asked a nameserver, and that connection closed (-1 if open)."""
+class HeardMaster(msgspec.Struct, frozen=True):
+    """Says how long ago a master asked a nameserver, and that connection closed (-1 if open)."""
 
     asked_ms: int
     closed_ms: int
@@ -277,15 +277,15 @@ class HeardOwner(msgspec.Struct, frozen=True):
 
     @property
     def silent_ms(self) -> int:
-        """Return how long ago the owner was last known to work."""
+        """Return how long ago the master was last known to work."""
         return self.asked_ms + self.vitals.silent_ms
 
 
 class Hearing(msgspec.Struct, frozen=True):
-    """Says for how long a nameserver has listened, and which owners of a pair have asked it."""
+    """Says for how long a nameserver has listened, and which masters of a pair have asked it."""
 
     up_ms: int
-    owners: dict[StoreId, HeardOwner]
+    owners: dict[StoreId, HeardMaster]
 
 
 class AutomaticOrder(msgspec.Struct, frozen=True):
@@ -383,8 +383,8 @@ def is_member(store_id: StoreId, record: Record) -> bool:
 
 
 def meets_floor(record: Record, held: Record) -> bool:
-    """Return whether the record's owner is sure to hold every acknowledged message (rule 1)."""
-    return record.forced or record.prev >= held.floor or record.owner == held.owner
+    """Return whether the record's master is sure to hold every acknowledged message (rule 1)."""
+    return record.forced or record.prev >= held.floor or record.master == held.master
 
 
 def why_not(record: Record, held: Record, highest: Epoch) -> str:
@@ -401,11 +401,11 @@ def why_not(record: Record, held: Record, highest: Epoch) -> str:
 
 def malformed(record: Record) -> str:
     """Return what is wrong with a received record, or "" if it is well-formed."""
-    ids = (*record.members, *(e.owner for e in (record.epoch, record.floor, record.prev)))
+    ids = (*record.members, *(e.master for e in (record.epoch, record.floor, record.prev)))
     problems = {
         "counter out of range": not 1 <= record.epoch.counter <= COUNTER_MAX,
         "not one or two members": not 1 <= len(set(record.members)) == len(record.members) <= 2,
-        "its master is not a member": record.owner not in record.members,
+        "its master is not a member": record.master not in record.members,
         "min is not 1 or 2": record.min not in {1, 2},
         "min 1 without its own floor": record.min == 1 and record.floor != record.epoch,
         "floor above its epoch": record.floor > record.epoch,

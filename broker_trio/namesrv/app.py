@@ -91,8 +91,8 @@ class NameserverApp:
         proxies = ProxyList(clock)
         facts = FactsRequest(clock, disk, self.table, self.stats, proxies, config, self.tls)
         self.witnessing = Witnessing(clock, disk, config.witness)
-        self.witnessing.on_owner.append(self.table.fence)
-        self.table.owner_of = self._owner_of
+        self.witnessing.on_master.append(self.table.fence)
+        self.table.master_of = self._master_of
         asked = (brokers, routes, admin, facts, proxies, self.witnessing, self.access)
         self.dispatcher = Dispatcher(
             [route for each in asked for route in each.routes()], self.access.gate
@@ -160,8 +160,8 @@ class NameserverApp:
             services.cancel_scope.cancel()
         log.info("nameserver.stopped", address=self.address)
 
-    def _owner_of(self, broker_name: str) -> str | None:
-        return self.witnessing.witness.owner(broker_name)
+    def _master_of(self, broker_name: str) -> str | None:
+        return self.witnessing.witness.master_of(broker_name)
 
     async def _expire(self) -> None:
         """Drop silent brokers, and close their connections unless another broker uses them."""

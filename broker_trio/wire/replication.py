@@ -51,7 +51,7 @@ _NO_ID: Final = bytes(16)
 Buffer = bytes | bytearray | memoryview
 Epoch = tuple[int, str]
 EpochLine = tuple[int, str, int]
-"""(counter, owner, start)"""
+"""(counter, master, start)"""
 HandedLock = tuple[str, str, str, int, str, Annotated[float, msgspec.Meta(ge=0)]]
 """(group, topic, broker name, queue id, client id, seconds since its last renewal)"""
 
@@ -228,17 +228,17 @@ def encode(body: _Body) -> bytes:
 
 def encode_chunk(chunk: Chunk) -> list[Buffer]:
     """A chunk as buffers to send one after the other; the log's bytes are not copied."""
-    counter, owner = chunk.epoch
+    counter, master = chunk.epoch
     head = _CHUNK.pack(
-        counter, _pack_id(owner), chunk.offset, chunk.confirm, chunk.end, chunk.messages,
+        counter, _pack_id(master), chunk.offset, chunk.confirm, chunk.end, chunk.messages,
         chunk.sent_ms,
     )  # fmt: skip
     return _frame(FrameKind.CHUNK, head, chunk.data)
 
 
 def encode_ack(ack: Ack) -> bytes:
-    store_id, (counter, owner), *progress = ack
-    payload = _ACK.pack(_pack_id(store_id), counter, _pack_id(owner), *progress)
+    store_id, (counter, master), *progress = ack
+    payload = _ACK.pack(_pack_id(store_id), counter, _pack_id(master), *progress)
     return b"".join(_frame(FrameKind.ACK, payload))
 
 
@@ -316,24 +316,24 @@ def _decode(kind: int, payload: bytes) -> Message:
 def _decode_chunk(payload: bytes) -> Chunk:
     if len(payload) < _CHUNK.size:
         raise RemoteProtocolError(f"a chunk of {len(payload)} bytes")
-    counter, owner, offset, confirm, end, messages, sent_ms = _CHUNK.unpack_from(payload)
+    counter, master, offset, confirm, end, messages, sent_ms = _CHUNK.unpack_from(payload)
     data = payload[_CHUNK.size :]
     if not 0 <= offset <= offset + len(data) <= end or confirm < 0 or messages < 0:
         raise RemoteProtocolError(
             f"a chunk [{offset}, {offset + len(data)}) of a log that ends at {end}, "
             f"confirmed {confirm}"
         )
-    epoch = (counter, _unpack_id(owner))
+    epoch = (counter, _unpack_id(master))
     return Chunk(epoch, offset, confirm, end, messages, sent_ms, data)
 
 
 def _decode_ack(payload: bytes) -> Ack:
     if len(payload) != _ACK.size:
         raise RemoteProtocolError(f"an ack of {len(payload)} bytes")
-    store_id, counter, owner, written, fsynced, settled = _ACK.unpack(payload)
+    store_id, counter, master, written, fsynced, settled = _ACK.unpack(payload)
     if not 0 <= fsynced <= written:
         raise RemoteProtocolError(f"an ack of {written} written and {fsynced} fsynced bytes")
-    epoch = (counter, _unpack_id(owner))
+    epoch = (counter, _unpack_id(master))
     return Ack(_unpack_id(store_id), epoch, written, fsynced, settled)
 
 
@@ -397,10 +397,10 @@ def _list_problem(lines: list[EpochLine]) -> str:
     if len(lines) > EPOCHS_MAX:
         return f"{len(lines)} epochs, at most {EPOCHS_MAX} are allowed"
     before: tuple[Epoch, int] = ((-1, ""), 0)
-    for counter, owner, start in lines:
-        now = ((counter, owner), start)
+    for counter, master, start in lines:
+        now = ((counter, master), start)
         if not _is_epoch(now[0]) or now[0] <= before[0] or not before[1] <= start <= _OFFSET_MAX:
-            return f"the epoch list does not ascend at {counter} by {owner} from {start}"
+            return f"the epoch list does not ascend at {counter} by {master} from {start}"
         before = now
     return ""
 

@@ -39,9 +39,9 @@ class OurPair:
 
     def master(self) -> str:
         """Return the master's host."""
-        owner = self._view().owner
-        assert owner is not None, f"nobody owns {PAIR}"
-        return BROKERS[owner.replica_id - 1]
+        master = self._view().owner
+        assert master is not None, f"nobody is_master {PAIR}"
+        return BROKERS[master.replica_id - 1]
 
     def whole(self) -> bool:
         """Return whether both copies count, and a floating address has reached the master."""

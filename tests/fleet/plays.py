@@ -34,7 +34,7 @@ from tests.interop.waiting import wait_for
 PLAY_SECONDS: Final = 2400.0
 COMMAND_SECONDS: Final = 180.0
 TOPIC: Final = "orders"
-OWNERS: Final = (PairState.OWNER, PairState.PAUSED, PairState.NO_LEASE)  # the surest first
+MASTERS: Final = (PairState.MASTER, PairState.PAUSED, PairState.NO_LEASE)  # the surest first
 AGAIN: Final = ("--resend-unknown",)  # a slave's restart holds sends up: on a slow machine over 3 s
 
 
@@ -251,22 +251,22 @@ class Fleet:
         told: dict[str, Any] = json.loads(self.program("pair", "status", "broker-a", "--json"))
         return told
 
-    def owner(self) -> tuple[str, dict[str, Any]] | None:
+    def master_status(self) -> tuple[str, dict[str, Any]] | None:
         """Address and status of who leads; one without a lease only where nobody else does."""
-        owners = [one for one in self.pair()["replicas"].items() if one[1]["state"] in OWNERS]
-        return min(owners, key=lambda one: OWNERS.index(one[1]["state"]), default=None)
+        masters = [one for one in self.pair()["replicas"].items() if one[1]["state"] in MASTERS]
+        return min(masters, key=lambda one: MASTERS.index(one[1]["state"]), default=None)
 
     def master(self) -> str:
-        """The host of the pair's owner."""
-        owner = self.owner()
-        assert owner is not None, "nobody owns broker-a"
-        host = owner[0].partition(":")[0]
+        """The host of the pair's master."""
+        master = self.master_status()
+        assert master is not None, "nobody is_master broker-a"
+        host = master[0].partition(":")[0]
         return next(h.name for h in self.lab.plan.hosts if h.address == host)
 
     def stored(self) -> int:
-        """Where the log of the pair's owner ends."""
-        owner = self.owner()
-        return 0 if owner is None else int(owner[1]["log_end"])
+        """Where the log of the pair's master ends."""
+        master = self.master_status()
+        return 0 if master is None else int(master[1]["log_end"])
 
     def wait_until_whole(self, seconds: float = 300.0) -> None:
         """Until the pair needs nothing."""

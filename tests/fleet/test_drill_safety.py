@@ -218,7 +218,7 @@ def test_a_person_is_drilled(watched: Watched) -> None:
 def promoted(fleet: Watched, slave: str) -> bool:
     """What a person types."""
     fleet.program("promote", slave, "--one-copy", "--yes", code=None)
-    return fleet.owner() is not None
+    return fleet.master_status() is not None
 
 
 def test_a_manual_pair_gets_its_commands_from_the_drill(watched: Watched) -> None:

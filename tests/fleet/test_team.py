@@ -162,5 +162,7 @@ def test_dead_nameserver_blocks_only_unsafe_runs_and_is_replaced(team: Team) -> 
     master = team.master()
     team.lab.power_off("ns1")
     team.lab.power_off(master)
-    wait_for(lambda: team.owner() is not None and team.master() != master, "a failover", 120)
+    wait_for(
+        lambda: team.master_status() is not None and team.master() != master, "a failover", 120
+    )
     team.program("produce", TOPIC, text="after the failover\n")

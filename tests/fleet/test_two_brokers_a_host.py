@@ -61,7 +61,7 @@ def master_hosts(fleet: Fleet) -> list[str]:
     found = []
     for pair in PAIRS:
         status = json.loads(fleet.program("pair", "status", pair, "--json", code=None))
-        masters = [at for at, one in status["replicas"].items() if one["state"] == PairState.OWNER]
+        masters = [at for at, one in status["replicas"].items() if one["state"] == PairState.MASTER]
         found.append(names[masters[0].partition(":")[0]] if masters else "")
     return found
 

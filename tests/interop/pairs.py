@@ -166,7 +166,7 @@ class Pair:
     def is_whole(self, master: Program, slave: Program) -> bool:
         """Two copies count."""
         told = self.status(master)
-        if told is None or told.kept is None or told.state != PairState.OWNER:
+        if told is None or told.kept is None or told.state != PairState.MASTER:
             return False
         return len(told.kept.settled.members) == 2 and self.state(slave) == PairState.SLAVE
 

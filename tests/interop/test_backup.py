@@ -98,8 +98,8 @@ def test_a_lost_pair_comes_back_as_it_was_saved(
         shutil.rmtree(data)
         data.mkdir()
     play("rmq_backup", monkeypatch, folder=str(folder), state="verified")
-    owner = {"folder": str(folder), "digest": "", "owner": getpass.getuser(), "state": "restored"}
-    restored = play("rmq_restore", monkeypatch, data=str(a), **owner)
+    master = {"folder": str(folder), "digest": "", "owner": getpass.getuser(), "state": "restored"}
+    restored = play("rmq_restore", monkeypatch, data=str(a), **master)
     assert restored["end"] == taken["manifest"]["end"]
     pair.a.start()
     pair.b.start()
@@ -120,12 +120,12 @@ def places(pair: Pair) -> str:
 
 def promoted(pair: Pair) -> str:
     """What restore.yml does once it sees that nameservers remember others."""
-    owner_known = filters().owner_known
+    master_known = filters().master_known
     addresses = ";".join((pair.a.address, pair.b.address))
 
     def remembered() -> bool:
         told = pair.command("pair", "status", NAME, "--replica", addresses, "--json")
-        return bool(owner_known(told.stdout, f"{NAME}/1") == "other")
+        return bool(master_known(told.stdout, f"{NAME}/1") == "other")
 
     wait_for(remembered, "the restored one to see that others are remembered")
     words = ("--accept-loss", "--reason", "restored", "--replica", addresses, "--yes", "--json")

@@ -59,7 +59,7 @@ def test_a_cut_between_the_two(cables: Network, pair: Pair, load: Load) -> None:
         let_last("the load between two cuts", 1.0)
         cut()
         wait_for(lambda: refuses(pair), f"{what}: refusal before the append")
-        assert pair.state(pair.b) != PairState.OWNER
+        assert pair.state(pair.b) != PairState.MASTER
         cables.heal()
         healed[what] = first_ok_s(pair, time.monotonic())
         pair.wait_whole()

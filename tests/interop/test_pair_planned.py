@@ -35,7 +35,7 @@ def test_planned_changes_fail_no_send_and_repeat_no_message(pair, driver, topic,
     def stop_master(old, new):
         wait_for(lambda: is_armed(pair, old) and is_armed(pair, new), "automatic failover")
         os.kill(old.pid, signal.SIGTERM)
-        wait_for(lambda: pair.state(new) == PairState.OWNER, "the switchover")
+        wait_for(lambda: pair.state(new) == PairState.MASTER, "the switchover")
         wait_for(lambda: pair.routed() == new.address, "the new route")
         goes_on("first")
 

@@ -116,7 +116,7 @@ class PairPrograms(Programs):
 
         def is_writable() -> bool:
             has_copies = role.min_copies == 1 or role.followers.counted() is not None
-            return role.owns and role.may_write(trio.current_time()) is None and has_copies
+            return role.is_master and role.may_write(trio.current_time()) is None and has_copies
 
         await wait_for(is_writable, 60)
 

@@ -52,14 +52,14 @@ class Truth(msgspec.Struct, frozen=True):
     """A record, as far as streams are concerned."""
 
     counter: int
-    owner: str
+    master: str
     members: tuple[str, ...]
     min: int
     start: int
 
     @property
     def epoch(self) -> Epoch:
-        return Epoch(self.counter, self.owner)
+        return Epoch(self.counter, self.master)
 
 
 NOTHING = Truth(0, "", (), 2, 0)
@@ -94,22 +94,22 @@ class ScriptedRole:
     record = property(lambda self: msgspec.json.encode(self.durable.settled))
 
     @property
-    def owns(self) -> bool:
+    def is_master(self) -> bool:
         durable = self.durable
-        return durable.settled.owner == durable.store_id and self.settled == durable.promised
+        return durable.settled.master == durable.store_id and self.settled == durable.promised
 
-    leads = owns
+    leads = is_master
 
     def may_write(self, now: float) -> Refused | None:
-        if self.owns and self.lease:
+        if self.is_master and self.lease:
             return None
         return Refused(ResponseCode.SERVICE_NOT_AVAILABLE, "no master, or no lease")
 
     def may_answer_alone(self, now: float) -> bool:
-        return self.owns and self.lease
+        return self.is_master and self.lease
 
     def counted(self, store_id: str) -> bool:
-        return self.owns and store_id != self.store_id and store_id in self.members
+        return self.is_master and store_id != self.store_id and store_id in self.members
 
     def refuse_attach(self, claim: Claim) -> str:
         return ""
@@ -164,7 +164,7 @@ class ScriptedRole:
         return self.settled == epoch == self.epoch
 
     async def own(self, replication: Replication, members: tuple[str, ...], least: int) -> None:
-        """Become, or go on as, the owner: what a command ends in. All is fsynced before."""
+        """Become, or go on as, the master: what a command ends in. All is fsynced before."""
         log, self.lease = self.store.log, False
         await replication.make_durable()
         self.lease = True
@@ -291,7 +291,7 @@ class Rig(Senders):
             self.append(workload, program.store, program.admission, program.replication.acks)
 
     def first_record(self, least: int = 2) -> None:
-        """`a` owns the empty log."""
+        """`a` is master the empty log."""
         truth = Truth(1, IDS["a"], (IDS["a"], IDS["b"]), least, 0)
         a = self.durable["a"]
         a.settled, a.promised = truth, truth.epoch
@@ -372,7 +372,7 @@ def burst(rig: Rig, name: str, seed: int, steps: int = 3) -> int:
 async def pair(
     world: World, config=SYNC, least: int = 2, **settings
 ) -> tuple[Rig, Program, Program]:
-    """`a` owns, `b` follows and is level."""
+    """`a` is master, `b` follows and is level."""
     rig = Rig(world, config, **settings)
     rig.first_record(least)
     master, slave = await rig.up("a"), await rig.up("b")

@@ -151,7 +151,7 @@ async def test_a_promoted_slave_takes_writes_and_stays_promoted(world: World) ->
     assert store.log.max_offset > end
     world.nodes["b"].kill(power=True)
     await programs.up("b")
-    assert programs.follower.owns
+    assert programs.follower.is_master
     assert {one.status for one in await programs.send(5)} == {"SUCCESS"}
 
 

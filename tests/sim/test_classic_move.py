@@ -246,7 +246,7 @@ async def test_a_slow_shutdown_delays_the_promotion_and_does_not_refuse_it(
     with pytest.raises(Refused, match="still replicates"):
         await move.follower.promote(accept_loss=False)
     await move.promote()
-    assert move.follower.owns
+    assert move.follower.is_master
 
 
 @simulated(7)

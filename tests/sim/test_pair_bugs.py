@@ -38,7 +38,7 @@ from broker_trio.store.replica import ReplicaLog
 from broker_trio.store.store import Store
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command, Serialize
-from tests.unit.pair.bugs import epochs_without_an_owner, ignores_the_floor
+from tests.unit.pair.bugs import epochs_without_a_master, ignores_the_floor
 
 Patch = Callable[[pytest.MonkeyPatch], None]
 
@@ -91,7 +91,7 @@ def cuts_to_the_confirm_offset(patch: pytest.MonkeyPatch) -> None:
 
 
 def goes_on_in_its_epoch(patch: pytest.MonkeyPatch) -> None:
-    """An owner that starts again writes on under the same record (rule 8)."""
+    """A master that starts again writes on under the same record (rule 8)."""
     patch.setattr(Machine, "_is_restarted_master", lambda _self: False)
 
 
@@ -106,12 +106,12 @@ def shows_what_is_not_confirmed(patch: pytest.MonkeyPatch) -> None:
 
 
 def forgets_the_lease(patch: pytest.MonkeyPatch) -> None:
-    """An owner writes and answers with or without a lease (rule 4)."""
+    """A master writes and answers with or without a lease (rule 4)."""
     patch.setattr(Machine, "lease_until", property(lambda _self: float("inf")))
 
 
 def does_not_wait(patch: pytest.MonkeyPatch) -> None:
-    """A promoted slave writes at once after a lone owner (rule 12)."""
+    """A promoted slave writes at once after a lone master (rule 12)."""
     patch.setattr(Machine, "_choose_wait_s", lambda _self: 0.0)
 
 
@@ -123,7 +123,7 @@ def counts_one_nameserver(patch: pytest.MonkeyPatch) -> None:
 
 
 def tells_all_of_a_handover(patch: pytest.MonkeyPatch) -> None:
-    """Nameservers hear of a handover that the old owner did not agree to (rule 14)."""
+    """Nameservers hear of a handover that the old master did not agree to (rule 14)."""
     patch.setattr(Machine, "may_tell_witnesses", Machine.may_announce)
 
 
@@ -208,7 +208,7 @@ def counts_anybodys_acks(patch: pytest.MonkeyPatch) -> None:
         return self.following is not None and self.following.epoch == epoch
 
     patch.setattr(Machine, "may_ack", may_ack)
-    patch.setattr(Machine, "counted", lambda self, _store_id: self.owns)
+    patch.setattr(Machine, "counted", lambda self, _store_id: self.is_master)
 
 
 def keeps_its_tail(patch: pytest.MonkeyPatch) -> None:
@@ -269,7 +269,7 @@ DIRECTED: list[tuple[Patch, str, int]] = [
     (forgets_the_lease, "isolated", 0),
     (does_not_wait, "isolated", 0),
     (counts_one_nameserver, "isolated", 0),
-    (epochs_without_an_owner, "rivals", 2),
+    (epochs_without_a_master, "rivals", 2),
     (tells_all_of_a_handover, "handover", 3),
     (speaks_at_once, "too_soon", 5),
     (ignores_the_floor, "again", 26),

@@ -159,11 +159,11 @@ async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -
     )
     await told(world, record, *pair.nameserver_names)
     await operator.order("b0", "promote", above=epoch.counter + 1)
-    await until(lambda: pair.owner() == "b0", every_s=0.1)
+    await until(lambda: pair.master_name() == "b0", every_s=0.1)
     world.network.heal_all()
     await trio.sleep(5.0)
     app = pair.nameserver_apps["ns0"]
-    assert app.witnessing.witness.owner(NAME) == pair.kept("b0").store_id
+    assert app.witnessing.witness.master_of(NAME) == pair.kept("b0").store_id
     assert pair.kept("b0").settled.epoch.counter == epoch.counter + 3
     await pair.whole()
 
@@ -210,7 +210,7 @@ async def test_a_promoted_master_knows_the_topics_of_its_log(world: World) -> No
     pair.apps["b1"].parts.topics.table.pop("t")
     await operator.promote("b1")
     await pair.node("b0").stopped()
-    await until(lambda: pair.owner() == "b1", every_s=0.1)
+    await until(lambda: pair.master_name() == "b1", every_s=0.1)
     assert pair.apps["b1"].parts.topics.get("t").read_queue_nums > max(ends)
     await pair.up("b0")
     await pair.whole()
@@ -228,8 +228,8 @@ async def test_nameserver_that_lost_its_records_does_not_pick_between_two_master
 ) -> None:
     """pair_rules, seed 5: a degraded master had two of three nameservers, of which one lost its
     disk. It read the master's record and a higher one of the slave, proposed before, took the
-    higher one and gave the slave a majority: a second owner, without the messages of the first."""
-    # Only nameservers: one holds a lone owner's record, one a proposal that lacks what it has.
+    higher one and gave the slave a majority: a second master, without the messages of the first."""
+    # Only nameservers: one holds a lone master's record, one a proposal that lacks what it has.
     pair = Pair(world, MODES[1])
     for name in pair.nameserver_names:
         pair.begin(name)
@@ -248,7 +248,7 @@ async def test_nameserver_that_lost_its_records_does_not_pick_between_two_master
     assert witness.forgot, f"it took {witness.record(NAME)}"
     await told(world, above, "ns0", "ns1")
     await trio.sleep(5.0)
-    assert witness.owner(NAME) == A
+    assert witness.master_of(NAME) == A
 
 
 async def told(world: World, record: Record, *names: str) -> None:

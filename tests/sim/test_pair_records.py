@@ -36,7 +36,7 @@ class SendersToPair(Senders):
     def send(self, name: str, workload: Workload) -> None:
         if app := self.pair.running_apps().get(name):
             parts = app.parts
-            if parts.pairing.replica.owns:  # as sends do: slaves drop the queues of unknown topics
+            if parts.pairing.replica.is_master:  # slaves drop the queues of unknown topics
                 for topic in TOPICS:
                     if parts.topics.get(topic) is None:
                         parts.topics.put(TopicConfig(topic))

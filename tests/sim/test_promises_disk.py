@@ -4,7 +4,7 @@
     SimDisk            ─▶ pair.cbor, witness.cbor, as a power loss right now would leave them
 
     what is sent                         from         must be on the sender's disk
-    RECORD, CONFIRM? of an epoch         owner        that record, made or settled; promised
+    RECORD, CONFIRM? of an epoch         master       that record, made or settled; promised
     CONFIRM yes                          member       that epoch, settled
     RECORD yes                           member       it, or a higher one, promised
     CONFIRM yes, RECORD yes              nameserver   it, or a higher one, in witness.cbor

@@ -138,7 +138,7 @@ async def test_failover_fails_only_the_sends_in_flight(world, power):
         tasks.start_soon(send, SimCaller(pair, "producer", tasks))
         await trio.sleep(4)
         pair.kill("b0", power=power)
-        assert await until(lambda: pair.owner() == "b1", 10)
+        assert await until(lambda: pair.master_name() == "b1", 10)
         promoted = trio.current_time()
         await trio.sleep(2)
         tasks.cancel_scope.cancel()

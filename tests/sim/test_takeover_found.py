@@ -21,7 +21,7 @@ async def handover_waits_for_no_flusher(run: Unattended) -> None:
             break
     async with trio.open_nursery() as nursery:
         nursery.start_soon(run.stop, MASTER)
-        assert await until(lambda: run.pair.owner() == SLAVE, 0.15, 0.01)
+        assert await until(lambda: run.pair.master_name() == SLAVE, 0.15, 0.01)
 
 
 async def restore_refuses_no_send(run: Unattended) -> None:

@@ -4,7 +4,7 @@ import ast
 from collections.abc import Iterator
 from pathlib import Path
 
-from broker_trio.model.pair import LEADING, OWNING, PairState
+from broker_trio.model.pair import LEADING, MASTER_STATES, PairState
 from tests.unit.playbooks.playbooks import plugin
 
 ROOT = Path(__file__).parents[2]
@@ -81,6 +81,6 @@ def test_the_playbooks_know_the_states_of_the_product():
     """Of hosts with an older release they see nothing else."""
     pairs = plugin("module_utils/rmq_pairs.py")
     assert set(pairs.LEADING) == LEADING
-    assert set(pairs.OWNING) == OWNING
+    assert set(pairs.MASTER_STATES) == MASTER_STATES
     assert pairs.SLAVE == PairState.SLAVE
     assert set(pairs.SUCCESSORS) <= TEXTS

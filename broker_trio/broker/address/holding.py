@@ -1,6 +1,6 @@
 """Decides whether a host may have its pair's floating address. It does no I/O.
 
-Each status of a broker that owns the pair with a lease grants the address for a short time. Silence
+Each status of a master with a lease grants the address for a short time. Silence
 grants nothing, so a stalled broker loses the address before its slave may take over.
 
 A broker that changes its record uses up its last grant, without announcing the address.

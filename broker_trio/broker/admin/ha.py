@@ -63,7 +63,7 @@ class HaAdmin:
 
     def _told(self, slaves: list[HAConnectionInfo], speed: int) -> HARuntimeInfo:
         replica = self.pairing or self.classic
-        if replica is not None and not replica.service.owns:
+        if replica is not None and not replica.service.is_master:
             return HARuntimeInfo(master=False, ha_client_runtime_info=self._master(speed))
         return HARuntimeInfo(
             master=True,

@@ -115,9 +115,9 @@ class Classic:
             self.slave,
             section.broker_id,
             "async",
-            lambda: None if self.owns else self._refusal(),
+            lambda: None if self.is_master else self._refusal(),
         )
-        if self.owns:
+        if self.is_master:
             log.warning(
                 "classic.promoted_before", hint="remove classic.follow: it no longer applies"
             )
@@ -126,13 +126,13 @@ class Classic:
         registrar.become(section.broker_id, "")
 
     @property
-    def owns(self) -> bool:
+    def is_master(self) -> bool:
         """Return whether this broker was promoted to master."""
         return self.kept.promoted_ms > 0
 
     def check_role(self, _count: int, refusals: int) -> None:
         """Refuse all messages until the promotion. See `BrokerRole.check_write`."""
-        if not self.owns:
+        if not self.is_master:
             self.refused += refusals
             raise self._refusal()
 
@@ -166,7 +166,7 @@ class Classic:
 
     async def _run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         task_status.started()
-        if self.owns:
+        if self.is_master:
             return
         try:
             with self._following:
@@ -222,9 +222,9 @@ class Classic:
         state = PairState.FOLLOWING_APACHE if watch.following else PairState.SEARCHING_APACHE
         following = Following(
             master=self._config.classic.follow,
-            promoted=self.owns,
+            promoted=self.is_master,
             following=watch.following,
-            answers=not self.owns and not watch.away,
+            answers=not self.is_master and not watch.away,
             master_end=watch.end,
             answered_ms=_age_ms(watch.asked_at, now),
             still_ms=max(0, _age_ms(watch.moved_at, watch.asked_at)),
@@ -238,7 +238,7 @@ class Classic:
             broker_name=self._config.broker_name,
             replica_id=self._config.classic.broker_id,
             address=self._address,
-            state=PairState.OWNER if self.owns else state,
+            state=PairState.MASTER if self.is_master else state,
             log_end=store.log.max_offset,
             durable_end=store.log.flushed_offset,
             confirm_offset=store.confirm_offset,
@@ -254,7 +254,7 @@ class Classic:
         It may be interrupted and repeated: the broker stays a slave until the state is on disk.
         """
         async with self._promoting:
-            if self.owns:
+            if self.is_master:
                 return
             if not accept_loss:
                 self.slave.watch.away = not await self.slave.answers()

@@ -8,14 +8,14 @@ from broker_trio.metrics.collector import Sample, sample
 
 def classic_samples(classic: Classic, now: float) -> Iterator[Sample]:
     """Yield its counters, and its lag until it is promoted. `now` is the monotonic clock."""
-    yield sample("brokertrio_master", float(classic.owns))
-    yield sample("brokertrio_may_write", float(classic.owns))
+    yield sample("brokertrio_master", float(classic.is_master))
+    yield sample("brokertrio_may_write", float(classic.is_master))
     watch, replica = classic.slave.watch, str(classic.service.broker_id)
     yield sample("brokertrio_replication_transferred_bytes_total", watch.bytes_received, "received")
     yield sample("brokertrio_replication_attached_total", watch.sessions)
     yield sample("brokertrio_replication_cut_bytes_total", watch.cut_bytes)
     yield sample("brokertrio_replication_sends_refused_total", classic.refused, "role")
-    if classic.owns:
+    if classic.is_master:
         return
     yield sample("brokertrio_replication_source_connected", float(watch.following))
     if not watch.following:

@@ -359,7 +359,7 @@ class PullRequests:
         next_offset = result.next_begin_offset
         code = _CODE_BY_STATUS.get(result.status)
         replica = self._role.replica
-        is_slave = replica is not None and not replica.owns
+        is_slave = replica is not None and not replica.is_master
         if is_slave and result.status in _OUTSIDE_THE_QUEUE:
             code = ResponseCode.PULL_NOT_FOUND
             next_offset = header.queue_offset

@@ -13,7 +13,7 @@ def pair_samples(pairing: Pairing, log_end: int, now: float, wall_ms: int) -> It
     """Yield the samples of a master or slave. `now` (monotonic) and `wall_ms` are one moment."""
     replication, role = pairing.replication, pairing.replica
     yield sample("brokertrio_epoch", role.epoch.counter)
-    yield sample("brokertrio_master", float(role.owns))
+    yield sample("brokertrio_master", float(role.is_master))
     yield sample("brokertrio_may_write", float(role.may_write(now) is None))
     yield sample("brokertrio_copies_min", role.min_copies)
     yield sample("brokertrio_copies_wanted", role.settings.copies)

@@ -9,12 +9,12 @@ from broker_trio.metrics.collector import Sample, sample
 
 def timer_samples(timers: TimerService, pending_max: int) -> Iterator[Sample]:
     """Only the master shows what is pending or late, so that sums count a pair once."""
-    pending, owns = timers.tracker.pending, timers.role.is_master()
+    pending, is_master = timers.tracker.pending, timers.role.is_master()
     yield sample("rocketmq_timer_enqueue_lag", timers.tracker.behind, *LOCAL)
-    yield sample("rocketmq_timer_dequeue_latency_milliseconds", timers.late_ms * owns, *LOCAL)
-    yield sample("brokertrio_timers_used_ratio", pending.count / pending_max * owns)
+    yield sample("rocketmq_timer_dequeue_latency_milliseconds", timers.late_ms * is_master, *LOCAL)
+    yield sample("brokertrio_timers_used_ratio", pending.count / pending_max * is_master)
     for topic, count in list(pending.by_topic.items()):
-        if topic and count and owns:
+        if topic and count and is_master:
             yield sample("rocketmq_timing_messages", count, *LOCAL, topic)
     for name, counts in (
         ("rocketmq_timer_enqueue_total", timers.stored),

@@ -2,9 +2,9 @@
 
 record    says which replica is the master, whose copies count, and how many SEND_OK needs
 epoch     numbers a record: each change of the master or of the copies has a higher one
-owner     the replica that made a record; it is the master while that record is in force
+master    the replica that made the record which is in force
 witness   a nameserver, which keeps the newest record of each broker name
-lease     the owner's right to write for some seconds, given by its slave or by most witnesses
+lease     the master's right to write for some seconds, given by its slave or by most witnesses
 
 docs/internals/failover-rules.md has the other terms, and the rules that the code cites by number.
 

@@ -265,7 +265,7 @@ class Acks:
         """Advance the confirm offset and resolve waiters. Call it after a write, fsync or ack."""
         role = self._role
         store = self._store
-        if not role.owns:
+        if not role.is_master:
             return
         if role.min_copies > 1:
             copied_end = min(store.own_end, self._followers.held())
@@ -303,7 +303,7 @@ class Acks:
         """Adapt to a new epoch record. A replica that no longer leads fails all waiting sends."""
         role = self._role
         store = self._store
-        if role.owns and role.min_copies == 1:
+        if role.is_master and role.min_copies == 1:
             store.raise_bound(NO_BOUND)
         elif store.bound == NO_BOUND:
             store.bound = store.confirm_offset  # Visible messages stay visible.

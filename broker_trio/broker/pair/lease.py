@@ -97,7 +97,7 @@ class Lease:
             await self._resume_after_restart()
         elif replica.is_new and replica.settings.first_role == "master":
             await self._create_pair()
-        elif machine.owns and machine.current.epoch == self._rejected_epoch:
+        elif machine.is_master and machine.current.epoch == self._rejected_epoch:
             log.warning("pair.passed_over", epoch=str(self._rejected_epoch))
             await replica.propose(EpochRequest("restart"), only_in=machine.state)
         elif follower := replica.find_slave_to_restore(self._clock.monotonic()):
@@ -135,12 +135,12 @@ class Lease:
         return found
 
     async def _resume_after_restart(self) -> None:
-        """Follow the new owner if there is one, and else continue in a new epoch (rule 8)."""
+        """Follow the new master if there is one, and else continue in a new epoch (rule 8)."""
         replica = self._replica
         machine = replica.machine
         statuses = await self._collect_statuses()
         for record in sorted(records_in(statuses), key=lambda one: one.epoch):
-            if record.epoch > replica.epoch and record.owner != replica.store_id:
+            if record.epoch > replica.epoch and record.master != replica.store_id:
                 await replica.take_told(record)
         state = machine.state
         if machine.must_renew and state.promised == state.settled.epoch:
@@ -247,7 +247,7 @@ class Lease:
         witness would never show a master again. Our next record is above that floor.
         """
         machine = self._replica.machine
-        if machine.owns and machine.current == record and record.epoch >= held.floor:
+        if machine.is_master and machine.current == record and record.epoch >= held.floor:
             self._rejected_epoch = record.epoch
             self._replica.wake()
 

@@ -122,19 +122,19 @@ class Machine:
     def leads(self) -> bool:
         """Return whether the newest epoch record is its own, even if only proposed.
 
-        Slaves may then attach. Writing needs more: see `owns` and `may_write`.
+        Slaves may then attach. Writing needs more: see `is_master` and `may_write`.
         """
         state = self.state
         return (
             (state.proposed or state.settled).epoch == state.promised
-            and state.promised.owner == state.store_id
+            and state.promised.master == state.store_id
             and not self.must_renew
             and not state.fenced
         )
 
     @property
-    def owns(self) -> bool:
-        """Return whether it owns a settled record that is on disk (rule 5 without the lease)."""
+    def is_master(self) -> bool:
+        """Return whether it is master by a settled record on disk (rule 5 without the lease)."""
         return self.leads and self.state.proposed is None and self.unsaved is None
 
     @property
@@ -151,7 +151,7 @@ class Machine:
         state = self.state
         if record.epoch == state.promised:
             return ""
-        if record.owner == state.store_id:
+        if record.master == state.store_id:
             return (
                 f"epoch {record.epoch} names this store as its master, but this store never "
                 "created it"
@@ -295,7 +295,7 @@ class Machine:
         """Return whether one copy suffices and the lease is valid, even in a pause (rule 6)."""
         active_at = self.active_at
         return (
-            self.owns
+            self.is_master
             and self.state.settled.min == 1
             and now < self.lease_until
             and active_at is not None
@@ -305,7 +305,7 @@ class Machine:
     def counted(self, store_id: StoreId) -> bool:
         """Return whether this store's acks count in the current epoch (rule 6)."""
         state = self.state
-        return store_id != state.store_id and store_id in state.settled.members and self.owns
+        return store_id != state.store_id and store_id in state.settled.members and self.is_master
 
     def refusal(self, now: float) -> Refused:
         """Return why nothing may be written now, with a code on which clients retry."""
@@ -402,7 +402,7 @@ class Machine:
         if purpose == "force":
             return True
         settled = self.state.settled
-        changes_master = settled.owner not in {"", self.store_id}
+        changes_master = settled.master not in {"", self.store_id}
         return changes_master and settled.min == 1 and purpose in {"promote", "handover"}
 
     def _build_record(self, request: EpochRequest, log_end: int) -> Record:
@@ -442,7 +442,7 @@ class Machine:
 
     def pause(self, now: float, seconds: float = PAUSE_S_MAX) -> None:
         """Stop writing for a switchover. Raises `Refused` if this is not the master."""
-        if not self.owns:
+        if not self.is_master:
             raise refuse(f"it is {self.state_now(now)}: only the master can be paused")
         self.paused_until = now + min(seconds, PAUSE_S_MAX)
         self._writable_until = NEVER
@@ -459,7 +459,7 @@ class Machine:
     def revert(self) -> None:
         """Discard the decisions that could not be saved.
 
-        No peer has seen them. An owner continues only in a new epoch, as after a restart (rule 8).
+        No peer has seen them. A master continues only in a new epoch, as after a restart (rule 8).
         """
         self.state = self.kept
         self.must_renew = self._is_restarted_master()
@@ -479,9 +479,9 @@ class Machine:
     # -- helpers ----------------------------------------------------------------------------------
 
     def _is_restarted_master(self) -> bool:
-        """Return whether this is a restarted owner, which needs a new epoch (rule 8)."""
+        """Return whether this is a restarted master, which needs a new epoch (rule 8)."""
         state = self.state
-        return state.proposed is None and state.settled.owner == state.store_id
+        return state.proposed is None and state.settled.master == state.store_id
 
     def _change_state(self, **fields: object) -> None:
         self.state = msgspec.structs.replace(self.state, **fields)
@@ -507,7 +507,7 @@ class Machine:
             return PairState.NEW
         if state.proposed is not None:
             return PairState.PROPOSING
-        if state.settled.owner == state.store_id and state.settled.epoch == state.promised:
+        if state.settled.master == state.store_id and state.settled.epoch == state.promised:
             return self._state_as_master(now)
         if self.following is not None:
             if not pair.is_member(state.store_id, self.following):
@@ -523,7 +523,7 @@ class Machine:
             return PairState.RESTARTED
         if now >= self.lease_until:
             return PairState.NO_LEASE
-        return PairState.PAUSED if now < self.paused_until else PairState.OWNER
+        return PairState.PAUSED if now < self.paused_until else PairState.MASTER
 
 
 def _is_same_proposal(proposed: Record, wanted: Record, above: int) -> bool:

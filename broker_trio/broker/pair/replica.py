@@ -136,7 +136,7 @@ class PairReplica:
         self.followers = Followers(self, fsynced=True)  # `Pairing` sets that of the streams
         state = machine.state
         # A failover that a restart interrupted waits for its operator to repeat it.
-        self.announces_proposal = state.proposed is None or state.settled.owner == state.store_id
+        self.announces_proposal = state.proposed is None or state.settled.master == state.store_id
         self.confirm_offset = 0
         self.changes = 0  # counts the changes of role, for metrics
         self.warning = ""  # describes a higher record that had to be refused
@@ -164,8 +164,8 @@ class PairReplica:
         return self.machine.may_announce()
 
     @property
-    def owns(self) -> bool:
-        return self.machine.owns
+    def is_master(self) -> bool:
+        return self.machine.is_master
 
     @property
     def epoch(self) -> Epoch:
@@ -252,7 +252,7 @@ class PairReplica:
         """
         machine = self.machine
         record = machine.state.settled
-        if not machine.owns or len(record.members) != 1 or machine.state.fenced:
+        if not machine.is_master or len(record.members) != 1 or machine.state.fenced:
             return ""
         if machine.witnesses_until <= now:
             return ""
@@ -388,7 +388,9 @@ class PairReplica:
         """Call the `on_change` hooks if the role, epoch, members or `min` have changed."""
         machine = self.machine
         state = machine.state
-        role = RoleSummary(machine.leads, self.owns, state.promised, state.settled, state.fenced)
+        role = RoleSummary(
+            machine.leads, self.is_master, state.promised, state.settled, state.fenced
+        )
         if role == self._last_role:
             return
         if self._last_role is not None:

@@ -57,7 +57,7 @@ class PairRequests:
         )  # fmt: skip
 
     def confirm(self, request: Request, _header: object) -> Response:
-        """PAIR_CONFIRM: confirm the owner's epoch as the other member (rule 4)."""
+        """PAIR_CONFIRM: confirm the master's epoch as the other member (rule 4)."""
         asked = bodies.decode(request.command.body, bodies.Question)
         self._check_name(asked.broker_name)
         machine = self._replica.machine

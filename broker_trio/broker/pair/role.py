@@ -35,11 +35,11 @@ class PairRole(Protocol):
 
     @property
     def leads(self) -> bool:
-        """Return whether it owns the newest record, even a proposed one: slaves may attach."""
+        """Return whether it made the newest record, even a proposed one: slaves may attach."""
         ...
 
     @property
-    def owns(self) -> bool:
+    def is_master(self) -> bool:
         """Return whether it is the master by a saved, settled record, with or without a lease."""
         ...
 

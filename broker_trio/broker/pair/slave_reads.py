@@ -37,11 +37,11 @@ LOADED_SHARE: Final = 16  # a loaded master redirects consumers that lag by `far
 STAY_SHARE: Final = 32  # a slave keeps consumers that lag by `far` / 32
 
 
-class Owning(Protocol):
+class MasterFlag(Protocol):
     """Says whether this broker is the master."""
 
     @property
-    def owns(self) -> bool: ...
+    def is_master(self) -> bool: ...
 
 
 class SlaveStream(Protocol):
@@ -57,7 +57,7 @@ class SlaveService:
 
     def __init__(
         self,
-        role: Owning,
+        role: MasterFlag,
         slave: SlaveStream,
         replica_id: int,
         mode: str,
@@ -70,14 +70,14 @@ class SlaveService:
         self._replica_id, self._mode = replica_id, mode
 
     @property
-    def owns(self) -> bool:
+    def is_master(self) -> bool:
         """Return whether this is the master, which corrects offsets and accepts changes."""
-        return self._role.owns
+        return self._role.is_master
 
     @property
     def redirects(self) -> bool:
         """Return whether this is a slave whose master is attached and should serve clients."""
-        return not self._role.owns and self._slave.source is not None
+        return not self._role.is_master and self._slave.source is not None
 
     def refusal(self) -> Refused | None:
         """Return why this replica may not act as the master now, or None."""
@@ -87,7 +87,7 @@ class SlaveService:
         self, behind: int, far: int, group: SubscriptionGroupConfig, *, loaded: bool
     ) -> int:
         """Return the broker id to suggest to a consumer that lags by `behind` bytes."""
-        if self._role.owns:
+        if self._role.is_master:
             wanted = behind > (far // LOADED_SHARE if loaded else far)
             slave = self._in_sync() if wanted and group.which_broker_when_consume_slowly else 0
             return slave or group.broker_id
@@ -97,12 +97,12 @@ class SlaveService:
 
     @property
     def broker_id(self) -> int:
-        return MASTER_ID if self._role.owns else self._replica_id
+        return MASTER_ID if self._role.is_master else self._replica_id
 
     @property
     def broker_role(self) -> str:
         """Return the role by Apache's name for it."""
-        if not self._role.owns:
+        if not self._role.is_master:
             return "SLAVE"
         return "SYNC_MASTER" if self._mode == "sync" else "ASYNC_MASTER"
 
@@ -113,7 +113,7 @@ class SlaveService:
         """
         if self._is_left_to_master(request):
             return Response()
-        if not self._role.owns:
+        if not self._role.is_master:
             why = self._refuse()
             text = why.remark if why is not None else "this broker is not the master"
             name = RequestCode(request.command.code).name

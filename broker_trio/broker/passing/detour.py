@@ -118,7 +118,7 @@ class Detour:
         self._leads = machine.leads
         for lane in self._lanes:
             lane.has_timed_out = False
-            if self._replica.owns:
+            if self._replica.is_master:
                 lane.link.cut_short()
 
     # -- entering the queue -----------------------------------------------------------------------

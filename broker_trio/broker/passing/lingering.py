@@ -57,7 +57,7 @@ class Lingering:
     def _is_needed(self) -> bool:
         now = self._clock.monotonic()
         found = self._autopilot.describe_situation(now)
-        has_master = not found.leads and not found.peer_refuses and found.owner_lost_s < HOLD_S
+        has_master = not found.leads and not found.peer_refuses and found.master_lost_s < HOLD_S
         used_at = max(self._put_at, self._detour.used_at, self._consumers.used_at)
         is_used = now - used_at < QUIET_S
         return found.peer_is_auto and has_master and is_used

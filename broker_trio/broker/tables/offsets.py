@@ -161,8 +161,8 @@ class ConsumerOffsets:
 
     def _encode(self) -> list[bytes]:
         self.data_version = self.data_version.next(self._clock.wall_ms())
-        counter, owner = self.epoch
-        epoch = None if self.epoch == NO_EPOCH else f"{counter} {owner}"
+        counter, master = self.epoch
+        epoch = None if self.epoch == NO_EPOCH else f"{counter} {master}"
         return consumer_offsets_text(
             self.data_version,
             self._printed.text(),
@@ -560,5 +560,5 @@ def _tallies_entry(key: str, tallies: Mapping[int, QueueTally]) -> bytes:
 
 def _epoch(text: str | None) -> Epoch:
     """Parse the epoch that `_encode` wrote; any other text gives `NO_EPOCH`."""
-    counter, _, owner = (text or "").partition(" ")
-    return Epoch(int(counter), owner) if counter.isdecimal() and is_store_id(owner) else NO_EPOCH
+    counter, _, master = (text or "").partition(" ")
+    return Epoch(int(counter), master) if counter.isdecimal() and is_store_id(master) else NO_EPOCH

@@ -87,7 +87,7 @@ class Autopilot:
         self._orders: deque[AutomaticOrder] = deque(maxlen=ORDERS_KEPT)
         self._news = trio.Event()
         self._changed_at = now
-        self._owner_seen_at = now
+        self._master_seen_at = now
         self._looked_at = now
         self._not_outranked_at = now
         self._peer_paused_until = NEVER
@@ -143,7 +143,7 @@ class Autopilot:
         elif rules.has_working_disk(peer, LOST_S):
             self._peer_left = None
         if rules.is_working_master(peer, self._settings):
-            self._owner_seen_at = sent
+            self._master_seen_at = sent
             if not self._machine.leads:
                 self.memory.barred_until = sent + min(theirs.barred_ms / 1_000, rules.BARRED_S)
 
@@ -153,7 +153,7 @@ class Autopilot:
         self._slave.begin(now)
         self._replication.followers.begin(now)  # else sends right after a restore are refused
         if not self._machine.leads:
-            self._owner_seen_at = now
+            self._master_seen_at = now
             self._replication.slave.hurry()
         elif self._machine.state.settled.epoch == self._takeover:
             self._takeover = None
@@ -164,16 +164,16 @@ class Autopilot:
         """Advance the timers, and tell the other parts of the broker what follows from them."""
         machine = self._machine
         if now - self._looked_at > LOST_S and not machine.leads:
-            self._owner_seen_at = now  # this process stood still, so it has seen nothing
+            self._master_seen_at = now  # this process stood still, so it has seen nothing
         self._looked_at = now
         self._slave.look(now)
-        if machine.owns and self._slave.in_sync_s >= rules.IN_SYNC_S:
+        if machine.is_master and self._slave.in_sync_s >= rules.IN_SYNC_S:
             self.memory.barred_until = NEVER
         if self._find_rival_epoch(now) <= machine.state.promised:
             self._not_outranked_at = now
         situation = self.describe_situation(now)
         is_lost = not situation.leads and (
-            situation.peer_refuses or situation.owner_lost_s > 2 * BEAT_S
+            situation.peer_refuses or situation.master_lost_s > 2 * BEAT_S
         )
         self._survey.need_witnesses(needed=is_lost or situation.state.proposed is not None)
         may_degrade = situation.leads and not rules.against_going_alone(situation)
@@ -191,7 +191,9 @@ class Autopilot:
             if not is_in_force:
                 epochs.append(peer.kept.promised)
         # A higher epoch of this very store proves that its disk is an old copy.
-        return max((one for one in epochs if one.owner != self._machine.store_id), default=NO_EPOCH)
+        return max(
+            (one for one in epochs if one.master != self._machine.store_id), default=NO_EPOCH
+        )
 
     def _is_confirmed(self, now: float) -> bool:
         """Return whether a majority of the nameservers has confirmed this master just now."""
@@ -220,7 +222,7 @@ class Autopilot:
             peer=peer.status,
             peer_is_auto=self.memory.peer_is_auto,
             peer_refuses=peer.refused,
-            owner_lost_s=now - self._owner_seen_at,
+            master_lost_s=now - self._master_seen_at,
             slave_silent_s=self._slave.silent_s(now),
             slave_left=None if self._replication.followers.candidates() else self._peer_left,
             send_waits=self._replication.acks.send_waits,
@@ -329,7 +331,7 @@ class Autopilot:
         return ""
 
     def vitals(self) -> Vitals:
-        """T2: return how well this owner is. A record just proposed counts as a lease."""
+        """T2: return how well this master is. A record just proposed counts as a lease."""
         machine = self._machine
         now = self._clock.monotonic()
         end = self._slave.end
@@ -349,7 +351,7 @@ class Autopilot:
         intent = rules.choose_action(situation)
         verb = intent.verb
         obstacle = intent.obstacle
-        if self._machine.owns and len(situation.state.settled.members) == 1:
+        if self._machine.is_master and len(situation.state.settled.members) == 1:
             after_s = self._replica.settings.restore_after_s
             verb = "restore"
             obstacle = self.against_restoring() or f"no slave has kept up for {after_s:g} s"

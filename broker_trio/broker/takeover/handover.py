@@ -23,7 +23,7 @@ log = structlog.get_logger()
 async def hand_over(
     replica: PairReplica, acks: Acks, commit_log: PairLog, client: RemotingClient, now: float
 ) -> None:
-    """Return when the slave owns the pair. After a failure it takes over as from a dead master."""
+    """Return when the slave is the master. After a failure it takes over as from a dead master."""
     name = replica.settings.broker_name
     peer = replica.settings.peer
     try:
@@ -35,7 +35,7 @@ async def hand_over(
                 broker_name=name, verb="handover", end=commit_log.max_offset, automatic=True
             )
             status = await ask(client, peer, RequestCode.PAIR_ORDER, order)
-            while status.state != PairState.OWNER:
+            while status.state != PairState.MASTER:
                 await trio.sleep(POLL_S)
                 naming = bodies.Naming(broker_name=name)
                 status = await ask(client, peer, RequestCode.PAIR_STATUS, naming)

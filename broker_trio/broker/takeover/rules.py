@@ -16,15 +16,15 @@ from broker_trio.model.pair import (
     AutomaticVerb,
     Cause,
     DurableState,
-    HeardOwner,
+    HeardMaster,
     MemberStatus,
     Record,
     is_member,
     majority,
 )
 
-BEAT_S: Final = 0.25  # an owner asks for its lease, and each replica for the other's status
-CLOSED_S: Final = 2 * BEAT_S  # an owner that only dropped its connection has asked again by then
+BEAT_S: Final = 0.25  # a master asks for its lease, and each replica for the other's status
+CLOSED_S: Final = 2 * BEAT_S  # a master that only dropped its connection has asked again by then
 LOST_S: Final = 1.0
 SLAVE_SILENT_S: Final = 2.0
 IN_SYNC_S: Final = 10.0
@@ -60,7 +60,7 @@ class Situation(NamedTuple):
     peer: MemberStatus | None = None
     peer_is_auto: bool = True
     peer_refuses: bool = False  # its host refused a new connection
-    owner_lost_s: float = 0.0
+    master_lost_s: float = 0.0
     slave_silent_s: float = 0.0
     slave_left: Cause | None = None  # why it is known that waiting for the slave is useless
     send_waits: bool = False
@@ -85,7 +85,7 @@ def choose_action(situation: Situation) -> Intent:
             or _against_repeating(situation)
             or against_takeover(situation)
         )
-        return Intent("takeover", _owner_fault(situation), obstacle)
+        return Intent("takeover", _master_fault(situation), obstacle)
     if situation.outranked_s >= LOST_S and not is_takeover(state):
         return Intent("renew", "unfinished_order", against_any_order(situation))
     if proposed is not None:
@@ -103,8 +103,8 @@ def _name_slave_fault(situation: Situation) -> Cause:
 
 
 def is_takeover(state: DurableState) -> bool:
-    """Return whether a proposal of this store would change the owner."""
-    return state.settled.owner != state.store_id
+    """Return whether a proposal of this store would change the master."""
+    return state.settled.master != state.store_id
 
 
 def against_any_order(situation: Situation) -> str:
@@ -126,7 +126,7 @@ def against_any_order(situation: Situation) -> str:
 
 
 def against_takeover(situation: Situation) -> str:
-    """T1 and T3: this store holds all that was acknowledged, and the owner is gone."""
+    """T1 and T3: this store holds all that was acknowledged, and the master is gone."""
     state = situation.state
     settled = state.settled
     is_async = settled.min == 1 and is_takeover(state)
@@ -138,7 +138,7 @@ def against_takeover(situation: Situation) -> str:
         return "the pair is asynchronous, and replication.takeover_lag_max_messages is not set"
     if obstacle := _against_stale_log(situation):
         return obstacle
-    was_just_seen = situation.owner_lost_s < LOST_S and not situation.peer_refuses
+    was_just_seen = situation.master_lost_s < LOST_S and not situation.peer_refuses
     if was_just_seen or is_working_master(situation.peer, situation.settings):
         return "the master is healthy"
     if obstacle := against_records(situation) or against_hearing(situation):
@@ -162,7 +162,7 @@ def is_working_master(status: MemberStatus | None, settings: TakeoverSettings) -
 
 def _proves_stale(held: Record, state: DurableState) -> bool:
     """Return whether a record shows that this store may lack acknowledged messages."""
-    if held.owner == state.store_id and not held.forced:
+    if held.master == state.store_id and not held.forced:
         return held.epoch > state.promised  # the store has forgotten it, so this is an old disk
     return state.settled.epoch < held.floor
 
@@ -180,7 +180,7 @@ def against_records(situation: Situation) -> str:
 
 
 def against_hearing(situation: Situation) -> str:
-    """T3: a majority of all nameservers does not hear the owner."""
+    """T3: a majority of all nameservers does not hear the master."""
     needed = majority(situation.witness_count)
     count = sum(hears_master(one, situation) is False for one in situation.witnesses)
     if count < needed:
@@ -192,7 +192,7 @@ def against_hearing(situation: Situation) -> str:
 
 
 def hears_master(witness: MemberStatus, situation: Situation) -> bool | None:
-    """T2: return whether a nameserver hears another owner, or None if it has no opinion."""
+    """T2: return whether a nameserver hears another master, or None if it has no opinion."""
     after_ms = situation.settings.after_s * 1_000
     if witness.forgot or witness.hearing is None or witness.hearing.up_ms < after_ms:
         return None
@@ -204,13 +204,13 @@ def hears_master(witness: MemberStatus, situation: Situation) -> bool | None:
     return False
 
 
-def _list_other_masters(witness: MemberStatus, situation: Situation) -> list[HeardOwner]:
-    owners = {} if witness.hearing is None else witness.hearing.owners
-    return [heard for store_id, heard in owners.items() if store_id != situation.state.store_id]
+def _list_other_masters(witness: MemberStatus, situation: Situation) -> list[HeardMaster]:
+    masters = {} if witness.hearing is None else witness.hearing.owners
+    return [heard for store_id, heard in masters.items() if store_id != situation.state.store_id]
 
 
 def against_lag(situation: Situation) -> str:
-    """T1 of an asynchronous pair: the lag that the owner reported last is within the limit."""
+    """T1 of an asynchronous pair: the lag that the master reported last is within the limit."""
     reports = [
         heard for one in situation.witnesses for heard in _list_other_masters(one, situation)
     ]
@@ -232,7 +232,7 @@ def _against_repeating(situation: Situation) -> str:
     return f"the last failover blocks another for {barred_s:.0f} s, or until both are in sync"
 
 
-def _owner_fault(situation: Situation) -> Cause:
+def _master_fault(situation: Situation) -> Cause:
     if situation.peer is None:
         return "master_dead" if situation.peer_refuses else "master_silent"
     return "master_idle" if has_working_disk(situation.peer, LOST_S) else "master_disk"
@@ -280,8 +280,10 @@ def against_announcing(situation: Situation) -> str:
     if peer is not None and peer.kept is not None:
         theirs = peer.kept
         is_newer = not is_takeover(theirs) and theirs.settled.epoch > state.settled.epoch
-        owns = is_working_master(peer, situation.settings) and (theirs.proposed is None or is_newer)
-        return "the other replica is the master" if owns else ""
+        is_master = is_working_master(peer, situation.settings) and (
+            theirs.proposed is None or is_newer
+        )
+        return "the other replica is the master" if is_master else ""
     if len(situation.witnesses) < majority(situation.witness_count):
         return "neither the other replica nor a majority of the nameservers responds"
     heard = any(hears_master(one, situation) for one in situation.witnesses)

@@ -19,7 +19,7 @@ from broker_trio.client.errors import ClientError
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.codes import RequestCode
-from broker_trio.model.pair import OWNING, DurableState, MemberStatus
+from broker_trio.model.pair import MASTER_STATES, DurableState, MemberStatus
 from broker_trio.remoting.client import RemotingClient, Unreachable, connect_tcp
 from broker_trio.wire.bodies.route import decode_cluster_info
 
@@ -43,12 +43,12 @@ class ReplicaSeen(NamedTuple):
         return None if self.status is None else self.status.kept
 
     @property
-    def owns(self) -> bool:
-        return self.status is not None and self.status.state in OWNING
+    def is_master(self) -> bool:
+        return self.status is not None and self.status.state in MASTER_STATES
 
     @property
     def broker_id(self) -> int:
-        return 0 if self.owns or not self.process.peer else self.process.replica_id
+        return 0 if self.is_master or not self.process.peer else self.process.replica_id
 
     @property
     def role(self) -> str:
@@ -60,7 +60,7 @@ class ReplicaSeen(NamedTuple):
         if self.status is None:
             return "silent"
         kept = self.kept
-        if not self.owns or kept is None:
+        if not self.is_master or kept is None:
             return self.status.state
         copies = "one copy" if kept.settled.min == 1 else f"{kept.settled.min} copies"
         return f"{self.status.state}, epoch {kept.settled.epoch.counter}, {copies}"
@@ -111,7 +111,7 @@ class WatchedPairs:
                 for name, now in self.seen.items():
                     if now.status is None:
                         self.seen[name] = before[name]
-                    elif now.owns != before[name].owns or now.state != before[name].state:
+                    elif now.is_master != before[name].is_master or now.state != before[name].state:
                         changed(now)
                 await trio.sleep(WATCH_S)
 

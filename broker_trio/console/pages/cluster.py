@@ -96,14 +96,14 @@ def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
         if any(box.role == "master" for box in boxes):
             return BrokerCard(name, "ok", "serving", boxes)
         return BrokerCard(name, "fail", "no master", boxes)
-    found, owner = verdict(view), view.owner
-    lags = {lag.replica_id: lag for lag in owner.slaves} if owner else {}
+    found, master = verdict(view), view.owner
+    lags = {lag.replica_id: lag for lag in master.slaves} if master else {}
     boxes = []
-    master_first = sorted(view.replicas, key=lambda address: view.replicas[address] is not owner)
+    master_first = sorted(view.replicas, key=lambda address: view.replicas[address] is not master)
     for address in master_first:
         status = view.replicas[address]
         role = "master" if status.state in LEADING else str(status.state).replace("owner", "master")
-        level = "ok" if status.state in {PairState.OWNER, PairState.SLAVE} else "warn"
+        level = "ok" if status.state in {PairState.MASTER, PairState.SLAVE} else "warn"
         summary = Summary.of(brokers[address].runtime) if address in brokers else None
         lag = lags.get(status.replica_id)
         boxes.append(ReplicaBox(role, level, label(status), address, summary, lag))
@@ -140,7 +140,9 @@ def _failovers(view: PairView) -> list[FailoverRow]:
     epochs = [line.epoch for line in kept_of(view.owner).epochs] if view.owner else []
     for before, epoch in pairwise(epochs):
         counters = range(before.counter + 1, epoch.counter + 1)
-        if epoch.owner != before.owner and not any(row.epoch in counters for row in rows):
-            text = f"{names.get(epoch.owner, f'a replica of {view.broker_name}')} became the master"
+        if epoch.master != before.master and not any(row.epoch in counters for row in rows):
+            text = (
+                f"{names.get(epoch.master, f'a replica of {view.broker_name}')} became the master"
+            )
             rows.append(FailoverRow(0, epoch.counter, text, "by a command, or before a restart"))
     return rows

@@ -1,1 +1,1 @@
-"""Witnesses pairs: keeps the record of which replica owns each, and notes when owners ask."""
+"""Witnesses pairs: keeps the record of each pair's master, and notes when masters ask."""

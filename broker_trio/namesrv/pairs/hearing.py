@@ -1,4 +1,4 @@
-"""Remembers when each owner of a pair last asked for its lease, and how well it was then.
+"""Remembers when each master of a pair last asked for its lease, and how well it was then.
 
 A slave reads this before it takes over (T2 of docs/internals/failover-rules.md). The nameserver
 only reports ages on its own clock; the slave judges them by its own settings. Nothing is saved, so
@@ -8,10 +8,10 @@ the report also says for how long this nameserver has listened. This module does
 from dataclasses import dataclass
 from typing import Final, final
 
-from broker_trio.model.pair import HeardOwner, Hearing, StoreId, Vitals
+from broker_trio.model.pair import HeardMaster, Hearing, StoreId, Vitals
 from broker_trio.namesrv.pairs.records import NAMES_MAX
 
-OWNERS_MAX: Final = 4  # of one broker name; the one that asked longest ago is dropped
+MASTERS_MAX: Final = 4  # of one broker name; the one that asked longest ago is dropped
 
 
 @dataclass
@@ -25,26 +25,28 @@ class LastQuestion:
 
 
 @final
-class HeardOwners:
+class HeardMasters:
     """Holds the last questions by broker name and store."""
 
     def __init__(self, now: float) -> None:
         self._since = now
         self._names: dict[str, dict[StoreId, LastQuestion]] = {}
 
-    def asked(self, name: str, owner: StoreId, vitals: Vitals, connection: int, now: float) -> None:
+    def asked(
+        self, name: str, master: StoreId, vitals: Vitals, connection: int, now: float
+    ) -> None:
         """Note a question."""
         if name not in self._names and len(self._names) >= NAMES_MAX:
             del self._names[next(iter(self._names))]
-        owners = self._names.setdefault(name, {})
-        owners[owner] = LastQuestion(now, vitals, connection)
-        if len(owners) > OWNERS_MAX:
-            del owners[min(owners, key=lambda one: owners[one].at)]
+        masters = self._names.setdefault(name, {})
+        masters[master] = LastQuestion(now, vitals, connection)
+        if len(masters) > MASTERS_MAX:
+            del masters[min(masters, key=lambda one: masters[one].at)]
 
     def closed(self, connection: int, now: float) -> None:
         """Note the end of any connection."""
-        for owners in self._names.values():
-            for last in owners.values():
+        for masters in self._names.values():
+            for last in masters.values():
                 if last.connection == connection:
                     last.closed_at = now
 
@@ -54,8 +56,8 @@ class HeardOwners:
         def age_ms(at: float | None) -> int:
             return -1 if at is None else int((now - at) * 1_000)
 
-        owners = {
-            owner: HeardOwner(age_ms(last.at), age_ms(last.closed_at), last.vitals)
-            for owner, last in self._names.get(name, {}).items()
+        masters = {
+            master: HeardMaster(age_ms(last.at), age_ms(last.closed_at), last.vitals)
+            for master, last in self._names.get(name, {}).items()
         }
-        return Hearing(age_ms(self._since), owners)
+        return Hearing(age_ms(self._since), masters)

@@ -21,7 +21,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError, StoreFailed
 from broker_trio.model.pair import MemberStatus, Record, is_store_id
 from broker_trio.namesrv.config import WitnessSection
-from broker_trio.namesrv.pairs.hearing import HeardOwners
+from broker_trio.namesrv.pairs.hearing import HeardMasters
 from broker_trio.namesrv.pairs.records import Known, Witness, highest
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
@@ -41,17 +41,17 @@ SAVING_MAX: Final = 256  # records that wait for the file
 
 @final
 class Witnessing:
-    """The witness of one nameserver. Calls `on_owner` with a broker name whose owner changed."""
+    """The witness of one nameserver. Calls `on_master` with a broker name whose master changed."""
 
     def __init__(self, clock: Clock, disk: Disk, config: WitnessSection) -> None:
         self._clock = clock
         self._disk = disk
         self._config = config
         self.witness = Witness(None, others=len(config.others), wait_until=float("inf"))
-        self.heard = HeardOwners(clock.monotonic())
+        self.heard = HeardMasters(clock.monotonic())
         self.taken = 0
         self.refused = 0
-        self.on_owner: list[Callable[[str], None]] = []
+        self.on_master: list[Callable[[str], None]] = []
         self._saving = trio.Lock()
 
     def load(self) -> None:
@@ -103,9 +103,11 @@ class Witnessing:
         """PAIR_CONFIRM: whether an epoch is that of the record on disk (rule 13)."""
         asked = bodies.decode(request.command.body, bodies.Question)
         name = asked.broker_name
-        owner = asked.epoch.owner
-        if (self.witness.forgot or self.witness.record(name)) and is_store_id(owner):
-            self.heard.asked(name, owner, asked.vitals, request.session.id, self._clock.monotonic())
+        master = asked.epoch.master
+        if (self.witness.forgot or self.witness.record(name)) and is_store_id(master):
+            self.heard.asked(
+                name, master, asked.vitals, request.session.id, self._clock.monotonic()
+            )
         return self._respond_with_verdict(name, yes=self.witness.confirms(name, asked.epoch))
 
     def record(self, request: Request, _header: object) -> Later | Response:
@@ -116,15 +118,15 @@ class Witnessing:
         if self._saving.statistics().tasks_waiting >= SAVING_MAX:
             text = f"{SAVING_MAX} records wait for {FILE}, limit {SAVING_MAX} (SAVING_MAX)"
             raise Refused(ResponseCode.SYSTEM_BUSY, text)
-        before = self.witness.owner(name)
+        before = self.witness.master_of(name)
         why = self.witness.take(name, record)
         if why:
             self.refused += 1
             log.warning("witness.refused", broker=name, epoch=str(record.epoch), reason=why)
             return self._respond_with_verdict(name, yes=False, why=why)
-        if before != record.owner:
-            for owner_changed in self.on_owner:
-                owner_changed(name)
+        if before != record.master:
+            for master_changed in self.on_master:
+                master_changed(name)
 
         async def later() -> Response:
             await self._save()
@@ -218,8 +220,8 @@ class Witnessing:
             return
         log.warning("witness.relearnt", read=len(tables))
         for name in highest(tables):
-            for owner_changed in self.on_owner:
-                owner_changed(name)
+            for master_changed in self.on_master:
+                master_changed(name)
 
 
 async def fetch_table(client: RemotingClient, address: str) -> dict[str, Record] | None:

@@ -1,6 +1,6 @@
 """Decides which records of pairs a nameserver accepts and confirms, by the failover rules.
 
-    start ──file──▶ knows ──────────────────────────▶ accepts (rule 1), confirms, shows the owner
+    start ──file──▶ knows ──────────────────────────▶ accepts (rule 1), confirms, shows the master
       └──no file──▶ forgot ──wait──▶ relearn from others ──▶ knows
 
 A witness holds one record for each broker name and confirms exactly that record's epoch. A master
@@ -63,10 +63,10 @@ class Witness:
         """The record of a broker name, on disk or not yet."""
         return None if self.state is None else self.state.records.get(name)
 
-    def owner(self, name: str) -> str | None:
+    def master_of(self, name: str) -> str | None:
         """The only store that routes may show as master (rule 13); None without a record."""
         record = self.record(name)
-        return None if record is None else record.owner
+        return None if record is None else record.master
 
     def take(self, name: str, record: Record) -> str:
         """Accept a record by rule 1; return "" or the reason why not."""

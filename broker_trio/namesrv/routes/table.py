@@ -45,7 +45,7 @@ class RouteTable:
     """Brokers, topics and queues, as registered. Each method is one transaction."""
 
     def __init__(self, config: RoutesSection) -> None:
-        self.owner_of: Callable[[str], str | None] = no_owner  # store id of a pair's only master
+        self.master_of: Callable[[str], str | None] = no_master  # store id of a pair's only master
         self.clusters: dict[str, set[str]] = {}
         self.brokers: dict[str, BrokerData] = {}
         self.topics = TopicTable()
@@ -104,7 +104,7 @@ class RouteTable:
             self._step_aside(new, addresses)
             raise registration.refuse(
                 f"{new.broker_name} at {new.broker_addr} is not the master: the epoch record "
-                f"names store {self.owner_of(new.broker_name)}"
+                f"names store {self.master_of(new.broker_name)}"
             )
         if self._holder_is_ahead(holder, new):  # 3
             self._step_aside(new, addresses)
@@ -156,8 +156,8 @@ class RouteTable:
 
     def _fenced(self, broker_name: str, broker_id: int, store_id: str) -> bool:
         """Whether the broker claims to be the master of a pair whose record names another one."""
-        owner = self.owner_of(broker_name)
-        return broker_id == MASTER_ID and owner is not None and store_id != owner
+        master = self.master_of(broker_name)
+        return broker_id == MASTER_ID and master is not None and store_id != master
 
     def fence(self, broker_name: str) -> None:
         """Remove a master that the changed record of its pair does not name."""
@@ -429,8 +429,8 @@ class RouteTable:
         assert set().union(*self.clusters.values()) == self.brokers.keys()
 
 
-def no_owner(_broker_name: str) -> str | None:
-    """The owner of a broker name without a record: none, so that any master may register."""
+def no_master(_broker_name: str) -> str | None:
+    """The master of a broker name without a record: none, so that any master may register."""
     return None
 
 

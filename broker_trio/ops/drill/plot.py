@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from html import escape
 from typing import Final
 
-from broker_trio.model.pair import OWNING, PairState
+from broker_trio.model.pair import MASTER_STATES, PairState
 from broker_trio.ops.drill.records import READ, SILENT
 from broker_trio.ops.drill.series import ALERT, FORGOT, NO_MASTER, Band, Series
 from broker_trio.ops.drill.timeline import Moment
@@ -25,7 +25,7 @@ TALL: Final = {"acknowledged": 130, "failed": 84, "lag": 84}
 BAND: Final = 22
 LABEL_APART: Final = 24.0
 COLOURS: Final[dict[str, str]] = {
-    **dict.fromkeys(OWNING, "owner"),
+    **dict.fromkeys(MASTER_STATES, "owner"),
     PairState.SLAVE: "slave",
     PairState.CATCHING_UP: "learn",
     SILENT: "silent",

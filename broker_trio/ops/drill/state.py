@@ -37,12 +37,12 @@ def why_not_whole(
     return found.problem or _nameservers(run, now, found.owner)
 
 
-def _nameservers(run: DrillRun, now: Mapping[str, StatusSample], owner: str) -> str:
+def _nameservers(run: DrillRun, now: Mapping[str, StatusSample], master: str) -> str:
     for who in run.nameservers:
         if now[who].forgot:
             return f"{who} has not recovered its epoch records"
-        if now[who].shows != run.replicas[owner]:
-            return f"{who} does not show {owner} as the master"
+        if now[who].shows != run.replicas[master]:
+            return f"{who} does not show {master} as the master"
     return ""
 
 

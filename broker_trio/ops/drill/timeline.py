@@ -3,7 +3,7 @@
     T0 fault       something was broken            T5 served     sends succeed again for good
     T1 noticed     the first send that failed      T6 healed     the fault was undone
     T2 decided     the order was given             T7 back       silent programs answer again
-    T3 owned       a replica owns                  T8 caught up  both copies count, as all show
+    T3 owned       a replica is master             T8 caught up  both copies count, as all show
     T4 routed      every nameserver that answers shows it
 
 T5 is the first acknowledgement from T1 on with five seconds without failure after it; if no send
@@ -47,7 +47,7 @@ def timeline(
     fault = fault_ms(marks)
     moments: list[int | None] = [None] * len(NAMES)
     if fault is not None:
-        new = _owner_after(run, samples, fault)
+        new = _master_after(run, samples, fault)
         healed = first_mark(marks, "healed", fault)
         noticed = _noticed(evidence.writers.values(), fault)
         decided = decisive(decisions_in(run, marks), drill_of(run).automatic, fault)
@@ -134,8 +134,10 @@ def longest_gap_s(evidence: Evidence, since_ms: int) -> float:
     return longest
 
 
-def _owner_after(run: DrillRun, samples: Sequence[StatusSample], fault: int) -> StatusSample | None:
-    """The first sample in which another replica owns than before."""
+def _master_after(
+    run: DrillRun, samples: Sequence[StatusSample], fault: int
+) -> StatusSample | None:
+    """The first sample in which the master is another replica than before."""
     return next(
         (s for s in samples if s.at_ms >= fault and s.who in run.replicas
          and s.who != run.master and s.state in LEADING),
@@ -144,7 +146,7 @@ def _owner_after(run: DrillRun, samples: Sequence[StatusSample], fault: int) -> 
 
 
 def _routed(run: DrillRun, samples: Sequence[StatusSample], new: StatusSample | None) -> int | None:
-    """The time since when every nameserver that answers shows the new owner."""
+    """The time since when every nameserver that answers shows the new master."""
     if new is None:
         return None
     address, since = run.replicas[new.who], dict[str, int]()
@@ -175,22 +177,22 @@ def _back(samples: Sequence[StatusSample], fault: int, healed: int | None) -> in
     return max(found, default=None)
 
 
-def two_owners(run: DrillRun, samples: Sequence[StatusSample], within_ms: int = 400) -> list[str]:
+def two_masters(run: DrillRun, samples: Sequence[StatusSample], within_ms: int = 400) -> list[str]:
     """The times when two replicas reported to own with a lease at once.
 
     Samples of different replicas are not taken at one instant; a handover inside `within_ms` is
     none of these. The proof is in the epochs below; this is what a person would have seen.
     """
-    owns: dict[str, StatusSample] = {}
+    masters: dict[str, StatusSample] = {}
     found = []
     for sample in samples:
         if sample.who not in run.replicas:
             continue
         if sample.state not in LEADING or not sample.lease_ms:
-            owns.pop(sample.who, None)
+            masters.pop(sample.who, None)
             continue
-        since = owns.setdefault(sample.who, sample)
-        for who, other in owns.items():
+        since = masters.setdefault(sample.who, sample)
+        for who, other in masters.items():
             if (
                 who != sample.who
                 and min(sample.at_ms - since.at_ms, sample.at_ms - other.at_ms) > within_ms

@@ -27,7 +27,7 @@ from broker_trio.ops.drill.timeline import (
     longest_gap_s,
     served_ms,
     timeline,
-    two_owners,
+    two_masters,
 )
 from broker_trio.ops.ledger.evidence import Evidence
 from broker_trio.ops.ledger.judge import judge
@@ -203,8 +203,8 @@ def _state(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
         found.append(Check("carried out", "to its end", f"aborted: {aborted}", ok=None))
     found.append(_whole(marks, fault))
     if drill.moved and fault is not None:
-        owners = [s.who for s in samples if s.state == PairState.OWNER and s.who in run.replicas]
-        now = owners[-1] if owners else "nobody"
+        masters = [s.who for s in samples if s.state == PairState.MASTER and s.who in run.replicas]
+        now = masters[-1] if masters else "nobody"
         found.append(Check("the other took over", run.slave, now, ok=now == run.slave))
     if any(step.do == "refused" for step in drill.steps):
         refused = first_mark(marks, "refused") is not None
@@ -289,7 +289,7 @@ def _told(causes: Counter[str]) -> str:
 
 def _writers(folder: Folder) -> list[Check]:
     """Check that at most one replica acknowledged at any time."""
-    both = two_owners(folder.run, folder.samples)
+    both = two_masters(folder.run, folder.samples)
     differ, late = epochs_overlap(folder.run, folder.samples), acknowledged_late(folder.evidence)
     seen = "; ".join(both) or "at most one at a time"
     text = "both stores have the same epoch for each byte" if differ == "" else differ

@@ -2,7 +2,7 @@
 
     mode    SEND_OK     a message that was acknowledged or read may be lost
     C, D    two copies  only if an operator accepted a loss (a forced record)
-    A, B    one copy    the same; or if the slave was promoted without it: another owner's record
+    A, B    one copy    the same; or if the slave was promoted without it: another master's record
                         starts at or before its log offset, and is not that of a switchover
     A                   the same; or if the power was lost before the flush
 

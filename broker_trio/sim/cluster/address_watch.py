@@ -43,12 +43,12 @@ class AddressWatch:
             grant.answered(now, replica.status())
             machine = replica.machine
             renewed_at = machine.lease_until - machine.timing.lease_s
-            is_proposing = machine.leads and not machine.owns
+            is_proposing = machine.leads and not machine.is_master
             self._leased_at = max(self._leased_at, now if is_proposing else renewed_at)
         if not disk.hangs:
             self._disk_at = now
         silent_s = now - min(self._leased_at, self._disk_at)
-        if replica is None or not replica.owns or not disk.is_well or silent_s > SLACK_S:
+        if replica is None or not replica.is_master or not disk.is_well or silent_s > SLACK_S:
             self._unfit_at = now
         is_passing = replica is not None and replica.machine.has_handed_over and not replica.leads
         allowed_s = AFTER_S + SLACK_S + (LINGER_S_MAX if is_passing else 0)

@@ -1,7 +1,7 @@
 """Simulates a pair of two brokers with three nameservers, in one of four modes.
 
     pair = Pair(world, mode_of(world))         b0 (first master), b1 (first slave), ns0 ns1 ns2
-    await pair.whole()                         until one owns and the other follows, settled
+    await pair.whole()                         until one is master and the other follows, settled
 
     mode   flush   replication   SEND_OK means
     A      ASYNC   async         in the master's page cache
@@ -165,8 +165,8 @@ class Pair(SimCluster):
         }
 
     def serving_stores(self) -> dict[str, Store]:
-        owner = self.owner()
-        return {NAME: self.parts(owner).store} if owner else {}
+        master = self.master_name()
+        return {NAME: self.parts(master).store} if master else {}
 
     def replica(self, name: str) -> PairReplica | None:
         """Return the replica that runs on this host, if there is one."""
@@ -180,7 +180,7 @@ class Pair(SimCluster):
         replica = self.replica(name)
         return None if replica is None else replica.machine.kept
 
-    def owner(self) -> str:
+    def master_name(self) -> str:
         """Return the host that may write now, or ""."""
         now = trio.current_time()
         for name in self.broker_names:
@@ -202,7 +202,7 @@ class Pair(SimCluster):
         if replica is None or not self.node(name).alive:
             return ""
         machine = replica.machine
-        if not machine.owns or trio.current_time() >= machine.lease_until:
+        if not machine.is_master or trio.current_time() >= machine.lease_until:
             return ""
         lone = self.mode.copies == 2 and machine.state.settled.min == 1
         return "degraded" if lone else self.mode.letter
@@ -214,7 +214,7 @@ class Pair(SimCluster):
 
     def is_whole(self) -> bool:
         """Return whether one replica may write, and the other follows as a settled member."""
-        name = self.owner()
+        name = self.master_name()
         replica, partner = self.replica(name), self.replica(self.other(name)) if name else None
         return replica is not None and partner is not None and is_in_sync(replica, partner)
 

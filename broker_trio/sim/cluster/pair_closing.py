@@ -97,7 +97,7 @@ async def until_whole(pair: Pair, operator: Operator) -> None:
         if found.whole and not pair.is_whole():
             raise Violation("I19", f"{found.owner} is not the master of a whole pair, as was said")
     found = verdict(await operator.look())
-    while not found.whole or found.owner != operator.label(pair.owner()):
+    while not found.whole or found.owner != operator.label(pair.master_name()):
         if trio.current_time() > deadline:
             raise Violation("I19", f"the pair is whole, and its verdict is {found}")
         await trio.sleep(0.2)

@@ -1,9 +1,9 @@
 """Checks the invariants of a simulated pair many times a second, from inside both brokers.
 
     I1    the copy of a store that is no member confirms no message (failover rule 6)
-    I7    under one owner, a group's offset moves back only if a client commits a lower one
+    I7    under one master, a group's offset moves back only if a client commits a lower one
     I7    no group's offset is beyond the end of its queue (failover rule 16)
-    I8    a settled member's log is a prefix of its owner's
+    I8    a settled member's log is a prefix of its master's
     I9    at most one replica may acknowledge alone, and not once another's later epoch is in force
     I9    two replicas never settle different records of one epoch
     I10   each replica whose copy counts holds the log up to the confirm offset
@@ -88,7 +88,7 @@ class PairWatch:
         self._check_alone(seen, now)
         for one in seen:
             if one.replica.machine.may_write(now) is None and one.name not in closed:
-                self._check_owner(one, seen)
+                self._check_master(one, seen)
         for look in self.on_look:
             look()
 
@@ -109,26 +109,26 @@ class PairWatch:
             raise Violation("I9", f"two replicas may acknowledge alone: {' and '.join(epochs)}")
         newest = max(self.records, default=NO_EPOCH)
         for one in alone:
-            if one.replica.settled < newest and newest.owner != one.replica.store_id:
+            if one.replica.settled < newest and newest.master != one.replica.store_id:
                 text = f"{one.name} may acknowledge alone in {one.replica.settled}, "
                 raise Violation("I9", f"{text}and {newest} is in force")
 
-    def _check_owner(self, owner: _Seen, seen: list[_Seen]) -> None:
-        settled = owner.replica.machine.state.settled
+    def _check_master(self, master: _Seen, seen: list[_Seen]) -> None:
+        settled = master.replica.machine.state.settled
         for other in seen:
             is_counted = settled.min == 2 and other.replica.store_id == settled.other(
-                owner.replica.store_id
+                master.replica.store_id
             )
             if is_counted and other.replica.settled == settled.epoch:
-                self._check_held(owner, other)
-            if other is not owner and other.replica.settled == settled.epoch:
-                self._check_prefix(owner, other)
-        reign = (owner.name, settled.epoch)
+                self._check_held(master, other)
+            if other is not master and other.replica.settled == settled.epoch:
+                self._check_prefix(master, other)
+        reign = (master.name, settled.epoch)
         if reign != self._reign:
             self._reign, self._stood = reign, {}
-            self._heed(owner.parts.offsets, self._stood)
-        self._check_offsets(owner)
-        self._check_strangers(owner, seen)
+            self._heed(master.parts.offsets, self._stood)
+        self._check_offsets(master)
+        self._check_strangers(master, seen)
 
     @staticmethod
     def _heed(offsets: ConsumerOffsets, stood: dict[Place, int]) -> None:
@@ -140,38 +140,38 @@ class PairWatch:
 
         offsets.on_backwards = forget
 
-    def _check_strangers(self, owner: _Seen, seen: list[_Seen]) -> None:
+    def _check_strangers(self, master: _Seen, seen: list[_Seen]) -> None:
         """Check that the copy of a store that is no member confirms nothing (rule 6)."""
-        settled, confirm = owner.replica.machine.state.settled, owner.parts.store.confirm_offset
-        member = settled.other(owner.replica.store_id)
-        others = {one.replica.store_id for one in seen if one is not owner}
+        settled, confirm = master.replica.machine.state.settled, master.parts.store.confirm_offset
+        member = settled.other(master.replica.store_id)
+        others = {one.replica.store_id for one in seen if one is not master}
         if settled.min == 1 or not others or member in others:
             self._shown = None
             return
         first = self._shown = self._shown or (settled.epoch, confirm)
         if first[0] == settled.epoch and confirm > first[1]:
-            text = f"{owner.name} shows up to {confirm}, {first[1]} when {others} came"
+            text = f"{master.name} shows up to {confirm}, {first[1]} when {others} came"
             raise Violation("I1", f"{text}, whose copy does not count")
 
-    def _check_held(self, owner: _Seen, other: _Seen) -> None:
+    def _check_held(self, master: _Seen, other: _Seen) -> None:
         """Check that the other member holds all confirmed messages, on disk if promised."""
-        confirm = owner.parts.store.confirm_offset
+        confirm = master.parts.store.confirm_offset
         log = other.parts.store.log
         held = log.flushed_offset if self._two_disks else log.max_offset
         if held < confirm:
-            raise Violation("I10", f"{owner.name} shows up to {confirm}, {other.name} has {held}")
+            raise Violation("I10", f"{master.name} shows up to {confirm}, {other.name} has {held}")
 
-    def _check_prefix(self, owner: _Seen, other: _Seen) -> None:
+    def _check_prefix(self, master: _Seen, other: _Seen) -> None:
         """Compare the last bytes of both logs. The whole logs are compared when the run ends."""
-        ours, theirs = owner.parts.store.log, other.parts.store.log
+        ours, theirs = master.parts.store.log, other.parts.store.log
         if theirs.written_offset > ours.max_offset:
-            text = f"{other.name} has {theirs.written_offset} bytes of {owner.name}'s"
+            text = f"{other.name} has {theirs.written_offset} bytes of {master.name}'s"
             raise Violation("I8", f"{text} {ours.max_offset}")
         end = min(ours.written_offset, theirs.written_offset)
-        one, two = self._before(owner, end), self._before(other, end)
+        one, two = self._before(master, end), self._before(other, end)
         shared = min(len(one), len(two))
         if shared and one[-shared:] != two[-shared:]:
-            raise Violation("I8", f"{owner.name} and {other.name} differ in front of {end}")
+            raise Violation("I8", f"{master.name} and {other.name} differ in front of {end}")
 
     def _before(self, one: _Seen, end: int) -> bytes:
         """Return the last bytes of the log before `end`, or none if they were deleted."""
@@ -181,16 +181,16 @@ class PairWatch:
         begin = max(segment.base, end - PEEK_BYTES)
         return self._peek(one.name, segment.path, begin - segment.base, end - begin)
 
-    def _check_offsets(self, owner: _Seen) -> None:
-        queues = owner.parts.store.queues
-        for topic, group, offsets in owner.parts.offsets.items():
+    def _check_offsets(self, master: _Seen) -> None:
+        queues = master.parts.store.queues
+        for topic, group, offsets in master.parts.offsets.items():
             for queue_id, offset in offsets.items():
                 place = (group, topic, queue_id)
                 before = self._stood.get(place, 0)
                 if offset < before:
-                    raise Violation("I7", f"{owner.name}: {place} went back, {before} to {offset}")
+                    raise Violation("I7", f"{master.name}: {place} went back, {before} to {offset}")
                 stored = queues._next.get(topic, {}).get(queue_id, 0)  # `next_offset` would add it
                 end = max(stored, queues.max_offset(topic, queue_id))
                 if offset > end:
-                    raise Violation("I7", f"{owner.name}: {place} stands at {offset} of {end}")
+                    raise Violation("I7", f"{master.name}: {place} stands at {offset} of {end}")
                 self._stood[place] = offset

@@ -1,7 +1,7 @@
 """Checks the orders that the replicas of a simulated pair give themselves, at every look.
 
-    I21   sends are acknowledged within 10 s of the last fault or repair, while a member may own
-    I22   no replica takes over from a healthy owner, or goes on alone unheard
+    I21   sends are acknowledged within 10 s of the last fault or repair, if a member may lead
+    I22   no replica takes over from a healthy master, or goes on alone unheard
 
 It judges by the true state of links, disks and processes, which no replica knows. Only for pauses
 (T9) and the bar after a takeover (T7) does it believe the replicas; courses check their lengths.
@@ -77,7 +77,7 @@ class TakeoverWatch:
         if state is None or state.fenced or not node.disk.is_well or node.stopping.is_set():
             return False
         accepting = sum(
-            state.settled.epoch >= one.floor or one.owner == state.store_id
+            state.settled.epoch >= one.floor or one.master == state.store_id
             for one in self._records(name)
         )
         return state.store_id in state.settled.members and accepting >= self._needed
@@ -95,7 +95,7 @@ class TakeoverWatch:
         if not node.disk.is_well:
             self._slow_at[name] = now
         leases = {"slave": False, "nameservers": False}
-        if machine is not None and machine.owns and node.disk.is_well:
+        if machine is not None and machine.is_master and node.disk.is_well:
             fresh = now + machine.timing.lease_s - RENEWED_S
             is_joined = not pair.world.network.is_cut(name, pair.other(name))
             leases["slave"] = is_joined and machine.lease_until > fresh
@@ -119,22 +119,22 @@ class TakeoverWatch:
         if record.epoch not in self._accepted and record in self._records(name):
             self._accepted.add(record.epoch)
             if now - self._disturbed_at > LATE_S:
-                self._check_no_healthy_owner(name, record, now)
+                self._check_no_healthy_master(name, record, now)
 
     def _check_reason(self, name: str, record: Record, now: float) -> None:
         unheard_s, before = now - self._heard_at[name], self._pair.watch.records.get(record.prev)
-        if record.prev.owner != record.owner:
-            self._check_no_healthy_owner(name, record, now)
+        if record.prev.master != record.master:
+            self._check_no_healthy_master(name, record, now)
         elif before and record.min < before.record.min and unheard_s > RENEWED_S + LATE_S:
             text = f"{name} goes on alone in epoch {record.epoch}"
             raise Violation("I22", f"{text}, and has reached no majority for {unheard_s:.1f} s")
 
-    def _check_no_healthy_owner(self, name: str, record: Record, now: float) -> None:
-        for (owner, source), since in self._healthy_since.items():
-            if owner != name and now - since > KNOWN_S:
+    def _check_no_healthy_master(self, name: str, record: Record, now: float) -> None:
+        for (master, source), since in self._healthy_since.items():
+            if master != name and now - since > KNOWN_S:
                 raise Violation(
                     "I22",
-                    f"{name} takes over in epoch {record.epoch}, and {owner} has had its lease, "
+                    f"{name} takes over in epoch {record.epoch}, and {master} has had its lease, "
                     f"its disk and a line to its {source} for {now - since:.1f} s",
                 )
 

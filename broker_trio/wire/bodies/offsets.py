@@ -76,7 +76,7 @@ class ConsumerOffsetTable(msgspec.Struct, frozen=True, rename="camel"):
 class ConsumerOffsetsFile(ConsumerOffsetTable, frozen=True, rename="camel"):
     """consumerOffset.json. Apache's reader ignores the members that are ours.
 
-    `pair_epoch`: the epoch ("counter owner") in which all offsets were committed. `pair_resets`:
+    `pair_epoch`: the epoch ("counter master") in which all offsets were committed. `pair_resets`:
     how often the offsets of a key were reset or deleted. `tallies`: what each key has skipped and
     filtered out. A broker that does not know them drops them, so they never outlive its commits.
     """

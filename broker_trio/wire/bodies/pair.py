@@ -1,7 +1,7 @@
 """Encodes the requests about pairs that replicas, nameservers and the command line exchange.
 
-    26001 PAIR_CONFIRM  owner ─▶ witness, member    Question ─▶ RecordAnswer   yes = this very epoch
-    26002 PAIR_RECORD   owner ─▶ witness, replica   Telling  ─▶ RecordAnswer   yes = taken, or held
+    26001 PAIR_CONFIRM  master ─▶ witness, member   Question ─▶ RecordAnswer   yes = this very epoch
+    26002 PAIR_RECORD   master ─▶ witness, replica  Telling  ─▶ RecordAnswer   yes = taken, or held
     26003 PAIR_STATUS   anyone ─▶ anyone            Naming   ─▶ MemberStatus
     26004 PAIR_ORDER    commands ─▶ replica         Order    ─▶ MemberStatus   or a refusal
     26005 PAIR_ADOPT    commands ─▶ witness         Adoption ─▶ MemberStatus
@@ -46,7 +46,7 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
 
     broker_name: str
     epoch: Epoch
-    vitals: Vitals = Vitals()  # an owner without automatic takeover counts as sound while it asks
+    vitals: Vitals = Vitals()  # a master without automatic takeover counts as sound while it asks
 
 
 class Telling(msgspec.Struct, frozen=True, kw_only=True):

@@ -60,7 +60,7 @@ FILTERS = (
     operations.answered, operations.asker, operations.can_ask, operations.collected,
     operations.draining, operations.emptied, operations.pair_command, operations.restart_plan,
     operations.stores_of, operations.unread, operations.unwell,
-    pairs.chosen, pairs.failback_plan, pairs.handed_over, pairs.owner_known, pairs.recorded,
+    pairs.chosen, pairs.failback_plan, pairs.handed_over, pairs.master_known, pairs.recorded,
     preflight.bundle_facts, preflight.first_day_problems, preflight.is_new,
     preflight.missing_parts, preflight.notes,
     programs.broker_file, programs.nameserver_file, programs.settings_left_out,

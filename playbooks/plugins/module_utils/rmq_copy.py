@@ -14,7 +14,7 @@ import time
 from typing import BinaryIO, NamedTuple
 
 # Relative, because scheduled backups run these files without Ansible.
-from .rmq_pairs import named, owner_of
+from .rmq_pairs import master_of, named
 from .rmq_saved import BLOCK, FORMAT, MANIFEST, link, sync
 
 PIECE_BYTES = 32 << 20
@@ -51,8 +51,8 @@ class ConfirmedLog:
         if not mine:
             text = "%s does not answer: %s" % (params["replica"], self.status["silent"])
             cli.module.fail_json(msg=text)
-        owner = replicas.get(owner_of(self.status, params["broker_name"]))
-        ends = [mine[0]["durable_end"], *([owner["confirm_offset"]] if owner else [])]
+        master = replicas.get(master_of(self.status, params["broker_name"]))
+        ends = [mine[0]["durable_end"], *([master["confirm_offset"]] if master else [])]
         kept = mine[0]["kept"]
         self.end = min(ends)
         self.store_id, self.epoch = kept["store_id"], kept["settled"]["epoch"]

@@ -1,16 +1,16 @@
-"""Reads `pair status --json`: which replica owns a pair, and which follow it.
+"""Reads `pair status --json`: which replica is a pair's master, and which follow it.
 
 The command gives its verdict: `owner`, `whole`, `problem` and `instruction`. Older releases print only
 `instruction`, and a host may run one during an upgrade or a rollback: then the replicas' states show
-the owner. The texts of the states stand here and in broker_trio/model/pair.py, nowhere else.
+the master. The texts of the states stand here and in broker_trio/model/pair.py, nowhere else.
 """
 
 from typing import Any
 
 Status = dict[str, Any]  # of a pair, or of one of its replicas
 
-LEADING = ("owner", "owner, paused")  # owns the pair with a lease
-OWNING = (*LEADING, "owner, no lease")  # another replica may own it by now
+LEADING = ("owner", "owner, paused")  # is the master with a lease
+MASTER_STATES = (*LEADING, "owner, no lease")  # another replica may be the master by now
 SLAVE = "slave"
 DETACHED = "detached"
 SUCCESSORS = (SLAVE, "proposing", DETACHED, "catching up", "restarted owner")  # the best first
@@ -37,24 +37,24 @@ def with_state(status: Status, pair: str, *states: str) -> list[str]:
     return [name for state in states for name in replicas if replicas[name]["state"] == state]
 
 
-def owner_of(status: Status, pair: str) -> str:
-    """NAME/ID of the replica that owns the pair with a lease; empty where none does."""
+def master_of(status: Status, pair: str) -> str:
+    """NAME/ID of the master that has a lease; empty where none does."""
     if "owner" in status:
         return str(status["owner"])
     return (with_state(status, pair, *LEADING) or [""])[0]
 
 
-def last_owner_of(status: Status, pair: str) -> str:
-    """The owner or, if there is none, a replica that owned the pair and has lost its lease."""
-    return owner_of(status, pair) or (with_state(status, pair, *OWNING) or [""])[0]
+def last_master_of(status: Status, pair: str) -> str:
+    """The master or, if there is none, a replica that was the master and has lost its lease."""
+    return master_of(status, pair) or (with_state(status, pair, *MASTER_STATES) or [""])[0]
 
 
-def automatic_owner_of(status: Status, pair: str) -> str:
-    """The owner of a pair with automatic takeover, if its disk works; else empty."""
-    owner = owner_of(status, pair)
-    if not owner or status.get("takeover") != "auto":
+def automatic_master_of(status: Status, pair: str) -> str:
+    """The master of a pair with automatic takeover, if its disk works; else empty."""
+    master = master_of(status, pair)
+    if not master or status.get("takeover") != "auto":
         return ""
-    return owner if named(status, pair)[owner]["takeover"]["disk_ms"] < DISK_HANGS_MS else ""
+    return master if named(status, pair)[master]["takeover"]["disk_ms"] < DISK_HANGS_MS else ""
 
 
 def took_over(replica: Status) -> bool:

@@ -63,9 +63,9 @@ from ..module_utils.rmq_cli import OPTIONS, Cli
 from ..module_utils.rmq_pairs import (
     DETACHED,
     SUCCESSORS,
-    automatic_owner_of,
+    automatic_master_of,
     is_ok,
-    last_owner_of,
+    last_master_of,
     named,
     took_over,
     with_state,
@@ -82,8 +82,8 @@ def settled_counter(replica):
 def choose(pair, status, wanted):
     """The new and the old master, as NAME/ID; empty for one that does not answer.
 
-    If only the owner answers, as after a failover, it is promoted again, which changes nothing or
-    finishes an interrupted promotion. Of two owners, the one with the lease is chosen. A fenced
+    If only the master answers, as after a failover, it is promoted again, which changes nothing or
+    finishes an interrupted promotion. Of two masters, the one with the lease is chosen. A fenced
     replica, a learner and a new store come last, since a promotion of theirs is refused.
     """
     names = named(status, pair)
@@ -93,7 +93,7 @@ def choose(pair, status, wanted):
         for name in with_state(status, pair, *SUCCESSORS)
         if names[name]["state"] != DETACHED or settled_counter(names[name]) == newest
     ]
-    ranked = [wanted, *successors, last_owner_of(status, pair), *names]
+    ranked = [wanted, *successors, last_master_of(status, pair), *names]
     to = next(filter(None, ranked), "")
     left = [name for name in names if name != to]
     return to, (left or [""])[0]
@@ -135,13 +135,13 @@ class Failover:
     def end_if_mended(self, view):
         """End the module if the pair was faster. A failover now would fence its new master."""
         pair = self.params["pair"]
-        owner, replicas = automatic_owner_of(view, pair), named(view, pair)
-        if not owner or len(replicas) < 2 or self.params["to"] not in ("", owner):
+        master, replicas = automatic_master_of(view, pair), named(view, pair)
+        if not master or len(replicas) < 2 or self.params["to"] not in ("", master):
             return
-        if took_over(replicas[owner]) or not is_ok(view):
+        if took_over(replicas[master]) or not is_ok(view):
             self.module.exit_json(
                 changed=False,
-                to=owner,
+                to=master,
                 fenced="not fenced, the pair needs no failover: " + view["instruction"]["text"],
                 verdict="already",
                 plan={"loss": "nothing by this run"},

@@ -68,7 +68,7 @@ import time
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.rmq_cli import OPTIONS, Cli
-from ..module_utils.rmq_pairs import is_ok, named, owner_of
+from ..module_utils.rmq_pairs import is_ok, master_of, named
 from ..module_utils.rmq_secured import get_page
 
 POLL_S = 0.5
@@ -171,7 +171,7 @@ class Look:
             self.missing.append("pair %s: %s" % (pair, answer.data["instruction"]["text"]))
         for name, status in named(answer.data, pair).items():
             if status["address"] == self.params["address"]:
-                self.role = "master" if name == owner_of(answer.data, pair) else "slave"
+                self.role = "master" if name == master_of(answer.data, pair) else "slave"
 
 
 def members_of(params):

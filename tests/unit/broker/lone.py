@@ -12,7 +12,7 @@ class Lone:
 
     store_id: StoreId = ""
     leads = True
-    owns = True
+    is_master = True
     epoch: Epoch = NO_EPOCH
     settled: Epoch = NO_EPOCH
     members: tuple[StoreId, ...] = ("",)

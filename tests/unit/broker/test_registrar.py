@@ -265,7 +265,7 @@ def test_the_brokers_permission_masks_every_topic():
 
 
 async def test_a_new_role_is_registered_at_once(autojump_clock, kit):
-    """A replica that owns now is the master everywhere, under its store's id."""
+    """A replica that became master is registered as such everywhere, under its store's id."""
     await trio.sleep(1)
     kit.registrar.become(0, "5a" * 16)
     kit.registrar.become(2, "5a" * 16)

@@ -118,7 +118,7 @@ def test_only_the_master_of_a_pair_adds_a_topic() -> None:
     table = Nameserver().app.table
     table.register(registration(addr=MASTER), 0.0)
     queues = table.topics.queues_of("T1")
-    table.owner_of = lambda _name: "new-master"
+    table.master_of = lambda _name: "new-master"
     with pytest.raises(Refused, match="old-master is not the master"):
         table.register_topic("U", queues, "old-master")
     assert "U" not in table.topics

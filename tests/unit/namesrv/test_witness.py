@@ -18,9 +18,9 @@ from namesrv.fakes import MASTER, SLAVE, MemoryDisk, Nameserver
 A, B = "a" * 32, "b" * 32
 
 
-def record(counter: int, owner: str = A, *, prev: Epoch = NO_EPOCH, **members: object) -> Record:
+def record(counter: int, master: str = A, *, prev: Epoch = NO_EPOCH, **members: object) -> Record:
     """A record of {A, B}; two copies unless it says else."""
-    epoch = Epoch(counter, owner)
+    epoch = Epoch(counter, master)
     values = {"members": (A, B), "min": 2, "floor": epoch, "start": 0} | members
     return Record(epoch=epoch, prev=prev, **values)
 
@@ -69,7 +69,7 @@ async def test_a_record_is_confirmed_once_it_is_on_disk():
 
 
 async def test_records_go_up_and_never_below_the_floor():
-    """Rule 1: older epochs and owners that may lack messages are refused; repeats are harmless."""
+    """Rule 1: older epochs and masters that may lack messages are refused; repeats are harmless."""
     server = nameserver()
     alone = record(3, A, members=(A,), min=1)
     assert (await tell(server, alone)).yes
@@ -78,7 +78,7 @@ async def test_records_go_up_and_never_below_the_floor():
     below = await tell(server, record(4, B, prev=Epoch(1, A), floor=Epoch(1, A)))
     assert (below.yes, below.record) == (False, alone)
     assert "below the floor" in below.why
-    assert (await tell(server, record(4, A, prev=Epoch(1, A)))).yes  # the same owner
+    assert (await tell(server, record(4, A, prev=Epoch(1, A)))).yes  # the same master
 
 
 async def test_a_full_disk_takes_nothing():

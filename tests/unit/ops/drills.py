@@ -39,7 +39,7 @@ def run_of(drill: str = "kill_master", **changes: object) -> DrillRun:
 
 
 def status_of(number: int, state: str, end: int = 1_000, members: int = 2) -> MemberStatus:
-    """What a replica says before a drill; replica 1 owns."""
+    """What a replica says before a drill; replica 1 is master."""
     record = Record(
         epoch=Epoch(1, A), members=(A, B)[:members], min=members, floor=Epoch(0, ""),
         prev=Epoch(0, ""), start=0,

@@ -26,7 +26,7 @@ def status(state: PairState, epoch: Epoch, prev: Epoch) -> MemberStatus:
 
 
 def master(counter: int, prev: str = "A") -> MemberStatus:
-    return status(PairState.OWNER, Epoch(counter, "A"), Epoch(counter - 1, prev))
+    return status(PairState.MASTER, Epoch(counter, "A"), Epoch(counter - 1, prev))
 
 
 SLAVE = status(PairState.SLAVE, Epoch(2, "B"), Epoch(1, "A"))

@@ -50,7 +50,7 @@ class CountsFromReply(Machine):
 
 
 class DoesNotWait(Machine):
-    """Writes at once after a lone owner."""
+    """Writes at once after a lone master."""
 
     def _choose_wait_s(self) -> float:
         return 0.0
@@ -72,7 +72,7 @@ class GoesOn(Machine):
 
 
 class TellsAllOfHandover(Machine):
-    """Tells witnesses of a handover that the old owner did not agree to."""
+    """Tells witnesses of a handover that the old master did not agree to."""
 
     def may_tell_witnesses(self) -> bool:
         return self.may_announce()
@@ -117,8 +117,8 @@ class ConfirmsOld(Machine):
         return self.state.settled.epoch == epoch and self.is_member
 
 
-def epochs_without_an_owner(patch: pytest.MonkeyPatch) -> None:
-    """Epochs without their owner: two stores can make the same one."""
+def epochs_without_a_master(patch: pytest.MonkeyPatch) -> None:
+    """Epochs without their master: two stores can make the same one."""
     patch.setattr(Epoch, "__eq__", lambda a, b: a[0] == b[0])
     patch.setattr(Epoch, "__ne__", lambda a, b: a[0] != b[0])
     patch.setattr(Epoch, "__lt__", lambda a, b: a[0] < b[0])
@@ -189,7 +189,7 @@ BUGS = [
             *gives_lease(1, "(2, 1)", 0, 1), *gives_lease(0, "(2, 0)", 0, 1), "tick*4",
             *gives_lease(1, "(2, 1)", 0, 1), *gives_lease(0, "(2, 0)", 0, 1),
         ],
-        patch=epochs_without_an_owner,
+        patch=epochs_without_a_master,
     ),
     Bug(
         "proposal before announcement",

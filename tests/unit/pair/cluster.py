@@ -209,13 +209,13 @@ class Pair:
     async def _stream(self) -> None:
         while True:
             await trio.sleep(0.05)
-            for owner, slave in ((self.a, self.b), (self.b, self.a)):
-                if self.streaming and not {owner.address, slave.address} & self.cluster.down:
-                    await self.pump(owner, slave)
+            for master, slave in ((self.a, self.b), (self.b, self.a)):
+                if self.streaming and not {master.address, slave.address} & self.cluster.down:
+                    await self.pump(master, slave)
 
-    async def pump(self, owner: Node, slave: Node) -> None:
+    async def pump(self, master: Node, slave: Node) -> None:
         """Attach, copy, ack: what a stream does, in one go."""
-        role, follows = owner.replica, slave.replica
+        role, follows = master.replica, slave.replica
         if not role.leads or follows.machine.leads:
             return
         claim = Claim(
@@ -226,24 +226,24 @@ class Pair:
         if following is None or following.epoch != role.epoch:
             if role.refuse_attach(claim) or await follows.take(role.record):
                 return
-            slave.log.max_offset = min(slave.log.max_offset, owner.log.max_offset)
+            slave.log.max_offset = min(slave.log.max_offset, master.log.max_offset)
             await follows.cut(slave.log.max_offset)
         for line in role.epochs:
             await follows.entered(line)
-        slave.log.max_offset = slave.log.flushed_offset = owner.log.max_offset
+        slave.log.max_offset = slave.log.flushed_offset = master.log.max_offset
         await follows.level(slave.log.flushed_offset)
         end = slave.log.flushed_offset
-        self.ack(owner, slave, end)
+        self.ack(master, slave, end)
 
-    def ack(self, owner: Node, slave: Node, end: int) -> None:
+    def ack(self, master: Node, slave: Node, end: int) -> None:
         """What an ack of the slave does at its master."""
-        role, store_id, now = owner.replica, slave.replica.store_id, trio.current_time()
+        role, store_id, now = master.replica, slave.replica.store_id, trio.current_time()
         known = role.followers.table.get(store_id)
         if known is None or known.epoch != role.epoch:
             known = Follower(store_id, slave.replica_id, slave.address, role.epoch, now)
             role.followers.table[store_id] = known
         ack = Ack(store_id, role.epoch, end, end, slave.replica.may_ack(role.epoch))
-        role.followers.acked(known, ack, owner.log.max_offset, now)
+        role.followers.acked(known, ack, master.log.max_offset, now)
         role.followed(store_id, end)
 
     async def order(self, node: Node, verb: str, **members: Any) -> MemberStatus:
@@ -262,7 +262,7 @@ class Pair:
 
 
 async def whole_pair(nursery: trio.Nursery, mode: str = "sync") -> Pair:
-    """A pair that is up: A owns, B is a settled slave, both copies count."""
+    """A pair that is up: A is master, B is a settled slave, both copies count."""
     found = Pair(nursery, mode=mode)
     await found.until(found.a, "owner")
     await wait_for(lambda: len(found.a.replica.members) == 2 and found.b.state == "slave")

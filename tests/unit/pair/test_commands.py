@@ -70,7 +70,7 @@ async def test_a_healthy_pair_needs_nothing(autojump_clock, found):
 
 
 async def test_a_dead_master_is_replaced_and_comes_back(autojump_clock, found):
-    """promote --one-copy: owner, then alone, then two copies again when the old one is back."""
+    """promote --one-copy: master, then alone, then two copies again when the old one is back."""
     found.a.append()
     await trio.sleep(0.2)
     found.a.kill()
@@ -170,7 +170,7 @@ async def test_an_interrupted_promote_is_finished_by_running_it_again(
 
 
 async def test_a_promise_left_behind_is_lifted_over(autojump_clock, found):
-    """B promised and got nowhere: A owns still, and a record of A above it takes B back."""
+    """B promised and got nowhere: A is still master, and a record of A above it takes B back."""
     far = [f"ns{n}:9876" for n in range(3)] + ["a:10911"]
     found.cluster.cut |= {("b:10911", one) for one in far}
     await found.order(found.b, "promote")

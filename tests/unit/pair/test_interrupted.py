@@ -69,7 +69,7 @@ async def fenced(found: Pair) -> None:
     await found.order(found.b, "fence")
 
 
-def owns(found: Pair, name: str, members: int) -> bool:
+def is_master(found: Pair, name: str, members: int) -> bool:
     node = found.a if name == "a" else found.b
     return node.state == "owner" and len(node.replica.members) == members
 
@@ -77,22 +77,22 @@ def owns(found: Pair, name: str, members: int) -> bool:
 CASES = (
     Case("promote", master_gone,
          lambda found, view: commands.plan_promote(view, of(view, found.b), one_copy=True),
-         2, lambda found: owns(found, "b", 1)),
+         2, lambda found: is_master(found, "b", 1)),
     Case("accept-loss", master_gone,
          lambda found, view: commands.plan_force(view, of(view, found.b), RISK),
-         1, lambda found: owns(found, "b", 1)),
+         1, lambda found: is_master(found, "b", 1)),
     Case("fenced-host", all_gone,
          lambda found, view: commands.plan_force(view, of(view, found.b), RISK, fenced_host="a"),
-         1, lambda found: owns(found, "b", 1)),
+         1, lambda found: is_master(found, "b", 1)),
     Case("degrade", slave_gone,
          lambda found, view: commands.plan_degrade(view, of(view, found.a)),
-         1, lambda found: owns(found, "a", 1)),
+         1, lambda found: is_master(found, "a", 1)),
     Case("restore", slave_back,
          lambda found, view: commands.plan_restore(view, of(view, found.a)),
-         1, lambda found: owns(found, "a", 2)),
+         1, lambda found: is_master(found, "a", 2)),
     Case("switchover", nothing,
          lambda found, view: commands.plan_switchover(view, of(view, found.a), of(view, found.b)),
-         2, lambda found: owns(found, "b", 2)),
+         2, lambda found: is_master(found, "b", 2)),
     Case("fence", nothing,
          lambda found, view: commands.plan_fence(view, of(view, found.b), fenced=True),
          1, lambda found: found.b.state == "fenced"),

@@ -1,5 +1,5 @@
-"""Three replicas of one broker name, whole programs: the third follows whoever owns, and counts for
-nothing: not for SEND_OK, not for a lease, not for a promotion."""
+"""Three replicas of one broker name, whole programs: the third follows whoever is master, and
+counts for nothing: not for SEND_OK, not for a lease, not for a promotion."""
 
 import pytest
 import trio
@@ -36,14 +36,14 @@ async def test_a_third_replica_follows_every_master_and_never_counts(world: Worl
     await trio.sleep(5)
     refused = await programs.send(1)
     assert isinstance(refused[0], Exception), "two copies are needed, and a learner's is none"
-    owner = programs.replica("a")
-    await owner.propose(EpochRequest("degrade"))
+    master = programs.replica("a")
+    await master.propose(EpochRequest("degrade"))
     await until(programs, a="owner")
     await trio.sleep(30)
-    assert len(owner.members) == 1, "a learner is not restored in the other's place"
+    assert len(master.members) == 1, "a learner is not restored in the other's place"
     await programs.up("b")
     await trio.sleep(15)
-    assert len(owner.members) == 2
+    assert len(master.members) == 2
     await until(programs, a="owner", b="slave", c="learner")
     world.nodes["a"].kill()
     await programs.replica("b").propose(EpochRequest("promote"))

@@ -30,7 +30,7 @@ def machine(store: str, settled: Record = PAIR, **kept: object) -> Machine:
     return Machine(DurableState(store_id=store, settled=settled, **kept), Timing(), WITNESSES)
 
 
-def owner(settled: Record = PAIR, now: float = 0.0) -> Machine:
+def master(settled: Record = PAIR, now: float = 0.0) -> Machine:
     found = machine(A, settled)
     found.must_renew = False
     lease(found, now)
@@ -67,7 +67,7 @@ def following(record: Record, settled: Record, *, store: str = B) -> Machine:
 
 
 def paused() -> Machine:
-    found = owner()
+    found = master()
     found.pause(0.0)
     return found
 
@@ -80,14 +80,14 @@ def proposing() -> Machine:
 
 
 def fenced() -> Machine:
-    found = owner()
+    found = master()
     found.fence(fenced=True)
     save(found)
     return found
 
 
 def taken() -> Machine:
-    found = owner()
+    found = master()
     record = Record(epoch=Epoch(2, B), members=(A, B), min=2, floor=E1, prev=E1, start=0)
     assert found.take(record, log_end=0) == ""
     save(found)
@@ -98,8 +98,8 @@ NEWER = Record(
     epoch=Epoch(3, A), members=(A, B), min=2, floor=Epoch(3, A), prev=Epoch(2, A), start=9
 )
 ROWS = [
-    Row("owner", owner(), writes=True, confirms=True),
-    Row("owner, no lease", owner(now=-7.0), confirms=True),
+    Row("owner", master(), writes=True, confirms=True),
+    Row("owner, no lease", master(now=-7.0), confirms=True),
     Row("owner, paused", paused(), confirms=True),
     Row("restarted owner", machine(A), confirms=True),
     Row("proposing", proposing()),
@@ -172,7 +172,7 @@ def test_only_durable_state_gives_rights():
 )
 def test_record_fields_follow_from_the_command(want, settled, members, least, wait, own_floor):
     """Members, copies, floor and wait follow from the command and the settled record."""
-    found = owner(settled)
+    found = master(settled)
     wish = EpochRequest(want, above=8, follower=B, risk=Risk("me", "why", 0))
     record = found.propose(wish, log_end=77)
     assert (record.members, record.min, record.wait) == (members, least, wait)
@@ -184,7 +184,7 @@ def test_record_fields_follow_from_the_command(want, settled, members, least, wa
 def test_a_pair_is_never_changed_to_another_in_one_record():
     """{A, B} to {A, C}: degrade comes first."""
     with pytest.raises(Refused, match="two members already: degrade first"):
-        owner().propose(EpochRequest("restore", follower=C), log_end=1)
+        master().propose(EpochRequest("restore", follower=C), log_end=1)
 
 
 def test_a_rerun_finishes_the_same_record():
@@ -198,7 +198,7 @@ def test_a_rerun_finishes_the_same_record():
 def test_a_store_that_never_made_it_refuses_its_own_record():
     """A rolled back disk under its old id: an epoch of its own that it does not know."""
     alien = Record(epoch=Epoch(9, A), members=(A,), min=1, floor=Epoch(9, A), prev=E1, start=0)
-    assert "never created it" in owner().take(alien, log_end=0)
+    assert "never created it" in master().take(alien, log_end=0)
 
 
 @pytest.mark.parametrize(

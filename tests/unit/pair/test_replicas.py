@@ -17,14 +17,14 @@ from .cluster import Cluster, Node, Pair, wait_for, whole_pair
 async def test_a_new_pair_comes_up_and_counts_both_copies(autojump_clock, found):
     """The first record is its master's alone and acknowledges nothing; the second names both."""
     a, b = found.a.replica, found.b.replica
-    assert a.owns
+    assert a.is_master
     assert a.members == b.members == (a.store_id, b.store_id)
     assert (a.min_copies, a.settled) == (2, b.settled)
     assert a.may_write(trio.current_time()) is None
     assert a.counted(b.store_id)
     assert not a.counted("f" * 32)
     assert b.may_write(trio.current_time()).code == 16
-    assert [w.service.witness.owner("broker-a") for w in found.witnesses] == [a.store_id] * 3
+    assert [w.service.witness.master_of("broker-a") for w in found.witnesses] == [a.store_id] * 3
 
 
 async def test_an_async_pair_writes_with_one_copy_at_once(nursery, autojump_clock):
@@ -37,7 +37,7 @@ async def test_an_async_pair_writes_with_one_copy_at_once(nursery, autojump_cloc
 
 
 async def test_without_a_lease_nothing_is_written(autojump_clock, found):
-    """Cut from witnesses and partner the owner stops within one lease, and goes on afterwards."""
+    """Cut from witnesses and partner the master stops within one lease, and goes on afterwards."""
     far = ["ns0:9876", "ns1:9876", "ns2:9876", "b:10911"]
     found.cluster.cut |= {("a:10911", one) for one in far}
     await trio.sleep(5)
@@ -53,7 +53,7 @@ async def test_without_a_lease_nothing_is_written(autojump_clock, found):
 
 @pytest.mark.parametrize("left", ["partner", "witnesses"])
 async def test_either_half_of_the_world_is_a_lease(autojump_clock, found, left):
-    """The partner alone, or two of three witnesses alone, keep the owner writing."""
+    """The partner alone, or two of three witnesses alone, keep the master writing."""
     gone = ["ns0:9876", "ns1:9876", "ns2:9876"] if left == "partner" else ["b:10911", "ns0:9876"]
     found.cluster.cut |= {("a:10911", one) for one in gone}
     await trio.sleep(30)
@@ -61,7 +61,7 @@ async def test_either_half_of_the_world_is_a_lease(autojump_clock, found, left):
 
 
 async def test_promote_after_the_master_died_needs_no_wait(autojump_clock, found):
-    """Sync: B owns as soon as two witnesses took its record; A follows when it is back."""
+    """Sync: B is master as soon as two witnesses took its record; A follows when it is back."""
     found.a.append()
     await trio.sleep(0.2)
     found.a.kill()
@@ -78,7 +78,7 @@ async def test_promote_after_the_master_died_needs_no_wait(autojump_clock, found
 
 
 async def test_one_copy_after_degrade_and_two_again_by_itself(autojump_clock, found):
-    """degrade lets the owner answer alone; a slave that is level again is restored."""
+    """degrade lets the master answer alone; a slave that is level again is restored."""
     found.b.kill()
     found.a.append()
     assert not found.a.replica.may_answer_alone(trio.current_time())
@@ -181,8 +181,8 @@ async def test_a_handover_that_the_master_outran_changes_nothing(nursery, autoju
     await found.order(found.b, "handover", end=paused.log_end)
     await trio.sleep(5)
     assert (found.a.state, found.b.state) == ("owner", "proposing")
-    owners = {w.service.witness.owner("broker-a") for w in found.witnesses}
-    assert owners == {found.a.replica.store_id}
+    masters = {w.service.witness.master_of("broker-a") for w in found.witnesses}
+    assert masters == {found.a.replica.store_id}
 
 
 async def test_restarted_master_takes_a_new_epoch(autojump_clock, found):
@@ -193,7 +193,7 @@ async def test_restarted_master_takes_a_new_epoch(autojump_clock, found):
     found.a.start(found.nursery)
     await found.until(found.a, "owner")
     assert found.a.replica.settled > before
-    assert found.a.replica.settled.owner == before.owner
+    assert found.a.replica.settled.master == before.master
     await found.until(found.b, "slave")
 
 
@@ -255,7 +255,7 @@ async def test_fenced_hosts_need_no_nameserver(autojump_clock, found):
 
 
 async def test_fence_takes_abilities_away_until_rejoin(autojump_clock, found):
-    """A fenced owner writes nothing, also after a restart."""
+    """A fenced master writes nothing, also after a restart."""
     await found.order(found.a, "fence")
     with pytest.raises(Refused, match="fenced by an operator"):
         found.a.append()
@@ -268,7 +268,7 @@ async def test_fence_takes_abilities_away_until_rejoin(autojump_clock, found):
 
 
 async def test_a_state_that_cannot_be_written_was_never_decided(autojump_clock, found):
-    """A full disk refuses the order; the owner goes on in a new epoch once there is space."""
+    """A full disk refuses the order; the master goes on in a new epoch once there is space."""
     before = found.b.replica.machine.kept
     found.b.disk.faults.fail("write", path=STATE_PATH, number=errno.ENOSPC)
     with pytest.raises(Refused, match="no space"):
@@ -297,5 +297,5 @@ async def test_nameserver_that_lost_its_file_relearns_the_records(autojump_clock
     await trio.sleep(5)
     assert witness.service.witness.forgot
     await trio.sleep(5)
-    assert witness.service.witness.owner("broker-a") == found.a.replica.store_id
+    assert witness.service.witness.master_of("broker-a") == found.a.replica.store_id
     found.a.append()

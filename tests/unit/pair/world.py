@@ -6,7 +6,7 @@ message); offsets are indexes. `Bad` is a broken promise:
 
     P1   who answers SEND_OK holds every message acknowledged before
     P2   never two that may acknowledge alone; no lone answer of an older epoch after a newer one
-    P4   a follower's log is a prefix of its owner's
+    P4   a follower's log is a prefix of its master's
 
 Behaviour follows the model of the failover rules, action by action; what decides is production
 code: `Machine`, `Witness`, `at_start`. A planted bug is another class of these, or a patch.
@@ -72,7 +72,7 @@ class Node:
 
 
 def show(epoch: Epoch) -> str:
-    return f"({epoch.counter}, {epoch.owner[:1] or 9})"
+    return f"({epoch.counter}, {epoch.master[:1] or 9})"
 
 
 class World:
@@ -166,14 +166,14 @@ class World:
         a, b = self.replicas
         if a.up and b.up and all(r.machine.may_answer_alone(r.clock) for r in (a, b)):
             raise Bad("P2: both replicas may acknowledge alone")
-        for owner, other in ((a, b), (b, a)):
-            if not (owner.up and other.up and owner.machine.leads and other.attached):
+        for master, other in ((a, b), (b, a)):
+            if not (master.up and other.up and master.machine.leads and other.attached):
                 continue
             followed = other.machine.following
-            same = followed is not None and followed.epoch == owner.current.epoch
-            same = same and owner.machine.state.promised == other.machine.state.promised
-            if same and other.log != owner.log[: len(other.log)]:
-                raise Bad(f"P4: {other.log} follows {owner.log}")
+            same = followed is not None and followed.epoch == master.current.epoch
+            same = same and master.machine.state.promised == other.machine.state.promised
+            if same and other.log != master.log[: len(other.log)]:
+                raise Bad(f"P4: {other.log} follows {master.log}")
 
     # -- actions -----------------------------------------------------------------------------------
 
@@ -186,7 +186,7 @@ class World:
                 continue
             found += self._faults(replica, other)
             if replica.machine.leads:
-                found += self._as_owner(replica, other)
+                found += self._as_master(replica, other)
             elif replica.attached:
                 found += self._as_follower(replica, other)
             found += self._orders(replica, other)
@@ -247,7 +247,7 @@ class World:
             found.append((f"crash {i}", crash))
         if self.left["power"] and r.synced < len(r.log):
             found.append((f"power {i}", power))
-        if self.left["blank"] and r.current.owner[:1] != str(i):
+        if self.left["blank"] and r.current.master[:1] != str(i):
             found.append((f"blank disk {i}", blank))
         if r.synced < len(r.log):
             found.append((f"fsync {i}", fsync))
@@ -255,7 +255,7 @@ class World:
             found.append((f"save {i}", lambda: self._save(r, surely=True)))
         return found
 
-    def _as_owner(self, r: Replica, q: Replica) -> list[Action]:
+    def _as_master(self, r: Replica, q: Replica) -> list[Action]:
         found: list[Action] = []
         machine, record, i = r.machine, r.current, r.index
 
@@ -349,7 +349,7 @@ class World:
             if q.machine.leads and same and r.log == q.log:
                 label = f"switchover to {i}"
                 found.append((label, lambda: self._propose(r, "claim", "handover")))
-        if self.left["shape"] and machine.owns:
+        if self.left["shape"] and machine.is_master:
             if machine.current.min == 2:
                 found.append((f"degrade {i}", lambda: self._propose(r, "shape", "degrade")))
             elif len(machine.current.members) == 1:
@@ -373,7 +373,7 @@ class World:
         follower = q.machine.store_id
         risk = Risk("walk", "", 0) if want == "force" else None
         least = 1 if self.mode == "async" else 2
-        changes = machine.state.settled.owner != machine.store_id
+        changes = machine.state.settled.master != machine.store_id
         try:
             machine.propose(EpochRequest(want, above, follower, least, risk), log_end=len(r.log))
         except Refused:
@@ -395,7 +395,7 @@ class World:
                 r.attached, r.match = False, (NO_EPOCH, "", 0)
 
         for record in self.told:
-            if record.epoch > machine.state.promised and record.owner != machine.store_id:
+            if record.epoch > machine.state.promised and record.master != machine.store_id:
                 label = f"{i} learns {show(record.epoch)}"
                 found.append((label, lambda record=record: learn(record)))
 

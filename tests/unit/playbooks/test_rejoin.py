@@ -107,7 +107,7 @@ def test_the_master_is_not_rebuilt() -> None:
 
 
 def test_a_run_that_ended_while_it_degraded_is_finished() -> None:
-    """The owner proposes to count alone: the same order again."""
+    """The master proposes to count alone: the same order again."""
     proposal = {"epoch": [4, MASTER], "members": [MASTER]}
     half = replica(1, "proposing", MASTER, TWO, proposed=proposal)
     found = todo(half, rebuild="broker-a/2", a1=False)

@@ -1,9 +1,9 @@
-"""A nameserver reports the age of each owner's last question, and keeps a bounded table."""
+"""A nameserver reports the age of each master's last question, and keeps a bounded table."""
 
 import pytest
 
-from broker_trio.model.pair import HeardOwner, Hearing, Vitals
-from broker_trio.namesrv.pairs.hearing import OWNERS_MAX, HeardOwners
+from broker_trio.model.pair import HeardMaster, Hearing, Vitals
+from broker_trio.namesrv.pairs.hearing import MASTERS_MAX, HeardMasters
 from broker_trio.namesrv.pairs.records import NAMES_MAX
 
 WELL = Vitals(lease_ms=250)
@@ -24,27 +24,29 @@ def test_latest_request_counts(
     events: list[tuple[str, int]], asked_ms: int, closed_ms: int
 ) -> None:
     """Events on numbered connections come a second apart, and the report after five."""
-    heard = HeardOwners(-1.0)
+    heard = HeardMasters(-1.0)
     for now, (what, connection) in enumerate(events):
         if what == "asked":
             heard.asked("pair", "a", WELL, connection, now)
         else:
             heard.closed(connection, now)
-    assert Hearing(6_000, {"a": HeardOwner(asked_ms, closed_ms, WELL)}) == heard.report("pair", 5.0)
+    assert Hearing(6_000, {"a": HeardMaster(asked_ms, closed_ms, WELL)}) == heard.report(
+        "pair", 5.0
+    )
     assert Hearing(6_000, {}) == heard.report("other", 5.0)
 
 
 def test_least_recently_heard_master_is_dropped() -> None:
     """Each new disk counts as another master."""
-    heard = HeardOwners(0.0)
-    for now, owner in enumerate([*range(OWNERS_MAX), 0, OWNERS_MAX]):
-        heard.asked("pair", str(owner), WELL, 1, now)
-    assert {*range(OWNERS_MAX + 1)} - {1} == {*map(int, heard.report("pair", 9.0).owners)}
+    heard = HeardMasters(0.0)
+    for now, master in enumerate([*range(MASTERS_MAX), 0, MASTERS_MAX]):
+        heard.asked("pair", str(master), WELL, 1, now)
+    assert {*range(MASTERS_MAX + 1)} - {1} == {*map(int, heard.report("pair", 9.0).owners)}
 
 
 def test_the_first_name_is_dropped() -> None:
     """Strangers cannot fill the memory with names."""
-    heard = HeardOwners(0.0)
+    heard = HeardMasters(0.0)
     for name in range(NAMES_MAX + 1):
         heard.asked(str(name), "a", WELL, 1, 0.0)
     assert not heard.report("0", 0.0).owners

@@ -11,7 +11,7 @@ from broker_trio.model.pair import (
     NO_EPOCH,
     DurableState,
     Epoch,
-    HeardOwner,
+    HeardMaster,
     Hearing,
     MemberStatus,
     Record,
@@ -34,7 +34,7 @@ def state(store: str, settled: Record = BOTH, proposed: Record | None = None) ->
 def witness(
     asked_ms: int, closed_ms: int = -1, *, up_ms: int = 3_000, of: str = A, **vitals: int
 ) -> MemberStatus:
-    hearing = Hearing(up_ms, {of: HeardOwner(asked_ms, closed_ms, Vitals(**vitals))})
+    hearing = Hearing(up_ms, {of: HeardMaster(asked_ms, closed_ms, Vitals(**vitals))})
     return MemberStatus(broker_name="p", witness=True, record=BOTH, hearing=hearing)
 
 
@@ -44,7 +44,7 @@ def peer(kept: DurableState, vitals: Vitals | None = None) -> MemberStatus:
 
 
 def lagging(lacks: int, end: int = 0) -> dict[str, Any]:
-    """An asynchronous pair with a limit of 5, whose owner reported no lag before this one."""
+    """An asynchronous pair with a limit of 5, whose master reported no lag before this one."""
     return {
         "state": state(B, replace(BOTH, min=1)),
         "settings": TakeoverSettings(lag_max_messages=5),
@@ -61,7 +61,7 @@ def check(expected: str, obstacle: str) -> None:
 
 
 MISSES, HEARS = witness(3_000), witness(0)
-SLAVE = Situation(TakeoverSettings(), state(B), 3, witnesses=(MISSES, MISSES), owner_lost_s=1.0)
+SLAVE = Situation(TakeoverSettings(), state(B), 3, witnesses=(MISSES, MISSES), master_lost_s=1.0)
 MASTER = Situation(
     TakeoverSettings(), state(A), 3, leads=True, is_confirmed=True, slave_silent_s=2.0,
     send_waits=True,
@@ -79,8 +79,8 @@ TAKEOVER: list[Row] = [
     ({"state": state("c" * 32)}, "not an in-sync member"),
     ({"is_stopping": True}, "stopping"),
     ({"barred_s": 9.0}, "blocks another for 9 s"),
-    ({"owner_lost_s": 0.9}, "the master is healthy"),
-    ({"owner_lost_s": 0.0, "peer_refuses": True}, ""),
+    ({"master_lost_s": 0.9}, "the master is healthy"),
+    ({"master_lost_s": 0.0, "peer_refuses": True}, ""),
     ({"peer": peer(state(A), Vitals(lease_ms=2_999))}, "the master is healthy"),
     ({"peer": peer(state(A, ALONE))}, "without it"),
     ({"witnesses": (MISSES,)}, "1 of 3 nameservers respond"),

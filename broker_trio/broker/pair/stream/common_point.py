@@ -4,7 +4,7 @@
     theirs  |--- none ---|--- 1 by a ---------|- 3 by a -|
                                         ^ common: the earlier end of the newest shared epoch
 
-An epoch has one owner, which writes each offset once. If two epoch lists share an entry (epoch and
+An epoch has one master, which writes each offset once. If two epoch lists share an entry (epoch and
 start), the logs are equal up to where one of them leaves that epoch. Bytes before the first entry
 have no epoch, and are compared by the checksum only.
 """

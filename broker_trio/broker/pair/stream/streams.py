@@ -145,7 +145,7 @@ class Replication:
         self.acks.role_changed()
         self.master.role_changed()
         self.slave.role_changed()
-        self._delivery.set_active(active=role.owns)
+        self._delivery.set_active(active=role.is_master)
         if role.leads:  # nobody else appends to this log from here on
             self._offsets.enter(role.epoch, self._store.queues.next_offset)
 

@@ -1,6 +1,6 @@
 """`mq.admin.pairs` inspects pairs and carries out the plans that change them.
 
-    look ─▶ PairView ─┬─▶ verdict                 who owns the pair, what is wrong, what to do
+    look ─▶ PairView ─┬─▶ verdict                 who is the master, what is wrong, what to do
                       └─▶ plan_… ─▶ PairPlan ─▶ carry_out      each step until it is in force
 
 A plan holds no state: an interrupted one is finished by looking, planning and carrying out again.

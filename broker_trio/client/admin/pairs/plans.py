@@ -95,15 +95,15 @@ def plan_promote(view: PairView, target: MemberStatus, *, one_copy: bool = False
     kept = kept_of(target)
     settled, name = kept.settled, view.broker_name
     guards = promote_guards(view, target)
-    owns = settled.owner == kept.store_id and kept.promised == settled.epoch
+    is_master = settled.master == kept.store_id and kept.promised == settled.epoch
     stuck = any(kept_of(one).promised > kept.promised for one in view.replicas.values())
     steps = []
-    if stuck or not (owns and target.state in LEADING):
+    if stuck or not (is_master and target.state in LEADING):
         text = f"{label(target)} creates an epoch record above {view.above} and announces it"
-        steps.append(_step(view, target, "promote", text, PairState.OWNER))
+        steps.append(_step(view, target, "promote", text, PairState.MASTER))
     if one_copy and settled.min == 2:
         text = f"{label(target)} acknowledges with one copy until a slave is in sync"
-        steps.append(_step(view, target, "degrade", text, PairState.OWNER, members=1))
+        steps.append(_step(view, target, "degrade", text, PairState.MASTER, members=1))
     notes = _pending_notes(target)
     if settled.min == 2 and not one_copy:
         notes.append(
@@ -127,9 +127,9 @@ def _pending_notes(target: MemberStatus) -> list[str]:
 
 
 def _after_refused_promote(view: PairView, target: MemberStatus, name: str) -> str:
-    owner = view.owner
-    if owner is not None and owner is not target:
-        return f"broker-trio switchover {label(owner)} {label(target)}"
+    master = view.owner
+    if master is not None and master is not target:
+        return f"broker-trio switchover {label(master)} {label(target)}"
     if not witnesses_reached(view).ok:
         return "bring a nameserver back; or, if the other host is certainly off: --fenced HOST"
     for status in view.replicas.values():
@@ -141,7 +141,7 @@ def _after_refused_promote(view: PairView, target: MemberStatus, name: str) -> s
 def _loss(view: PairView, target: MemberStatus) -> str:
     """Describe what a promotion may lose, for the plan that the operator confirms."""
     settled, store_id = kept_of(target).settled, kept_of(target).store_id
-    if settled.owner == store_id:
+    if settled.master == store_id:
         return "nothing"
     if settled.min == 2:
         return "nothing that was acknowledged with two copies"
@@ -182,7 +182,7 @@ def plan_force(
         broker_name=view.broker_name, verb="force", above=view.above, risk=risk,
         unleased=bool(fenced_host),
     )  # fmt: skip
-    steps = [PairOrder(text, target.address, order, PairState.OWNER, 1)]
+    steps = [PairOrder(text, target.address, order, PairState.MASTER, 1)]
     higher = _higher(view, target)
     loss = f"everything that {label(target)} lacks" + (f": {higher}" if higher else "")
     kept = kept_of(target)
@@ -207,7 +207,7 @@ def plan_degrade(view: PairView, target: MemberStatus) -> PairPlan:
     guards = [not_fenced(target), is_the_master(target, *proposes), witnesses_reached(view)]
     already = target.state in LEADING and len(kept.settled.members) == 1 and kept.settled.min == 1
     text = f"{label(target)} acknowledges with one copy until a slave is in sync"
-    steps = [_step(view, target, "degrade", text, PairState.OWNER, members=1)]
+    steps = [_step(view, target, "degrade", text, PairState.MASTER, members=1)]
     notes = [
         "if it fails before a slave is restored, promoting the other replica needs --accept-loss"
     ]
@@ -228,7 +228,7 @@ def plan_restore(view: PairView, target: MemberStatus) -> PairPlan:
         broker_name=view.broker_name, verb="restore", above=view.above, follower=target.follower
     )
     text = f"{label(target)} counts {target.follower[:8]} as in sync again"
-    steps = [PairOrder(text, target.address, order, PairState.OWNER, 2)]
+    steps = [PairOrder(text, target.address, order, PairState.MASTER, 2)]
     plan = _plan("restore", view, target, guards, steps, already=already)
     return _with_wait(plan, ACK_S) if awaits_slave else plan
 
@@ -247,7 +247,7 @@ def _slave_has_caught_up(master: MemberStatus) -> PairGuard:
 def _proposes(kept: DurableState, *, members: int) -> tuple[PairState, ...]:
     """Return PROPOSING as an allowed state if the same command was interrupted before."""
     proposed = kept.proposed
-    mine = proposed is not None and kept.settled.owner == kept.store_id
+    mine = proposed is not None and kept.settled.master == kept.store_id
     if proposed is not None and mine and len(proposed.members) == members:
         return (PairState.PROPOSING,)
     return ()
@@ -264,12 +264,12 @@ def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) 
         _slave_replicates(source, target, resumes=resumes),
         _slave_is_in_sync(source, target, resumes=resumes),
     ]
-    already = target.state in LEADING and to.settled.owner == to.store_id
+    already = target.state in LEADING and to.settled.master == to.store_id
     pause = f"{label(source)} refuses writes for at most 10 s"
     take = f"{label(target)} takes over at the end of {label(source)}, which then follows it"
     steps = [
         PairOrder(pause, source.address, Order(broker_name=view.broker_name, verb="pause")),
-        _step(view, target, "handover", take, PairState.OWNER),
+        _step(view, target, "handover", take, PairState.MASTER),
     ]
     next_ = f"broker-trio pair status {view.broker_name}"
     if unfinished is not None and not resumes:
@@ -362,7 +362,7 @@ def plan_classic(
         broker_name=view.broker_name,
         target=label(target),
         guards=checks,
-        steps=[] if idle else [PairOrder(text, target.address, order, PairState.OWNER)],
+        steps=[] if idle else [PairOrder(text, target.address, order, PairState.MASTER)],
         loss=apache_loss(target, following),
         notes=notes,
         already=following.promoted,

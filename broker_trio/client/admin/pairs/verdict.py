@@ -1,4 +1,4 @@
-"""Judges a pair from the statuses of its replicas and nameservers: owner, problem, next command.
+"""Judges a pair from the statuses of its replicas and nameservers: master, problem, next command.
 
 The CLI, `up`, `doctor`, drills, the simulator and the playbooks all read this one verdict. Its verb
 says what an operator should do now:
@@ -31,7 +31,7 @@ from broker_trio.model.pair import (
 )
 from broker_trio.model.parse.sizes import size_text
 
-NO_OWNER = "no master holds a lease"
+NO_MASTER = "no master holds a lease"
 
 
 class Instruction(NamedTuple):
@@ -43,7 +43,7 @@ class Instruction(NamedTuple):
 
 
 class PairVerdict(NamedTuple):
-    """`owner` is NAME/ID of the replica that owns the pair with a lease, or "".
+    """`owner` is NAME/ID of the master that has a lease, or "".
 
     `problem` says why the pair is not whole, and is "" if it is.
     """
@@ -59,14 +59,14 @@ class PairVerdict(NamedTuple):
 
 
 def verdict(view: PairView) -> PairVerdict:
-    """Return the owner of a pair, what is wrong with it, and what to do now."""
-    owner = view.owner
-    if owner is not None:
-        problem, todo = _with_owner(view, owner)
+    """Return the master of a pair, what is wrong with it, and what to do now."""
+    master = view.owner
+    if master is not None:
+        problem, todo = _with_master(view, master)
         if missing := floating_problem(view) or balancer_problem(view):
             todo = todo._replace(text=f"{todo.text}; {missing}")
-        return PairVerdict(label(owner), problem, todo)
-    return PairVerdict("", NO_OWNER, _without_owner(view))
+        return PairVerdict(label(master), problem, todo)
+    return PairVerdict("", NO_MASTER, _without_master(view))
 
 
 def balancer_problem(view: PairView) -> str:
@@ -86,81 +86,81 @@ def floating_problem(view: PairView) -> str:
     The pair is healthy without it, since routes then name the master's own address. After a
     switchover the former master keeps it for as long as it forwards requests.
     """
-    owner = view.owner
-    if owner is None or owner.floating is None or owner.floating.held:
+    master = view.owner
+    if master is None or master.floating is None or master.floating.held:
         return ""
     for one in view.replicas.values():
         if one.floating and one.floating.held and one.takeover and one.takeover.passing:
             return ""
-    unit = f"broker-trio-address@{owner.broker_name}-{owner.replica_id}"
+    unit = f"broker-trio-address@{master.broker_name}-{master.replica_id}"
     return (
-        f"the master's host lacks the floating IP address {owner.floating.address} "
+        f"the master's host lacks the floating IP address {master.floating.address} "
         f"(run there: systemctl status {unit})"
     )
 
 
-# -- one replica owns the pair with a lease ------------------------------------------------------
+# -- a master has a lease -------------------------------------------------------------------------
 
 
-def _with_owner(view: PairView, owner: MemberStatus) -> tuple[str, Instruction]:
+def _with_master(view: PairView, master: MemberStatus) -> tuple[str, Instruction]:
     """Return the problem and the instruction for a pair that has a master."""
-    kept = kept_of(owner)
+    kept = kept_of(master)
     for status in view.replicas.values():
-        if status is not owner and kept_of(status).promised > kept.promised:
+        if status is not master and kept_of(status).promised > kept.promised:
             text = (
                 f"{label(status)} promised epoch {kept_of(status).promised}: a command was "
                 "interrupted "
             )
-            text += f"halfway; to cancel it, let {label(owner)} create a higher epoch record"
-            command = f"broker-trio promote {label(owner)}"
+            text += f"halfway; to cancel it, let {label(master)} create a higher epoch record"
+            command = f"broker-trio promote {label(master)}"
             return "a command was interrupted halfway", Instruction("finish", text, command)
     if len(kept.settled.members) == 2:
-        return _with_two_members(view, owner)
-    if owner.follower:
-        text = f"degraded; {owner.follower[:8]} is replicating and is restored once it is in sync"
-        todo = Instruction("wait", text, f"broker-trio restore {label(owner)}")
+        return _with_two_members(view, master)
+    if master.follower:
+        text = f"degraded; {master.follower[:8]} is replicating and is restored once it is in sync"
+        todo = Instruction("wait", text, f"broker-trio restore {label(master)}")
     else:
         text = "degraded, and no slave is attached: start the other broker"
         todo = Instruction("restore", text)
     return "the pair is degraded", todo
 
 
-def _with_two_members(view: PairView, owner: MemberStatus) -> tuple[str, Instruction]:
+def _with_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instruction]:
     """Judge a pair whose record has two members."""
-    member = kept_of(owner).settled.other(kept_of(owner).store_id)
-    if owner.follower != member:
+    member = kept_of(master).settled.other(kept_of(master).store_id)
+    if master.follower != member:
         problem = "the in-sync slave is not attached"
-        if not owner.follower:
-            return problem, _without_slave(owner)
-        text = f"{owner.follower[:8]} follows {label(owner)}, but the in-sync member is "
+        if not master.follower:
+            return problem, _without_slave(master)
+        text = f"{master.follower[:8]} follows {label(master)}, but the in-sync member is "
         text += f"{member[:8]}: a new or replaced disk; it can join once the pair is degraded"
-        return problem, Instruction("degrade", text, f"broker-trio degrade {label(owner)}")
+        return problem, Instruction("degrade", text, f"broker-trio degrade {label(master)}")
     slave = next((s for s in view.replicas.values() if kept_of(s).store_id == member), None)
     if slave is not None and slave.state not in {PairState.SLAVE, PairState.FENCED}:
         text = f"{label(slave)} is replicating but not yet in sync: {slave.state}"
         return role_text(slave), Instruction("wait", text)
-    if not any(lag.in_sync for lag in owner.slaves):
-        behind = "; ".join(lag_text(view.broker_name, lag) for lag in owner.slaves)
+    if not any(lag.in_sync for lag in master.slaves):
+        behind = "; ".join(lag_text(view.broker_name, lag) for lag in master.slaves)
         problem = f"its slave is attached but not in sync ({behind or 'its master reports no lag'})"
-        return problem, _without_slave(owner)
-    text = f"{label(owner)} is the master, and its slave is in sync"
+        return problem, _without_slave(master)
+    text = f"{label(master)} is the master, and its slave is in sync"
     fenced = next((one for one in view.replicas.values() if kept_of(one).fenced), None)
     if fenced is not None:
         problem = f"{label(fenced)} is fenced and cannot take over"
         command = f"broker-trio pair rejoin {label(fenced)}"
         return problem, Instruction("ok", f"{text}; {problem}", command)
-    problem = "it is paused for a switchover" if owner.state == PairState.PAUSED else ""
+    problem = "it is paused for a switchover" if master.state == PairState.PAUSED else ""
     if slave is None:
         problem = "its slave does not respond"
     return problem, Instruction("ok", f"{text}; {problem}" if problem else text)
 
 
-def _without_slave(owner: MemberStatus) -> Instruction:
+def _without_slave(master: MemberStatus) -> Instruction:
     """Advise on a master whose other member is away or too far behind."""
-    text = f"{label(owner)} has no slave in sync"
-    if kept_of(owner).settled.min == 1:
+    text = f"{label(master)} has no slave in sync"
+    if kept_of(master).settled.min == 1:
         return Instruction("wait", f"{text}; it keeps acknowledging with one copy")
-    command = f"broker-trio degrade {label(owner)}"
+    command = f"broker-trio degrade {label(master)}"
     return Instruction("degrade", f"{text}: sends are refused until one is in sync", command)
 
 
@@ -169,10 +169,10 @@ def lag_text(name: str, lag: ReplicationLag) -> str:
     return f"{name}/{lag.replica_id} lacks {size_text(lag.bytes)}, for {lag.ms / 1_000:.1f} s"
 
 
-# -- no replica owns it --------------------------------------------------------------------------
+# -- there is no master ---------------------------------------------------------------------------
 
 
-def _without_owner(view: PairView) -> Instruction:
+def _without_master(view: PairView) -> Instruction:
     if not view.replicas:
         why = "; ".join(f"{address}: {text}" for address, text in view.silent.items())
         return Instruction("wait", f"no replica responds: {why or 'none is known'}")
@@ -213,7 +213,7 @@ def _unfinished(view: PairView, status: MemberStatus) -> Instruction:
     kept = kept_of(status)
     proposed = kept.proposed
     assert proposed is not None
-    if kept.settled.owner == kept.store_id and not proposed.forced:
+    if kept.settled.master == kept.store_id and not proposed.forced:
         verb = "degrade" if len(proposed.members) == 1 else "promote"
         verb = "restore" if len(proposed.members) > len(kept.settled.members) else verb
     else:

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from broker_trio.model.pair import (
     LEADING,
+    MASTER_STATES,
     NO_EPOCH,
-    OWNING,
     DurableState,
     Epoch,
     MemberStatus,
@@ -40,7 +40,7 @@ class PairView(NamedTuple):
 
     @classmethod
     def of(cls, name: str, replicas: Iterable[MemberStatus]) -> "PairView":
-        """Build a view without witnesses, which suffices to find the owner and the problem."""
+        """Build a view without witnesses, which suffices to find the master and the problem."""
         return cls(name, {status.address: status for status in replicas}, {}, {}, 0)
 
     @property
@@ -70,7 +70,7 @@ class PairView(NamedTuple):
         """
         held = [status.record for status in self.witnesses.values() if status.record is not None]
         held += [kept.settled for kept in self._kept]
-        floors = (one.floor for one in held if one.forced or one.owner != store_id)
+        floors = (one.floor for one in held if one.forced or one.master != store_id)
         return max(floors, default=NO_EPOCH)
 
     @property
@@ -80,7 +80,7 @@ class PairView(NamedTuple):
 
     @property
     def owner(self) -> MemberStatus | None:
-        """Return the replica that owns the pair with a lease; of two, that of the newer epoch."""
+        """Return the master that has a lease; of two, that of the newer epoch."""
         leading = [status for status in self.replicas.values() if status.state in LEADING]
         return max(leading, key=lambda status: kept_of(status).settled.epoch, default=None)
 
@@ -181,14 +181,14 @@ def rank(status: MemberStatus) -> tuple[Epoch, int]:
 
 def master_is_gone(view: PairView, target: MemberStatus) -> PairGuard:
     """Require that no other master may write. A healthy master needs a switchover instead."""
-    owner = view.owner
-    ok = owner is None or owner is target
-    if owner is None:
+    master = view.owner
+    ok = master is None or master is target
+    if master is None:
         fact = "no reachable replica may write"
     elif ok:
-        fact = role_text(owner)
+        fact = role_text(master)
     else:
-        fact = f"{label(owner)} is still the master"
+        fact = f"{label(master)} is still the master"
     return PairGuard("the master is gone", ok, fact)
 
 
@@ -201,7 +201,7 @@ def not_fenced(target: MemberStatus) -> PairGuard:
 
 def is_the_master(target: MemberStatus, *proposals: PairState) -> PairGuard:
     """Require that the target is the master, or is about to be by the same command."""
-    ok = target.state in {*OWNING, *proposals}
+    ok = target.state in {*MASTER_STATES, *proposals}
     fact = role_text(target) if ok else f"{role_text(target)}, not the master"
     return PairGuard("it is the master", ok, fact)
 

@@ -163,15 +163,15 @@ async def run_of(
     master, slave = roles(seen.replicas)
     pair = next(iter(seen.replicas)).rpartition("/")[0]
     versions, config, flush = await settings_of(cluster, seen.replicas)
-    owner = seen.replicas.get(master)
+    status = seen.replicas.get(master)
     moment = datetime.fromtimestamp(seen.now_ms / 1_000, UTC)
     return DrillRun(
         drill=drill.name, run=f"{moment:%Y%m%dT%H%M%S}-{drill.name}", cluster=seen.cluster,
         pair=pair, where=asked.where, begun_ms=seen.now_ms, topic=TOPIC,
         nameservers=list(asked.nameservers), proxies=list(seen.proxies),
-        pair_address=owner.pair_address if owner is not None and asked.pair_address else "",
+        pair_address=status.pair_address if status is not None and asked.pair_address else "",
         replicas={who: status.address for who, status in sorted(seen.replicas.items())},
-        master=master, slave=slave, mode="" if owner is None else owner.mode, flush=flush,
+        master=master, slave=slave, mode="" if status is None else status.mode, flush=flush,
         versions=versions, config=config, rate=asked.rate, timeout_s=asked.timeout_s,
         attempts=drill.attempts, steady_s=asked.steady_s, human=asked.human,
         lost_max=asked.lost_max, guards=guards, revert_s=revert_of(drill, asked),

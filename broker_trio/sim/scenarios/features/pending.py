@@ -73,7 +73,7 @@ async def pair_pending_full(world: World, *, plant: Plant = sound) -> PassedRun:
             if "pending work" not in " ".join(plan.notes):
                 raise Violation("I37", f"the promotion's plan omits the pending work: {plan.notes}")
         await pair.whole()
-        return pair.owner()
+        return pair.master_name()
 
     await pair.whole()
     return await _fill(pair, change_master)

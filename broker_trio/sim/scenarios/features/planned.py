@@ -70,7 +70,7 @@ class OldRouteClient:
 
     def renew_route(self) -> None:
         if trio.current_time() >= self._route_until:
-            self._master = self._pair.owner() or self._master
+            self._master = self._pair.master_name() or self._master
             self._route_until = trio.current_time() + self.rng.uniform(*ROUTE_S)
 
     async def tell(self, code: RequestCode, ext: Ext, body: bytes = b"") -> None:

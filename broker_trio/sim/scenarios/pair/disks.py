@@ -106,7 +106,7 @@ async def pair_other_disk(world: World, *, plant: Plant = sound) -> PassedRun:
                 await run.operator.promote(keeper)
             elif run.mode.copies == 2:
                 await run.operator.follow()
-            await _until_owner(run, keeper)
+            await _until_master(run, keeper)
             if chance(rng, 0.5):
                 pair.fault("emptied", victim)
                 pair.node(victim).disk.put_in(None)
@@ -115,7 +115,7 @@ async def pair_other_disk(world: World, *, plant: Plant = sound) -> PassedRun:
                 await run.up(victim)
                 await _whole(run)
                 await trio.sleep(rng.choice((0.5, 3.0)))
-                if pair.owner() != keeper:
+                if pair.master_name() != keeper:
                     continue  # the victim may have the only complete log: keep its disk
                 await pair.end(victim, power=True)
                 pair.node(victim).disk.put_in(image)
@@ -128,9 +128,9 @@ async def pair_other_disk(world: World, *, plant: Plant = sound) -> PassedRun:
     return run.verdict
 
 
-async def _until_owner(run: PairRun, name: str) -> None:
+async def _until_master(run: PairRun, name: str) -> None:
     """Wait until this broker may write."""
-    await until(lambda: run.pair.owner() == name, LEVEL_S, 0.1)
+    await until(lambda: run.pair.master_name() == name, LEVEL_S, 0.1)
 
 
 async def _whole(run: PairRun) -> bool:

@@ -87,7 +87,7 @@ class Cell:
     async def writes(self, name: str, within_s: float, *, least_s: float = 0.0) -> None:
         """Check that a replica begins to write within `within_s`, and not before `least_s`."""
         begun = trio.current_time()
-        writes = await until(lambda: self.pair.owner() == name, within_s, 0.01)
+        writes = await until(lambda: self.pair.master_name() == name, within_s, 0.01)
         took = trio.current_time() - begun
         self.claim(writes, f"{name} does not write after {within_s:g} s")
         self.claim(took >= least_s, f"{name} wrote after {took:.3f} s, not {least_s:g}")
@@ -107,14 +107,14 @@ class Cell:
         """Check that a replica does not write for some seconds."""
         until = trio.current_time() + seconds
         while trio.current_time() < until:
-            self.claim(self.pair.owner() != name, f"{name} writes")
+            self.claim(self.pair.master_name() != name, f"{name} writes")
             await trio.sleep(0.05)
 
     async def refused_after_a_lease(self) -> None:
         """Check that sends are acknowledged until about the end of the lease, and then refused."""
         cut = trio.current_time()
         await self.nothing_refused(LEASE_S - SLACK_S)
-        await until(lambda: self.pair.owner() != self.master, 2 * SLACK_S, 0.01)
+        await until(lambda: self.pair.master_name() != self.master, 2 * SLACK_S, 0.01)
         took = trio.current_time() - cut
         self.claim(took <= LEASE_S + 0.1, f"it wrote {took:.2f} s after its last nameserver")
         await self._refused("no lease")

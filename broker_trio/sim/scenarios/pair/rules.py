@@ -265,7 +265,7 @@ async def fenced(run: PairRun) -> None:
     run.pair.fault("fenced", slave)
     run.world.log("accepted", slave)
     await run.operator.order(slave, "force", risk=RISK, unleased=True)
-    if not await until(lambda: run.pair.owner() == slave, BEHIND_S):
+    if not await until(lambda: run.pair.master_name() == slave, BEHIND_S):
         raise Violation("I19", f"{slave} does not write although {master} is fenced")
     await trio.sleep(BEHIND_S)
     for name in names[:2]:

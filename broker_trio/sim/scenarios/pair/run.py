@@ -79,7 +79,7 @@ class PairRun:
 
     def master(self) -> str:
         """The broker that writes now, or a random one if none does."""
-        return self.pair.owner() or self.rng.choice(self.pair.broker_names)
+        return self.pair.master_name() or self.rng.choice(self.pair.broker_names)
 
     async def down(self, name: str, *, power: bool) -> None:
         """End a broker, mostly at one of its next disk operations."""

@@ -1,6 +1,6 @@
 """Plays sequences of faults at chosen moments, each of which needs one of the takeover rules.
 
-Courses in which a replica must own the pair after a power loss run with SYNC_FLUSH only: with
+Courses in which a replica must be the master after a power loss run with SYNC_FLUSH only: with
 ASYNC_FLUSH its copy no longer counts then (failover rule 9).
 """
 
@@ -8,7 +8,7 @@ from typing import Final
 
 import trio
 
-from broker_trio.namesrv.pairs.hearing import HeardOwners
+from broker_trio.namesrv.pairs.hearing import HeardMasters
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios.takeover.run import (
@@ -87,7 +87,7 @@ async def missed_by_a_minority(run: Unattended) -> None:
 async def nameserver_without_opinion(run: Unattended) -> None:
     """One nameserver never has an opinion, as one of an older release."""
     witnessing = run.pair.nameserver_apps[NAMESERVERS[0]].witnessing
-    witnessing.heard = HeardOwners(trio.current_time() + 3_600)
+    witnessing.heard = HeardMasters(trio.current_time() + 3_600)
     await run.kill(MASTER, power=True)
     await run.serves(SLAVE)
 
@@ -261,8 +261,8 @@ async def poison(run: Unattended) -> None:
     """Whoever is the master crashes soon, and the two do not take turns."""
     await run.idle()
     for _ in range(4):
-        run.claim(await until(run.pair.owner, DECIDED_S), "nobody is the master")
-        name = run.pair.owner()
+        run.claim(await until(run.pair.master_name, DECIDED_S), "nobody is the master")
+        name = run.pair.master_name()
         await trio.sleep(1.0)
         await run.kill(name)
         await trio.sleep(1.5)

@@ -1,7 +1,7 @@
 """Causes one fault in a synchronous pair, and checks who serves then, how soon, and why.
 
 These are the rows of "Without an operator" in docs/operating/promises.md. Each fault lasts until
-sends are acknowledged again, and changes the owner once at most.
+sends are acknowledged again, and changes the master once at most.
 """
 
 from collections.abc import Iterator
@@ -26,7 +26,7 @@ from broker_trio.sim.scenarios.takeover.run import (
 from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 
-DEAD_S: Final = 1.0  # until the slave owns the pair, if the master's host refuses connections
+DEAD_S: Final = 1.0  # until the slave is the master, if the master's host refuses connections
 SILENT_S: Final = 4.0
 
 
@@ -36,10 +36,10 @@ async def pair_auto_faults(world: World, *, plant: Plant = sound) -> PassedRun:
 
 
 async def replaced(run: Unattended, within_s: float) -> None:
-    """Check that the slave owns the pair in time, and that our client finds it."""
+    """Check that the slave is the master in time, and that our client finds it."""
     fault_at = trio.current_time()
-    owns = await until(lambda: run.changes, within_s)
-    run.claim(owns, f"no takeover within {within_s:g} s")
+    is_master = await until(lambda: run.changes, within_s)
+    run.claim(is_master, f"no takeover within {within_s:g} s")
     since = trio.current_time()
     await run.serves(SLAVE)
     left_s = max(0.0, fault_at + AVAILABLE_S - trio.current_time())

@@ -176,7 +176,7 @@ class Unattended:
         return found[0]
 
     async def deliver(self, record: Record, name: str) -> None:
-        """Bring a record to one host, as the last message of its owner that got through."""
+        """Bring a record to one host, as the last message of its master that got through."""
         body = bodies.encode(bodies.Telling(broker_name=NAME, record=record))
         command = Command(RequestCode.PAIR_RECORD, body=body, serialize=Serialize.CBOR)
         port = BROKER_PORT if name in BROKERS else NAMESERVER_PORT
@@ -194,8 +194,8 @@ class Unattended:
 
     @property
     def changes(self) -> int:
-        """Return how often the owner has changed."""
-        return sum(one.owner != two.owner for one, two in pairwise(self.pair.watch.records))
+        """Return how often the master has changed."""
+        return sum(one.master != two.master for one, two in pairwise(self.pair.watch.records))
 
     def acked(self, since: float, sender: str = "") -> list[SendAttempt]:
         """Return the acknowledged sends that began since then, of one sender or of all."""
@@ -211,20 +211,20 @@ class Unattended:
         """Check that this replica becomes or stays the master, and acknowledges a send."""
         self.send()
         with trio.move_on_after(within_s) as limit:
-            await until(lambda: self.pair.owner() == name)
+            await until(lambda: self.pair.master_name() == name)
             since = trio.current_time()
-            await until(lambda: self.acked(since) and self.pair.owner() == name)
+            await until(lambda: self.acked(since) and self.pair.master_name() == name)
         self.claim(not limit.cancelled_caught, f"{name} does not serve after {within_s:g} s")
 
     async def stays(self, name: str, seconds: float = DECIDED_S) -> None:
-        """Check that the owner does not change for some time, and serves then."""
+        """Check that the master does not change for some time, and serves then."""
         before = self.changes
         await trio.sleep(seconds)
         self.claim(self.changes == before, f"{name} was replaced", "I22")
         await self.serves(name)
 
     async def refuses(self, seconds: float = DECIDED_S) -> None:
-        """Check that the owner does not change and nothing is acknowledged, for some time."""
+        """Check that the master does not change and nothing is acknowledged, for some time."""
         since, before = trio.current_time(), self.changes
         await trio.sleep(seconds)
         self.claim(self.changes == before, "a replica took over that must not", "I22")
@@ -258,7 +258,7 @@ class Play(NamedTuple):
     script: Callable[[Unattended], Awaitable[None]]
     letters: str = "DC"
     settings: Mapping[str, object] = {}
-    changes_max: int | None = None  # of the owner, until the pair is whole again
+    changes_max: int | None = None  # of the master, until the pair is whole again
 
 
 async def perform(world: World, plant: Plant, plays: Sequence[Play]) -> PassedRun:

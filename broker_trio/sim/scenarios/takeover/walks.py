@@ -17,7 +17,7 @@ GAPS_S: Final = (0.0, 0.55, 1.0, 2.2, 3.1, 4.0)  # most are near a moment at whi
 
 
 async def pair_auto_walks(world: World, *, plant: Plant = sound) -> PassedRun:
-    """Random faults that overlap, and no operator: sends succeed while a member may own."""
+    """Random faults that overlap, and no operator: sends succeed while a member may be master."""
     return await perform(world, plant, (Play(walk),))
 
 

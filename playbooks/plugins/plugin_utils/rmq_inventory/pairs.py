@@ -56,13 +56,13 @@ def chosen(
     return found
 
 
-def owner_known(text: str, replica: str) -> str:
-    """Returns "own" if this replica owns the pair, "other" if it must be promoted, "" until known."""
+def master_known(text: str, replica: str) -> str:
+    """Returns "own" if this replica is master, "other" if it must be promoted, "" until known."""
     status = parsed(text)
     if not status:
         return ""
     mine = rmq_pairs.named(status, status["broker_name"]).get(replica)
-    if mine and mine["state"] in rmq_pairs.OWNING:
+    if mine and mine["state"] in rmq_pairs.MASTER_STATES:
         return "own"
     records = [each["record"] for each in status["witnesses"].values() if each["record"]]
     stranger = mine and all(mine["kept"]["store_id"] != each["epoch"][1] for each in records)
@@ -72,10 +72,10 @@ def owner_known(text: str, replica: str) -> str:
 def handed_over(text: str, pair: str) -> dict[str, str]:
     """The old and the new master of a switchover, as {"from", "to"}."""
     status = json.loads(text)
-    owner = rmq_pairs.last_owner_of(status, pair) or pair + "/1"
+    master = rmq_pairs.last_master_of(status, pair) or pair + "/1"
     slaves = rmq_pairs.with_state(status, pair, rmq_pairs.SLAVE)
-    others = [name for name in [*slaves, *rmq_pairs.named(status, pair)] if name != owner]
-    return {"from": owner, "to": (others or [pair + "/2"])[0]}
+    others = [name for name in [*slaves, *rmq_pairs.named(status, pair)] if name != master]
+    return {"from": master, "to": (others or [pair + "/2"])[0]}
 
 
 def failback_plan(results: Sequence[Answer], instances: Sequence[Instance]) -> dict[str, list[Any]]:
@@ -87,7 +87,7 @@ def failback_plan(results: Sequence[Answer], instances: Sequence[Instance]) -> d
     for result in results:
         name, status = result["pair_name"], parsed(result.get("stdout", ""))
         (wanted,) = (each for each in instances if each["name"] == name and each["id"] == 0)
-        master = rmq_pairs.owner_of(status, name)
+        master = rmq_pairs.master_of(status, name)
         if master == wanted["replica"]:
             continue
         if rmq_pairs.is_ok(status):

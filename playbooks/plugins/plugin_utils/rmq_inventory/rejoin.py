@@ -27,16 +27,16 @@ def counted(replica: Status) -> list[str]:
 
 
 def begins_alone(replica: Status) -> bool:
-    """Whether an owner was interrupted while it made the record by which it counts alone."""
+    """Whether a master was interrupted while it made the record by which it counts alone."""
     kept, proposed = replica["kept"], replica["kept"]["proposed"]
     mine = kept["settled"]["epoch"][1] == kept["store_id"] and not kept["fenced"]
     return mine and proposed is not None and proposed["members"] == [kept["store_id"]]
 
 
-def lost_copy(owner: Status) -> str:
-    """The id of the counted store that is not the owner's, as people see it."""
-    mine = owner["kept"]["store_id"]
-    return next((each[:SHOWN] for each in counted(owner) if each != mine), "")
+def lost_copy(master: Status) -> str:
+    """The id of the counted store that is not the master's, as people see it."""
+    mine = master["kept"]["store_id"]
+    return next((each[:SHOWN] for each in counted(master) if each != mine), "")
 
 
 def without_store(members: Sequence[Instance], hostvars: HostVars) -> list[str]:
@@ -50,13 +50,13 @@ def without_store(members: Sequence[Instance], hostvars: HostVars) -> list[str]:
 
 
 def strangers(
-    owner: Status, others: list[str], answered: dict[str, Status], empty: list[str]
+    master: Status, others: list[str], answered: dict[str, Status], empty: list[str]
 ) -> list[str]:
     """The replicas that are known to have a store that does not count; none if one copy counts."""
-    if len(counted(owner)) < 2:
+    if len(counted(master)) < 2:
         return []
     stores = {name: answered[name]["kept"]["store_id"] for name in others if name in answered}
-    return [n for n in others if (stores[n] not in counted(owner) if n in stores else n in empty)]
+    return [n for n in others if (stores[n] not in counted(master) if n in stores else n in empty)]
 
 
 def against_rebuild(rebuild: str, leader: str, names: list[str], advice: str) -> str:
@@ -80,8 +80,8 @@ def rejoin(
 ) -> dict[str, Any]:
     """What to do with a pair; `members` are its instances, with their hosts."""
     status, names = parsed(text), [each["replica"] for each in members]
-    answered, owner = rmq_pairs.named(status, pair), rmq_pairs.owner_of(status, pair)
-    leader = owner or next((name for name in answered if begins_alone(answered[name])), "")
+    answered, master = rmq_pairs.named(status, pair), rmq_pairs.master_of(status, pair)
+    leader = master or next((name for name in answered if begins_alone(answered[name])), "")
     strange, lost = [], ""
     if leader:
         others = [name for name in names if name != leader]

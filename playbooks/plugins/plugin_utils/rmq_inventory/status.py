@@ -34,7 +34,7 @@ def rows_of(asked: Answer, key: str) -> list[Row]:
 
 
 def pairs_told(results: Sequence[Answer], instances: Sequence[Instance]) -> list[dict[str, str]]:
-    """The owner of each pair (empty if it has none) and the advice of `pair status --json`.
+    """The master of each pair (empty if it has none) and the advice of `pair status --json`.
 
     `instances` are the inventory's; results are those of a loop over `pair_name`.
     """
@@ -47,7 +47,7 @@ def pairs_told(results: Sequence[Answer], instances: Sequence[Instance]) -> list
         if not status:
             told.append({**row, "text": why_not(each)})
             continue
-        row["owner"] = rmq_pairs.last_owner_of(status, name)
+        row["owner"] = rmq_pairs.last_master_of(status, name)
         row["host"] = hosts.get(row["owner"], "")
         todo = status.get("instruction", {"text": "it replicates an Apache RocketMQ master"})
         told.append({**row, "text": todo["text"], "next": todo.get("command", "")})

@@ -16,7 +16,7 @@ import time
 
 from .rmq_cli import Cli
 from .rmq_copy import PIECE_BYTES, Backup
-from .rmq_pairs import SLAVE, is_ok, owner_of, with_state
+from .rmq_pairs import SLAVE, is_ok, master_of, with_state
 from .rmq_saved import backups_of, base_of, sync
 
 COMMAND_S = 120
@@ -58,7 +58,7 @@ class Job:
             return True
         status = Cli(self).must("pair", "status", name)
         slaves = with_state(status, name, SLAVE) if is_ok(status) else []
-        if replica == owner_of(status, name):
+        if replica == master_of(status, name):
             return not slaves
         if replica not in slaves:  # fails, so that systemd tries again
             self.fail_json("%s is not in sync: %s" % (replica, status["instruction"]["text"]))

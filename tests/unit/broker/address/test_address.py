@@ -23,7 +23,7 @@ from broker_trio.runtime.floating import LIFETIME_S
 from tests.unit.broker.test_registrar import Kit
 
 
-def status(state=PairState.OWNER, lease_ms=6_000, **vitals):
+def status(state=PairState.MASTER, lease_ms=6_000, **vitals):
     takeover = TakeoverStatus(vitals=Vitals(**vitals)) if vitals else None
     return MemberStatus(broker_name="b", state=state, lease_ms=lease_ms, takeover=takeover)
 
@@ -95,7 +95,7 @@ async def test_master_holds_the_address_until_the_service_stops(host, autojump_c
     ],
 )
 async def test_the_address_is_dropped_and_taken_again(host, autojump_clock, broker, within_s):
-    """Each way in which a broker stops being a working owner ends the grant."""
+    """Each way in which a broker stops being a working master ends the grant."""
     assert await host.after(1.05, status())
     assert not await host.after(within_s, broker)
     assert await host.after(GRANT_S + 0.5, status())
@@ -127,11 +127,11 @@ async def test_new_master_waits_for_the_address_only_after_a_switchover(
 ):
     """After a failover the former master serves no client, even if its kernel answers."""
     kept = DurableState(store_id="1" * 16, settled=replace(NO_RECORD, handover=handover))
-    owner = replace(status(), kept=kept, takeover=TakeoverStatus(peer_is_auto=True))
+    master = replace(status(), kept=kept, takeover=TakeoverStatus(peer_is_auto=True))
     host.is_at_peer = True
-    assert await host.after(5, owner) != handover
+    assert await host.after(5, master) != handover
     host.is_at_peer = False
-    assert await host.after(0.5, owner)
+    assert await host.after(0.5, master)
 
 
 async def test_an_address_with_an_obstacle_is_taken_once_that_is_gone(host, autojump_clock):
@@ -150,7 +150,8 @@ def test_a_grant_ends_with_the_lease_and_before_a_takeover():
     assert grant.until == 10.5
     unheard = TakeoverStatus(vitals=Vitals(lease_ms=2_750))
     grant.answered(
-        10.0, MemberStatus(broker_name="b", state=PairState.OWNER, lease_ms=3_250, takeover=unheard)
+        10.0,
+        MemberStatus(broker_name="b", state=PairState.MASTER, lease_ms=3_250, takeover=unheard),
     )
     assert grant.until == 10.25
 

@@ -47,7 +47,7 @@ def test_the_common_point(mine, my_end, theirs, their_end, common):
 
 
 class Pair(Lone):  # type: ignore[misc]
-    """An owner with one counted slave."""
+    """A master with one counted slave."""
 
     store_id, epoch, min_copies = A, ONE, 2
     alone = True
@@ -252,7 +252,7 @@ def test_deposed_master_answers_no_waiting_send_with_ok():
     acks, _, _, _, role = rig()
     told = []
     acks.wait(100, told.append)
-    role.owns = role.leads = False
+    role.is_master = role.leads = False
     acks.role_changed()
     assert told == [AckOutcome.SLAVE_LATE]
 

@@ -25,10 +25,10 @@ class Stream:
         self.source: object | None = None
 
 
-def slave_of(broker, *, owns: bool = False, master: bool = False, in_sync: int = 0) -> Stream:
+def slave_of(broker, *, is_master: bool = False, master: bool = False, in_sync: int = 0) -> Stream:
     """Make it a replica."""
     role, stream = Lone(), Stream()
-    role.owns, stream.source = owns, object() if master else None
+    role.is_master, stream.source = is_master, object() if master else None
     service = SlaveService(
         role, stream, 2, "sync", lambda: Refused(ResponseCode.NO_PERMISSION, WHY), lambda: in_sync
     )
@@ -84,7 +84,7 @@ async def test_without_a_master_pulls_wait_as_long_as_they_ask(autojump_clock):
 
 @pytest.mark.parametrize("offset", [7, 1_000])
 async def test_a_slave_corrects_no_offset(autojump_clock, offset):
-    """Beyond its end it waits for what its master may have told already; the owner says 21."""
+    """Beyond its end it waits for what its master may have told already; the master says 21."""
     async with running("held") as broker:
         slave_of(broker)
         broker.put()
@@ -92,7 +92,7 @@ async def test_a_slave_corrects_no_offset(autojump_clock, offset):
         assert (answer.code, answer.ext["nextBeginOffset"]) == (19, str(offset))
         answer = pull(broker, queueId="1", queueOffset=str(offset), sysFlag="4")
         assert (answer.code, answer.ext["nextBeginOffset"]) == (19, str(offset))
-        slave_of(broker, owns=True)
+        slave_of(broker, is_master=True)
         answer = pull(broker, queueOffset=str(offset), sysFlag="4")
         assert (answer.code, answer.ext["nextBeginOffset"]) == (21, "1")
 
@@ -115,13 +115,13 @@ def test_a_reader_far_behind_is_sent_to_the_slave_once(behind, loaded, at_master
     """And comes back when it is near: between the two distances nobody is sent to and fro."""
     role, stream, group = Lone(), Stream(), SubscriptionGroupConfig("G")
     service = SlaveService(role, stream, 2, "sync", lambda: None, lambda: 2)
-    role.owns = True
+    role.is_master = True
     assert service.reads_at(behind, FAR, group, loaded=loaded) == at_master
     stays = SubscriptionGroupConfig("G", which_broker_when_consume_slowly=0)
     assert service.reads_at(behind, FAR, stays, loaded=loaded) == 0
     alone = SlaveService(role, stream, 2, "sync", lambda: None)
     assert alone.reads_at(behind, FAR, group, loaded=loaded) == 0
-    role.owns = False
+    role.is_master = False
     assert service.reads_at(behind, FAR, group, loaded=loaded) == 0, "its master is away"
     stream.source = object()
     assert service.reads_at(behind, FAR, group, loaded=loaded) == at_slave
@@ -138,12 +138,12 @@ async def test_the_hint_is_in_the_answer(autojump_clock, far, late, suggested):
         for _ in range(10 if late else 0):
             broker.parts.loop_lag.observe(0.2)
         assert pull(broker, maxMsgNums="1").ext["suggestWhichBrokerId"] == "0"
-        slave_of(broker, owns=True, in_sync=2)
+        slave_of(broker, is_master=True, in_sync=2)
         assert pull(broker, maxMsgNums="1").ext["suggestWhichBrokerId"] == suggested
         assert pull(broker, queueOffset="2").ext["suggestWhichBrokerId"] == "0"
     off = PullSection(slave_read_enable=False, far_behind_bytes=far)
     async with running("held", pull=off) as broker:
-        slave_of(broker, owns=True, in_sync=2)
+        slave_of(broker, is_master=True, in_sync=2)
         for _ in range(3):
             broker.put()
         assert pull(broker, maxMsgNums="1").ext["suggestWhichBrokerId"] == "0"
@@ -166,7 +166,7 @@ async def test_group_offset_from_the_master_is_not_clamped(autojump_clock):
 
 
 async def test_topics_and_groups_are_changed_at_the_master(autojump_clock):
-    """16 with the state; reading requests go on, and an owner takes everything."""
+    """16 with the state; reading requests go on, and a master takes everything."""
     async with running() as broker:
         slave_of(broker)
         routes = [route for part in broker.parts.requests for route in part.routes()]
@@ -179,7 +179,7 @@ async def test_topics_and_groups_are_changed_at_the_master(autojump_clock):
                 assert WHY in caught.value.remark
                 assert RequestCode(route.code).name in caught.value.remark
         assert any(route.effect == "changes" for route in routes)
-        slave_of(broker, owns=True)
+        slave_of(broker, is_master=True)
         body = b'{"groupName":"new"}'
         asked = Request(
             FakeSession(),
@@ -198,7 +198,7 @@ async def test_tools_read_the_role(autojump_clock):
         assert (told()["brokerRole"], told()["brokerId"]) == ("ASYNC_MASTER", "0")
         slave_of(broker)
         assert (told()["brokerRole"], told()["brokerId"]) == ("SLAVE", "2")
-        slave_of(broker, owns=True)
+        slave_of(broker, is_master=True)
         assert (told()["brokerRole"], told()["brokerId"]) == ("SYNC_MASTER", "0")
 
 

@@ -32,7 +32,7 @@ Step = tuple[Any, ...]
 
 
 class Role(Lone):  # type: ignore[misc]
-    """An owner with one counted slave; a test takes its rights away and gives them back."""
+    """A master with one counted slave; a test takes its rights away and gives them back."""
 
     store_id, min_copies, epoch = OURS, 2, Epoch(1, OURS)
     lease = True
@@ -41,7 +41,7 @@ class Role(Lone):  # type: ignore[misc]
         return store_id == THEIRS
 
     def may_write(self, now):
-        if self.lease and self.owns:
+        if self.lease and self.is_master:
             return None
         return Refused(ResponseCode.SERVICE_NOT_AVAILABLE, "no lease")
 
@@ -213,13 +213,13 @@ def test_a_disk_that_takes_too_long(how: dict[str, Any], *, pair: bool) -> None:
 
 
 @pytest.mark.parametrize(
-    "role", [{"lease": False}, {"owns": False, "leads": False}, {"min_copies": 1}]
+    "role", [{"lease": False}, {"is_master": False, "leads": False}, {"min_copies": 1}]
 )
 @pytest.mark.parametrize("flush", ["SYNC_FLUSH", "ASYNC_FLUSH"])
 def test_a_right_that_is_lost_meanwhile(flush: str, role: dict[str, Any]) -> None:
     """Who waits is told so, later sends are refused, and the epoch in answers is the new one."""
     steps = [*LEARN, burst(100), ("ack", 0.7), ("role", role), burst(200), ("sleep", 0.1)]
-    back = {"lease": True, "owns": True, "leads": True, "epoch": Epoch(2, OURS)}
+    back = {"lease": True, "is_master": True, "leads": True, "epoch": Epoch(2, OURS)}
     steps += [("role", back), burst(300), ("ack", 1.0), ("sleep", 4.0)]
     assert compare(steps, pair=True, flush=flush).bursts > 1
 
@@ -260,7 +260,7 @@ steps = st.one_of(
         st.sampled_from(
             [
                 {"lease": False}, {"lease": True}, {"min_copies": 1}, {"min_copies": 2},
-                {"owns": False, "leads": False}, {"owns": True, "leads": True},
+                {"is_master": False, "leads": False}, {"is_master": True, "leads": True},
                 {"epoch": Epoch(2, OURS)},
             ]
         ),

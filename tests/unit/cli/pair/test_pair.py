@@ -177,7 +177,7 @@ def test_a_refused_plan_does_nothing_and_exits_with_3(run, pair: FakePair):
 
 
 def test_promote_prints_its_plan_asks_and_watches(run, pair: FakePair):
-    """Dry runs order nothing; a no ends it; a yes ends with the new owner; again, it is done."""
+    """Dry runs order nothing; a no ends it; a yes ends with the new master; again, it is done."""
     pair.down.add(ADDRESSES[A])
     dry = run("promote", "broker-a/2", "--one-copy", "--dry-run")
     assert (dry.exit_code, pair.orders) == (0, [])
@@ -219,7 +219,7 @@ def test_switchover_pauses_first_and_resumes_where_the_slave_refuses(run, pair: 
     """The pause ends where its handover begins; a refusal ends the pause."""
     run("switchover", "broker-a/1", "broker-a/2", "--yes", "--json", code=0)
     assert pair.orders == ["pause", "handover"]
-    assert pair.machines[B].owns
+    assert pair.machines[B].is_master
 
 
 def test_a_risk_needs_a_reason(run, pair: FakePair):

@@ -29,7 +29,7 @@ from broker_trio.ops.drill.report import document, exposition, markdown
 from broker_trio.ops.drill.run.plan_text import refuse, show_plan
 from broker_trio.ops.drill.series import series_of
 from broker_trio.ops.drill.state import acted, beyond_plan, why_not_whole
-from broker_trio.ops.drill.timeline import epochs_overlap, fault_ms, two_owners
+from broker_trio.ops.drill.timeline import epochs_overlap, fault_ms, two_masters
 from broker_trio.ops.drill.verdict import Check, DrillOutcome, outcome_of
 from broker_trio.ops.errors import GuardRefused
 from tests.unit.ops.drills import (
@@ -192,9 +192,9 @@ def test_two_masters_at_once_fail_the_drill() -> None:
         for t in range(8)
     ]
     made.samples = sorted([*made.samples, *late], key=lambda sample: sample.at_ms)
-    assert len(two_owners(made.run, made.samples)) == 0, "each word of slave ends it"
+    assert len(two_masters(made.run, made.samples)) == 0, "each word of slave ends it"
     words = [s for s in made.samples if s.who != ONE or s.at_ms < wall(20) or s in late]
-    assert two_owners(made.run, words)
+    assert two_masters(made.run, words)
 
 
 def test_epochs_that_begin_elsewhere_in_the_two_stores_fail_it() -> None:

@@ -26,7 +26,7 @@ EPOCH = [3, "f" * 32]
 
 def status(**changes: Any) -> str:
     """`pair status --json` of a master at the end, and a slave that is a little behind."""
-    owner = {
+    master = {
         "address": "h:1", "replica_id": 1, "state": "owner", "confirm_offset": END,
         "durable_end": END + 9,
     }  # fmt: skip
@@ -35,7 +35,7 @@ def status(**changes: Any) -> str:
         "durable_end": END + 5,
     }  # fmt: skip
     slave["kept"] = {"store_id": "e" * 32, "settled": {"epoch": EPOCH}}
-    return json.dumps({"replicas": {"h:1": owner, "h:2": {**slave, **changes}}, "silent": {}})
+    return json.dumps({"replicas": {"h:1": master, "h:2": {**slave, **changes}}, "silent": {}})
 
 
 def store(folder: Path) -> Path:
@@ -316,11 +316,11 @@ def scheduled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Scheduled:
     days, gmtime = itertools.count(1), time.gmtime
 
     def once(
-        replica: int = 2, verb: str = "ok", owner: str = "broker-a/1"
+        replica: int = 2, verb: str = "ok", master: str = "broker-a/1"
     ) -> tuple[list[str], int]:
         now, told = gmtime(next(days) * 86_400), json.loads(status())
         told["replicas"]["h:1"]["kept"] = {"store_id": "f" * 32, "settled": {"epoch": EPOCH}}
-        told |= {"owner": owner, "instruction": {"verb": verb, "text": "why"}}
+        told |= {"owner": master, "instruction": {"verb": verb, "text": "why"}}
         monkeypatch.setattr(time, "gmtime", lambda *_: now)
         monkeypatch.setattr(program.Job, "run_command", lambda *_: (0, json.dumps(told), ""))
         params = {
