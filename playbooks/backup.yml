@@ -11,7 +11,7 @@
     backup_to: "{{ lookup('ansible.builtin.env', 'HOME') }}/broker-trio-backups" # on the controller
     backup_folder: /var/backups/broker-trio # on the hosts; needs room for what is copied
     backup_fetch: true # false leaves the backup on the host, in backup_folder, which should then be a volume of another machine
-    backup_from: "" # NAME/ID of a replica, copied instead of the slave, even if the pair is not whole
+    backup_from: "" # NAME/ID of a replica, copied instead of the slave, even if the pair is not healthy
     backup_full: false # true shares no file with the previous backup
     backup_piece_bytes: 33554432
     backup_here: "{{ hostvars | broker_trio.cluster.bt_all_instances(ansible_play_hosts_all) }}"

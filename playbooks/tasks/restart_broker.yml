@@ -1,5 +1,6 @@
 ---
-# Restarts a broker with the wanted release, if its pair is whole. A master hands over to its slave before.
+# Restarts a broker with the wanted release, if its pair is healthy. A master hands over to its
+# slave before.
 - name: Make this broker a slave that can be stopped safely
   ansible.builtin.import_tasks: spare_broker.yml
 

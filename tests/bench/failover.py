@@ -2,7 +2,7 @@
 
     uv run --extra ops python -m tests.bench.failover [--system NAME…] [--fault NAME…] [--out FILE]
 
-    both clients steady ─▶ fault ─▶ both served ─▶ healed ─▶ pair whole ─▶ both served ─▶ read back
+    both clients steady ─▶ fault ─▶ both served ─▶ healed ─▶ healthy ─▶ both served ─▶ read back
 
 Each system gets a lab of its own, so several of these commands may run at once, also with the same
 --out. docs/benchmarks/failover.md describes systems and faults. Needs root, java and the peers.
@@ -54,7 +54,7 @@ class Bench:
             self.lab.execute(host, "sh", "-ec", f"cat > {SCRIPT}; chmod +x {SCRIPT}", text=text)
 
     def run(self, fault: str, number: int = 1) -> Run:
-        """Measure one run, and leave the pair whole."""
+        """Measure one run, and leave the pair healthy."""
         folder, began = self._folder / f"{fault}-{number}", time.monotonic()
         folder.mkdir()
         phase_s = 0 if self.system == "floating" else PHASES_S[(number - 1) % len(PHASES_S)]
@@ -83,7 +83,7 @@ class Bench:
                     await self._maintain(master, restart=fault == "restart")
                 else:
                     await self._break(fault, master, writers)
-                await until(pair.whole)
+                await until(pair.is_healthy)
                 await served(writers)
             async with (
                 connect(pair.nameserver) as mq,
@@ -109,7 +109,7 @@ class Bench:
         assert isinstance(pair, OurPair), "only the loss of Apache's master is measured"
         if restart:
             await self._script(slave, "restart", pair.unit(slave))
-            await until(pair.whole)
+            await until(pair.is_healthy)
         await run_sync(pair.switch_over, master, slave)
         if restart:
             await self._script(master, "restart", pair.unit(master))

@@ -114,7 +114,7 @@ class ApachePair:
         self._begin("ns1", NAMESERVER, "namesrv", str(NAMESERVER_PORT), DATA, *settings["ns1"])
         if self.controller:
             wait_until(self._controller_leads, "the controller to lead", START_S)
-        for name, ready in zip(BROKERS, (self._routed, self.whole), strict=True):
+        for name, ready in zip(BROKERS, (self._routed, self.is_healthy), strict=True):
             words = ("broker", str(PORT), self.nameserver, DATA, *settings[name])
             self._begin(name, BROKER, *words)
             wait_until(ready, f"Apache's broker on {name}", START_S)
@@ -166,7 +166,7 @@ class ApachePair:
         ids = [each["brokerId"] for each in found["inSyncReplicas"]]
         return sorted(ids, key=lambda each: each != found["masterBrokerId"])
 
-    def whole(self) -> bool:
+    def is_healthy(self) -> bool:
         """Both replicas are there, and count as far as Apache tells it.
 
         A nameserver drops who was silent when the old connection ends, be it after the new one
@@ -176,7 +176,7 @@ class ApachePair:
             return len(self.in_sync()) == len(BROKERS)
         return self._routed() and self.shown(1) == self.address(BROKERS[1])
 
-    ready = whole
+    ready = is_healthy
 
     def master(self) -> str:
         """The master's host. A controller numbers the brokers in the order of their first start."""

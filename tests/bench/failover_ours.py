@@ -43,7 +43,7 @@ class OurPair:
         assert master is not None, f"nobody is_master {PAIR}"
         return BROKERS[master.replica_id - 1]
 
-    def whole(self) -> bool:
+    def is_healthy(self) -> bool:
         """Return whether both copies count, and a floating address has reached the master."""
         return verdict(self._view()).whole and (not self._floating or self._has_floated())
 
@@ -52,7 +52,7 @@ class OurPair:
         return f" {FLOATING['broker_address']}/" in addresses
 
     def ready(self) -> bool:
-        """Return whether the pair is whole, and its last takeover does not bar the next."""
+        """Return whether the pair is healthy, and its last takeover does not bar the next."""
         view = self._view()
         barred = any(one.takeover and one.takeover.barred_ms for one in view.replicas.values())
         return verdict(view).whole and view.is_automatic and not barred

@@ -146,7 +146,7 @@ def measure(pair: Pair, master: Program, slave: Program, count: int) -> Figures:
     master.start()
     wait_for(lambda: has_lite_topic(master, count - 1), "the index after a start", pause_s=0.05)
     start_s = time.monotonic() - began
-    pair.wait_whole(slave)
+    pair.wait_healthy(slave)
     return Figures(*memory_mb, len(files), index_mb, failover_s, start_s)
 
 
@@ -199,7 +199,7 @@ def restart_with_store(pair: Pair, filled: Path) -> None:
         (store / CONFIRMED_PATH).unlink()
     pair.a.start()
     pair.b.start()
-    pair.wait_whole()
+    pair.wait_healthy()
 
 
 def measure_one(folder: Path) -> Figures:

@@ -17,7 +17,7 @@ FIGURES: Final = (
 def drilled(fleet: Fleet, name: str, *words: str, **more: object) -> dict[str, Any]:
     """Run it; the document of its report, made anew here from what was fetched."""
     keep = fleet.folder / "drills"
-    fleet.wait_until_whole()
+    fleet.wait_until_healthy()
     before = set(keep.glob("*"))
     power = [fleet.cli, "lab", "poweron", "--lab", fleet.lab.name]
     play = fleet.play(

@@ -268,14 +268,14 @@ class Fleet:
         master = self.master_status()
         return 0 if master is None else int(master[1]["log_end"])
 
-    def wait_until_whole(self, seconds: float = 300.0) -> None:
+    def wait_until_healthy(self, seconds: float = 300.0) -> None:
         """Until the pair needs nothing."""
 
-        def whole() -> bool:
+        def healthy() -> bool:
             told = self.program("pair", "status", "broker-a", "--json", code=None)
             return bool(told) and json.loads(told)["instruction"]["verb"] == "ok"
 
-        wait_for(whole, "broker-a to be whole", seconds)
+        wait_for(healthy, "broker-a to be whole", seconds)
 
     @contextmanager
     def paused(self) -> Iterator[None]:
@@ -284,7 +284,7 @@ class Fleet:
         try:
             yield
         finally:
-            self.wait_until_whole()  # a replica that misses the resume brings its pause back
+            self.wait_until_healthy()  # a replica that misses the resume brings its pause back
             self.program("pair", "resume", "broker-a")
 
     # -- load that proves something --------------------------------------------------------------
@@ -347,7 +347,7 @@ class Ledger:
         figure(figure_name, **told)
         return report
 
-    def must_be_whole(self, figure_name: str) -> None:
+    def must_be_healthy(self, figure_name: str) -> None:
         """Judged: no send failed, nothing is lost or doubled, and all were acknowledged.
 
         But for those stored and told so late that a slave, which restarts, had taken longer than

@@ -36,7 +36,7 @@ def take_snapshot(kind: type[Fleet], counts: HostCounts, target: Path) -> None:
     with booted("snapshot", counts) as lab, tempfile.TemporaryDirectory() as folder:
         fleet = kind(lab, installed().bundle, Path(folder))
         fleet.play("site")
-        fleet.wait_until_whole()
+        fleet.wait_until_healthy()
         fleet.program("pair", "pause", "broker-a", "--for", "1h")
         for host in reversed(lab.plan.hosts):
             lab.power_off(host.name, clean=True)
@@ -63,6 +63,6 @@ def restored(
     shutil.copytree(snapshot / "inventory", folder / "inventory")
     with booted(kind.__name__.lower(), counts, copy_of=snapshot) as lab:
         fleet = kind(lab, installed().bundle, folder)
-        fleet.wait_until_whole()
+        fleet.wait_until_healthy()
         fleet.program("pair", "resume", "broker-a")
         yield fleet

@@ -42,7 +42,7 @@ def test_backup_refuses_a_partial_limit_and_an_unhealthy_pair(small: Small, save
         small.lab.execute(slave, "systemctl", "start", unit)
     assert "broker-a is not healthy: " in sick.said
     assert "-e backup_from=broker-a/N copies one replica anyway" in sick.said
-    small.wait_until_whole()
+    small.wait_until_healthy()
 
 
 def test_a_store_is_never_restored_over(small: Small, saved: Saved) -> None:
@@ -89,4 +89,4 @@ def test_a_restored_pair_serves_and_is_not_restored_twice(small: Small, saved: S
     assert "Create the store from the backup" not in {task for _, task in again.changed_tasks}
     small.play("hosts")
     assert small.play("site").changed_tasks == set()
-    small.wait_until_whole()
+    small.wait_until_healthy()

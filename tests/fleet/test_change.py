@@ -1,7 +1,8 @@
 """A pair changed while clients use it: switchover, power off and failover.
 
 A ledger is written all the while. What it proves is asserted (nothing lost, nothing doubled, and
-where the pair stays whole nothing failed); how long clients waited is printed and kept as figures.
+where the pair stays healthy nothing failed); how long clients waited is printed and kept as
+figures.
 """
 
 import re
@@ -71,5 +72,5 @@ def test_failover_loses_nothing_and_rejoin_saves_the_divergent_tail(manual: Flee
     new = named - set(earlier.split())
     assert new, rejoin.output[-2000:]
     assert TOPIC in lab.execute(old, "grep", "-aho", TOPIC, *new).stdout
-    manual.wait_until_whole()
+    manual.wait_until_healthy()
     assert manual.master() == other

@@ -38,7 +38,7 @@ def fleet(lab_can_run: None, bundle: Path, tmp_path: Path) -> Iterator[Compact]:
         lab.add("ns2", "nameservers", "debian-13")
         fleet = Compact(lab, bundle, tmp_path)
         fleet.play("site")
-        fleet.wait_until_whole()
+        fleet.wait_until_healthy()
         yield fleet
 
 

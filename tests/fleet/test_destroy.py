@@ -31,7 +31,7 @@ def test_a_host_without_power_does_not_keep_the_others(small: Small) -> None:
     assert look.code == 4  # unreachable, as Ansible has it
     assert f"unreachable, left unchanged: {gone}" in look.output
     assert {host for host, _ in look.changed_tasks} == set(small.hosts) - {gone}
-    small.wait_until_whole()
+    small.wait_until_healthy()
 
 
 def test_a_destroyed_cluster_leaves_bare_hosts_and_comes_back_from_its_backup(
@@ -52,4 +52,4 @@ def test_a_destroyed_cluster_leaves_bare_hosts_and_comes_back_from_its_backup(
     assert small.play("destroy", cluster=CLUSTER).changed_tasks == set()
     small.play("restore", pair="broker-a", **{"from": str(saved.folder)})
     assert set(small.read("after-destroy", len(SENT))) == set(SENT)
-    small.wait_until_whole()
+    small.wait_until_healthy()

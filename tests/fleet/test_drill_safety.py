@@ -64,7 +64,7 @@ def test_a_proof_comes_to_prometheus_and_over_grafanas_dashboards(watched: Watch
 
 def test_a_firing_alert_refuses_a_drill(watched: Watched) -> None:
     """A stopped nameserver is an alert; nothing is broken on top of it."""
-    watched.wait_until_whole()
+    watched.wait_until_healthy()
     watched.forget()
     watched.lab.execute("ns3", "systemctl", "stop", "broker-trio-nameserver")
     try:
@@ -76,7 +76,7 @@ def test_a_firing_alert_refuses_a_drill(watched: Watched) -> None:
         assert re.search(r"REFUSED +alerts are firing: .*NameserverDown", play.output), play.output
     finally:
         watched.lab.execute("ns3", "systemctl", "start", "broker-trio-nameserver")
-    watched.wait_until_whole()
+    watched.wait_until_healthy()
     assert left(watched) == []
 
 
@@ -118,7 +118,7 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
 
     The ledger ends by itself later, inconclusive, with the restoration proven.
     """
-    watched.wait_until_whole()
+    watched.wait_until_healthy()
     run, out, folder = begun(watched, "cut_pair", drill_revert=30, drill_steady=5)
     slave = slave_of(watched)
     rules = "nft list table inet broker_trio_drill"
@@ -137,7 +137,7 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
     died = time.monotonic()
     wait_for(lambda: not cut(), "the host's own healing", 90)
     figure("healed without a controller", seconds=round(time.monotonic() - died, 1))
-    watched.wait_until_whole()
+    watched.wait_until_healthy()
     wait_for(lambda: not left(watched), "the ledger's own end", 420)
     told = json.loads(watched.lab.ssh("ns1", f"cat {KEPT}/{folder}/report.json").stdout)
     assert told["verdict"] == "inconclusive"
@@ -147,7 +147,7 @@ def test_the_hosts_heal_themselves_when_the_controller_is_dead(watched: Watched)
 
 def test_more_harm_than_planned_ends_a_drill(watched: Watched) -> None:
     """A nameserver falls silent while the master is down: healed at once, and not proved."""
-    watched.wait_until_whole()
+    watched.wait_until_healthy()
     run, out, folder = begun(watched, "old_master_returns", drill_steady=3)  # holds for a minute
     wait_for(noted(watched, folder, "fault"), "the fault", 300)
     watched.unit("kill --signal=STOP", "ns3", NAMESERVER)
@@ -165,7 +165,7 @@ def test_more_harm_than_planned_ends_a_drill(watched: Watched) -> None:
 
 def test_heal_reverts_a_wrong_key_after_a_reboot(watched: Watched) -> None:
     """The notes below /run are gone by then; a second run changes nothing."""
-    watched.wait_until_whole()
+    watched.wait_until_healthy()
     slave = slave_of(watched)
     instance = f"broker-a-{1 + int(slave[-1])}"
     key = f"/etc/broker-trio/secrets/{instance}.pair-key"
@@ -175,14 +175,14 @@ def test_heal_reverts_a_wrong_key_after_a_reboot(watched: Watched) -> None:
     watched.lab.ssh(slave, f"sh /run/broker-trio-drill.sh {words}; rm -r /run/broker-trio-drill")
     changed = watched.play("drills/heal").changed_tasks  # the script is new to some of them
     assert {host for host, task in changed if "Undo" in task} == {slave}
-    watched.wait_until_whole()
+    watched.wait_until_healthy()
     assert watched.play("drills/heal").changed_tasks == set()
     assert left(watched) == []
 
 
 def test_a_person_is_drilled(watched: Watched) -> None:
     """The cause is hidden, a hint comes after a minute, the clock stops when sends go well."""
-    watched.wait_until_whole()
+    watched.wait_until_healthy()
     master = watched.pair()
     (slave,) = (
         f"broker-a/{replica['replica_id']}"

@@ -28,7 +28,7 @@ FIREWALL = {
 @pytest.fixture
 def closed(small: Fleet) -> Iterator[Fleet]:
     """No network of clients is named; as before afterwards."""
-    small.wait_until_whole()
+    small.wait_until_healthy()
     small.variables["base_client_networks"] = []
     play = small.play("hosts")
     assert {task for _, task in play.changed_tasks} <= FIREWALL

@@ -100,7 +100,7 @@ def damage(fleet: Watched, host: str) -> None:
     fleet.unit("stop", host)
     flip(fleet, host)
     fleet.unit("start", host)
-    fleet.wait_until_whole()
+    fleet.wait_until_healthy()
     words = ("consume", TOPIC, "--from-first", "--group", f"reader-{time.time_ns()}")
     fleet.program(*words, code=None)
 
@@ -269,12 +269,12 @@ def has(fleet: Watched, name: str) -> bool:
     return bool(fleet.query(f'ALERTS{{alertname="{name}"}}'))
 
 
-def make_whole(fleet: Watched) -> None:
+def make_healthy(fleet: Watched) -> None:
     fleet.plant("")
     for host in fleet.lab.plan.hosts:
         fleet.lab.power_on(host.name)
     start_all(fleet, Faults(fleet.lab))
-    fleet.wait_until_whole()
+    fleet.wait_until_healthy()
 
 
 def test_every_command_of_a_host_has_its_fault() -> None:
@@ -298,7 +298,7 @@ def test_a_runbook_is_typed_on_the_host_that_is_hurt(watched: Watched, name: str
                 assert text in said, said
         finally:
             case.undo(watched, host)
-            make_whole(watched)
+            make_healthy(watched)
 
 
 def test_runbook_commands_work_on_hosts(watched: Watched) -> None:

@@ -64,7 +64,7 @@ def last(fleet: Fleet) -> Play:
     """One more run: it must find nothing to do."""
     play = fleet.play("site")
     assert play.changed_tasks == set()
-    fleet.wait_until_whole()
+    fleet.wait_until_healthy()
     return play
 
 

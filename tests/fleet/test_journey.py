@@ -58,13 +58,13 @@ def upgrade_under_load(fleet: Watched) -> None:
     with fleet.load("upgrade", *AGAIN) as ledger:
         fleet.controller = installed()
         play = fleet.play("upgrade")
-    ledger.must_be_whole("upgrade under load")
+    ledger.must_be_healthy("upgrade under load")
     assert versions(fleet) == {__version__}
     assert f"changed to {__version__}" in play.output
 
 
 def pass_kill_master(fleet: Watched) -> None:
-    fleet.wait_until_whole()
+    fleet.wait_until_healthy()
     fleet.forget()  # A drill refuses to start while any alert fires.
     old_master = fleet.master()
     checks = found_in(drilled(fleet, "kill_master"))
@@ -97,13 +97,13 @@ def follow_the_link_of_a_page(fleet: Watched) -> None:
     assert PAGE in run(fleet.controller.program("broker-trio"), *words, cwd=fleet.folder)
     for host in NAMESERVERS:
         fleet.unit("start", host, NAMESERVER)
-    fleet.wait_until_whole()
+    fleet.wait_until_healthy()
 
 
 def roll_back_under_load(fleet: Watched) -> None:
     with fleet.load("rollback", *AGAIN) as ledger:
         fleet.play("rollback")
-    ledger.must_be_whole("rollback under load")
+    ledger.must_be_healthy("rollback under load")
     assert versions(fleet) == {PREVIOUS_VERSION}
 
 

@@ -36,7 +36,7 @@ def permit(fleet: Watched) -> None:
     with fleet.load("permissive", *AGAIN, rate=20) as ledger:
         fleet.play("site", **modes("permissive", "permissive"))
         said = refused(fleet, "enforcing", "enforcing")
-    ledger.must_be_whole("from open to permissive")
+    ledger.must_be_healthy("from open to permissive")
     for words in (f"would be refused Pub on 'Topic:{TOPIC}'", "uses no TLS", "h of 24 h"):
         assert words in said, said
     programs = [host.address for host in fleet.lab.plan.hosts if host.group != "monitors"]
@@ -56,14 +56,14 @@ def enforce_and_return(fleet: Watched) -> None:
         assert {each["value"][1] for each in fleet.query("brokertrio_insecure")} == {"0"}
         fleet.play("site", **modes("permissive", "permissive"))
         assert "from 10.86.0.1 uses TLS" in refused(fleet, "disabled", "disabled")
-    ledger.must_be_whole("to enforcing and back")
+    ledger.must_be_healthy("to enforcing and back")
 
 
 def reopen(fleet: Watched) -> None:
     fleet.login = []
     with fleet.load("open", *AGAIN, rate=20) as ledger:
         fleet.play("site")
-    ledger.must_be_whole("from permissive to open")
+    ledger.must_be_healthy("from permissive to open")
     fleet.wait_for_scrapes("http")
 
 

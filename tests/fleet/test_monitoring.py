@@ -136,4 +136,4 @@ def test_flapping_broker_raises_ticket(watched: Watched) -> None:
     wait_for(lambda: "BrokerFlapping" in watched.told(), "it at Alertmanager", 60)
     assert watched.told()["BrokerFlapping"] == {"ticket"}
     assert "Stopped " in type_all(watched, "BrokerFlapping", host)
-    watched.wait_until_whole()
+    watched.wait_until_healthy()

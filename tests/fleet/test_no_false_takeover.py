@@ -44,6 +44,6 @@ def test_busy_cores_cause_no_order(watched):
         time.sleep(QUIET_S)
         busy = 1 - (idle_s() - idle_before) / QUIET_S
     figure("busy cores", seconds=QUIET_S, busy=round(busy, 3), before=before, after=epochs(watched))
-    ledger.must_be_whole("sends beside busy cores")
+    ledger.must_be_healthy("sends beside busy cores")
     assert epochs(watched) == before
     assert busy > 0.9

@@ -230,7 +230,7 @@ def test_one_release_runs_on_three_pythons_with_the_native_module(mixed: Compact
     run = f"/opt/broker-trio/current/bin/python -c '{ask}'"
     found = {host: mixed.shell(host, run).strip() for host in MISTAKES}
     assert found == {"ns1": "12", "broker-a0": "13", "broker-a1": "11"}
-    mixed.wait_until_whole()
+    mixed.wait_until_healthy()
     mixed.program("produce", TOPIC, text="one\n")
     assert mixed.program("consume", TOPIC, "--group=g", "--from-first", "--count=1") == "one\n"
 

@@ -111,7 +111,7 @@ def wait_until_armed(fleet: Fleet) -> None:
             for replica in fleet.pair()["replicas"].values()
         )
 
-    fleet.wait_until_whole()
+    fleet.wait_until_healthy()
     wait_for(is_armed, "the pair to be ready for a failover", 120)
 
 

@@ -129,7 +129,7 @@ def test_scheduled_backup_is_incremental_and_restores_a_lost_pair(fleet: Watched
         fleet.program("switchover", "broker-a/1", "broker-a/2", "--yes")
     fleet.program("topic", "create", "large", "--queues", "1")
     fleet.program("produce", "large", "--quiet", text=("x" * 1_000_000 + "\n") * 40)
-    fleet.wait_until_whole()
+    fleet.wait_until_healthy()
     assert ".timer" in fleet.shell("broker-a0", "systemctl list-timers 'broker-trio-backup@*'")
     first, inode = take_backup(fleet, "broker-a0"), f"stat -c %i $1/log/{0:020d}"
     shared = fleet.shell("broker-a0", inode, first)

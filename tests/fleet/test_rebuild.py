@@ -24,7 +24,7 @@ UNIT = "broker-trio-broker@broker-a-%d.service"
 
 
 @pytest.fixture
-def whole(manual: Fleet) -> Iterator[Fleet]:
+def healthy(manual: Fleet) -> Iterator[Fleet]:
     """The cluster, in sync before and after. Its master does not run degraded by itself."""
     yield manual
     for host, number in NUMBERS.items():
@@ -80,69 +80,69 @@ def equal_end(fleet: Fleet) -> int:
     return end
 
 
-def test_an_empty_slave_is_rebuilt_under_load(whole: Fleet) -> None:
+def test_an_empty_slave_is_rebuilt_under_load(healthy: Fleet) -> None:
     """Refused without its name, looked at, rebuilt: nothing lost, both count, equal bytes."""
-    host, replica = slave_of(whole)
+    host, replica = slave_of(healthy)
     number = NUMBERS[host]
-    before = stores(whole)
-    with whole.load("rebuild") as ledger:
-        lose_the_store(whole, host)
-        refused = whole.play("rejoin", good=False, pair="broker-a")
+    before = stores(healthy)
+    with healthy.load("rebuild") as ledger:
+        lose_the_store(healthy, host)
+        refused = healthy.play("rejoin", good=False, pair="broker-a")
         assert f"{replica} has an empty or new store, and the in-sync replica is" in refused.said
         assert f"-e rebuild={replica}" in refused.said
         assert refused.changed_tasks == set()
-        look = whole.play("rejoin", "--check", pair="broker-a", rebuild=replica)
+        look = healthy.play("rejoin", "--check", pair="broker-a", rebuild=replica)
         assert "plan: run broker-a/" in look.output
         assert {task for _, task in look.changed_tasks} == {
             "Degrade the pair if a replica is rebuilt",
             "Start stopped replicas",
         }
-        assert len(stores(whole)[3 - number]["settled"]["members"]) == 2
-        play = whole.play("rejoin", pair="broker-a", rebuild=replica)
+        assert len(stores(healthy)[3 - number]["settled"]["members"]) == 2
+        play = healthy.play("rejoin", pair="broker-a", rebuild=replica)
     report = ledger.judge("rebuild of an empty slave under load")
     figure("rebuild", seconds=round(play.seconds, 1), unavailable=report["rto_s"])
     assert report["lost"]["count"] == report["duplicated"]["count"] == 0, report["reasons"]
-    whole.wait_until_whole()
-    after = stores(whole)
+    healthy.wait_until_healthy()
+    after = stores(healthy)
     assert after[number]["store_id"] not in {each["store_id"] for each in before.values()}
     assert set(after[3 - number]["settled"]["members"]) == {
         each["store_id"] for each in after.values()
     }
-    end = equal_end(whole)
-    logs = {log_of(whole, each, end) for each in NUMBERS}
+    end = equal_end(healthy)
+    logs = {log_of(healthy, each, end) for each in NUMBERS}
     assert len(logs) == 1, logs
     assert logs.pop().split()[1] == "0"
-    again = whole.play("rejoin", pair="broker-a", rebuild=replica)
+    again = healthy.play("rejoin", pair="broker-a", rebuild=replica)
     assert again.changed_tasks == set()
 
 
-def test_nothing_is_rebuilt_from_a_copy_that_does_not_lead(whole: Fleet) -> None:
+def test_nothing_is_rebuilt_from_a_copy_that_does_not_lead(healthy: Fleet) -> None:
     """The master down, the slave empty: refused, nothing started. With the master back it works,
     also where the slave's host has started it meanwhile."""
-    host, replica = slave_of(whole)
+    host, replica = slave_of(healthy)
     (other,) = NUMBERS.keys() - {host}
-    lose_the_store(whole, host)
-    whole.lab.execute(other, "systemctl", "stop", UNIT % NUMBERS[other], timeout=180)
-    refused = whole.play("rejoin", good=False, pair="broker-a", rebuild=replica)
+    lose_the_store(healthy, host)
+    healthy.lab.execute(other, "systemctl", "stop", UNIT % NUMBERS[other], timeout=180)
+    refused = healthy.play("rejoin", good=False, pair="broker-a", rebuild=replica)
     assert f"{replica} cannot be rebuilt while the pair has no master" in refused.said
     assert refused.changed_tasks == set()
-    whole.lab.execute(other, "systemctl", "start", UNIT % NUMBERS[other], timeout=180)
-    whole.lab.execute(host, "systemctl", "start", UNIT % NUMBERS[host], timeout=180)
+    healthy.lab.execute(other, "systemctl", "start", UNIT % NUMBERS[other], timeout=180)
+    healthy.lab.execute(host, "systemctl", "start", UNIT % NUMBERS[host], timeout=180)
 
     def learns() -> bool:
-        told = json.loads(whole.program("pair", "status", "broker-a", "--json"))
+        told = json.loads(healthy.program("pair", "status", "broker-a", "--json"))
         return bool(told["instruction"]["verb"] == "degrade" and len(told["replicas"]) == 2)
 
     wait_for(learns, "the new store to follow without counting", 120)
-    whole.play("rejoin", pair="broker-a", rebuild=replica)
-    assert whole.pair()["instruction"]["verb"] == "ok"
-    assert whole.master() == other
-    whole.program("produce", TOPIC, text="after a rebuild\n")
+    healthy.play("rejoin", pair="broker-a", rebuild=replica)
+    assert healthy.pair()["instruction"]["verb"] == "ok"
+    assert healthy.master() == other
+    healthy.program("produce", TOPIC, text="after a rebuild\n")
 
 
 def test_slave_is_replaced_by_a_host_with_another_address(small: Small) -> None:
     """The master must learn the address, and a switchover before that would leave no master."""
-    small.wait_until_whole()
+    small.wait_until_healthy()
     old, _ = slave_of(small)
     small.lab.power_off(old)
     small.lab.add("broker-b0", "brokers")
@@ -151,7 +151,7 @@ def test_slave_is_replaced_by_a_host_with_another_address(small: Small) -> None:
     with small.load("new-address", *AGAIN) as ledger:
         small.play("site")
     unharmed(ledger.judge("a slave at another address"))
-    small.wait_until_whole()
+    small.wait_until_healthy()
     before = small.master()
     small.play("switchover", pair="broker-a")
     assert small.master() != before

@@ -1,4 +1,4 @@
-"""Everything once, one at a time; what status and health say while it is whole, and while not."""
+"""Everything once, one at a time; what status and health say while it is healthy, and while not."""
 
 import pytest
 
@@ -11,7 +11,7 @@ pytestmark = pytest.mark.fleet
 
 def test_a_restart_costs_no_client_anything(small: Small) -> None:
     """A look says who; then nameserver, slave, master, each by itself, and no send fails."""
-    small.wait_until_whole()
+    small.wait_until_healthy()
     before, slave = small.master(), small.slave()
     with small.load("restart") as ledger:
         look, play = small.rehearsed("restart")
@@ -44,7 +44,7 @@ def test_it_stops_at_the_first_host_that_is_not_well(small: Small) -> None:
         assert small.play("status").code == 0
     finally:
         small.lab.execute(slave, "systemctl", "start", unit)
-    small.wait_until_whole()
+    small.wait_until_healthy()
     assert small.play("health").changed_tasks == set()
 
 
@@ -54,7 +54,7 @@ def test_health_advice_starts_a_stopped_nameserver(small: Small) -> None:
     told = "cluster.site, or systemctl start broker-trio-nameserver.service on ns1"
     assert (sick.code, told in sick.said, "broker-trio up" in sick.said) == (2, True, False)
     small.play("site")
-    small.wait_until_whole()
+    small.wait_until_healthy()
     small.play("health")
 
 
@@ -68,7 +68,7 @@ def test_full_disk_fails_the_health_check(small: Small) -> None:
         assert reason in small.play("status").output
     finally:
         faults.heal()
-    small.wait_until_whole()
+    small.wait_until_healthy()
     small.play("health", health_timeout=60)
 
 
@@ -84,4 +84,4 @@ def test_a_host_without_power_is_named(small: Small) -> None:
     assert gone in told.output.rpartition("silent")[2]
     assert sick.code == 2
     assert f"{gone}: cannot be asked: " in sick.said
-    small.wait_until_whole()
+    small.wait_until_healthy()

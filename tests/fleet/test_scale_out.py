@@ -53,7 +53,7 @@ def test_client_with_the_longer_list_uses_the_new_nameserver(grown: Growth, smal
             small.told = None
             small.lab.execute("ns1", "systemctl", "start", "broker-trio-nameserver")
     unharmed(ledger.judge("the old nameserver away"))
-    small.wait_until_whole()
+    small.wait_until_healthy()
 
 
 def test_the_new_pair_has_the_inventory_s_topics(grown: Growth) -> None:

@@ -106,7 +106,7 @@ def unnoticed(fleet: Loud, name: str) -> Iterator[None]:
     before = processes()
     with fleet.load(name, rate=20) as ledger:
         yield
-    ledger.must_be_whole(f"rotation of {name}")
+    ledger.must_be_healthy(f"rotation of {name}")
     assert processes() == before
 
 
@@ -163,7 +163,7 @@ def test_the_key_of_a_pair_is_rotated(loud: Loud) -> None:
         loud.play("rotate", what="pair")
     assert {loud.read(host, "/etc/broker-trio/secrets/*key*") for host in PROGRAMS[1:]} == {new}
     loud.play("switchover", pair="broker-a")
-    loud.wait_until_whole()
+    loud.wait_until_healthy()
 
 
 def test_the_ca_is_rotated_once_clients_have_it(loud: Loud) -> None:

@@ -77,4 +77,4 @@ def test_a_host_that_is_gone_is_named(small: Small, tmp_path: Path) -> None:
     found = contents(tmp_path / "to")
     assert f"not reached: {gone}".encode() in found["README.txt"]
     assert found[f"{first}/index.txt"]
-    small.wait_until_whole()
+    small.wait_until_healthy()

@@ -55,8 +55,8 @@ def producer(deployed: Fleet, tmp_path_factory: pytest.TempPathFactory) -> Itera
 
 @pytest.fixture
 def pair(deployed: Fleet) -> Fleet:
-    """The pair is whole, may take over, and only its master has the address."""
-    deployed.wait_until_whole()
+    """The pair is healthy, may take over, and only its master has the address."""
+    deployed.wait_until_healthy()
 
     def is_armed() -> bool:
         return not any(one["takeover"]["barred_ms"] for one in deployed.pair()["replicas"].values())
@@ -216,7 +216,7 @@ def test_an_old_release_is_upgraded_to_auto_and_rolled_back(
         fleet.play("site")
         with fleet.load("upgrade", *AGAIN) as ledger:
             fleet.play("upgrade", runtime_bundle=str(bundle))
-        ledger.must_be_whole("upgrade to automatic takeover")
+        ledger.must_be_healthy("upgrade to automatic takeover")
         assert fleet.pair()["takeover"] == "auto"
         wait_for_holders(fleet, fleet.master())
         lab.execute(
@@ -225,7 +225,7 @@ def test_an_old_release_is_upgraded_to_auto_and_rolled_back(
         assert "(timer: 1)" in fleet.play("rollback", good=False).said
         with fleet.load("rollback", *AGAIN) as ledger:
             fleet.play("rollback", rollback_abandon=True)
-        ledger.must_be_whole("rollback from automatic takeover")
+        ledger.must_be_healthy("rollback from automatic takeover")
         assert fleet.pair()["takeover"] == "manual"
         assert all(is_removed(fleet, host) for host in NUMBERS)
         site = fleet.play("site", runtime_bundle=str(bundle))

@@ -138,7 +138,7 @@ def test_site_goes_on_without_a_slave_unless_its_master_must_restart(team: Team)
         refused = team.play("brokers", "--check", broker_settings=settings, good=False)
         assert f"{slave} is down, so broker-a would take no sends while" in refused.said
         assert f"next: start {slave}" in refused.said
-    team.wait_until_whole()
+    team.wait_until_healthy()
 
 
 def test_dead_nameserver_blocks_only_unsafe_runs_and_is_replaced(team: Team) -> None:
@@ -158,7 +158,7 @@ def test_dead_nameserver_blocks_only_unsafe_runs_and_is_replaced(team: Team) -> 
     assert "plan: add nameserver ns4; remove nameserver " in replaced.output
 
     # Without ns1, a majority includes the new nameserver, so it must have the pair's record.
-    team.wait_until_whole()
+    team.wait_until_healthy()
     master = team.master()
     team.lab.power_off("ns1")
     team.lab.power_off(master)

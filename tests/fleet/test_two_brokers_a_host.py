@@ -45,14 +45,14 @@ def crowded(lab: Lab, bundle: Path, tmp_path_factory: pytest.TempPathFactory) ->
     return fleet
 
 
-def wait_whole(fleet: Fleet, pair: str) -> None:
+def wait_healthy(fleet: Fleet, pair: str) -> None:
     """Until `pair status` tells the operator to do nothing."""
 
-    def whole() -> bool:
+    def healthy() -> bool:
         told = fleet.program("pair", "status", pair, "--json", code=None)
         return bool(told) and json.loads(told)["instruction"]["verb"] == "ok"
 
-    wait_for(whole, f"{pair} to be whole", 120)
+    wait_for(healthy, f"{pair} to be whole", 120)
 
 
 def master_hosts(fleet: Fleet) -> list[str]:
@@ -100,7 +100,7 @@ def test_each_broker_has_its_own_name_ports_and_disk(crowded: Fleet) -> None:
             assert ("tmpfs" in kind) == folder.startswith(SECOND), (folder, kind)
             assert "config" in crowded.lab.execute(host, "ls", folder).stdout
     for pair in PAIRS:
-        wait_whole(crowded, pair)
+        wait_healthy(crowded, pair)
     assert master_hosts(crowded) == list(HOSTS)
 
 
@@ -130,7 +130,7 @@ def test_a_broker_that_is_killed_takes_no_neighbour_with_it(crowded: Fleet) -> N
     killed, spared = process("broker-b-2"), process("broker-a-1")
     crowded.lab.execute("broker-a0", "kill", "-KILL", killed)
     wait_for(lambda: process("broker-b-2") not in {killed, "0"}, "it to come back", 120)
-    wait_whole(crowded, "broker-b")
+    wait_healthy(crowded, "broker-b")
     assert process("broker-a-1") == spared
 
 
@@ -139,7 +139,7 @@ def test_failback_puts_the_masters_back_after_a_host_returns(crowded: Fleet) -> 
     crowded.play("failback")  # the restart above has swapped roles
     assert master_hosts(crowded) == list(HOSTS)
     for pair in PAIRS:
-        wait_whole(crowded, pair)
+        wait_healthy(crowded, pair)
     faults = Faults(crowded.lab)
     faults.cut("broker-a0")
     try:

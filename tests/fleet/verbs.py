@@ -251,7 +251,7 @@ def small(lab_can_run: None, tmp_path_factory: pytest.TempPathFactory) -> Iterat
 @pytest.fixture
 def manual(small: Small) -> Iterator[Small]:
     """In sync, and without automatic failover."""
-    small.wait_until_whole()
+    small.wait_until_healthy()
     with small.paused():
         yield small
 

@@ -187,7 +187,7 @@ def watched(lab_can_run: None, tmp_path_factory: pytest.TempPathFactory) -> Iter
 @pytest.fixture
 def calm(watched: Watched) -> Watched:
     """In sync, and Prometheus knows nothing of what earlier tests did."""
-    watched.wait_until_whole()
+    watched.wait_until_healthy()
     watched.forget()
     return watched
 

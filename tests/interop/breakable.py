@@ -84,7 +84,7 @@ SMALLER: Final = {
     str(limits.LAG_AGE_S): "20",
 }
 """Amounts of rules, in that copy; `BEHIND_BYTES` is `REPLICATION_LAG_BYTES`, too."""
-WHOLE_S: Final = 300.0
+HEALTHY_S: Final = 300.0
 PATIENT_S: Final = "60"  # a question's time, on a machine that has much else to do
 
 
@@ -209,13 +209,13 @@ class Breakable(Pair):
     def number(self, program: Program) -> int:
         return self.replicas.index(program) + 1
 
-    def wait_whole(self, master: Program | None = None) -> None:
-        def whole() -> bool:
+    def wait_healthy(self, master: Program | None = None) -> None:
+        def healthy() -> bool:
             leader = self.master
-            return self.is_whole(leader, self.slave)
+            return self.is_healthy(leader, self.slave)
 
         self._master = self.a
-        wait_for(whole, "two copies", WHOLE_S)
+        wait_for(healthy, "two copies", HEALTHY_S)
 
     def mend(self) -> None:
         """All that was broken works again; waits until the pair has two copies and its routes."""
@@ -231,9 +231,9 @@ class Breakable(Pair):
         for program in (*self.nameservers, *self.replicas, self.proxy):
             if not program.running:
                 program.start()
-        self.wait_whole()
+        self.wait_healthy()
         routes = [(ns.address, one.address) for ns in self.nameservers for one in self.replicas]
-        wait_for(lambda: all(is_routed(*route) for route in routes), "all routes", WHOLE_S)
+        wait_for(lambda: all(is_routed(*route) for route in routes), "all routes", HEALTHY_S)
 
     def restart_with(self, program: Program, **environment: str) -> None:
         """Start it again with other settings, until `mend`."""

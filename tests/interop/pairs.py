@@ -80,7 +80,7 @@ class Pair:
         try:
             self.a.start()
             self.b.start()
-            self.wait_whole()
+            self.wait_healthy()
         except BaseException:
             self.stop()
             raise
@@ -163,17 +163,17 @@ class Pair:
         assert status is not None
         return status.log_end
 
-    def is_whole(self, master: Program, slave: Program) -> bool:
+    def is_healthy(self, master: Program, slave: Program) -> bool:
         """Two copies count."""
         told = self.status(master)
         if told is None or told.kept is None or told.state != PairState.MASTER:
             return False
         return len(told.kept.settled.members) == 2 and self.state(slave) == PairState.SLAVE
 
-    def wait_whole(self, master: Program | None = None) -> None:
+    def wait_healthy(self, master: Program | None = None) -> None:
         leader = master or self.a
         other = self.b if leader is self.a else self.a
-        wait_for(lambda: self.is_whole(leader, other), "two copies")
+        wait_for(lambda: self.is_healthy(leader, other), "two copies")
         wait_for(lambda: self.routed() == leader.address, "the route to the master")
 
     def routed(self) -> str:

@@ -104,7 +104,7 @@ def test_a_lost_pair_comes_back_as_it_was_saved(
     pair.a.start()
     pair.b.start()
     assert promoted(pair) == "done"
-    pair.wait_whole()
+    pair.wait_healthy()
     assert not before & store_ids(pair)
     read = ran(pair, "consume", "orders", "--group", "fresh", "--from-first")
     assert sorted(read) == sorted(SENT)

@@ -203,4 +203,4 @@ def test_a_pair_without_a_master(stage: Stage, shared_pair: Pair) -> None:
         assert "pair status" in stage.causes("no_master")[0]["advice"]
     finally:
         shared_pair.a.start()
-        shared_pair.wait_whole()
+        shared_pair.wait_healthy()

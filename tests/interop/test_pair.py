@@ -23,7 +23,7 @@ def test_a_killed_master_is_replaced_and_returns(pair: Pair, load: Load) -> None
     promoted_ms = time.time() * 1_000
     let_last("the old master's absence", 2.0)
     pair.a.start()
-    pair.wait_whole(pair.b)
+    pair.wait_healthy(pair.b)
     load.wait_for_sends(pair.b)
     told = load.finish()
     load.check(f"kill -9, {pair.flush}", recovery)
@@ -40,7 +40,7 @@ def test_a_stopped_master_that_wakes_up_loses_nothing(pair: Pair, load: Load) ->
         let_last("the old master's stall", 2.0)
     finally:
         os.kill(pair.a.pid, signal.SIGCONT)
-    pair.wait_whole(pair.b)
+    pair.wait_healthy(pair.b)
     load.wait_for_sends(pair.b)
     load.finish()
     load.check("SIGSTOP", recovery)
@@ -51,9 +51,9 @@ def test_a_stopped_master_that_wakes_up_loses_nothing(pair: Pair, load: Load) ->
 def test_a_switchover_hands_over_without_a_loss(pair: Pair, load: Load) -> None:
     """Planned, there and back, under load."""
     there = pair.recover(pair.b, "switchover", f"{NAME}/1", f"{NAME}/2")
-    pair.wait_whole(pair.b)
+    pair.wait_healthy(pair.b)
     back = pair.recover(pair.a, "switchover", f"{NAME}/2", f"{NAME}/1")
-    pair.wait_whole(pair.a)
+    pair.wait_healthy(pair.a)
     load.wait_for_sends(pair.a)
     load.finish()
     load.check("switchover", there)

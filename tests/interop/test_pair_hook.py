@@ -36,7 +36,7 @@ def test_hook_follows_a_switchover_and_an_automatic_failover(pair: Pair, tmp_pat
         wait_for_runs(a)
         order(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
         wait_for_runs(a, b)
-        pair.wait_whole(pair.b)
+        pair.wait_healthy(pair.b)
         wait_for(lambda: is_armed(pair, pair.a) and is_armed(pair, pair.b), "automatic failover")
         pair.b.stop(kill=True)
         wait_for_runs(a, b, a)

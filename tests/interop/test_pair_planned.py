@@ -44,7 +44,7 @@ def test_planned_changes_fail_no_send_and_repeat_no_message(pair, driver, topic,
         java("route")
         wait_for(lambda: not old.running, "the end of the former master")
         old.restart()
-        pair.wait_whole(new)
+        pair.wait_healthy(new)
         java("route")
 
     slower = slowness()
@@ -54,7 +54,7 @@ def test_planned_changes_fail_no_send_and_repeat_no_message(pair, driver, topic,
     goes_on("first")
 
     order(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
-    pair.wait_whole(pair.b)
+    pair.wait_healthy(pair.b)
     goes_on("first")
     java("join", member="second")
     goes_on("second")

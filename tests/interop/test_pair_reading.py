@@ -33,7 +33,7 @@ def test_consumers_move_to_the_slave_and_back(
     driver.ask(pair.cluster, "stop", begins)  # its offsets are committed at the slave
 
     pair.a.start()
-    pair.wait_whole()
+    pair.wait_healthy()
     driver.ask(pair.cluster, "send", "sync", topic, 10, body="after")
     driver.ask(pair.cluster, "subscribe", begins, topic, group=begins)
     assert numbers(driver.ask(pair.cluster, "got", begins, count=10)) == numbered(10, "after")

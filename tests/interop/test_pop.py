@@ -97,7 +97,7 @@ def test_older_release_copies_the_leases_and_repeats_from_the_offset(release, pa
     new, old = pair.a, pair.b
     old.environment |= {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1"}
     old.restart()
-    pair.wait_whole(new)
+    pair.wait_healthy(new)
     wait_for(lambda: Probe(new.address).once() == "0", "two copies")
     fields = ext(a="p", b="jobs", c="TBW102", d=1, e=0, f=0, g=1, h=0, i="")
     assert {raw.ask(new.address, Code.SEND_MESSAGE_V2, fields, b"x").code for _ in range(5)} == {0}
@@ -105,9 +105,9 @@ def test_older_release_copies_the_leases_and_repeats_from_the_offset(release, pa
     assert {settle(new.address, group, "jobs", first[at]).code for at in (0, 3)} == {0}
     wait_for(lambda: committed(old.address, group, "jobs") == 1, "the offset at the slave")
     order(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
-    pair.wait_whole(old)
+    pair.wait_healthy(old)
     old.restart()  # it opens a store with the records
-    pair.wait_whole(old)
+    pair.wait_healthy(old)
     assert (ask_pop(old.address, group, "jobs").code, ask_pop(new.address, group, "jobs").code) == (
         3,
         16,
@@ -118,7 +118,7 @@ def test_older_release_copies_the_leases_and_repeats_from_the_offset(release, pa
     table = Code.GET_ALL_CONSUMER_OFFSET
     wait_for(lambda: b"{0:2}" in raw.ask(new.address, table).body, "the commit at the slave")
     order(pair, "switchover", f"{NAME}/2", f"{NAME}/1")
-    pair.wait_whole(new)
+    pair.wait_healthy(new)
     listed = ext(consumerGroup=group, topic="jobs", queueId=0, count=9)
 
     def leases():

@@ -61,7 +61,7 @@ def test_no_send_fails_at_a_switchover_or_a_clean_stop(pair, driver, topic, caps
     with java_sending(pair, driver, topic) as told:
         for master, old, new in ((pair.b, 1, 2), (pair.a, 2, 1)):
             order(pair, "switchover", f"{NAME}/{old}", f"{NAME}/{new}")
-            pair.wait_whole(master)
+            pair.wait_healthy(master)
             wait_for_sends(pair, master)
         os.kill(pair.a.pid, signal.SIGTERM)
         wait_for(lambda: not pair.a.running, "the end of the former master")
@@ -78,7 +78,7 @@ def test_no_send_fails_when_the_slave_is_lost_and_returns(pair, driver, topic, c
         pair.b.stop(kill=True)
         wait_for_sends(pair, pair.a)
         pair.b.start()
-        pair.wait_whole()
+        pair.wait_healthy()
         wait_for_sends(pair, pair.a)
     tell(capsys, f"slave killed: Java's longest gap was {told['gap']} ms")
     assert (told["failed"], told["doubted"]) == (0, 0)
@@ -91,7 +91,7 @@ def test_a_killed_master_is_replaced_without_a_command(pair, driver, topic) -> N
         pair.a.stop(kill=True)
         wait_for(lambda: Probe(pair.b.address).once() == "0", "SEND_OK of the new master")
         pair.a.start()
-        pair.wait_whole(pair.b)
+        pair.wait_healthy(pair.b)
         wait_for(lambda: Probe(pair.a.address).once() == "0", "a send that is passed on")
         wait_for_sends(pair, pair.b)
     assert logs_agree(pair, pair.b)
@@ -120,17 +120,17 @@ def test_beside_an_older_release_the_pair_is_a_manual_one(release: Path, pair: P
         [old.command[0], "-c", "import broker_trio; print(broker_trio.__file__)"],
         env=os.environ | old.environment, text=True,
     )  # fmt: skip
-    pair.wait_whole(new)
+    pair.wait_healthy(new)
     wait_for(lambda: not is_armed(pair, new), "the end of automatic takeover")
     assert Probe(new.address).once() == "0"
 
     old.stop(kill=True)
     assert Probe(new.address).once().startswith(("11:", "14:")), "it does not go on alone"
     old.start()
-    pair.wait_whole(new)
+    pair.wait_healthy(new)
     wait_for(lambda: Probe(new.address).once() == "0", "two copies")
     order(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
-    pair.wait_whole(old)
+    pair.wait_healthy(old)
     assert Probe(old.address).once() == "0"
     assert "not the master" in Probe(new.address).once()
     assert logs_agree(pair, old)

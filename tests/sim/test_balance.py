@@ -195,7 +195,7 @@ async def test_skips_survive_a_power_loss_just_after_a_reset(cluster: SimCluster
 async def test_skips_survive_a_failover(world: World) -> None:
     pair = Pair(world, MODES[-1])
     await pair.start()
-    await pair.whole()
+    await pair.wait_healthy()
     expected = await skip_twice(pair)
     await trio.sleep(1)
     await pair.end("b0")

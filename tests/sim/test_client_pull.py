@@ -75,7 +75,7 @@ async def test_hand_built_queue_is_found_at_the_next_master(
 ) -> None:
     """Nobody asked for the topic's queues, so its route had not been kept, nor asked for again."""
     pair = Pair(world, MODES[0])
-    await pair.whole()
+    await pair.wait_healthy()
     await send(pair, numbered(1))
     async with client(pair, "c1") as mq:
         puller, queue = mq.pull("g"), MessageQueue(TOPIC, NAME, 0)

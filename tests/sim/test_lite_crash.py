@@ -34,8 +34,8 @@ def simulate(test, *arguments):
 async def copy_log(master: Store, slave: Store) -> None:
     data = await bytes_of(master, slave.log.max_offset, master.log.max_offset)
     replica = slave.replica()
-    for whole in replica.splitter().feed(data):
-        replica.append(whole)
+    for healthy in replica.splitter().feed(data):
+        replica.append(healthy)
         slave.write_out()
 
 

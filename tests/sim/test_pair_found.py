@@ -101,7 +101,7 @@ async def test_slave_may_return_without_its_unflushed_tail(world: World) -> None
     refused the slave for ever; but only acks of copies that count are promises."""
     # ASYNC_FLUSH, async: the slave's machine loses power with a tail that it acked unflushed.
     pair = Pair(world, MODES[3])
-    await pair.whole()
+    await pair.wait_healthy()
     producer = SimProducer(pair, "p", "t", pause_s=0.0)
     producer.go(60)
     await producer.done()
@@ -113,7 +113,7 @@ async def test_slave_may_return_without_its_unflushed_tail(world: World) -> None
         pair.kill("b1", power=True)
         await pair.up("b1")
         lost = before - pair.apps["b1"].parts.store.recovered.truncated_to
-        await pair.whole()
+        await pair.wait_healthy()
         if lost:
             break
     assert lost > 0
@@ -124,7 +124,7 @@ async def test_delay_offsets_go_back_with_a_log_that_is_cut(world: World) -> Non
     """pair_eio, seed 74700848333383: a replica cut a tail with a delivered delayed message, and was
     promoted before its master's offsets applied. Its own offset skipped that message."""
     pair = Pair(world, MODES[3])
-    await pair.whole()
+    await pair.wait_healthy()
     producer = SimProducer(pair, "p", "t", pause_s=0.0, delays=(1,))
     producer.go(1)
     await producer.done()
@@ -136,7 +136,7 @@ async def test_delay_offsets_go_back_with_a_log_that_is_cut(world: World) -> Non
     await Operator(pair).promote("b1")
     with capture_logs() as logs:
         await pair.up("b0")
-        await pair.whole()
+        await pair.wait_healthy()
     events = [one["event"] for one in logs]
     assert events.index("schedule.rewound") < events.index("replica.cut")
 
@@ -149,7 +149,7 @@ async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -
     # A record of the other member that never came into force stands at all nameservers.
     pair = Pair(world, MODES[3])
     operator = Operator(pair)
-    await pair.whole()
+    await pair.wait_healthy()
     settled, other = pair.kept("b0").settled, pair.kept("b1").store_id
     for name in pair.nameserver_names:
         world.network.cut("b0", name)
@@ -165,7 +165,7 @@ async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -
     app = pair.nameserver_apps["ns0"]
     assert app.witnessing.witness.master_of(NAME) == pair.kept("b0").store_id
     assert pair.kept("b0").settled.epoch.counter == epoch.counter + 3
-    await pair.whole()
+    await pair.wait_healthy()
 
 
 @simulated(1)
@@ -175,13 +175,13 @@ async def test_a_fenced_slave_still_counts(world: World) -> None:
     # The slave of a synchronous pair may own nothing for a moment, while its stream goes on.
     pair = Pair(world, MODES[0])
     operator = Operator(pair)
-    await pair.whole()
+    await pair.wait_healthy()
     before = pair.apps["b0"].parts.pairing.replication.stats.attached
     await operator.order("b1", "fence")
     assert pair.replica("b1").machine.state_now(trio.current_time()) == "fenced"
-    assert pair.is_whole()
+    assert pair.is_healthy()
     await operator.order("b1", "rejoin")
-    assert pair.is_whole()
+    assert pair.is_healthy()
     assert pair.apps["b0"].parts.pairing.replication.stats.attached == before
 
 
@@ -200,7 +200,7 @@ async def test_a_promoted_master_knows_the_topics_of_its_log(world: World) -> No
     # The slave has the messages of a topic, and not yet the topic.
     pair = Pair(world, MODES[3])
     operator = Operator(pair)
-    await pair.whole()
+    await pair.wait_healthy()
     producer = SimProducer(pair, "p", "t", pause_s=0.0)
     producer.go(40)
     await producer.done()
@@ -213,7 +213,7 @@ async def test_a_promoted_master_knows_the_topics_of_its_log(world: World) -> No
     await until(lambda: pair.master_name() == "b1", every_s=0.1)
     assert pair.apps["b1"].parts.topics.get("t").read_queue_nums > max(ends)
     await pair.up("b0")
-    await pair.whole()
+    await pair.wait_healthy()
     await trio.sleep(1.0)
     for name in pair.broker_names:
         queues = pair.apps[name].parts.store.queues.queues_of("t")

@@ -47,7 +47,7 @@ class SendersToPair(Senders):
         assert isinstance(status, MemberStatus), status
         return status
 
-    def is_whole(self, master: str, slave: str) -> bool:
+    def is_healthy(self, master: str, slave: str) -> bool:
         one, two = self.pair.replica(master).status(), self.pair.replica(slave).status()
         return (one.state, len(one.kept.settled.members), two.state) == ("owner", 2, "slave")
 
@@ -66,7 +66,7 @@ async def same_logs(rig: SendersToPair, master: str, slave: str) -> None:
 async def test_a_pair_comes_up_by_itself_and_replicates(world: World) -> None:
     """Two empty stores and three nameservers: the first record, the second, then every send OK."""
     rig = SendersToPair(world)
-    await rig.pair.whole()
+    await rig.pair.wait_healthy()
     async with sending(rig, "b0"):
         await trio.sleep(1.0)
     await trio.sleep(0.1)  # the slave still acknowledges the last ones
@@ -78,16 +78,16 @@ async def test_a_pair_comes_up_by_itself_and_replicates(world: World) -> None:
 @simulated(1)
 async def test_slave_without_a_master_reports_detached(world: World) -> None:
     rig = SendersToPair(world)
-    await rig.pair.whole()
+    await rig.pair.wait_healthy()
     rig.pair.kill("b0")
     await wait_for(lambda: rig.pair.replica("b1").status().state == "detached", 10)
     await rig.pair.up("b0")
-    await wait_for(lambda: rig.is_whole("b0", "b1"), 60)
+    await wait_for(lambda: rig.is_healthy("b0", "b1"), 60)
 
 
 async def promoted(world: World, power: bool) -> float:
     rig = SendersToPair(world)
-    await rig.pair.whole()
+    await rig.pair.wait_healthy()
     async with sending(rig, "b0"):
         await trio.sleep(0.7)
         rig.pair.kill("b0", power=power)
@@ -101,7 +101,7 @@ async def promoted(world: World, power: bool) -> float:
         await trio.sleep(0.5)
         await rig.pair.up("b0")
         await trio.sleep(0.5)
-    await wait_for(lambda: rig.is_whole("b1", "b0"), 60)
+    await wait_for(lambda: rig.is_healthy("b1", "b0"), 60)
     await same_logs(rig, "b1", "b0")
     return took
 
@@ -116,13 +116,13 @@ def test_the_slave_takes_over_and_the_old_master_comes_back(power):
 async def test_a_switchover_under_load_loses_nothing(world: World) -> None:
     """Senders run on while the pair changes hands."""
     rig = SendersToPair(world)
-    await rig.pair.whole()
+    await rig.pair.wait_healthy()
     async with sending(rig, "b0"):
         await trio.sleep(0.5)
         paused = await rig.order("b0", "pause")
         await rig.order("b1", "handover", end=paused.log_end)
         await wait_for(lambda: rig.pair.replica("b1").status().state == "owner", 60)
-    await wait_for(lambda: rig.is_whole("b1", "b0"), 60)
+    await wait_for(lambda: rig.is_healthy("b1", "b0"), 60)
     async with sending(rig, "b1", 2):
         await trio.sleep(0.3)
     await same_logs(rig, "b1", "b0")
@@ -133,9 +133,9 @@ FAULTS = ("kill", "power", "nameserver", "cut", "heal", "promote", "degrade", "s
 
 
 async def storm(world: World, rounds: int, slower: int = 1) -> int:
-    """Faults and careless operators; then everything is well again and must be whole."""
+    """Faults and careless operators; then everything is well again and must be healthy."""
     rng, rig = world.rng("storm"), SendersToPair(world)
-    await rig.pair.whole()
+    await rig.pair.wait_healthy()
     async with sending(rig, "b0", 1, slower), sending(rig, "b1", 2, slower):
         for _ in range(rounds):
             await fault(rig, world, rng.choice(FAULTS), rng)
@@ -145,7 +145,7 @@ async def storm(world: World, rounds: int, slower: int = 1) -> int:
     master, slave = await settled(rig)
     async with sending(rig, master, 3):
         await trio.sleep(0.3)
-    await wait_for(lambda: rig.is_whole(master, slave), 60)
+    await wait_for(lambda: rig.is_healthy(master, slave), 60)
     await same_logs(rig, master, slave)
     return rig.told.outcomes[AckOutcome.OK]
 
@@ -178,7 +178,7 @@ async def settled(rig: SendersToPair) -> tuple[str, str]:
     for _ in range(20):
         await trio.sleep(15.0)
         for master, slave in (("b0", "b1"), ("b1", "b0")):
-            if rig.is_whole(master, slave):
+            if rig.is_healthy(master, slave):
                 return master, slave
         await rig.operator.follow()
     raise AssertionError(await rig.operator.look())

@@ -46,7 +46,7 @@ def volleys(mode: Mode, parts: Parts) -> Callable[[World], Any]:
 
     async def main(world: World) -> None:
         pair = Pair(world, mode)
-        await pair.whole()
+        await pair.wait_healthy()
         producer = SimProducer(pair, "p", "t", pause_s=0.0, volley=VOLLEY)
         producer.go(12)
         await producer.done()
@@ -77,7 +77,7 @@ def test_acks_cut_volleys_into_parts(parts: Parts) -> None:
 
     async def main(world: World) -> None:
         pair = Pair(world, MODES[1])
-        await pair.whole()
+        await pair.wait_healthy()
         producer = SimProducer(pair, "p", "t", pause_s=0.0, volley=VOLLEY)
         producer.go(40)
         await producer.done()

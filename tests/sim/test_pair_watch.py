@@ -13,9 +13,9 @@ LOG = "commitlog/00000000000000000000"
 
 
 async def written(world: World, count: int) -> Pair:
-    """A whole pair with so many messages."""
+    """A healthy pair with so many messages."""
     pair = Pair(world, MODES[1])
-    await pair.whole()
+    await pair.wait_healthy()
     producer = SimProducer(pair, "p", "t", pause_s=0.0)
     producer.go(count)
     await producer.done()

@@ -122,7 +122,7 @@ async def test_failover_fails_only_the_sends_in_flight(world, power):
     pair, results = Pair(world, MODES[0]), []
     for keys in pair.settings.values():
         keys.update(takeover="auto")
-    await pair.whole()
+    await pair.wait_healthy()
     async with client_on(pair, "operator") as mq:
         await mq.admin.topics.create("t", {})
     SimProxies(pair).start()

@@ -36,7 +36,7 @@ async def restore_refuses_no_send(run: Unattended) -> None:
     )
     await run.up(SLAVE)
     await run.proposal(MASTER)
-    await run.whole(0.15)  # a slave that came while the master saved used to wait for 0.2 s
+    await run.wait_healthy(0.15)  # a slave that came while the master saved used to wait for 0.2 s
     assert max(missing_s) == 0
 
 

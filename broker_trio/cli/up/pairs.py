@@ -1,9 +1,9 @@
-"""Watches the pairs that `up` started: whether each is whole, and which replica is its master.
+"""Watches the pairs that `up` started: whether each is healthy, and which replica is its master.
 
-    status of each replica ─┬─▶ verdict        `up` is ready when every pair is whole and routed
+    status of each replica ─┬─▶ verdict        `up` is ready when every pair is healthy and routed
     routes of a nameserver ─┘                  changes of roles are shown while it runs
 
-A new pair is whole within a second: the slave attaches, and becomes a member.
+A new pair is healthy within a second: the slave attaches, and becomes a member.
 """
 
 from collections.abc import Callable
@@ -26,7 +26,7 @@ from broker_trio.wire.bodies.route import decode_cluster_info
 if TYPE_CHECKING:
     from broker_trio.cli.up.plan import Process, UpPlan
 
-LOOK_S: Final = 0.1  # until all are whole, and while a replica is missing
+LOOK_S: Final = 0.1  # until all are healthy, and while a replica is missing
 WATCH_S: Final = 0.5
 ASK_S: Final = 1.0
 STILL_S: Final = 3.0  # the pause of automatic orders within which all replicas get their signal
@@ -66,8 +66,8 @@ class ReplicaSeen(NamedTuple):
         return f"{self.status.state}, epoch {kept.settled.epoch.counter}, {copies}"
 
 
-def why_not_whole(replicas: list[ReplicaSeen]) -> str:
-    """What a pair still waits for, by its verdict; empty where it is whole."""
+def why_not_healthy(replicas: list[ReplicaSeen]) -> str:
+    """What a pair still waits for, by its verdict; empty where it is healthy."""
     name = replicas[0].process.broker_name
     answered = [one.status for one in replicas if one.status is not None]
     found = verdict(PairView.of(name, answered))
@@ -78,7 +78,7 @@ def why_not_whole(replicas: list[ReplicaSeen]) -> str:
 
 
 class WatchedPairs:
-    """All pairs of a plan. Plans without pairs are whole at once, and never change."""
+    """All pairs of a plan. Plans without pairs are healthy at once, and never change."""
 
     def __init__(self, plan: "UpPlan") -> None:
         self._plan = plan
@@ -88,8 +88,8 @@ class WatchedPairs:
             process.instance: ReplicaSeen(process, None) for process in plan.brokers
         }
 
-    async def whole(self, tell: Callable[[str], None]) -> None:
-        """Return when every pair is whole and routed; `tell` hears each second what is missing."""
+    async def wait_healthy(self, tell: Callable[[str], None]) -> None:
+        """Wait until all pairs are healthy and routed; `tell` hears each second why not."""
         if not self._replicas:
             return
         async with RemotingClient(self._connect) as client:
@@ -150,7 +150,7 @@ class WatchedPairs:
         await self._look(cluster)
         for name in self._plan.names:
             replicas = [one for one in self.seen.values() if one.process.broker_name == name]
-            if why := why_not_whole(replicas):
+            if why := why_not_healthy(replicas):
                 return why
         for nameserver in self._plan.nameservers:
             routed = await _routed(cluster, nameserver.address)

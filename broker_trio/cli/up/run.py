@@ -78,7 +78,7 @@ async def _start_and_wait(
             await ending.asked.wait()
             return
         pairs = WatchedPairs(fleet.plan)
-        await pairs.whole(view.missing)
+        await pairs.wait_healthy(view.missing)
         console = UpConsole(fleet.plan, environ)
         proxies = [UpProxy(fleet.plan, environ)] if has_packages() else []
         for one in (console, *proxies):

@@ -1,6 +1,7 @@
 """Reports pairs without a master or a second copy, by the verdict that `pair status` gives.
 
-A whole pair is `ok`. A problem that is not urgent, such as a fence, is `warn`; any other is `fail`.
+A healthy pair is `ok`. A problem that is not urgent, such as a fence, is `warn`; any other
+is `fail`.
 """
 
 from collections.abc import Iterator
@@ -24,7 +25,7 @@ PAIR_ADDRESS_ADVICE: Final = (
 
 
 def pairs(seen: ClusterSeen) -> Iterator[Finding]:
-    """Is each pair whole: a master with a lease, two copies that count, a slave in sync?"""
+    """Is each pair healthy: a master with a lease, two copies that count, a slave in sync?"""
     for view in seen.pairs:
         registered = [each.address for each in seen.brokers if each.name == view.broker_name]
         if is_pair(view, registered):

@@ -85,7 +85,7 @@ def _clock_text(ms: int) -> str:
 
 def in_a_sentence(outcome: DrillOutcome) -> str:
     """The result in a sentence, and in a second one what the pair decided."""
-    ledger, zero, whole = outcome.ledger, outcome.moments[0].at_ms, outcome.moments[8].at_ms
+    ledger, zero, healthy = outcome.ledger, outcome.moments[0].at_ms, outcome.moments[8].at_ms
     if zero is None:
         return "No fault was injected, so nothing was proved."
     lost = ledger.lost.count
@@ -99,8 +99,8 @@ def in_a_sentence(outcome: DrillOutcome) -> str:
         parts.append("sends never recovered")
     else:
         parts.append(f"sends recovered {outcome.rto_s:.1f} s after the fault")
-    if whole is not None:
-        parts.append(f"the pair was healthy after {(whole - zero) / 1000:.0f} s")
+    if healthy is not None:
+        parts.append(f"the pair was healthy after {(healthy - zero) / 1000:.0f} s")
     else:
         parts.append("the pair did not become healthy again")
     return ". ".join(filter(None, ("; ".join(parts), who_decided(outcome)))) + "."

@@ -1,6 +1,6 @@
 """Judges a running drill by the newest samples of its replicas and nameservers.
 
-Pure functions say whether the pair is whole, a person has acted, or the fault has spread.
+Pure functions say whether the pair is healthy, a person has acted, or the fault has spread.
 """
 
 from collections.abc import Mapping
@@ -15,13 +15,13 @@ from broker_trio.ops.drill.records import SILENT, DrillRun, StatusSample, whom
 SILENCE_MS: Final = 15_000
 
 
-def why_not_whole(
+def why_not_healthy(
     run: DrillRun,
     now: Mapping[str, StatusSample],
     statuses: Mapping[str, MemberStatus],
     since_ms: int,
 ) -> str:
-    """What is missing until the pair is whole and every nameserver shows its master; or "".
+    """What is missing until the pair is healthy and every nameserver shows its master; or "".
 
     `now` and `statuses` are the newest of each program; answers before `since_ms` do not count.
     """

@@ -201,7 +201,7 @@ def _state(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
     aborted = next((mark.text for mark in marks if mark.name == "aborted"), "")
     if aborted:
         found.append(Check("carried out", "to its end", f"aborted: {aborted}", ok=None))
-    found.append(_whole(marks, fault))
+    found.append(_healthy(marks, fault))
     if drill.moved and fault is not None:
         masters = [s.who for s in samples if s.state == PairState.MASTER and s.who in run.replicas]
         now = masters[-1] if masters else "nobody"
@@ -235,16 +235,16 @@ def _undecided(folder: Folder, who: str) -> str:
     return f"no such action ({told[-1]})" if told else "no such action"
 
 
-def _whole(marks: Sequence[DrillMark], fault: int | None) -> Check:
+def _healthy(marks: Sequence[DrillMark], fault: int | None) -> Check:
     """Whether the pair recovered, by the last mark about that since the healing."""
     waited = [m.at_ms for m in marks if m.name in {"healed", "awaited"} and m.at_ms >= (fault or 0)]
     since = max(waited, default=0)
     told = [m for m in marks if m.name in {"whole", "not_whole"} and m.at_ms >= since]
-    whole = bool(waited and told) and told[-1].name == "whole"
-    left = told[-1].text if told and not whole else "it was not waited for"
+    healthy = bool(waited and told) and told[-1].name == "whole"
+    left = told[-1].text if told and not healthy else "it was not waited for"
     return Check(
-        "whole again", "in sync, and all nameservers show it", "proved" if whole else left,
-        ok=None if fault is None else whole,
+        "whole again", "in sync, and all nameservers show it", "proved" if healthy else left,
+        ok=None if fault is None else healthy,
     )  # fmt: skip
 
 

@@ -1,7 +1,7 @@
 """Simulates a pair of two brokers with three nameservers, in one of four modes.
 
     pair = Pair(world, mode_of(world))         b0 (first master), b1 (first slave), ns0 ns1 ns2
-    await pair.whole()                         until one is master and the other follows, settled
+    await pair.wait_healthy()                  until one is master and the other follows, settled
 
     mode   flush   replication   SEND_OK means
     A      ASYNC   async         in the master's page cache
@@ -33,7 +33,7 @@ from broker_trio.store.store import Store
 
 NAME: Final = "pair"
 BROKERS: Final = ("b0", "b1")
-WHOLE_S: Final = 60.0
+HEALTHY_S: Final = 60.0
 RESTORE_MS: Final = 2_000  # a slave that caught up is restored soon, to keep runs short
 CHUNK_BYTES: Final = 2_000  # small, so that some acks end in the middle of a volley of sends
 TOLD_BY_WORLD: Final = frozenset({"cut", "stall", "reset", "nameserver"})
@@ -212,17 +212,17 @@ class Pair(SimCluster):
         replica = self.replica(name)
         return replica is not None and replica.machine.following is not None
 
-    def is_whole(self) -> bool:
+    def is_healthy(self) -> bool:
         """Return whether one replica may write, and the other follows as a settled member."""
         name = self.master_name()
         replica, partner = self.replica(name), self.replica(self.other(name)) if name else None
         return replica is not None and partner is not None and is_in_sync(replica, partner)
 
-    async def whole(self, within_s: float = WHOLE_S) -> None:
-        """Start all stopped hosts and wait until the pair is whole. Raises `TooSlowError`."""
+    async def wait_healthy(self, within_s: float = HEALTHY_S) -> None:
+        """Start all stopped hosts and wait until the pair is healthy. Raises `TooSlowError`."""
         await self.start()
         with trio.fail_after(within_s):
-            while not self.is_whole():  # noqa: ASYNC110 -- there is no event for it
+            while not self.is_healthy():  # noqa: ASYNC110 -- there is no event for it
                 await trio.sleep(0.05)
 
     # ---- faults

@@ -2,10 +2,10 @@
 
     healed ─▶ all that is down starts ─▶ a careful operator follows the instructions until both
     copies count ─▶ proof: sends succeed ─▶ consumers reach the end ─▶ both logs are compared
-       ─▶ both brokers end (power, kill or stop, at once) ─▶ start ─▶ whole again ─▶ drain
+       ─▶ both brokers end (power, kill or stop, at once) ─▶ start ─▶ healthy again ─▶ drain
        ─▶ stop or kill ─▶ the files of both open and can be made anew ─▶ checkers
 
-After the last fault the pair has WHOLE_S virtual seconds to recover, and each client 30 more.
+After the last fault the pair has HEALTHY_S virtual seconds to recover, and each client 30 more.
 """
 
 from collections.abc import Sequence
@@ -26,7 +26,7 @@ from broker_trio.sim.cluster.reading import check_keys, drain, note_offsets, unt
 from broker_trio.sim.time import until
 from broker_trio.store.store import Store
 
-WHOLE_S: Final = 150.0
+HEALTHY_S: Final = 150.0
 """Both copies must count this long after the last fault, with an operator who looks every 3 s."""
 OPERATOR_S: Final = 3.0
 
@@ -44,7 +44,7 @@ async def conclude_pair(
     rng = pair.world.rng("closing")
     pair.healed()
     await pair.start()
-    await until_whole(pair, operator)
+    await until_healthy(pair, operator)
     pair.history.healed_at = trio.current_time()
     await prove(pair, topics)
     await trio.sleep(wait_s)
@@ -59,7 +59,7 @@ async def conclude_pair(
     power = ("power",) if pair.mode.letter != "C" else ()  # C does not survive two power losses
     await _end_both(pair, rng.choice((*power, "kill", "stop")))
     await pair.start()
-    await until_whole(pair, operator)
+    await until_healthy(pair, operator)
     await until_routed(pair, topics[0], LIVE_S)
     await drain(pair, topics)
     await check_keys(pair)
@@ -71,15 +71,15 @@ async def conclude_pair(
     return judge(pair.history, [*checkers, copies])
 
 
-async def until_whole(pair: Pair, operator: Operator) -> None:
-    """An operator looks every few seconds and does what the verdict says, until the pair is whole.
+async def until_healthy(pair: Pair, operator: Operator) -> None:
+    """An operator polls the pair and does what the verdict says, until the pair is healthy.
 
     Then the verdict must say so, too, and it must not have said so before. Raises `Violation`.
     """
-    deadline = trio.current_time() + WHOLE_S
+    deadline = trio.current_time() + HEALTHY_S
     if pair.is_automatic:
-        await until(pair.is_whole, OPERATOR_S)
-    while not pair.is_whole():
+        await until(pair.is_healthy, OPERATOR_S)
+    while not pair.is_healthy():
         if trio.current_time() > deadline:
             states = {name: pair.replica(name) for name in pair.broker_names}
             told = [
@@ -89,12 +89,12 @@ async def until_whole(pair: Pair, operator: Operator) -> None:
             ]
             raise Violation(
                 "I19",
-                f"{WHOLE_S:g} s after the last fault the pair is not whole; told "
+                f"{HEALTHY_S:g} s after the last fault the pair is not whole; told "
                 f"{operator.told[-5:]}; " + "; ".join(told),
             )
         found = await operator.follow()
-        await until(pair.is_whole, OPERATOR_S)
-        if found.whole and not pair.is_whole():
+        await until(pair.is_healthy, OPERATOR_S)
+        if found.whole and not pair.is_healthy():
             raise Violation("I19", f"{found.owner} is not the master of a whole pair, as was said")
     found = verdict(await operator.look())
     while not found.whole or found.owner != operator.label(pair.master_name()):

@@ -29,7 +29,8 @@
       - drill
       - observe
       - "{{ drill_folder }}"
-    # If the controller dies, the ledger ends after the hosts have healed themselves, and 200 s in which the pair becomes whole.
+    # If the controller dies, the ledger ends after the hosts have healed themselves, and 200 s in
+    # which the pair becomes healthy.
     boot: "{{ drill_boot | default(300) if 'poweroff' in drill_row.steps | map(attribute='do') else 0 }}"
     person: "{{ drill_person | bool | ternary(drill_person_s, 0) }}"
     heal: "{{ drill_revert | default(drill_row.revert_s) }}"

@@ -166,7 +166,7 @@ def make_names_up(site: Site) -> None:
     slave = site.pair.slave
     cap = series(site, slave) * 2 // 3
     site.pair.restart_with(slave, BROKER_TRIO__HTTP__SERIES_MAX=str(cap))
-    site.pair.wait_whole()
+    site.pair.wait_healthy()
     for name in NAMES:
         answer = raw.ask(
             site.pair.master.address, RequestCode.SEND_MESSAGE, {**PROBE, "topic": name}, b"one"
@@ -188,14 +188,14 @@ def step_clock(site: Site) -> None:
     slave = site.pair.slave
     stepped = slave.folder / "stepped"
     site.pair.restart_with(slave, TESTED_CLOCK_STEP=str(stepped))
-    site.pair.wait_whole()
+    site.pair.wait_healthy()
     stepped.touch()
 
 
 def keep_unread(site: Site) -> None:
     for program in site.pair.replicas:
         site.pair.restart_with(program, BROKER_TRIO__STORE__WHEN_DISK_FULL="refuse")
-        site.pair.wait_whole()
+        site.pair.wait_healthy()
     keep_filled(site, leave=0.13)
 
 

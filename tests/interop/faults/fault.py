@@ -1,6 +1,6 @@
 """Describes a fault: what is done to a running cluster, which alerts that raises, how it is mended.
 
-do(site) ─▶ the alerts of `raises` fire ─▶ undo(site) ─▶ they are resolved, the pair is whole
+do(site) ─▶ the alerts of `raises` fire ─▶ undo(site) ─▶ they are resolved, the pair is healthy
 """
 
 import threading

@@ -61,7 +61,7 @@ def operate(site: Site, *words: str) -> None:
 def make_automatic(site: Site, *replicas: Program) -> None:
     for replica in replicas:
         site.pair.restart_with(replica, BROKER_TRIO__REPLICATION__TAKEOVER="auto")
-        site.pair.wait_whole()
+        site.pair.wait_healthy()
 
 
 def make_both_automatic(site: Site) -> None:

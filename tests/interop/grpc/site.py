@@ -141,7 +141,7 @@ class GrpcSite(Pair):
         finally:
             wait_for(lambda: self.routed() == new.address, "the failover")
             old.start()
-            self.wait_whole(new)
+            self.wait_healthy(new)
 
     @contextmanager
     def proxy_restarted(self) -> Iterator[None]:

@@ -24,7 +24,7 @@ def test_older_broker_and_client_work_with_permissive_servers(release, pair, tmp
     pair.b.environment |= older
     for program in (pair.nameserver, pair.a, pair.b):
         program.restart()
-    pair.wait_whole(pair.a)
+    pair.wait_healthy(pair.a)
     wait_for(lambda: Probe(pair.a.address).once() == "0", "two copies")
 
     def older_command(*words):
@@ -36,6 +36,6 @@ def test_older_broker_and_client_work_with_permissive_servers(release, pair, tmp
     older_command("message", "send", "orders", "one")
     assert older_command("consume", "orders", "--group=g", "--from-first", "--count=1") == "one\n"
     order(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
-    pair.wait_whole(pair.b)
+    pair.wait_healthy(pair.b)
     assert Probe(pair.b.address).once() == "0"
     assert logs_agree(pair, pair.b)

@@ -349,7 +349,7 @@ async def test_a_request_that_is_passed_on_is_judged_by_the_clients_account_and_
     secured = SecuredCluster(pair)
     for settings in pair.settings.values():
         settings["takeover"] = "auto"
-    await pair.whole()
+    await pair.wait_healthy()
     only_near = read_entry("Topic:t", ["Pub", "Sub"], [world.network.host("client").ip])
     await secured.call("b0", acl_command("app", only_near), AS_ADMIN)
     theirs = position_of(await secured.call("b0", send("payroll"), AS_ADMIN))

@@ -123,7 +123,7 @@ async def test_a_deleted_account_is_refused_everywhere_within_ten_seconds(world)
 async def test_new_server_is_not_ready_until_it_has_the_table(world, name):
     pair = Pair(world, MODES[0])
     secured = SecuredCluster(pair, tuple(account(f"u{n}") for n in range(100)))
-    await pair.whole()
+    await pair.wait_healthy()
     await pair.end(name, power=True)
     pair.node(name).disk.put_in(None)
     pair.arguments[name]["accounts"] = ()

@@ -149,7 +149,7 @@ async def test_only_actionable_alerts_of_this_cluster_block_a_drill() -> None:
 
 
 class Watching:
-    """An observer whose pair is whole after some looks, or never."""
+    """An observer whose pair is healthy after some looks, or never."""
 
     def __init__(self, looks: int) -> None:
         self.looks, self.names = looks, list[str]()
@@ -158,11 +158,11 @@ class Watching:
         self.names.append(name)
         return 0
 
-    def why_not_whole(self, since_ms: int) -> str:
+    def why_not_healthy(self, since_ms: int) -> str:
         self.looks -= 1
         return "broker-a/1 is learner" if self.looks >= 0 else ""
 
-    note_whole = Observer.note_whole
+    note_healthy = Observer.note_healthy
 
 
 @pytest.mark.parametrize(("looks", "end"), [(5, "whole"), (10**9, "not_whole")])

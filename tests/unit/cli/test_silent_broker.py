@@ -13,7 +13,7 @@ from tests.unit.client.admin.cluster import Running
 
 
 @pytest.fixture(scope="module")
-def whole() -> Iterator[Live]:
+def healthy() -> Iterator[Live]:
     """A topic on both, a group that consumes it, and one with dead letters."""
     with live(brokers=2) as found:
         filled(found, "orders")
@@ -28,9 +28,9 @@ async def die_on_the_second(running: Running) -> None:
 
 
 @pytest.fixture
-def cluster(whole: Live, monkeypatch: pytest.MonkeyPatch) -> Live:
+def cluster(healthy: Live, monkeypatch: pytest.MonkeyPatch) -> Live:
     """The same, with the second broker silent."""
-    real, address = Calls.ask, whole.brokers["broker-b"]
+    real, address = Calls.ask, healthy.brokers["broker-b"]
 
     async def ask(self: Calls, to: str, *args: Any, **named: Any) -> Any:
         if to == address:
@@ -38,7 +38,7 @@ def cluster(whole: Live, monkeypatch: pytest.MonkeyPatch) -> Live:
         return await real(self, to, *args, **named)
 
     monkeypatch.setattr(Calls, "ask", ask)
-    return whole
+    return healthy
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""A drill made by hand: the master killed at 20 s, the other promoted at 23 s, whole at 35 s.
+"""A drill made by hand: the master killed at 20 s, the other promoted at 23 s, healthy at 35 s.
 
 Tests break one thing of it and look at the verdict.
 """
@@ -19,7 +19,7 @@ from broker_trio.ops.drill.records import SILENT, DrillMark, DrillRun, StatusSam
 from broker_trio.ops.drill.verdict import DrillOutcome, Folder, outcome_of
 from tests.unit.ops.ledgers import WALL_MS, Drill, wall
 
-FAULT_S, PROMOTED_S, HEALED_S, WHOLE_S, END_S = 20.0, 23.0, 28.0, 35.0, 45.0
+FAULT_S, PROMOTED_S, HEALED_S, HEALTHY_S, END_S = 20.0, 23.0, 28.0, 35.0, 45.0
 RATE = 10
 ONE, TWO = "broker-a/1", "broker-a/2"
 ADDRESSES = {ONE: "127.0.0.1:10911", TWO: "127.0.0.1:10921"}
@@ -70,7 +70,7 @@ class Made:
     def __post_init__(self) -> None:
         moments = (
             (10.0, "steady"), (FAULT_S, "fault"), (FAULT_S + 0.1, "decided"),
-            (PROMOTED_S, "promoted"), (HEALED_S, "healed"), (WHOLE_S, "whole"),
+            (PROMOTED_S, "promoted"), (HEALED_S, "healed"), (HEALTHY_S, "whole"),
         )  # fmt: skip
         self.marks = self.marks or [DrillMark(at_ms=wall(at), name=name) for at, name in moments]
         self.samples = self.samples or every_word()
@@ -119,7 +119,7 @@ def one_at(at: float) -> StatusSample:
 
 
 def two_at(at: float) -> StatusSample:
-    members = 2 if at < FAULT_S or at >= WHOLE_S - 1 else 1
+    members = 2 if at < FAULT_S or at >= HEALTHY_S - 1 else 1
     state = "slave" if at < PROMOTED_S else "owner"
     return StatusSample(
         at_ms=wall(at), who=TWO, state=state, epoch=1 if at < PROMOTED_S else 3,

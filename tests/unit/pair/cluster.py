@@ -261,7 +261,7 @@ class Pair:
         await wait_for(lambda: node.state == state, seconds)
 
 
-async def whole_pair(nursery: trio.Nursery, mode: str = "sync") -> Pair:
+async def healthy_pair(nursery: trio.Nursery, mode: str = "sync") -> Pair:
     """A pair that is up: A is master, B is a settled slave, both copies count."""
     found = Pair(nursery, mode=mode)
     await found.until(found.a, "owner")

@@ -1,11 +1,11 @@
-"""Gives tests a whole pair. For virtual time a test must also take `autojump_clock` itself."""
+"""Gives tests a healthy pair. For virtual time a test must also take `autojump_clock` itself."""
 
 import pytest
 import trio
 
-from .cluster import Pair, whole_pair
+from .cluster import Pair, healthy_pair
 
 
 @pytest.fixture
 async def found(nursery: trio.Nursery) -> Pair:
-    return await whole_pair(nursery)
+    return await healthy_pair(nursery)

@@ -11,7 +11,7 @@ from broker_trio.model.errors import Refused, StoreCorrupt
 from broker_trio.model.pair import Risk
 from broker_trio.sim.disk import SimDisk
 
-from .cluster import Cluster, Node, Pair, wait_for, whole_pair
+from .cluster import Cluster, Node, Pair, healthy_pair, wait_for
 
 
 async def test_a_new_pair_comes_up_and_counts_both_copies(autojump_clock, found):
@@ -125,7 +125,7 @@ async def test_the_barred_slave_cannot_be_promoted(autojump_clock, found):
 
 async def test_async_promote_waits_for_the_old_lease(nursery, autojump_clock):
     """One copy was enough: whoever wrote alone may do so until its lease is over."""
-    found = await whole_pair(nursery, mode="async")
+    found = await healthy_pair(nursery, mode="async")
     found.cluster.cut |= {
         (one, other) for one in ("a:10911", "b:10911") for other in ("a:10911", "b:10911")
     }
@@ -141,7 +141,7 @@ async def test_a_paused_machine_learns_within_a_beat_that_its_lease_is_over(
     nursery, autojump_clock
 ):
     """Its clock stood still, and the lease with it: promises.md says what that costs."""
-    found = await whole_pair(nursery, mode="async")
+    found = await healthy_pair(nursery, mode="async")
     a, clock, stood_at = found.a.replica, found.a.lease._clock, trio.current_time()
     clock.monotonic = lambda: stood_at
     cut = {(one, "a:10911") for one in ("ns0:9876", "ns1:9876", "ns2:9876", "b:10911")}
@@ -173,7 +173,7 @@ async def test_switchover_hands_over_without_loss(autojump_clock, found):
 
 async def test_a_handover_that_the_master_outran_changes_nothing(nursery, autojump_clock):
     """A that went on writing does not take it, and no witness hears of it."""
-    found = await whole_pair(nursery, mode="async")
+    found = await healthy_pair(nursery, mode="async")
     paused = await found.order(found.a, "pause")
     found.streaming = False
     await found.order(found.a, "resume")

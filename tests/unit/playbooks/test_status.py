@@ -36,8 +36,8 @@ def line(answer: dict[str, str]) -> str:
 
 
 def test_pair_line_shows_the_master_and_its_host() -> None:
-    whole = pair("broker-a/2 is the master, and its slave is in sync", "slave", "owner")
-    assert line(whole) == "broker-a: broker-a/2 on a1 is the master, and its slave is in sync"
+    healthy = pair("broker-a/2 is the master, and its slave is in sync", "slave", "owner")
+    assert line(healthy) == "broker-a: broker-a/2 on a1 is the master, and its slave is in sync"
     alone = pair("degraded, and no slave is attached: start the other broker", "owner, paused")
     assert line(alone) == (
         "broker-a: broker-a/1 on a0 is the master; "

@@ -45,7 +45,7 @@ class Instruction(NamedTuple):
 class PairVerdict(NamedTuple):
     """`owner` is NAME/ID of the master that has a lease, or "".
 
-    `problem` says why the pair is not whole, and is "" if it is.
+    `problem` says why the pair is not healthy, and is "" if it is.
     """
 
     owner: str

@@ -23,7 +23,7 @@ from broker_trio.runtime.ambient import wall_ms
 STEADY_TRIES: Final = 3  # periods of `steady_s` that may pass, beside `TRY_S`
 TRY_S: Final = 60.0  # of repeating a command, or of waiting for the pair's own action
 RETRY_PAUSE_S: Final = 0.3
-WHOLE_S: Final = 180.0  # after which the watchers mark `not_whole`
+HEALTHY_S: Final = 180.0  # after which the watchers mark `not_whole`
 WATCHERS_LATE_S: Final = 20.0  # a mark that is this much overdue will not come
 QUIET_MAX_S: Final = 40.0
 REFUSED: Final = 3  # the exit code of a command that a safety check refused
@@ -280,14 +280,14 @@ class Conductor:
         problem = await self._find_out_health()
         if problem:
             self._tell(f"not healthy: {problem}")
-            raise Failure(f"not healthy after {WHOLE_S:g} s: {problem}")
+            raise Failure(f"not healthy after {HEALTHY_S:g} s: {problem}")
         self._tell("healthy: both replicas are in sync")
 
     async def _find_out_health(self) -> str:
         """Ask the watchers, who wait for the pair. Returns why it is not healthy, or ""."""
         names = ("awaited", "whole", "not_whole")
         self._marks.add("awaited")
-        with trio.move_on_after(WHOLE_S + WATCHERS_LATE_S):
+        with trio.move_on_after(HEALTHY_S + WATCHERS_LATE_S):
             await until(lambda: self._marks.latest_name(*names) != "awaited")
         reply = self._marks.latest(*names)
         if reply is None or reply.name == "awaited":

@@ -42,7 +42,7 @@ from broker_trio.ops.drill.records import (
 from broker_trio.ops.drill.run.monitoring import firing
 from broker_trio.ops.drill.run.polling import until
 from broker_trio.ops.drill.run.reader import Looker
-from broker_trio.ops.drill.state import why_not_whole
+from broker_trio.ops.drill.state import why_not_healthy
 from broker_trio.ops.ledger.through_client import LedgerTopicSource, open_reader, open_writer
 from broker_trio.ops.ledger.write import LedgerWriter, WritingPlan
 from broker_trio.remoting.client import RemotingClient, Unreachable
@@ -179,18 +179,18 @@ class Observer:
 
     # -- sampling --------------------------------------------------------------------------------
 
-    def why_not_whole(self, since_ms: int) -> str:
-        """Why the pair is not whole, judged by the answers since `since_ms`."""
+    def why_not_healthy(self, since_ms: int) -> str:
+        """Why the pair is not healthy, judged by the answers since `since_ms`."""
         for proxy in self.run.proxies:
             if self._writer is None or self._writer.ok_ms.get(proxy, 0) < since_ms:
                 return f"the proxy {proxy} has acknowledged no send yet"
-        return why_not_whole(self.run, self.latest, self._statuses, since_ms)
+        return why_not_healthy(self.run, self.latest, self._statuses, since_ms)
 
-    async def note_whole(self, since_ms: int, seconds: float) -> str:
+    async def note_healthy(self, since_ms: int, seconds: float) -> str:
         """Mark `whole` once the pair is, or `not_whole` after `seconds`. Returns why it is not."""
         with trio.move_on_after(seconds):
-            await until(lambda: not self.why_not_whole(since_ms))
-        why = self.why_not_whole(since_ms)
+            await until(lambda: not self.why_not_healthy(since_ms))
+        why = self.why_not_healthy(since_ms)
         self.mark("not_whole" if why else "whole", why)
         return why
 

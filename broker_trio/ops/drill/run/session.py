@@ -20,7 +20,7 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.access.run import ClusterTarget, run_connected
 from broker_trio.ops.access.run import run as run_cluster
 from broker_trio.ops.drill.catalogue import Drill
-from broker_trio.ops.drill.conductor.sequence import WHOLE_S, Conductor
+from broker_trio.ops.drill.conductor.sequence import HEALTHY_S, Conductor
 from broker_trio.ops.drill.decisions import REASONS
 from broker_trio.ops.drill.modes import drill_of
 from broker_trio.ops.drill.records import DrillGuard, DrillRun
@@ -211,7 +211,7 @@ async def end_alone(most_s: float, observer: Observer) -> None:
         f"the drill was not finished within {most_s:g} s; the hosts revert the fault by their "
         "timers",
     )
-    await observer.note_whole(observer.mark("awaited"), WHOLE_S)
+    await observer.note_healthy(observer.mark("awaited"), HEALTHY_S)
 
 
 async def read_back(observer: Observer) -> None:

@@ -2,7 +2,7 @@
 
     ready, unsteady      sends have been steady; one has failed since
     beyond               a server is down that the drill does not break
-    whole, not_whole     the reply to `healed` or `awaited`: whether the pair became healthy
+    healthy, not_whole   the reply to `healed` or `awaited`: whether the pair became healthy
     quiet                sends have succeeded for long enough at the end
     served, given_up     whether a drilled operator made sends succeed again
 
@@ -15,7 +15,7 @@ from typing import Final
 
 import trio
 
-from broker_trio.ops.drill.conductor.sequence import WHOLE_S
+from broker_trio.ops.drill.conductor.sequence import HEALTHY_S
 from broker_trio.ops.drill.modes import drill_of
 from broker_trio.ops.drill.run.human import Game
 from broker_trio.ops.drill.run.observer import Observer
@@ -87,7 +87,7 @@ async def note_health(observer: Observer) -> None:
         request = observer.marks.latest("healed", "awaited")
         if request is not None and request.at_ms > noted_ms:
             noted_ms = request.at_ms
-            await observer.note_whole(noted_ms, WHOLE_S)
+            await observer.note_healthy(noted_ms, HEALTHY_S)
 
 
 async def note_quiet(observer: Observer) -> None:

@@ -49,9 +49,9 @@ class AccessRun:
         await self.pair.up(name)
 
     async def check_served(self, when: str) -> None:
-        """The pair becomes whole and acknowledges sends, and no program has refused a request."""
+        """The pair becomes healthy and acknowledges sends, and no program has refused a request."""
         history, began = self.pair.history, trio.current_time()
-        await until(self.pair.is_whole, SERVED_S)
+        await until(self.pair.is_healthy, SERVED_S)
         before = history.count(AttemptOutcome.ACKED)
         goes_on = await until(lambda: history.count(AttemptOutcome.ACKED) > before, SERVED_S, 0.2)
         for name in self.secured.names:

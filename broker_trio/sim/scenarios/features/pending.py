@@ -72,10 +72,10 @@ async def pair_pending_full(world: World, *, plant: Plant = sound) -> PassedRun:
             plan = await operator.promote("b1")
             if "pending work" not in " ".join(plan.notes):
                 raise Violation("I37", f"the promotion's plan omits the pending work: {plan.notes}")
-        await pair.whole()
+        await pair.wait_healthy()
         return pair.master_name()
 
-    await pair.whole()
+    await pair.wait_healthy()
     return await _fill(pair, change_master)
 
 

@@ -172,7 +172,7 @@ async def rolling_restart(run: Unattended) -> None:
     for name in (MASTER, SLAVE):
         await run.stop(name)
         await run.up(name)
-        await run.whole()
+        await run.wait_healthy()
         await trio.sleep(1.0)  # each replica has heard that the other is there
 
 

@@ -106,11 +106,11 @@ class MixedCluster(SimCluster):
         """The broker's hosts, its master first if it has one."""
         return sorted(self.hosts_of(broker), key=self.may_write, reverse=True)
 
-    def is_whole(self) -> bool:
+    def is_healthy(self) -> bool:
         """Whether all brokers run, and each pair has a master and a slave in sync."""
-        return all(map(self._is_broker_whole, self.in_service))
+        return all(map(self._is_broker_healthy, self.in_service))
 
-    def _is_broker_whole(self, broker: str) -> bool:
+    def _is_broker_healthy(self, broker: str) -> bool:
         hosts = self.order_hosts(broker)
         if not self.has_pairs:
             return self.node(hosts[0]).alive

@@ -20,7 +20,7 @@ from broker_trio.sim.time import until
 from broker_trio.sim.world import Node
 
 HOUR_MS: Final = 3_600_000
-WHOLE_S: Final = 150.0
+HEALTHY_S: Final = 150.0
 FAILOVER_S: Final = 10.0  # until an ordered queue goes on
 SLOW_NETWORK_S: Final = (0.05, 0.4)  # one way
 DRIFT: Final = 0.5  # seconds gained in a second
@@ -73,13 +73,13 @@ class MixedFaults:
 
     @property
     def is_calm(self) -> bool:
-        return not self._active and self._cluster.is_whole()
+        return not self._active and self._cluster.is_healthy()
 
     async def wait_for_repairs(self) -> None:
-        """Wait until all faults are over and all pairs are whole. Raises `Violation`."""
+        """Wait until all faults are over and all pairs are healthy. Raises `Violation`."""
         await until(lambda: not self._active)
-        if not await until(self._cluster.is_whole, WHOLE_S, 0.2):
-            raise Violation(MOVING, f"a broker is not whole {WHOLE_S:g} s after the last fault")
+        if not await until(self._cluster.is_healthy, HEALTHY_S, 0.2):
+            raise Violation(MOVING, f"a broker is not whole {HEALTHY_S:g} s after the last fault")
 
     async def strike(self, step: MixedStep) -> None:
         if step.broker not in self._cluster.in_service:
@@ -101,8 +101,8 @@ class MixedFaults:
         self.count += 1
         self._excuse_groups(step)
         await self._cluster.end(master)
-        if not await until(partial(self._cluster.may_write, slave), WHOLE_S):
-            raise Violation(MOVING, f"{broker} has no master {WHOLE_S:g} s after a crash")
+        if not await until(partial(self._cluster.may_write, slave), HEALTHY_S):
+            raise Violation(MOVING, f"{broker} has no master {HEALTHY_S:g} s after a crash")
         self._excuse_groups(step)
         yield
         await self._cluster.up(master)
@@ -145,7 +145,7 @@ class MixedFaults:
             else:
                 await self._step_clock(step, node)
             self._struck_hosts.remove(host)
-        await until(self._cluster.is_whole, WHOLE_S, 0.2)
+        await until(self._cluster.is_healthy, HEALTHY_S, 0.2)
         self._excuse_groups(step)
         self._active -= 1
 

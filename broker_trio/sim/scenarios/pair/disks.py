@@ -95,7 +95,7 @@ async def pair_other_disk(world: World, *, plant: Plant = sound) -> PassedRun:
     async with trouble(world, plant) as run:
         pair, rng = run.pair, run.rng
         for _ in range(2):
-            if not await _whole(run):
+            if not await _healthy(run):
                 continue
             name = run.master()
             victim = pair.other(name) if chance(rng, 0.5) else name
@@ -113,7 +113,7 @@ async def pair_other_disk(world: World, *, plant: Plant = sound) -> PassedRun:
             else:
                 pair.fault("old", victim)
                 await run.up(victim)
-                await _whole(run)
+                await _healthy(run)
                 await trio.sleep(rng.choice((0.5, 3.0)))
                 if pair.master_name() != keeper:
                     continue  # the victim may have the only complete log: keep its disk
@@ -124,7 +124,7 @@ async def pair_other_disk(world: World, *, plant: Plant = sound) -> PassedRun:
                     pair.node(victim).disk.unlink(STATE_PATH)
                 pair.node(victim).disk.crash(power=False)
             await run.up(victim)
-            await _whole(run)
+            await _healthy(run)
     return run.verdict
 
 
@@ -133,6 +133,6 @@ async def _until_master(run: PairRun, name: str) -> None:
     await until(lambda: run.pair.master_name() == name, LEVEL_S, 0.1)
 
 
-async def _whole(run: PairRun) -> bool:
+async def _healthy(run: PairRun) -> bool:
     """Wait until both copies count, which the operator takes care of."""
-    return await until(run.pair.is_whole, LEVEL_S, 0.1)
+    return await until(run.pair.is_healthy, LEVEL_S, 0.1)

@@ -239,7 +239,7 @@ async def unkept(run: PairRun) -> None:
     run.world.network.heal_all()
     with _learning_slowly(run, master, slave):
         await run.up(master)
-        await until(run.pair.is_whole, WAIT_S, 0.02)
+        await until(run.pair.is_healthy, WAIT_S, 0.02)
         await _pause(run, 0.0, 0.3)
         await run.pair.end(master, power=True)
     await _alone(run, slave)

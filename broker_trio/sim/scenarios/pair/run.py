@@ -159,7 +159,7 @@ async def busy(run: PairRun, *, on_call: bool) -> AsyncIterator[None]:
     """Do what `trouble` does, for a pair that the caller has prepared."""
     run.world.log("mode", run.mode.letter)
     async with trio.open_nursery() as nursery:
-        await run.pair.whole()
+        await run.pair.wait_healthy()
         nursery.start_soon(run.pair.watch.run)
         for producer in run.producers:
             producer.go(ENDLESS)

@@ -237,7 +237,7 @@ async def _second_death(run: Unattended, in_sync_s: float) -> None:
     await run.kill(MASTER)
     await run.serves(SLAVE)
     await run.up(MASTER)
-    await run.whole()
+    await run.wait_healthy()
     await trio.sleep(in_sync_s)
     await run.kill(SLAVE)
 

@@ -1,6 +1,6 @@
 """Runs a pair that no operator looks after, and gives scenarios their faults and their claims.
 
-    whole pair ─▶ the script's faults ─▶ all repaired ─▶ whole again by itself ─▶ checkers of pairs
+    healthy pair ─▶ the script's faults ─▶ all repaired ─▶ healthy by itself ─▶ checkers of pairs
 
 `MASTER` and `SLAVE` name the hosts by their first roles. An operator steps in only at the end, and
 only if no replica may own the pair any more.
@@ -36,7 +36,7 @@ MASTER, SLAVE = BROKERS
 NAMESERVERS: Final = ("ns0", "ns1", "ns2")
 WARM_S: Final = (3.0, 3.5)  # nameservers have no opinion in their first three seconds
 DECIDED_S: Final = 5.0  # an order that a fault causes has been given by then
-WHOLE_S: Final = BARRED_S + 30.0
+HEALTHY_S: Final = BARRED_S + 30.0
 
 
 @final
@@ -236,10 +236,10 @@ class Unattended:
         found = () if pilot is None else tuple(one.cause for one in pilot.status().orders)
         self.claim(found == causes, f"{name} gave orders for {found}, not {causes}", "I22")
 
-    async def whole(self, within_s: float = WHOLE_S) -> None:
+    async def wait_healthy(self, within_s: float = HEALTHY_S) -> None:
         """Check that both copies come to count again."""
-        is_whole = await until(self.pair.is_whole, within_s)
-        self.claim(is_whole, f"the pair is not whole after {within_s:g} s", "I19")
+        is_healthy = await until(self.pair.is_healthy, within_s)
+        self.claim(is_healthy, f"the pair is not whole after {within_s:g} s", "I19")
 
     async def recover(self) -> None:
         """Repair everything, and check that the pair needs no operator if a member may own it."""
@@ -249,7 +249,7 @@ class Unattended:
         self.send()
         await trio.sleep(0.5)  # what the faults held back arrives
         if self.watch.expects_acks and any(map(self.watch.may_own, BROKERS)):
-            await self.whole()
+            await self.wait_healthy()
 
 
 class Play(NamedTuple):
@@ -258,7 +258,7 @@ class Play(NamedTuple):
     script: Callable[[Unattended], Awaitable[None]]
     letters: str = "DC"
     settings: Mapping[str, object] = {}
-    changes_max: int | None = None  # of the master, until the pair is whole again
+    changes_max: int | None = None  # of the master, until the pair is healthy again
 
 
 async def perform(world: World, plant: Plant, plays: Sequence[Play]) -> PassedRun:
@@ -270,7 +270,7 @@ async def perform(world: World, plant: Plant, plays: Sequence[Play]) -> PassedRu
     for keys in pair.settings.values():
         keys.update(play.settings, takeover="auto")
     async with trio.open_nursery() as nursery:
-        await pair.whole()
+        await pair.wait_healthy()
         pair.watch.on_look.append(run.watch.look)
         nursery.start_soon(pair.watch.run)
         run.base.consumers[0].go()

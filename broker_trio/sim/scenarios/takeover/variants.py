@@ -40,7 +40,7 @@ async def beside_a_manual_replica(run: Unattended) -> None:
     await run.kill(manual)
     run.pair.settings[manual].clear()
     await run.up(manual)
-    await run.whole()
+    await run.wait_healthy()
     run.send()
     await trio.sleep(1.0)
     await run.kill(manual)
@@ -137,7 +137,7 @@ async def slave_stalls_again(run: Unattended) -> None:
             await trio.sleep(3.5)
             run.mend_disk(SLAVE)
             since = trio.current_time()
-            await run.whole()
+            await run.wait_healthy()
         took_s, least_s = trio.current_time() - since, (RESTORE_MS << relapses) / 1_000
         run.claim(took_s >= least_s, f"restored after {took_s:.1f} s, not {least_s:g}", "I22")
 
@@ -151,7 +151,7 @@ async def rolling_restart(run: Unattended) -> None:
         await run.stop(name)
         await run.serves(run.pair.other(name), DECIDED_S)
         await run.up(name)
-        await run.whole()
+        await run.wait_healthy()
         await trio.sleep(1.0)
 
 

@@ -26,7 +26,7 @@ def advice_of(status: Status) -> str:
 
 
 def source_of(status: Status, pair: str, wanted: str) -> dict[str, str]:
-    """The replica that a backup copies: `wanted`, or else the slave of a whole pair."""
+    """The replica that a backup copies: `wanted`, or else the slave of a healthy pair."""
     named = rmq_pairs.named(status, pair)
     slaves = rmq_pairs.with_state(status, pair, rmq_pairs.SLAVE)
     if wanted and wanted not in named:

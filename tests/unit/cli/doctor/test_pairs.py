@@ -1,4 +1,4 @@
-"""Doctor and pairs: whole or not, by everybody's word; silent on brokers that are none."""
+"""Doctor and pairs: healthy or not, by everybody's word; silent on brokers that are none."""
 
 import json
 from collections.abc import Callable

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from broker_trio.cli.up.children import Child, Ready
-from broker_trio.cli.up.pairs import ReplicaSeen, why_not_whole
+from broker_trio.cli.up.pairs import ReplicaSeen, why_not_healthy
 from broker_trio.cli.up.plan import Process
 from broker_trio.cli.up.run import Ending
 from broker_trio.cli.up.scrape import Totals, sum_of
@@ -241,17 +241,17 @@ def test_pair_is_healthy_when_master_writes_and_slave_is_in_sync(
             ReplicaSeen(one.plan, status_of(state, "B", members, me)) for one, state, me in pairs
         ]
 
-    assert "no master yet" in why_not_whole(
+    assert "no master yet" in why_not_healthy(
         [ReplicaSeen(first.plan, None), ReplicaSeen(second.plan, None)]
     )
-    assert "no master yet" in why_not_whole(seen(("detached", "owner, no lease"), ("A", "B")))
-    assert "the pair is degraded" in why_not_whole(seen(("learner", "owner"), ("B",)))
-    assert "catching up" in why_not_whole(seen(("catching up", "owner"), ("A", "B")))
-    whole = seen(("slave", "owner"), ("A", "B"))
-    assert why_not_whole(whole) == ""
-    table = {one.process.instance: one for one in whole}
+    assert "no master yet" in why_not_healthy(seen(("detached", "owner, no lease"), ("A", "B")))
+    assert "the pair is degraded" in why_not_healthy(seen(("learner", "owner"), ("B",)))
+    assert "catching up" in why_not_healthy(seen(("catching up", "owner"), ("A", "B")))
+    healthy = seen(("slave", "owner"), ("A", "B"))
+    assert why_not_healthy(healthy) == ""
+    table = {one.process.instance: one for one in healthy}
     JsonView().ready([first, second], table, CONSOLE, [PROXY])
-    JsonView().changed(whole[1])
+    JsonView().changed(healthy[1])
     ready, changed = map(json.loads, capsys.readouterr().out.splitlines())
     assert [(one["id"], one["role"], one["address"]) for one in ready["brokers"]] == [
         (0, "master", "127.0.0.1:10921"),
@@ -261,7 +261,7 @@ def test_pair_is_healthy_when_master_writes_and_slave_is_in_sync(
     assert changed["state"] == "owner, epoch 2, 2 copies"
     screen = UpScreen(live=False)
     screen.ready([child("nameserver"), first, second], table, CONSOLE, [PROXY])
-    screen.changed(whole[0])
+    screen.changed(healthy[0])
     text = capsys.readouterr().out
     assert "broker-trio promote broker-a/1 --one-copy" in text
     assert "broker-1: slave (slave)" in text

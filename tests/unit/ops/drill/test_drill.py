@@ -28,7 +28,7 @@ from broker_trio.ops.drill.records import (
 from broker_trio.ops.drill.report import document, exposition, markdown
 from broker_trio.ops.drill.run.plan_text import refuse, show_plan
 from broker_trio.ops.drill.series import series_of
-from broker_trio.ops.drill.state import acted, beyond_plan, why_not_whole
+from broker_trio.ops.drill.state import acted, beyond_plan, why_not_healthy
 from broker_trio.ops.drill.timeline import epochs_overlap, fault_ms, two_masters
 from broker_trio.ops.drill.verdict import Check, DrillOutcome, outcome_of
 from broker_trio.ops.errors import GuardRefused
@@ -36,11 +36,11 @@ from tests.unit.ops.drills import (
     ADDRESSES,
     FAULT_S,
     HEALED_S,
+    HEALTHY_S,
     NAMESERVER,
     ONE,
     PROMOTED_S,
     TWO,
-    WHOLE_S,
     Made,
     changed,
     one_at,
@@ -68,7 +68,7 @@ def test_a_drill_that_went_well_passes_with_all_nine_moments() -> None:
     assert outcome.rto_s == pytest.approx(3.2, abs=0.06)
     assert outcome.gap_s == pytest.approx(3.25, abs=0.06)
     seconds = [(m.at_ms or 0) / 1_000 - wall(FAULT_S) / 1_000 for m in outcome.moments]
-    told = [0, 0.01, 0.1, PROMOTED_S - FAULT_S, 3.25, 3.2, 8, 8, WHOLE_S - FAULT_S]
+    told = [0, 0.01, 0.1, PROMOTED_S - FAULT_S, 3.25, 3.2, 8, 8, HEALTHY_S - FAULT_S]
     assert seconds == pytest.approx(told, abs=0.07)
     assert outcome.ledger.failed > 25
 
@@ -234,7 +234,7 @@ def test_the_moment_of_the_fault_is_the_hit_hosts_if_its_clock_can_be_right() ->
 
 def looks(made: Made, cause: str = READ) -> Made:
     """A reader's looks, one a second; with `cause` at one of them while the fault lasts."""
-    for second in range(int(FAULT_S), int(WHOLE_S)):
+    for second in range(int(FAULT_S), int(HEALTHY_S)):
         state = cause if second == int(FAULT_S) + 2 else READ
         made.samples.append(StatusSample(at_ms=wall(second), who=READER, state=state))
     return made
@@ -465,26 +465,26 @@ def test_the_catalogue_can_be_carried_out() -> None:
 # -- while it runs -------------------------------------------------------------------------------
 
 
-def whole_now(replicas: dict[str, MemberStatus] | None = None, **changes: StatusSample) -> str:
+def healthy_now(replicas: dict[str, MemberStatus] | None = None, **changes: StatusSample) -> str:
     now = {
         ONE: changed(one_at(44), state="owner"), TWO: changed(two_at(44), state="slave"),
         NAMESERVER: StatusSample(at_ms=wall(44), who=NAMESERVER, state="up", shows=ADDRESSES[ONE]),
     }  # fmt: skip
     well = {ONE: status_of(1, "owner"), TWO: status_of(2, "slave")}
-    return why_not_whole(run_of(), now | changes, well | (replicas or {}), wall(43))
+    return why_not_healthy(run_of(), now | changes, well | (replicas or {}), wall(43))
 
 
 def test_healthy_means_two_copies_that_every_nameserver_shows() -> None:
-    assert whole_now() == ""
+    assert healthy_now() == ""
     nameserver = StatusSample(at_ms=wall(44), who=NAMESERVER, state="up", shows="")
-    assert "does not show" in whole_now(**{NAMESERVER: nameserver})
-    assert "recovered" in whole_now(**{NAMESERVER: changed(nameserver, forgot=True)})
-    assert "learner" in whole_now({TWO: status_of(2, "learner")})
-    assert "not in sync" in whole_now({ONE: status_of(1, "owner", -(1 << 30))})
-    assert "the pair is degraded" in whole_now({ONE: status_of(1, "owner", members=1)})
-    assert "no master" in whole_now({ONE: status_of(1, "slave")})
-    assert "no status" in whole_now(**{TWO: two_at(10)})
-    assert "does not respond" in whole_now(
+    assert "does not show" in healthy_now(**{NAMESERVER: nameserver})
+    assert "recovered" in healthy_now(**{NAMESERVER: changed(nameserver, forgot=True)})
+    assert "learner" in healthy_now({TWO: status_of(2, "learner")})
+    assert "not in sync" in healthy_now({ONE: status_of(1, "owner", -(1 << 30))})
+    assert "the pair is degraded" in healthy_now({ONE: status_of(1, "owner", members=1)})
+    assert "no master" in healthy_now({ONE: status_of(1, "slave")})
+    assert "no status" in healthy_now(**{TWO: two_at(10)})
+    assert "does not respond" in healthy_now(
         **{TWO: StatusSample(at_ms=wall(44), who=TWO, state="silent")}
     )
 
@@ -635,7 +635,7 @@ def test_alerts_are_reported_with_their_seconds() -> None:
 def test_an_annotation_covers_the_drill_and_says_how_it_ended() -> None:
     """From the fault to the last moment."""
     told = document_of(Made())["annotation"]
-    assert (told["time"], told["timeEnd"]) == (wall(FAULT_S), wall(WHOLE_S))
+    assert (told["time"], told["timeEnd"]) == (wall(FAULT_S), wall(HEALTHY_S))
     assert told["text"] == "drill kill_master on broker-a: pass, RTO 3.210 s, lost 0"
     assert told["tags"] == ["drill", "broker-trio", "c1"]
 
