@@ -1,7 +1,7 @@
 """Defines the epochs, records and statuses of a pair, and the rule for accepting a record.
 
     Epoch    (counter, master)                only a future master makes one; none makes it twice
-    Record   epoch, members, min, floor …     what an epoch means: whose copies count from now on
+    Record   epoch, members, min, floor …     what an epoch means: who is in sync from now on
     state    settled ≤ promised, proposed     what a replica has on disk: `DurableState`
 
       counter  1            2              3
@@ -114,9 +114,9 @@ class PairState(StrEnum):
     NO_LEASE = "owner, no lease"  # another replica may be the master by now
     RESTARTED = "restarted owner"  # makes a new record before it writes again
     PROPOSING = "proposing"  # made a record that is not in force yet
-    SLAVE = "slave"  # follows its master, and its copy counts
-    CATCHING_UP = "catching up"  # follows, and its copy counts once it has settled the record
-    LEARNER = "learner"  # follows, and its copy does not count
+    SLAVE = "slave"  # follows its master, and counts as in sync
+    CATCHING_UP = "catching up"  # follows, and counts as in sync once it has settled the record
+    LEARNER = "learner"  # follows, and does not count as in sync
     DETACHED = "detached"  # is no master and follows nobody
     FENCED = "fenced"
     NEW = "new"  # its store never was in a pair
@@ -335,7 +335,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
 
     A witness sets `record` if it has one for the broker name, and `forgot` if it has no file.
     Offsets are those of the commit log. `lag` is a slave's own, and None without a master. `slaves`
-    lists all slaves of a master, whether their copies count or not.
+    lists all slaves of a master, whether they count as in sync or not.
     """
 
     broker_name: str
@@ -378,7 +378,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def is_member(store_id: StoreId, record: Record) -> bool:
-    """Return whether this store's copy counts. A replica with a new disk is another store."""
+    """Return whether this store counts as in sync. A replica with a new disk is another store."""
     return store_id in record.members
 
 

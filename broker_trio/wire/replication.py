@@ -154,8 +154,8 @@ class Chunk(NamedTuple):
 class Ack(NamedTuple):
     """The offsets up to which a slave's log is written and fsynced.
 
-    `settled`: the slave has settled this epoch, so its copy counts for acknowledgements. Otherwise
-    the offsets are only reported.
+    `settled`: the slave has settled this epoch, so counts as in sync for acknowledgements.
+    Otherwise the offsets are only reported.
     """
 
     store_id: str

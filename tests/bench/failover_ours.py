@@ -44,7 +44,7 @@ class OurPair:
         return BROKERS[master.replica_id - 1]
 
     def is_healthy(self) -> bool:
-        """Return whether both copies count, and a floating address has reached the master."""
+        """Return whether the slave is in sync, and a floating address has reached the master."""
         return verdict(self._view()).whole and (not self._floating or self._has_floated())
 
     def _has_floated(self) -> bool:

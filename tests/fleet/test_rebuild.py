@@ -1,9 +1,9 @@
 """A slave whose disk is empty: rebuilt from the other copy under load, by one word of an operator.
 
-    both count ─▶ the slave's store is gone ─▶ named ─▶ one copy counts, it copies ─▶ both count
+    both count ─▶ the slave's store is gone ─▶ named ─▶ degraded, it copies ─▶ in sync
 
-What was acknowledged is there once afterwards, both copies count, and their logs are equal byte by
-byte. Nothing is rebuilt from a master that is none.
+What was acknowledged is there once afterwards, the slave is in sync, and both logs are
+equal byte by byte. Nothing is rebuilt from a master that is none.
 """
 
 import json
@@ -70,12 +70,12 @@ def equal_end(fleet: Fleet) -> int:
     """Where both logs end, once nobody writes any more."""
     ends: set[int] = set()
 
-    def level() -> bool:
+    def has_caught_up() -> bool:
         ends.clear()
         ends.update(each["log_end"] for each in fleet.pair()["replicas"].values())
         return len(ends) == 1
 
-    wait_for(level, "both logs to end at the same byte", 60)
+    wait_for(has_caught_up, "both logs to end at the same byte", 60)
     (end,) = ends
     return end
 

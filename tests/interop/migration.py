@@ -62,7 +62,7 @@ class Migration:
         assert isinstance(found, dict)
         return found
 
-    def wait_level(self) -> dict[str, Any]:
+    def wait_caught_up(self) -> dict[str, Any]:
         """Until our slave has all that the master has, and its log stands still."""
 
         def read_status_in_sync() -> dict[str, Any]:

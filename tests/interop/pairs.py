@@ -164,7 +164,7 @@ class Pair:
         return status.log_end
 
     def is_healthy(self, master: Program, slave: Program) -> bool:
-        """Two copies count."""
+        """The slave is in sync."""
         told = self.status(master)
         if told is None or told.kept is None or told.state != PairState.MASTER:
             return False

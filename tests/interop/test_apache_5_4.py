@@ -45,7 +45,7 @@ def test_cluster_of_5_4_moves_to_ours_and_keeps_its_clients(migration: Migration
         "the topic at our slave",
         PATIENCE_S,
     )
-    migration.wait_level()
+    migration.wait_caught_up()
     apache.stop(kill=True)
     wait_for(lambda: not migration.status()["classic"]["answers"], "a silent master", PATIENCE_S)
     code, output = migration.command("promote", "broker-a/1", "--yes")

@@ -157,7 +157,7 @@ def check_consumers_go_on(broker: Program) -> None:
 def promoted(migration: Migration, driver: Driver, apache: Program) -> Program:
     check_mqadmin(driver, migration, apache)  # which shows that the expectations are right
     ours = migration.broker("ours", "ours", follow=apache.address)
-    migration.wait_level()
+    migration.wait_caught_up()
     code, output = migration.command("migrate", "check", "broker-a/1", "--accept-settings")
     assert (code, output["comparison"]["differences"]) == (0, []), output
     apache.stop()

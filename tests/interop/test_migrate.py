@@ -84,7 +84,7 @@ def test_a_live_cluster_moves_from_apache_to_ours_under_load(
     )  # fmt: skip
     assert "success" in printed, printed
     begun = time.time() * 1_000
-    status = migration.wait_level()
+    status = migration.wait_caught_up()
     end = end_of(apache)
     assert status["log_end"] == end
     apache.stop(kill=True)

@@ -17,7 +17,7 @@ from tests.interop.waiting import let_last
 
 @pytest.mark.parametrize("pair", [{"flush": "SYNC_FLUSH"}, {"flush": "ASYNC_FLUSH"}], indirect=True)
 def test_a_killed_master_is_replaced_and_returns(pair: Pair, load: Load) -> None:
-    """kill -9, `promote --one-copy`, the old master comes back as a counted copy; equal logs."""
+    """kill -9, `promote --one-copy`, the old master comes back as an in-sync slave; equal logs."""
     pair.a.stop(kill=True)
     recovery = pair.recover(pair.b, "promote", f"{NAME}/2", "--one-copy")
     promoted_ms = time.time() * 1_000

@@ -49,7 +49,7 @@ def first_ok_s(pair: Pair, began: float) -> float:
 
 def test_a_cut_between_the_two(cables: Network, pair: Pair, load: Load) -> None:
     """Full, then one way and the other: no SEND_OK without the copy, no second master; `degrade`
-    goes on with one copy, and the slave is counted again by itself."""
+    goes on with one copy, and the slave is in sync again by itself."""
     healed = {}
     for what, cut in (
         ("both ways", lambda: cables.cut("a", "b")),

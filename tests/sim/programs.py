@@ -54,7 +54,7 @@ class Programs(SimCluster):
             await node.stopped()
         return receipts
 
-    async def level(self, master: str = "a", slave: str = "b") -> None:
+    async def wait_caught_up(self, master: str = "a", slave: str = "b") -> None:
         """Wait until both logs end at one offset, and check that they hold the same bytes."""
         one, two = self.parts(master).store, self.parts(slave).store
         await wait_for(lambda: two.log.max_offset == one.log.max_offset)

@@ -45,7 +45,7 @@ from tests.sim.store_workload import HOST, SYNC, Workload
 KEY = b"the key of this pair"
 PORT = 10_912
 IDS = {"a": "0a" * 16, "b": "0b" * 16, "c": "0c" * 16}
-QUICK = Streaming(chunk_bytes=700, catch_up_bytes_per_s=10 << 20, level_bytes=4_000)
+QUICK = Streaming(chunk_bytes=700, catch_up_bytes_per_s=10 << 20, caught_up_bytes=4_000)
 
 
 class Truth(msgspec.Struct, frozen=True):
@@ -148,7 +148,7 @@ class ScriptedRole:
             assert line.start <= self.store.log.max_offset + 100_000
             self.durable.epochs = with_line(self.durable.epochs, line)
 
-    async def level(self, fsynced_end: int) -> None:
+    async def note_fsynced(self, fsynced_end: int) -> None:
         truth = self.following
         if truth is None or self.settled == truth.epoch or truth.epoch != self.epoch:
             return
@@ -313,7 +313,9 @@ class Rig(Senders):
         self.programs.pop(name, None)
         self.world.nodes[name].kill(power=power)
 
-    async def level(self, follower: str = "b", leader: str = "a", within_s: float = 30) -> None:
+    async def wait_caught_up(
+        self, follower: str = "b", leader: str = "a", within_s: float = 30
+    ) -> None:
         """Wait until the slave has all that its master has, on disk, and acked it."""
         with trio.fail_after(within_s):
             while True:
@@ -372,9 +374,9 @@ def burst(rig: Rig, name: str, seed: int, steps: int = 3) -> int:
 async def pair(
     world: World, config=SYNC, least: int = 2, **settings
 ) -> tuple[Rig, Program, Program]:
-    """`a` is master, `b` follows and is level."""
+    """`a` is master, `b` follows and has caught up."""
     rig = Rig(world, config, **settings)
     rig.first_record(least)
     master, slave = await rig.up("a"), await rig.up("b")
-    await rig.level()
+    await rig.wait_caught_up()
     return rig, master, slave

@@ -48,7 +48,7 @@ async def test_slave_copies_the_entire_log_and_the_tables(
     """This holds over many segments, and for a slave that starts late."""
     programs = await started(world, store, sent=sent)
     await programs.send(40)
-    await programs.level()
+    await programs.wait_caught_up()
     a, b = programs.parts("a"), programs.parts("b")
     assert b.store.log.min_offset == 0
     assert len(b.store.log.segments.all) > 2
@@ -67,7 +67,7 @@ async def test_an_idle_link_stays(world: World) -> None:
     As Apache's, the peer speaks 5 s after its own last word.
     """
     programs = await started(world, sent=5)
-    await programs.level()
+    await programs.wait_caught_up()
     stream = await world.network.host("apache").connect("a:10912")
     heard = 0
     for _ in range(12):
@@ -105,7 +105,7 @@ async def test_offsets_follow_and_those_committed_here_are_not_turned_back(world
 @simulated(3)
 async def test_a_slave_refuses_sends_and_a_promotion_beside_its_master(world: World) -> None:
     programs = await started(world, sent=10)
-    await programs.level()
+    await programs.wait_caught_up()
     with pytest.raises(Refused, match="promote") as refused:
         programs.parts("b").admission.admit(None, 1, 1)
     assert refused.value.code == 16
@@ -130,7 +130,7 @@ async def test_a_promoted_slave_takes_writes_and_stays_promoted(world: World) ->
     """Also after a power loss, with the same settings."""
     programs = await started(world, sent=10)
     programs.parts("a").offsets.commit("g", TOPIC, 0, 1)
-    await programs.level()
+    await programs.wait_caught_up()
     await trio.sleep(5)
     end = programs.parts("b").store.log.max_offset
     await world.nodes["a"].stop()
@@ -158,7 +158,7 @@ async def test_a_promoted_slave_takes_writes_and_stays_promoted(world: World) ->
 async def diverged(world: World) -> None:
     """`a` loses its unflushed tail, which `b` has, and writes something else there."""
     programs = await started(world, sent=10)
-    await programs.level()
+    await programs.wait_caught_up()
     programs.parts("b").timers.adopt(apache_files.checkpoint_of(DoneBefore(1, 0, 1)), 0)
     await trio.sleep(2)
     assert world.nodes["b"].disk.exists(apache_files.CHECKPOINT_PATH)
@@ -172,7 +172,7 @@ async def diverged(world: World) -> None:
             lost = copied - programs.parts("a").store.log.max_offset
             await trio.sleep(1)
     await programs.send(30)
-    await programs.level()
+    await programs.wait_caught_up()
     watch = programs.follower.slave.watch
     assert programs.parts("b").store.log.max_offset > copied
     total = sum(programs.parts("b").store.queues.max_offset(TOPIC, queue) for queue in range(8))
@@ -192,7 +192,7 @@ def test_a_master_that_lost_its_tail_is_found_out(seed: int) -> None:
 async def test_delay_offsets_are_taken_only_while_the_logs_agree(world: World, monkeypatch) -> None:
     """Otherwise they could count deliveries that this log will never have."""
     programs = await started(world, sent=5)
-    await programs.level()
+    await programs.wait_caught_up()
     taken = []
     monkeypatch.setattr(programs.parts("b").schedule, "adopt", lambda *told: taken.append(told))
 
@@ -227,7 +227,7 @@ def test_a_slave_comes_back_from_anything(seed: int) -> None:
             await programs.send(5)
             await trio.sleep(25)
             world.network.heal("a", "b")
-        await programs.level()
+        await programs.wait_caught_up()
 
     simulate(seed, main)
 
@@ -275,7 +275,7 @@ async def test_apache_s_slave_is_refused_while_lite_topics_exist(world: World) -
 @simulated(6)
 async def test_reports_beyond_the_log_are_refused_and_acknowledge_nothing(world: World) -> None:
     programs = await started(world, sent=5)
-    await programs.level()
+    await programs.wait_caught_up()
     for data in (wire.encode_report(1 << 40), b"\xff" * 8, wire.encode_report(1 << 62) * 3):
         stream = await world.network.host("mallory").connect("a:10912")
         await stream.send_all(data)
@@ -284,7 +284,7 @@ async def test_reports_beyond_the_log_are_refused_and_acknowledge_nothing(world:
         await trio.aclose_forcefully(stream)
     programs.parts("a").admission.admit(None, 1, 1)
     assert {one.status for one in await programs.send(5)} == {"SUCCESS"}
-    await programs.level()
+    await programs.wait_caught_up()
 
 
 class Mallory:
@@ -366,7 +366,7 @@ async def test_garbage_from_the_master_adds_nothing_to_the_log(world: World) -> 
 def test_the_plan_overrules_its_guards_only_with_a_risk() -> None:
     async def main(world: World) -> tuple:
         programs = await started(world, sent=5)
-        await programs.level()
+        await programs.wait_caught_up()
         await trio.sleep(3)
         status = programs.follower.status()
         view = PairView("pair", {}, {}, {}, 1, {status.address: status})

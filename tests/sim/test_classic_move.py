@@ -140,7 +140,7 @@ async def test_topic_created_after_the_last_copy_is_restored_at_promotion(world:
     await move.up("ns0", "a", "b")
     await trio.sleep(3)
     await put(move.parts("a").store, "newest", 0, b"x")
-    await move.level()
+    await move.wait_caught_up()
     await move.promote()
     assert move.parts("b").topics.get("newest") is not None
 

@@ -47,7 +47,7 @@ async def test_a_pair_tells_how_its_log_is_copied(world: World) -> None:
 async def test_so_do_ours_beside_apache(world: World) -> None:
     """As its master and as its slave; the speed is that of this moment."""
     programs = await test_classic.started(world, sent=5)
-    await programs.level()
+    await programs.wait_caught_up()
     a, b = programs.parts("a"), programs.parts("b")
     await check(world, a, b, "a:10911")
     async with trio.open_nursery() as nursery:

@@ -98,7 +98,7 @@ def test_a_forced_record_is_finished_as_one() -> None:
 @simulated(1)
 async def test_slave_may_return_without_its_unflushed_tail(world: World) -> None:
     """pair_switchover, seed 11: its master took the shorter log for an old copy of the disk, and
-    refused the slave for ever; but only acks of copies that count are promises."""
+    refused the slave for ever; but only acks of in-sync replicas are promises."""
     # ASYNC_FLUSH, async: the slave's machine loses power with a tail that it acked unflushed.
     pair = Pair(world, MODES[3])
     await pair.wait_healthy()

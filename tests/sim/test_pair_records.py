@@ -174,7 +174,7 @@ async def fault(rig: SendersToPair, world: World, what: str, rng) -> None:
 
 
 async def settled(rig: SendersToPair) -> tuple[str, str]:
-    """An operator follows the instruction until both copies count. Gives master and slave."""
+    """An operator follows the instruction until the slave is in sync. Gives master and slave."""
     for _ in range(20):
         await trio.sleep(15.0)
         for master, slave in (("b0", "b1"), ("b1", "b0")):

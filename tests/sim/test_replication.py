@@ -28,7 +28,7 @@ async def test_slave_matches_its_master(world: World, config: StoreConfig, least
     rig, master, slave = await pair(world, config, least)
     async with sending(rig):
         await trio.sleep(1.0)
-    await rig.level()
+    await rig.wait_caught_up()
     await trio.sleep(1.1)  # a heartbeat: the last confirm offset
     assert rig.told.outcomes[AckOutcome.OK] == len(rig.journal.sent) > 50
     assert not rig.told.refused
@@ -61,7 +61,7 @@ async def storm(world: World, seed: int, *, power: bool) -> int:
                     await rig.up("b")
         world.network.heal_all()
     if rng.random() < 0.5:
-        await rig.level(within_s=60)
+        await rig.wait_caught_up(within_s=60)
         await trio.sleep(rng.choice((0.0, 0.2)))
     rig.kill("a", power=power)
     slave = rig.programs["b"]

@@ -27,7 +27,7 @@ async def test_a_returning_master_saves_its_tail_and_follows(world: World, confi
     """What only it had is in the side file, byte for byte; then its log is the new master's."""
     rig, master, slave = await pair(world, config, least=1)
     burst(rig, "a", 1, 20)
-    await rig.level()
+    await rig.wait_caught_up()
     world.network.cut("a", "b")
     kept = slave.store.log.max_offset
     lost = burst(rig, "a", 2, 10)
@@ -41,7 +41,7 @@ async def test_a_returning_master_saves_its_tail_and_follows(world: World, confi
     world.network.heal_all()
     old = await rig.up("a")
     old.role.promise(slave.role.epoch)
-    await rig.level(follower="a", leader="b")
+    await rig.wait_caught_up(follower="a", leader="b")
     await assert_identical(old.store, slave.store, slave.store.log.max_offset)
     names = world.nodes["a"].disk.list("divergent")
     assert names == [f"{kept:020d}-{kept + len(tail):020d}.log"]
@@ -66,7 +66,7 @@ async def test_rewritten_tail_is_not_visible_by_its_old_position(
     until the next save; its start looked for records at a place in the middle of one."""
     rig, master, slave = await pair(world, least=1)
     burst(rig, "a", 1, 20)
-    await rig.level()
+    await rig.wait_caught_up()
     world.network.cut("a", "b")
     kept, lost = slave.store.log.max_offset, burst(rig, "a", 2, 10)
     await trio.sleep(1.1)  # what readers see is written down: up to a place in this tail
@@ -78,14 +78,14 @@ async def test_rewritten_tail_is_not_visible_by_its_old_position(
     world.network.heal_all()
     old = await rig.up("a")
     old.role.promise(slave.role.epoch)
-    await rig.level(follower="a", leader="b")
+    await rig.wait_caught_up(follower="a", leader="b")
     rig.kill("a", power=True)  # before it is written down again
     world.network.cut("a", "b")
     again = await rig.up("a")
     assert again.store.log.max_offset > kept >= again.store.confirm_offset
     world.network.heal_all()
     burst(rig, "b", 4, 5)
-    await rig.level(follower="a", leader="b")
+    await rig.wait_caught_up(follower="a", leader="b")
     await trio.sleep(1.1)
     await assert_identical(again.store, slave.store, slave.store.log.max_offset)
     await check_all(again.store, rig.journal)
@@ -97,7 +97,7 @@ async def test_stopping_replica_stops_following(world: World) -> None:
     next start what nobody confirmed."""
     rig, _, slave = await pair(world, least=1)
     burst(rig, "a", 1, 20)
-    await rig.level()
+    await rig.wait_caught_up()
     world.network.cut("a", "b")
     burst(rig, "a", 2, 10)
     await trio.sleep(1.1)
@@ -143,7 +143,7 @@ async def test_a_new_slave_begins_where_the_master_still_has_it(world: World) ->
     begin = master.store.log.min_offset
     assert begin > 0
     slave = await rig.up("b")
-    await rig.level()
+    await rig.wait_caught_up()
     assert slave.store.log.min_offset >= begin
     await assert_identical(master.store, slave.store, master.store.log.max_offset)
 
@@ -151,7 +151,7 @@ async def test_a_new_slave_begins_where_the_master_still_has_it(world: World) ->
 @simulated(3)
 async def test_catch_up_is_rate_limited_and_sends_continue(world: World) -> None:
     """A slave far behind gets its share of bandwidth; sends are answered all the while."""
-    slow = Streaming(chunk_bytes=700, catch_up_bytes_per_s=20_000, level_bytes=2_000)
+    slow = Streaming(chunk_bytes=700, catch_up_bytes_per_s=20_000, caught_up_bytes=2_000)
     rig = Rig(world, ASYNC, streaming=slow)
     rig.first_record(least=1)
     master = await rig.up("a")
@@ -164,7 +164,7 @@ async def test_catch_up_is_rate_limited_and_sends_continue(world: World) -> None
     assert slave.replication.lag.ms > 0
     burst(rig, "a", 9)
     assert rig.told.outcomes[AckOutcome.OK] == len(rig.journal.sent)
-    await rig.level(within_s=60)
+    await rig.wait_caught_up(within_s=60)
     assert trio.current_time() - begun > size / 20_000 * 0.8
     assert slave.replication.lag.bytes == slave.replication.lag.messages == 0
 
@@ -190,7 +190,7 @@ async def test_without_a_slave_11_and_then_refused_before_the_append(world: Worl
     assert "broker-trio degrade" in rig.told.refused[0]
     assert master.store.log.max_offset == end, "nothing may be appended that nobody copies"
     await rig.up("b")
-    await rig.level()
+    await rig.wait_caught_up()
     assert master.store.confirm_offset == end
     count = burst(rig, "a", 3)
     await trio.sleep(0.5)
@@ -206,7 +206,7 @@ async def test_a_slave_that_does_not_answer_in_time_is_12(world: World) -> None:
     await trio.sleep(3.1)
     late = rig.told.outcomes[AckOutcome.SLAVE_LATE] + rig.told.outcomes[AckOutcome.NO_SLAVE]
     assert late == count
-    await rig.level()
+    await rig.wait_caught_up()
     assert master.store.confirm_offset == master.store.log.max_offset
     count = burst(rig, "a", 2)
     await trio.sleep(0.5)
@@ -228,7 +228,7 @@ async def test_consumers_see_only_confirmed_messages(world: World) -> None:
     """This holds for reads by queue and by position, and after a restart."""
     rig, master, _ = await pair(world)
     burst(rig, "a", 1)
-    await rig.level()
+    await rig.wait_caught_up()
     await trio.sleep(0.2)
     world.network.cut("a", "b")
     seen = {(one.topic, one.queue_id): one.max_offset for one in master.store.queues}
@@ -312,7 +312,7 @@ async def test_offsets_that_a_slave_took_alone_come_back(world: World) -> None:
             program.groups.put(SubscriptionGroupConfig("G"))
             program.offsets.commit("G", "orders", queue, 1)
         program.offsets.commit("G4", "orders", 0, 1)
-    await rig.level()
+    await rig.wait_caught_up()
     await trio.sleep(1.2)
     end = master.store.queues.max_offset("orders", 0)
     assert end > 4
@@ -327,7 +327,7 @@ async def test_offsets_that_a_slave_took_alone_come_back(world: World) -> None:
     master.groups.put(SubscriptionGroupConfig("H"))
     await trio.sleep(12)
     world.network.heal_all()
-    await rig.level()
+    await rig.wait_caught_up()
     await trio.sleep(1.2)
     assert master.offsets.query("H", "orders", 2) == 2
     assert master.offsets.query("begun", "orders", 0) == 3, "the group began at the slave"
@@ -350,7 +350,7 @@ async def test_delay_levels_go_on_where_they_were(world: World) -> None:
     await trio.sleep(4.0)
     assert master.schedule.offsets()[1] == 5
     assert slave.schedule.delivered == 0
-    await rig.level()
+    await rig.wait_caught_up()
     await trio.sleep(1.0)
     rig.kill("a")
     await slave.role.own(slave.replication, (IDS["b"],), 1)
@@ -373,7 +373,7 @@ async def test_a_full_disk_stops_a_slave_until_there_is_room(world: World) -> No
     assert slave.store.log.max_offset < master.store.log.max_offset
     assert "disk is full" in slave.replication.slave.problems["a:10912"]
     disk.capacity_bytes = 1 << 40
-    await rig.level()
+    await rig.wait_caught_up()
     await assert_identical(master.store, slave.store, master.store.log.max_offset)
 
 
@@ -384,13 +384,13 @@ async def test_a_learner_follows_and_does_not_count(world: World) -> None:
     rig.first_record(2)
     master = await rig.up("a")
     await rig.up("c")
-    await rig.level(follower="c")
+    await rig.wait_caught_up(follower="c")
     count = burst(rig, "a", 1)
     await trio.sleep(3.5)
     assert rig.told.outcomes[AckOutcome.OK] == 0, "a learner's copy does not count"
     assert rig.told.outcomes[AckOutcome.NO_SLAVE] == count
     await rig.up("b")
-    await rig.level()
+    await rig.wait_caught_up()
     count = burst(rig, "a", 2)
     await trio.sleep(0.5)
     assert rig.told.outcomes[AckOutcome.OK] == count

@@ -104,7 +104,7 @@ def refused(reason: str, attack: Attack, *, count: int = 2, saying: str = "") ->
         assert rig.told.outcomes[AckOutcome.OK] == 0
         assert all(saying in text for text in heard), heard
         await rig.up("b")
-        await rig.level()
+        await rig.wait_caught_up()
         late = sum(rig.told.outcomes.values())
         assert late == waiting
         assert len(master.replication.followers) == 1
@@ -249,7 +249,7 @@ async def test_two_slaves_with_one_id(world: World):
     rig.first_record()
     master = await rig.up("a")
     await rig.up("b")
-    await rig.level()
+    await rig.wait_caught_up()
     with structlog.testing.capture_logs() as logs:
         second = await rig.up("c")
         await trio.sleep(20)
@@ -267,7 +267,7 @@ async def test_two_slaves_with_one_id(world: World):
     await trio.sleep(20)
     assert set(master.replication.followers.table) == {IDS["c"]}, "the place is free"
     unsure = burst(rig, "a", 2)
-    await rig.level("c")
+    await rig.wait_caught_up("c")
     await trio.sleep(5)
     assert rig.told.outcomes[AckOutcome.OK] == count, "its copy does not count"
     assert sum(rig.told.outcomes.values()) == count + unsure
@@ -311,7 +311,7 @@ async def test_a_master_that_sends_nonsense(world: World, what):
     assert master.replication.master is not None
     assert slave.store.log.max_offset == 0
     assert sum(slave.replication.refusals.counts.values()) > 0
-    await rig.level()
+    await rig.wait_caught_up()
 
 
 @simulated(1)

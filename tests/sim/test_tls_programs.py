@@ -81,7 +81,7 @@ class TlsPair(WithTls, AutoPair):
         await trio.sleep(1)  # until the slave knows its master
         async with (await OldRoute.to(self, name)).never_failing(0.01, 2):
             pass
-        await self.level()
+        await self.wait_caught_up()
 
 
 class TlsClassic(WithTls, ClassicPrograms):

@@ -103,7 +103,7 @@ class HaAdmin:
             source = self.pairing.replication.slave.source
             if source is None:
                 return HAClientInfo(max_offset=end)
-            master, heard, flushed = source.address, source.level_at, source.confirm
+            master, heard, flushed = source.address, source.caught_up_at, source.confirm
         at = self._clock.wall_ms() - int((self._clock.monotonic() - heard) * 1_000)
         return HAClientInfo(master, speed, end, at, at, flushed)
 

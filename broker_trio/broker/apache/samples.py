@@ -22,6 +22,6 @@ def classic_samples(classic: Classic, now: float) -> Iterator[Sample]:
         return  # the master's log end is unknown
     lacks = classic.lacks
     yield sample("brokertrio_replication_lag_bytes", lacks, replica)
-    if watch.level_at > float("-inf"):
-        behind_s = now - watch.level_at if lacks else 0.0
+    if watch.caught_up_at > float("-inf"):
+        behind_s = now - watch.caught_up_at if lacks else 0.0
         yield sample("brokertrio_replication_lag_seconds", behind_s, replica)

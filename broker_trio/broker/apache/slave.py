@@ -60,7 +60,7 @@ class MasterWatch:
         self.following = False
         self.end = 0  # of the master's log, when last asked
         self.asked_at = self.moved_at = float("-inf")  # when it was asked, and when `end` changed
-        self.tables_at = self.level_at = self.heard_at = float("-inf")
+        self.tables_at = self.caught_up_at = self.heard_at = float("-inf")
         self.away = True  # the last question had no answer
         self.closed_at = float("-inf")  # since then its client port refuses connections
         self.problem = ""
@@ -69,7 +69,7 @@ class MasterWatch:
     def ended_at(self, end: int, own_end: int, now: float) -> None:
         """Note where the master reported its log to end."""
         if own_end >= end:
-            self.level_at = now
+            self.caught_up_at = now
         if end != self.end:
             self.end, self.moved_at = end, now
         self.asked_at, self.away = now, False

@@ -66,7 +66,7 @@ class EpochRequest(NamedTuple):
 
     purpose: EpochPurpose
     above: int = 0
-    follower: StoreId = ""  # restore: whose copy is to count
+    follower: StoreId = ""  # restore: the slave that is to be in sync
     min: int = 2  # first, restore: copies for SEND_OK
     risk: Risk | None = None  # force
 
@@ -178,7 +178,7 @@ class Machine:
         """Note that the connection to the master ended."""
         self.following = None
 
-    def level(self, durable_end: int) -> bool:
+    def note_fsynced(self, durable_end: int) -> bool:
         """Settle the master's record if rule 11 allows it. Return whether that happened now."""
         record = self.following
         state = self.state

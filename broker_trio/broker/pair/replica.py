@@ -261,7 +261,7 @@ class PairReplica:
         for follower in self.followers.candidates():
             if now - follower.seen_at > silent_s:
                 continue
-            if follower.level_since is not None and now - follower.level_since >= after_s:
+            if follower.caught_up_since is not None and now - follower.caught_up_since >= after_s:
                 return follower.store_id
         return ""
 
@@ -302,11 +302,11 @@ class PairReplica:
         self.machine.entered(line)
         await self.save()
 
-    async def level(self, fsynced_end: int) -> None:
+    async def note_fsynced(self, fsynced_end: int) -> None:
         """Note how far the log is fsynced, and settle the record if rule 11 allows it."""
         self._progress.set()
         self._progress = trio.Event()
-        if self.machine.level(fsynced_end):
+        if self.machine.note_fsynced(fsynced_end):
             await self.save()
 
     @property
@@ -397,7 +397,7 @@ class PairReplica:
             self.changes += 1
         self._last_role = role
         self._acked.clear()
-        self.followers.begin_level()
+        self.followers.restart_caught_up_times()
         now = self._clock.monotonic()
         log.warning(
             "pair.changed",
@@ -453,7 +453,7 @@ class PairReplica:
             lag=self.lag(),
             slaves=self.lags(now) if machine.leads else (),
             follower=slave_id,
-            level=follower is not None and follower.level_since is not None,
+            level=follower is not None and follower.caught_up_since is not None,
             warning=self.warning,
             floating=self.floating,
             balancer=self.balancer,

@@ -2,7 +2,7 @@
 
     send, flush release ──▶ may_write, min_copies, counted ──┐
     stream to slaves    ──▶ record, epochs, refuse_attach ───┤  PairRole: the replica machine
-    stream from a master ─▶ take, entered, level, may_ack ───┘
+    stream from a master ─▶ take, entered, note_fsynced … ───┘
 
 The machine decides about epochs and records by docs/internals/failover-rules.md, and saves them.
 The streams copy bytes and report their progress. They carry a record as opaque bytes.
@@ -110,7 +110,7 @@ class PairRole(Protocol):
         """Save that the next bytes belong to this epoch, unless the list has it already."""
         ...
 
-    async def level(self, fsynced_end: int) -> None:
+    async def note_fsynced(self, fsynced_end: int) -> None:
         """Note how far the log is fsynced, and settle the record if rule 11 allows it."""
         ...
 

@@ -1,7 +1,7 @@
 """Measures for a master how long its slave has been silent or in sync. Does no I/O.
 
 A slave whose disk hangs again and again would hold up sends for two seconds each time. So each
-relapse doubles the time for which it must keep up before its copy counts again.
+relapse doubles the time for which it must keep up before it counts as in sync again.
 """
 
 from typing import Final, final
@@ -28,7 +28,7 @@ class SlaveWatch:
         self._in_sync_at = NEVER
         self._stalled_at = NEVER
         self._relapses = 0
-        self.end = -1  # how much of the log the counted slave held last; -1 if that is unknown
+        self.end = -1  # how much of the log the in-sync slave held last; -1 if that is unknown
 
     def begin(self, now: float) -> None:
         """Give the slave its time anew, because it must attach in a new epoch."""
@@ -45,7 +45,7 @@ class SlaveWatch:
         if now - self._in_sync_at > self._silent_s:
             self._in_sync_since = now
         for one in self._followers.candidates():
-            if one.level_since is not None and now - one.moved_at < self._silent_s:
+            if one.caught_up_since is not None and now - one.moved_at < self._silent_s:
                 self._in_sync_at = now
 
     def silent_s(self, now: float) -> float:
@@ -54,7 +54,7 @@ class SlaveWatch:
 
     @property
     def in_sync_s(self) -> float:
-        """Return for how long a slave has kept up, whether its copy counts or not."""
+        """Return for how long a slave has kept up, whether it counts as in sync or not."""
         return self._in_sync_at - self._in_sync_since
 
     def note_stall(self, now: float) -> None:
@@ -65,7 +65,7 @@ class SlaveWatch:
         self._in_sync_at = NEVER
 
     def probation_s(self, restore_after_s: float, now: float) -> float:
-        """Return how much longer a relapsed slave must keep up before its copy counts again."""
+        """Return how much longer a relapsed slave must keep up to count as in sync again."""
         if not self._relapses or now - self._stalled_at >= FORGIVEN_S:
             return 0.0
         required_s: float = restore_after_s * 2**self._relapses

@@ -25,7 +25,7 @@ PAIR_ADDRESS_ADVICE: Final = (
 
 
 def pairs(seen: ClusterSeen) -> Iterator[Finding]:
-    """Is each pair healthy: a master with a lease, two copies that count, a slave in sync?"""
+    """Is each pair healthy: a master with a lease, and a slave in sync?"""
     for view in seen.pairs:
         registered = [each.address for each in seen.brokers if each.name == view.broker_name]
         if is_pair(view, registered):

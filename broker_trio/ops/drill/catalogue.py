@@ -4,7 +4,7 @@
 
 A step is a verb and its target. `kill`, `stall` … break; `heal` undoes all faults; `promote` and
 `switchover` are orders of an operator; `refused` is a promotion that a guard must refuse; `whole`
-waits until both copies count again and every nameserver shows the pair. The rows are those of a
+waits until the slave is in sync again and every nameserver shows the pair. The rows are those of a
 manual pair; modes.py replaces their orders by `await`, which waits for the order of a replica.
 """
 

@@ -61,7 +61,7 @@ def refused_by(guards: Sequence[DrillGuard]) -> list[DrillGuard]:
 
 
 def roles(replicas: dict[str, MemberStatus]) -> tuple[str, str]:
-    """NAME/ID of the master and of the slave that counts; "" where there is none."""
+    """NAME/ID of the master and of its in-sync slave; "" where there is none."""
     master = PairView.of("", replicas.values()).owner
     slave = next((name for name, one in replicas.items() if one.state == PairState.SLAVE), "")
     return label(master) if master is not None else "", slave
@@ -78,7 +78,7 @@ def _confirmed(seen: StateBefore, confirm: str) -> DrillGuard:
 
 
 def _pair(seen: StateBefore) -> DrillGuard:
-    """Both copies count, the slave is in sync and could take over."""
+    """The slave is in sync and could take over."""
     pair = next(iter(seen.replicas), "").rpartition("/")[0]
     found = verdict(PairView.of(pair, seen.replicas.values()))
     if found.whole:

@@ -1,7 +1,7 @@
 """Ends a simulated run of a pair: heals it, follows `pair status`, reads everything and judges.
 
-    healed ─▶ all that is down starts ─▶ a careful operator follows the instructions until both
-    copies count ─▶ proof: sends succeed ─▶ consumers reach the end ─▶ both logs are compared
+    healed ─▶ all that is down starts ─▶ a careful operator follows the instructions until the
+    slave is in sync ─▶ proof: sends succeed ─▶ consumers reach the end ─▶ both logs are compared
        ─▶ both brokers end (power, kill or stop, at once) ─▶ start ─▶ healthy again ─▶ drain
        ─▶ stop or kill ─▶ the files of both open and can be made anew ─▶ checkers
 
@@ -27,7 +27,7 @@ from broker_trio.sim.time import until
 from broker_trio.store.store import Store
 
 HEALTHY_S: Final = 150.0
-"""Both copies must count this long after the last fault, with an operator who looks every 3 s."""
+"""The slave must be in sync so long after the last fault, with an operator who looks every 3 s."""
 OPERATOR_S: Final = 3.0
 
 

@@ -6,7 +6,7 @@
     I8    a settled member's log is a prefix of its master's
     I9    at most one replica may acknowledge alone, and not once another's later epoch is in force
     I9    two replicas never settle different records of one epoch
-    I10   each replica whose copy counts holds the log up to the confirm offset
+    I10   each in-sync replica holds the log up to the confirm offset
 
 It also keeps every record that came into force, for the checkers at the end of the run.
 

@@ -55,7 +55,7 @@ class Lone:
     async def entered(self, line: EpochStart) -> None:
         raise AssertionError("a broker without a pair follows nobody")
 
-    async def level(self, fsynced_end: int) -> None:
+    async def note_fsynced(self, fsynced_end: int) -> None:
         raise AssertionError("a broker without a pair follows nobody")
 
     def detached(self) -> None:

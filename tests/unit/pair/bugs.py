@@ -105,9 +105,9 @@ class ForgetsLease(Machine):
 class SettlesAnything(Machine):
     """Settles what it follows, whatever it lacks."""
 
-    def level(self, durable_end: int) -> bool:
+    def note_fsynced(self, durable_end: int) -> bool:
         record = self.following
-        return super().level(max(durable_end, 0 if record is None else record.start))
+        return super().note_fsynced(max(durable_end, 0 if record is None else record.start))
 
 
 class ConfirmsOld(Machine):

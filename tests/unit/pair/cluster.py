@@ -231,7 +231,7 @@ class Pair:
         for line in role.epochs:
             await follows.entered(line)
         slave.log.max_offset = slave.log.flushed_offset = master.log.max_offset
-        await follows.level(slave.log.flushed_offset)
+        await follows.note_fsynced(slave.log.flushed_offset)
         end = slave.log.flushed_offset
         self.ack(master, slave, end)
 
@@ -262,7 +262,7 @@ class Pair:
 
 
 async def healthy_pair(nursery: trio.Nursery, mode: str = "sync") -> Pair:
-    """A pair that is up: A is master, B is a settled slave, both copies count."""
+    """A pair that is up: A is master, B is a settled slave and in sync."""
     found = Pair(nursery, mode=mode)
     await found.until(found.a, "owner")
     await wait_for(lambda: len(found.a.replica.members) == 2 and found.b.state == "slave")

@@ -41,7 +41,7 @@ async def with_topics(world: World, **settings) -> tuple:
         master.topics.put(TopicConfig(topic, 2, 2))
     put(master, GONE)
     put(master, STAYS)
-    await rig.level()
+    await rig.wait_caught_up()
     await trio.sleep(1.2)
     assert held(slave) == held(master) == [(0, 3), (0, 2)]
     return rig, master, slave
@@ -58,7 +58,7 @@ async def test_the_queues_go_at_the_slave_too(world: World, away: bool) -> None:
     await delete(master)
     if away:
         slave = await rig.up("b")
-    await rig.level()
+    await rig.wait_caught_up()
     await trio.sleep(1.2)
     assert GONE not in slave.topics.table
     assert held(slave) == held(master) == [(3, 3), (2, 2)]
@@ -67,7 +67,7 @@ async def test_the_queues_go_at_the_slave_too(world: World, away: bool) -> None:
     assert slave.store.queues.max_offset(STAYS, 0) == 3
     master.topics.put(TopicConfig(GONE, 2, 2))
     put(master, GONE)
-    await rig.level()
+    await rig.wait_caught_up()
     await trio.sleep(1.2)
     assert held(slave) == held(master) == [(3, 6), (2, 4)]
 
@@ -79,7 +79,7 @@ async def test_a_topic_that_comes_back_at_once_keeps_its_messages(world: World) 
     await delete(master)
     master.topics.put(TopicConfig(GONE, 2, 2))
     put(master, GONE)
-    await rig.level()
+    await rig.wait_caught_up()
     await trio.sleep(1.2)
     ends = [end for _, end in held(master)]
     assert [end for _, end in held(slave)] == ends == [6, 4]
@@ -93,14 +93,14 @@ async def test_a_topic_that_its_master_forgot_begins_at_0_at_the_slave_too(world
     """The master's log expired behind the deletion, the slave's did not yet."""
     rig, master, slave = await with_topics(world, config=SYNC)
     await delete(master)
-    await rig.level()
+    await rig.wait_caught_up()
     await trio.sleep(1.2)
     for topic in (GONE,):  # what retention does once the log begins behind the deletion
         master.store.queues._table.forget(topic)
         master.store.queues._next.pop(topic, None)
     master.topics.put(TopicConfig(GONE, 2, 2))
     put(master, GONE)
-    await rig.level()
+    await rig.wait_caught_up()
     await trio.sleep(1.2)
     assert held(slave) == held(master) == [(0, 3), (0, 2)]
     rig.kill("a")
@@ -129,7 +129,7 @@ async def test_deleted_messages_stay_deleted_after_failover(world: World, slave_
     await change(master)
     if slave_was != "attached":
         await rig.up(name)
-    await rig.level(name)
+    await rig.wait_caught_up(name)
     await trio.sleep(3)
     rig.kill("a")
     rig.kill(name, power=True)
@@ -151,7 +151,7 @@ def assert_deleted(program: Program, *, is_recreated: bool) -> None:
 async def test_rebuilt_queues_lack_deleted_messages(world: World, change, has_marks):
     rig, master, _ = await with_topics(world)
     await change(master)
-    await rig.level()
+    await rig.wait_caught_up()
     rig.kill("a")
     await world.nodes["a"].stopped()
     disk = world.nodes["a"].disk

@@ -10,12 +10,12 @@ from tests.sim.replication_rig import Rig, burst
 from tests.sim.store_workload import ASYNC
 from tests.simulated import simulated
 
-SLOW = Streaming(chunk_bytes=700, catch_up_bytes_per_s=20_000, level_bytes=2_000)
+SLOW = Streaming(chunk_bytes=700, catch_up_bytes_per_s=20_000, caught_up_bytes=2_000)
 
 
 @simulated(31)
 async def test_both_sides_say_how_far_a_slave_is_behind(world: World) -> None:
-    """Within what is on the wire they say the same; nothing is left once it is level."""
+    """Within what is on the wire they say the same; nothing is left once it has caught up."""
     rig = Rig(world, ASYNC, streaming=SLOW)
     rig.first_record(least=1)
     master = await rig.up("a")
@@ -33,7 +33,7 @@ async def test_both_sides_say_how_far_a_slave_is_behind(world: World) -> None:
         assert 1_000 < lag.ms < 3_000
         assert not lag.in_sync
     assert abs(own.bytes - other.bytes) < 3_000
-    await rig.level(within_s=60)
+    await rig.wait_caught_up(within_s=60)
     await trio.sleep(1.1)
     own, (other,) = slave.replication.lag, master.replication.lags(trio.current_time())
     assert own is not None

@@ -25,7 +25,7 @@ async def test_a_third_replica_follows_every_master_and_never_counts(world: Worl
     programs = await started(world, SYNC, "sync", "abc")
     await until(programs, a="owner", b="slave", c="learner")
     await programs.send(10)
-    await programs.level("a", "c")
+    await programs.wait_caught_up("a", "c")
     told = programs.replica("a").status()
     assert {lag.replica_id: lag.in_sync for lag in told.slaves} == {2: True, 3: False}
     learner = programs.replica("c")
@@ -51,8 +51,8 @@ async def test_a_third_replica_follows_every_master_and_never_counts(world: Worl
     await programs.up("a")
     await until(programs, a="slave", b="owner", c="learner")
     await programs.send(10)
-    await programs.level("b", "c")
-    await programs.level("b", "a")
+    await programs.wait_caught_up("b", "c")
+    await programs.wait_caught_up("b", "a")
 
 
 def test_replicas_beyond_the_two_are_named_once_each() -> None:

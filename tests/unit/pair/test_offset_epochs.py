@@ -76,7 +76,7 @@ async def cut_under_a_group(world: World) -> tuple[int, int, Program, Program]:
     for program in (old, new):
         program.topics.put(TopicConfig("orders", 8, 8))
     put(old, 4)
-    await rig.level()
+    await rig.wait_caught_up()
     await trio.sleep(0.1)
     common_end = old.store.queues.next_offset("orders", 0)
     world.network.cut("a", "b")
@@ -94,7 +94,7 @@ async def cut_under_a_group(world: World) -> tuple[int, int, Program, Program]:
     for _ in range(2):
         back = await rig.up("a")
         back.role.promise(new.role.epoch)
-        await rig.level(follower="a", leader="b")
+        await rig.wait_caught_up(follower="a", leader="b")
         await trio.sleep(1.2)
         rig.kill("a")
     return common_end, lost_end, new, back

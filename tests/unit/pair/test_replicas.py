@@ -78,7 +78,7 @@ async def test_promote_after_the_master_died_needs_no_wait(autojump_clock, found
 
 
 async def test_one_copy_after_degrade_and_two_again_by_itself(autojump_clock, found):
-    """degrade lets the master answer alone; a slave that is level again is restored."""
+    """degrade lets the master answer alone; a slave that has caught up again is restored."""
     found.b.kill()
     found.a.append()
     assert not found.a.replica.may_answer_alone(trio.current_time())
@@ -93,18 +93,18 @@ async def test_one_copy_after_degrade_and_two_again_by_itself(autojump_clock, fo
 
 
 async def test_a_silent_slave_is_not_restored(autojump_clock, found):
-    """It was level when it was heard last: with its copy counted nothing could be written."""
+    """It had caught up when last heard: were it counted as in sync, nothing could be written."""
     found.b.kill()
     await found.order(found.a, "degrade")
     await found.until(found.a, "owner")
     found.b.start(found.nursery)
     table = found.a.replica.followers.table
-    await wait_for(lambda: any(one.level_since for one in table.values()))
+    await wait_for(lambda: any(one.caught_up_since for one in table.values()))
     (level,) = table.values()
     found.streaming = False
     await trio.sleep(8)
     assert table == {found.b.replica.store_id: level}
-    assert level.level_since is not None, "only its silence speaks against it"
+    assert level.caught_up_since is not None, "only its silence speaks against it"
     assert (found.a.state, found.a.replica.min_copies) == ("owner", 1)
     found.streaming = True
     await wait_for(lambda: found.a.replica.min_copies == 2)

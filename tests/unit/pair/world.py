@@ -329,9 +329,9 @@ class World:
             return found
         held = len(r.log) if self.mode == "mem" else r.synced
         i, machine = r.index, r.machine
-        if copy.copy(machine).level(held):
+        if copy.copy(machine).note_fsynced(held):
             label = f"{i} settles in {show(record.epoch)}"
-            found.append((label, lambda: void(machine.level(held))))
+            found.append((label, lambda: void(machine.note_fsynced(held))))
         if machine.may_ack(record.epoch) and len(self.net) < 3 and held > q.match[2]:
             ack = ("ack", q.index, record.epoch, machine.store_id, held)
             label = f"{i} acks {held} in {show(record.epoch)}"

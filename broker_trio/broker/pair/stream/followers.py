@@ -1,11 +1,11 @@
 """Tracks how far each slave of a master has copied the commit log, and whether it is in sync.
 
     ack ─▶ written, fsynced, settled          log end at an earlier ack ─▶ mark
-                                              ack ≥ mark: it was level when the mark was made
+                                              ack ≥ mark: it had caught up when the mark was made
 
-A slave is *level* when it has caught up. Under load it never quite reaches the log's end, so it is
+Under load a slave never quite reaches the log's end. To tell whether it has *caught up*, it is
 compared with where that end was at an earlier ack. It is *in sync* while it is a settled member in
-this epoch, was level within the last `slave_timeout_s`, and lacks less than `gap_bytes_max`.
+this epoch, had caught up within the last `slave_timeout_s`, and lacks less than `gap_bytes_max`.
 
 This module does no I/O. `now` is the monotonic clock.
 """
@@ -17,7 +17,7 @@ from broker_trio.model.pair import Epoch, StoreId
 from broker_trio.wire.replication import Ack
 
 FOLLOWERS_MAX: Final = 8
-LEVEL_BYTES: Final = 8 << 20  # a slave that lacks less is level: it may count again, or take over
+CAUGHT_UP_BYTES: Final = 8 << 20  # a slave that lacks less has caught up, and may take over
 SLAVE_TIMEOUT_S: Final = 3.0
 GAP_BYTES_MAX: Final = 256 << 20
 PAIR_IDS_MAX: Final = 2  # Replicas 1 and 2 are the pair, and further ones are learners.
@@ -42,8 +42,9 @@ class Follower:
         self.attached_at = now
         self.seen_at = now
         self.moved_at = now
-        self.level_at = NEVER
-        self.level_since: float | None = None  # It was never `LEVEL_BYTES` behind since then.
+        self.caught_up_at = NEVER
+        # It was never `CAUGHT_UP_BYTES` behind since then.
+        self.caught_up_since: float | None = None
         self.sent_offset = 0
         self.acks = 0
         self._mark_end = -1  # The master's log ended here at `_mark_at`.
@@ -70,9 +71,9 @@ class Follower:
         self.seen_at = now
         self.acks += 1
         if ack.written >= log_end:
-            self.level_at = now
+            self.caught_up_at = now
         elif self._mark_end >= 0 and ack.written >= self._mark_end:
-            self.level_at = max(self.level_at, self._mark_at)
+            self.caught_up_at = max(self.caught_up_at, self._mark_at)
         if ack.written >= self._mark_end:
             self._mark_end = log_end
             self._mark_at = now
@@ -114,10 +115,10 @@ class Followers:
         """Return the slaves that are or could be members: replicas 1 and 2, once they acked."""
         return [one for one in self.table.values() if one.acks and one.replica_id <= PAIR_IDS_MAX]
 
-    def begin_level(self) -> None:
-        """Restart the time for which each slave has been level, because the record changed."""
+    def restart_caught_up_times(self) -> None:
+        """Restart the time for which each slave has kept up, because the record changed."""
         for follower in self.table.values():
-            follower.level_since = None
+            follower.caught_up_since = None
 
     def refuse(self, store_id: StoreId, replica_id: int, now: float) -> str:
         """Return why a slave with these ids may not attach, or ""."""
@@ -152,14 +153,14 @@ class Followers:
         """Apply a valid ack of an attached slave."""
         follower.acked(ack, log_end, now)
         follower.moved(self.held_by(follower), log_end, now)
-        if log_end - ack.fsynced > LEVEL_BYTES:
-            follower.level_since = None
-        elif follower.level_since is None:
-            follower.level_since = now
+        if log_end - ack.fsynced > CAUGHT_UP_BYTES:
+            follower.caught_up_since = None
+        elif follower.caught_up_since is None:
+            follower.caught_up_since = now
         self.look(log_end, now)
 
     def held(self) -> int:
-        """Return how much of the log the counted slave holds, or -1 without one."""
+        """Return how much of the log the in-sync slave holds, or -1 without one."""
         follower = self.counted()
         return -1 if follower is None else self.held_by(follower)
 
@@ -169,7 +170,7 @@ class Followers:
             follower.settled
             and follower.epoch == self._role.epoch
             and self._role.counted(follower.store_id)
-            and now - follower.level_at <= self._timeout_s
+            and now - follower.caught_up_at <= self._timeout_s
             and log_end - follower.written <= self._gap_bytes_max
         )
 

@@ -8,7 +8,7 @@ import msgspec
 import trio
 
 from broker_trio.broker.pair.stream.connection import Who
-from broker_trio.broker.pair.stream.followers import GAP_BYTES_MAX, LEVEL_BYTES, SLAVE_TIMEOUT_S
+from broker_trio.broker.pair.stream.followers import CAUGHT_UP_BYTES, GAP_BYTES_MAX, SLAVE_TIMEOUT_S
 from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pair.stream.refusals import Refusals, RefusedPeerError
 from broker_trio.model.errors import Refused, RemoteProtocolError
@@ -25,8 +25,8 @@ class Streaming(msgspec.Struct, frozen=True, kw_only=True):
     heartbeat_s: float = 1.0
     slave_timeout_s: float = SLAVE_TIMEOUT_S
     chunk_bytes: int = 256 << 10
-    catch_up_bytes_per_s: int = 100 << 20  # to one slave that is more than `level_bytes` behind
-    level_bytes: int = LEVEL_BYTES
+    catch_up_bytes_per_s: int = 100 << 20  # to one slave that is more than `caught_up_bytes` behind
+    caught_up_bytes: int = CAUGHT_UP_BYTES
     gap_bytes_max: int = GAP_BYTES_MAX
 
     @property

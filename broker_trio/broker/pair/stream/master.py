@@ -289,7 +289,7 @@ class Master:
         if not data:
             raise RefusedPeerError("log", f"byte {position} expired while it was being sent")
         confirm = await self._send_data(connection, follower, data)
-        if behind > self._streaming.level_bytes:
+        if behind > self._streaming.caught_up_bytes:
             await trio.sleep(len(data) / self._streaming.catch_up_bytes_per_s)
         return confirm
 

@@ -61,7 +61,7 @@ class FollowedMaster:
         self.address = address
         self.epoch = epoch
         self.attached_at = now
-        self.level_at = now
+        self.caught_up_at = now
         self.end = UNHEARD
         self.confirm = 0
         self.messages = 0  # The last chunk said that the slave lacked so many messages.
@@ -350,7 +350,7 @@ class Slave:
         source.appended_before = self._replica_log.appended_count
         if self._store.log.max_offset >= chunk.end:
             source.messages = 0
-            source.level_at = self._clock.monotonic()
+            source.caught_up_at = self._clock.monotonic()
         else:
             source.messages = chunk.messages
 
@@ -383,7 +383,7 @@ class Slave:
         acked_as_settled = False
         while True:
             self._has_news = trio.Event()  # Whatever happens from here on sets this event.
-            await role.level(commit_log.flushed_offset)  # A switchover waits for this, too.
+            await role.note_fsynced(commit_log.flushed_offset)  # A switchover waits for this, too.
             written = commit_log.written_offset
             fsynced = commit_log.flushed_offset
             settled = role.may_ack(source.epoch)

@@ -199,7 +199,7 @@ class Replication:
             replica_id=self._who.replica_id,
             bytes=lacks,
             messages=max(0, source.messages - appended) if lacks else 0,
-            ms=int((self._clock.monotonic() - source.level_at) * 1_000) if lacks else 0,
+            ms=int((self._clock.monotonic() - source.caught_up_at) * 1_000) if lacks else 0,
         )
 
     def lags(self, now: float) -> tuple[ReplicationLag, ...]:
@@ -208,7 +208,7 @@ class Replication:
         for one in self.followers.table.values():
             held = self.followers.held_by(one)
             lacks = max(0, end - held)
-            since = one.level_at if one.level_at > NEVER else one.attached_at
+            since = one.caught_up_at if one.caught_up_at > NEVER else one.attached_at
             result.append(
                 ReplicationLag(
                     replica_id=one.replica_id,

@@ -217,7 +217,7 @@ def plan_degrade(view: PairView, target: MemberStatus) -> PairPlan:
 
 
 def plan_restore(view: PairView, target: MemberStatus) -> PairPlan:
-    """Plan that the copy of a slave which caught up counts again. Masters also do this unasked."""
+    """Plan that a slave which caught up counts as in sync again. Masters also do this unasked."""
     kept = kept_of(target)
     proposes = _proposes(kept, members=2)
     guards = [not_fenced(target), is_the_master(target, *proposes), witnesses_reached(view)]

@@ -5,7 +5,7 @@ says what an operator should do now:
 
 ok       nothing, or nothing urgent             promote  there is no master, and a replica can be it
 wait     it recovers, or a host must return     finish   run an interrupted command again
-degrade  the slave is gone, sends are refused   restore  one copy counts: start the other replica
+degrade  the slave is gone, sends are refused   restore  degraded: start the other replica
 adopt    too many nameservers lost records      loss     a promotion needs an accepted loss
 rejoin   end a fence, the only obstacle
 """
@@ -54,7 +54,7 @@ class PairVerdict(NamedTuple):
 
     @property
     def whole(self) -> bool:
-        """The master takes sends, two copies count, the slave is in sync and could take over."""
+        """The master takes sends, the slave is in sync and could take over."""
         return not self.problem
 
 

@@ -25,7 +25,7 @@ from broker_trio.sim.world import World
 from broker_trio.store.config import KIB
 
 ROUNDS: Final = 3
-LEVEL_S: Final = 60.0
+CATCH_UP_S: Final = 60.0
 FULL_START_S: Final = 20.0
 
 
@@ -130,9 +130,9 @@ async def pair_other_disk(world: World, *, plant: Plant = sound) -> PassedRun:
 
 async def _until_master(run: PairRun, name: str) -> None:
     """Wait until this broker may write."""
-    await until(lambda: run.pair.master_name() == name, LEVEL_S, 0.1)
+    await until(lambda: run.pair.master_name() == name, CATCH_UP_S, 0.1)
 
 
 async def _healthy(run: PairRun) -> bool:
-    """Wait until both copies count, which the operator takes care of."""
-    return await until(run.pair.is_healthy, LEVEL_S, 0.1)
+    """Wait until the slave is in sync, which the operator takes care of."""
+    return await until(run.pair.is_healthy, CATCH_UP_S, 0.1)

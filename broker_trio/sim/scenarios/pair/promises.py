@@ -149,7 +149,7 @@ class Cell:
         await self.acknowledged()
 
     async def learner(self) -> None:
-        """Start the slave of a degraded pair, whose copy does not count yet."""
+        """Start the slave of a degraded pair, which is not in sync yet."""
         await self.run.up(self.slave)
         follows = await until(lambda: self.pair.follows(self.slave), BACK_S, 0.01)
         self.claim(follows, f"{self.slave} does not follow after {BACK_S:g} s")

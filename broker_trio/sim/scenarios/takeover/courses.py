@@ -1,7 +1,7 @@
 """Plays sequences of faults at chosen moments, each of which needs one of the takeover rules.
 
 Courses in which a replica must be the master after a power loss run with SYNC_FLUSH only: with
-ASYNC_FLUSH its copy no longer counts then (failover rule 9).
+ASYNC_FLUSH it no longer counts as in sync then (failover rule 9).
 """
 
 from typing import Final

@@ -237,7 +237,7 @@ class Unattended:
         self.claim(found == causes, f"{name} gave orders for {found}, not {causes}", "I22")
 
     async def wait_healthy(self, within_s: float = HEALTHY_S) -> None:
-        """Check that both copies come to count again."""
+        """Check that the slave gets in sync again."""
         is_healthy = await until(self.pair.is_healthy, within_s)
         self.claim(is_healthy, f"the pair is not whole after {within_s:g} s", "I19")
 

@@ -7,7 +7,7 @@
 
 A new store never replaces a counted one by itself: the counted one may only be offline, and may be the
 only one with acknowledged messages. So the operator names the replica to rebuild, and a new record
-stops its old copy from counting before the empty one starts.
+stops its old store from counting as in sync before the empty one starts.
 """
 
 from collections.abc import Sequence
@@ -22,7 +22,7 @@ SHOWN = 8  # characters of a store id, as the command line shows them
 
 
 def counted(replica: Status) -> list[str]:
-    """The store ids whose copies count, of the record in force."""
+    """The store ids that count as in sync, of the record in force."""
     return list(replica["kept"]["settled"]["members"])
 
 
@@ -34,7 +34,7 @@ def begins_alone(replica: Status) -> bool:
 
 
 def lost_copy(master: Status) -> str:
-    """The id of the counted store that is not the master's, as people see it."""
+    """The id of the in-sync store that is not the master's, as people see it."""
     mine = master["kept"]["store_id"]
     return next((each[:SHOWN] for each in counted(master) if each != mine), "")
 
@@ -52,7 +52,7 @@ def without_store(members: Sequence[Instance], hostvars: HostVars) -> list[str]:
 def strangers(
     master: Status, others: list[str], answered: dict[str, Status], empty: list[str]
 ) -> list[str]:
-    """The replicas that are known to have a store that does not count; none if one copy counts."""
+    """The replicas whose store is known not to be in sync; none if the pair is degraded."""
     if len(counted(master)) < 2:
         return []
     stores = {name: answered[name]["kept"]["store_id"] for name in others if name in answered}

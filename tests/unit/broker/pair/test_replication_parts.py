@@ -29,7 +29,7 @@ def lines(*pairs):
         ([(ONE, 0)], 500, [], 0, 0),
         ([(ONE, 0)], 500, [(ONE, 0)], 300, 300),  # behind
         ([(ONE, 0), (TWO, 300)], 500, [(ONE, 0)], 400, 300),  # an old master with a tail
-        ([(ONE, 0), (TWO, 300)], 500, [(ONE, 0)], 300, 300),  # level when the new one began
+        ([(ONE, 0), (TWO, 300)], 500, [(ONE, 0)], 300, 300),  # caught up when the new one began
         ([(ONE, 0), (TWO, 300)], 500, [(ONE, 0), (TWO, 300)], 350, 350),
         ([(ONE, 0), (THREE, 300)], 500, [(ONE, 0), (TWO, 200)], 350, 200),
         ([(ONE, 0), (THREE, 300)], 500, [(ONE, 0), (TWO, 400)], 450, 300),
@@ -47,7 +47,7 @@ def test_the_common_point(mine, my_end, theirs, their_end, common):
 
 
 class Pair(Lone):  # type: ignore[misc]
-    """A master with one counted slave."""
+    """A master with one in-sync slave."""
 
     store_id, epoch, min_copies = A, ONE, 2
     alone = True
@@ -92,13 +92,13 @@ def test_impossible_acks(bad, word):
     assert follower.problem(ack(500), 500) == ""
 
 
-def test_in_sync_is_level_a_moment_ago():
-    """Under load never level with the end, always with where it was; hung: out after the time."""
+def test_in_sync_means_caught_up_a_moment_ago():
+    """Under load never at the end, always where it was; hung: out after the time."""
     table = followers()
     follower = attached(table)
     assert not table.look(0, 0.0)
     follower.acked(ack(0), 100, 1.0)
-    follower.acked(ack(100), 200, 2.0)  # level with the end of second 1
+    follower.acked(ack(100), 200, 2.0)  # caught up with the end of second 1
     assert table.look(200, 2.0)
     follower.acked(ack(200), 300, 3.0)
     assert table.look(300, 4.9)

@@ -108,7 +108,7 @@ def test_a_record_without_brokers_is_a_note(run, pair: Asked) -> None:
     assert note["advice"].startswith("broker-trio pair status broker-z")
 
 
-def test_a_busy_slave_is_in_sync_although_it_is_not_level(run, pair: Asked) -> None:
+def test_a_busy_slave_is_in_sync_although_it_is_behind(run, pair: Asked) -> None:
     """A burst puts it 4 MiB behind for a moment; its master still counts on it."""
     told = pair.status
 

@@ -31,7 +31,7 @@ def alone(pair: FakePair) -> None:
 
 
 def degraded(pair: FakePair) -> None:
-    """One copy counts, and the slave is back."""
+    """The pair is degraded, and the slave is back."""
     machine = pair.machines[A]
     machine.propose(EpochRequest("degrade"), log_end=100)
     pair.settle(A)
@@ -42,7 +42,7 @@ def slave_fenced(pair: FakePair) -> None:
     pair.machines[B].saved(pair.machines[B].state)
 
 
-def slave_not_level(pair: FakePair) -> None:
+def slave_behind(pair: FakePair) -> None:
     pair.machines[B].following = None
 
 
@@ -71,7 +71,7 @@ ORDERS = (
     Order(("promote", "broker-a/2", "--fenced", "hostA", *RISK), alone, ["force"],
           master_down, "--fenced is not needed", "broker-trio pair status broker-a"),
     Order(("switchover", "broker-a/1", "broker-a/2"), healthy, ["pause", "handover"],
-          slave_not_level, "broker-a/2 is detached", "broker-trio pair status broker-a"),
+          slave_behind, "broker-a/2 is detached", "broker-trio pair status broker-a"),
     Order(("degrade", "broker-a/1"), slave_down, ["degrade"],
           alone, "no status of broker-a/1", "--replica HOST:PORT"),
     Order(("restore", "broker-a/1"), degraded, ["restore"],
