@@ -59,10 +59,10 @@ async def open_replica(
 
 
 def takeover_settings(pair: ReplicationSection) -> TakeoverSettings:
-    """Convert the settings. A master goes on alone before the sends that wait have timed out."""
+    """Convert the settings. A master degrades before the sends that wait have timed out."""
     return TakeoverSettings(
         after_s=pair.takeover_after_ms / 1_000,
-        goes_on_alone=pair.alone == "go_on",
+        may_degrade=pair.alone == "go_on",
         lag_max_messages=pair.takeover_lag_max_messages,
         slave_silent_s=pair.slave_timeout_ms / 1_000 * 2 / 3,
     )

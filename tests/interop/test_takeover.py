@@ -73,7 +73,7 @@ def test_no_send_fails_at_a_switchover_or_a_clean_stop(pair, driver, topic, caps
 
 
 def test_no_send_fails_when_the_slave_is_lost_and_returns(pair, driver, topic, capsys) -> None:
-    """The master goes on alone before Java's timeout, and takes the second copy back."""
+    """The master degrades before Java's timeout, and takes the second copy back."""
     with java_sending(pair, driver, topic) as told:
         pair.b.stop(kill=True)
         wait_for_sends(pair, pair.a)

@@ -105,7 +105,7 @@ class ScriptedRole:
             return None
         return Refused(ResponseCode.SERVICE_NOT_AVAILABLE, "no master, or no lease")
 
-    def may_answer_alone(self, now: float) -> bool:
+    def may_ack_with_one_copy(self, now: float) -> bool:
         return self.is_master and self.lease
 
     def counted(self, store_id: str) -> bool:

@@ -95,7 +95,7 @@ async def promoted(world: World, power: bool) -> float:
     await rig.order("b1", "promote")
     await wait_for(lambda: rig.pair.replica("b1").status().state == "owner", 60)
     await rig.order("b1", "degrade")
-    await wait_for(lambda: rig.pair.replica("b1").may_answer_alone(trio.current_time()), 60)
+    await wait_for(lambda: rig.pair.replica("b1").may_ack_with_one_copy(trio.current_time()), 60)
     took = trio.current_time() - began
     async with sending(rig, "b1", 2):
         await trio.sleep(0.5)

@@ -25,7 +25,7 @@ def takes_over_despite_its_lag(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(rules, "against_lag", lambda _now: "")
 
 
-def goes_on_alone_unheard(patch: pytest.MonkeyPatch) -> None:
+def degrades_unheard(patch: pytest.MonkeyPatch) -> None:
     """A master degrades without asking whether the nameservers confirm it."""
     patch.setattr(Autopilot, "_is_confirmed", lambda _self, _now: True)
 
@@ -58,7 +58,7 @@ def leaves_an_order_lying(patch: pytest.MonkeyPatch) -> None:
     [
         (takes_over_without_a_majority, "pair_auto_courses", 6, "I22: b1 takes over"),
         (takes_over_despite_its_lag, "pair_auto_variants", 4, "I22: b1 gave orders"),
-        (goes_on_alone_unheard, "pair_auto_faults", 2, "I22: b0 goes on alone"),
+        (degrades_unheard, "pair_auto_faults", 2, "I22: b0 goes on alone"),
         (keeps_the_address_too_long, "pair_auto_faults", 2, "I23: b0 keeps the address"),
         (leaves_an_order_lying, "pair_auto_courses", 15, "I21: "),
     ],

@@ -273,7 +273,7 @@ class Acks:
                 store.raise_bound(copied_end)  # This dispatches the records, and wakes held pulls.
             self._resolve_up_to(copied_end, OK)
         elif self._waiters and self._waiters[0].first_end <= store.own_end:
-            has_lease = role.may_answer_alone(self._clock.monotonic())
+            has_lease = role.may_ack_with_one_copy(self._clock.monotonic())
             self._resolve_up_to(store.own_end, OK if has_lease else AckOutcome.SLAVE_LATE)
         confirm_offset = store.confirm_offset
         if confirm_offset != self._reported_offset:

@@ -291,7 +291,7 @@ class Machine:
         self.tick(now)
         return None if now < self._writable_until else self.refusal(now)
 
-    def may_answer_alone(self, now: float) -> bool:
+    def may_ack_with_one_copy(self, now: float) -> bool:
         """Return whether one copy suffices and the lease is valid, even in a pause (rule 6)."""
         active_at = self.active_at
         return (

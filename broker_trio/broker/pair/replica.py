@@ -202,9 +202,9 @@ class PairReplica:
             self.wake()
         return refusal
 
-    def may_answer_alone(self, now: float) -> bool:
+    def may_ack_with_one_copy(self, now: float) -> bool:
         """Return whether this copy alone suffices for SEND_OK (rule 6)."""
-        return self.machine.may_answer_alone(now)
+        return self.machine.may_ack_with_one_copy(now)
 
     def counted(self, store_id: StoreId) -> bool:
         """Return whether this store's acks count (rule 6)."""

@@ -70,7 +70,7 @@ class PairRole(Protocol):
         """Return None if an append is allowed now, and else the refusal (rule 5)."""
         ...
 
-    def may_answer_alone(self, now: float) -> bool:
+    def may_ack_with_one_copy(self, now: float) -> bool:
         """Return whether this copy alone suffices for SEND_OK (rule 6)."""
         ...
 

@@ -176,7 +176,7 @@ class Autopilot:
             situation.peer_refuses or situation.master_lost_s > 2 * BEAT_S
         )
         self._survey.need_witnesses(needed=is_lost or situation.state.proposed is not None)
-        may_degrade = situation.leads and not rules.against_going_alone(situation)
+        may_degrade = situation.leads and not rules.against_degrading(situation)
         self._replication.acks.expects_degrade = may_degrade
         if self._is_withheld and self.may_announce():
             self._replica.wake()
@@ -359,7 +359,7 @@ class Autopilot:
             would=verb,
             obstacle=obstacle,
             peer_is_auto=situation.peer_is_auto,
-            goes_on_alone=self._settings.goes_on_alone,
+            goes_on_alone=self._settings.may_degrade,
             vitals=self.vitals() if situation.leads else None,
             disk_ms=_to_bounded_ms(situation.disk_silent_s),
             paused_ms=_to_bounded_ms(self.memory.paused_until - now),

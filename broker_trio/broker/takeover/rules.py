@@ -35,7 +35,7 @@ class TakeoverSettings(NamedTuple):
     """Holds the settings of the rules. A `lag_max_messages` below 0 means that none is set."""
 
     after_s: float = 3.0
-    goes_on_alone: bool = True
+    may_degrade: bool = True
     lag_max_messages: int = -1
     slave_silent_s: float = SLAVE_SILENT_S
 
@@ -92,7 +92,7 @@ def choose_action(situation: Situation) -> Intent:
         obstacle = against_announcing(situation) or f"epoch {proposed.epoch} waits for its lease"
         verb: AutomaticVerb = "takeover" if is_takeover(state) else "renew"
         return Intent(verb, "unfinished_order", obstacle)
-    obstacle = against_going_alone(situation) or _against_dropping_slave(situation)
+    obstacle = against_degrading(situation) or _against_dropping_slave(situation)
     return Intent("degrade", _name_slave_fault(situation), obstacle)
 
 
@@ -243,14 +243,14 @@ def has_working_disk(status: MemberStatus, within_s: float) -> bool:
     return status.takeover is None or status.takeover.disk_ms < within_s * 1_000
 
 
-# -- going on alone ------------------------------------------------------------------------------
+# -- degrading ------------------------------------------------------------------------------------
 
 
-def against_going_alone(situation: Situation) -> str:
+def against_degrading(situation: Situation) -> str:
     """T5: what forbids one copy even if the slave is gone and a send waits."""
     if situation.state.settled.min == 1:
         return "it acknowledges with one copy already"
-    if not situation.settings.goes_on_alone:
+    if not situation.settings.may_degrade:
         return 'replication.alone is "refuse"'
     if not situation.is_confirmed:
         return "no majority of the nameservers is in contact with it"

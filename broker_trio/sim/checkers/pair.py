@@ -6,8 +6,8 @@
                         starts at or before its log offset, and is not that of a switchover
     A                   the same; or if the power was lost before the flush
 
-A record excuses only messages that were sent before it came into force. So an old master that goes
-on alone is found by the messages that it acknowledged after that (I9).
+A record excuses only messages that were sent before it came into force. So an old master that runs
+degraded is found by the messages that it acknowledged after that (I9).
 """
 
 from typing import final

@@ -85,7 +85,7 @@ class PairWatch:
         now = trio.current_time()
         for one in seen:
             self._write_down(one.replica, now)
-        self._check_alone(seen, now)
+        self._check_one_copy_acks(seen, now)
         for one in seen:
             if one.replica.machine.may_write(now) is None and one.name not in closed:
                 self._check_master(one, seen)
@@ -102,8 +102,8 @@ class PairWatch:
         if known.record != settled:
             raise Violation("I9", f"epoch {settled.epoch} means {known.record} and {settled}")
 
-    def _check_alone(self, seen: list[_Seen], now: float) -> None:
-        alone = [one for one in seen if one.replica.machine.may_answer_alone(now)]
+    def _check_one_copy_acks(self, seen: list[_Seen], now: float) -> None:
+        alone = [one for one in seen if one.replica.machine.may_ack_with_one_copy(now)]
         if len(alone) > 1:
             epochs = [f"{one.name} in {one.replica.settled}" for one in alone]
             raise Violation("I9", f"two replicas may acknowledge alone: {' and '.join(epochs)}")

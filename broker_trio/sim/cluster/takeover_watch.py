@@ -1,7 +1,7 @@
 """Checks the orders that the replicas of a simulated pair give themselves, at every look.
 
     I21   sends are acknowledged within 10 s of the last fault or repair, if a member may lead
-    I22   no replica takes over from a healthy master, or goes on alone unheard
+    I22   no replica takes over from a healthy master, or degrades unheard
 
 It judges by the true state of links, disks and processes, which no replica knows. Only for pauses
 (T9) and the bar after a takeover (T7) does it believe the replicas; courses check their lengths.

@@ -27,7 +27,7 @@ class Lone:
         """Always."""
         return None
 
-    def may_answer_alone(self, now: float) -> bool:
+    def may_ack_with_one_copy(self, now: float) -> bool:
         """Always."""
         return True
 

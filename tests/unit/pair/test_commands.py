@@ -70,7 +70,7 @@ async def test_a_healthy_pair_needs_nothing(autojump_clock, found):
 
 
 async def test_a_dead_master_is_replaced_and_comes_back(autojump_clock, found):
-    """promote --one-copy: master, then alone, then two copies again when the old one is back."""
+    """promote --one-copy: master, then degraded, then two copies again when the old one is back."""
     found.a.append()
     await trio.sleep(0.2)
     found.a.kill()
@@ -81,7 +81,7 @@ async def test_a_dead_master_is_replaced_and_comes_back(autojump_clock, found):
     assert [step.order.verb for step in plan.steps] == ["promote", "degrade"]
     assert plan.loss == "nothing that was acknowledged with two copies"
     await carry_out(found, plan)
-    assert found.b.replica.may_answer_alone(trio.current_time())
+    assert found.b.replica.may_ack_with_one_copy(trio.current_time())
     view = await seen(found)
     assert verdict(view).instruction.verb == "restore"
     assert commands.plan_promote(view, of(view, found.b), one_copy=True).already

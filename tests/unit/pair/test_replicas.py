@@ -33,7 +33,7 @@ async def test_an_async_pair_writes_with_one_copy_at_once(nursery, autojump_cloc
     found.streaming = False
     await found.until(found.a, "owner")
     found.a.append()
-    assert found.a.replica.may_answer_alone(trio.current_time())
+    assert found.a.replica.may_ack_with_one_copy(trio.current_time())
 
 
 async def test_without_a_lease_nothing_is_written(autojump_clock, found):
@@ -78,18 +78,18 @@ async def test_promote_after_the_master_died_needs_no_wait(autojump_clock, found
 
 
 async def test_one_copy_after_degrade_and_two_again_by_itself(autojump_clock, found):
-    """degrade lets the master answer alone; a slave that has caught up again is restored."""
+    """degrade lets the master go on with one copy; a slave that has caught up again is restored."""
     found.b.kill()
     found.a.append()
-    assert not found.a.replica.may_answer_alone(trio.current_time())
+    assert not found.a.replica.may_ack_with_one_copy(trio.current_time())
     await found.order(found.a, "degrade")
     await found.until(found.a, "owner")
-    assert found.a.replica.may_answer_alone(trio.current_time())
-    alone = found.a.replica.settled
+    assert found.a.replica.may_ack_with_one_copy(trio.current_time())
+    degraded = found.a.replica.settled
     found.b.start(found.nursery)
     await wait_for(lambda: len(found.a.replica.members) == 2 and found.b.state == "slave")
     assert found.a.replica.min_copies == 2
-    assert found.b.replica.settled > alone
+    assert found.b.replica.settled > degraded
 
 
 async def test_a_silent_slave_is_not_restored(autojump_clock, found):
@@ -152,9 +152,9 @@ async def test_a_paused_machine_learns_within_a_beat_that_its_lease_is_over(
     clock.monotonic = lambda: trio.current_time() - resumed_at + stood_at
     resumed_at = trio.current_time()
     found.cluster.cut.clear()
-    assert a.may_answer_alone(clock.monotonic())
+    assert a.may_ack_with_one_copy(clock.monotonic())
     await trio.sleep(2 * a.machine.timing.heartbeat_s + 0.1)
-    assert not a.may_answer_alone(clock.monotonic())
+    assert not a.may_ack_with_one_copy(clock.monotonic())
 
 
 async def test_switchover_hands_over_without_loss(autojump_clock, found):

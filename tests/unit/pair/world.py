@@ -164,7 +164,7 @@ class World:
 
     def check(self) -> None:
         a, b = self.replicas
-        if a.up and b.up and all(r.machine.may_answer_alone(r.clock) for r in (a, b)):
+        if a.up and b.up and all(r.machine.may_ack_with_one_copy(r.clock) for r in (a, b)):
             raise Bad("P2: both replicas may acknowledge alone")
         for master, other in ((a, b), (b, a)):
             if not (master.up and other.up and master.machine.leads and other.attached):
@@ -300,7 +300,7 @@ class World:
         if at is None or at >= held:
             return None
         if r.machine.state.settled.min == 1:
-            return at if r.machine.may_answer_alone(r.clock) else None
+            return at if r.machine.may_ack_with_one_copy(r.clock) else None
         epoch, store_id, match = r.match
         if epoch != r.current.epoch or match <= at or not r.machine.counted(store_id):
             return None

@@ -54,7 +54,7 @@ def test_rejoin_with_the_old_store_does_not_degrade() -> None:
     "others", [{"a1": False}, {}], ids=["an empty disk", "a new store that runs"]
 )
 def test_a_lost_copy_is_named_before_anything_is_done(others: dict[str, bool]) -> None:
-    """Without the operator's word it is refused, with it the other copy counts alone first."""
+    """Without the operator's word it is refused, with it the other replica degrades first."""
     replicas = (LEADING,) if others else (LEADING, replica(2, "learner", NEW, TWO))
     refused = todo(*replicas, **others)
     assert refused["problem"] == (
@@ -107,7 +107,7 @@ def test_the_master_is_not_rebuilt() -> None:
 
 
 def test_a_run_that_ended_while_it_degraded_is_finished() -> None:
-    """The master proposes to count alone: the same order again."""
+    """The master proposes to degrade: the same order again."""
     proposal = {"epoch": [4, MASTER], "members": [MASTER]}
     half = replica(1, "proposing", MASTER, TWO, proposed=proposal)
     found = todo(half, rebuild="broker-a/2", a1=False)

@@ -101,7 +101,7 @@ TAKEOVER: list[Row] = [
 ]
 DEGRADE: list[Row] = [
     ({"state": state(A, ALONE)}, "one copy already"),
-    ({"settings": TakeoverSettings(goes_on_alone=False)}, '"refuse"'),
+    ({"settings": TakeoverSettings(may_degrade=False)}, '"refuse"'),
     ({"is_confirmed": False}, "no majority"),
     ({"slave_silent_s": 1.9}, "the slave acknowledges"),
     ({"slave_silent_s": 0.0, "slave_left": "slave_stopped"}, ""),
@@ -128,7 +128,7 @@ def test_when_a_slave_takes_over(change: dict[str, Any], expected: str) -> None:
 
 
 @pytest.mark.parametrize(("change", "expected"), ANY_ORDER + DEGRADE)
-def test_when_a_master_goes_on_alone(change: dict[str, Any], expected: str) -> None:
+def test_when_a_master_degrades(change: dict[str, Any], expected: str) -> None:
     """T5 and T9."""
     found = rules.choose_action(MASTER._replace(**change))
     assert found.verb == "degrade"

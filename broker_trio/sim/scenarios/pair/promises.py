@@ -142,7 +142,7 @@ class Cell:
     # ---- faults and orders
 
     async def degrade(self) -> None:
-        """Kill the slave and let the master go on alone."""
+        """Kill the slave and let the master run degraded."""
         await self.pair.end(self.slave)
         await self.operator.order(self.master, "degrade")
         await self.writes(self.master, SLACK_S)

@@ -13,7 +13,7 @@ which random faults would hardly ever cause in that order. The seed draws the ti
                        master                                                    records
     too_soon    C, D   the same between two answers to a degraded master         rule 15: the wait
     again       C, D   a degraded master dies; the slave is promoted again and   rule 1: `floor` and
-                       again, and told to go on alone                            `prev`
+                       again, and told to degrade                                `prev`
     blank       C, D   the slave's disk is empty; the master forgets what the    rules 6 and 9:
                        slave had confirmed, and dies meanwhile                   store ids
     unkept      C, D   a degraded master loses power while it saves its record   an fsync before it
@@ -114,7 +114,7 @@ async def rivals(run: PairRun) -> None:
 
 
 async def handover(run: PairRun) -> None:
-    """A switchover is cut in the middle: the old master goes on alone, and the new one begins."""
+    """A switchover is cut in the middle: the old master runs degraded, and the new one begins."""
     master, slave, _ = _sides(run)
     run.pair.fault("switchover", master)
     async with trio.open_nursery() as nursery:
@@ -195,7 +195,7 @@ async def blank(run: PairRun) -> None:
         await run.pair.up(slave)
         await _pause(run, 0.5, 3.0)
         await run.pair.end(master, power=True)
-    await _alone(run, slave)
+    await _promote_and_degrade(run, slave)
     await run.up(master)
 
 
@@ -212,8 +212,8 @@ def _learning_slowly(run: PairRun, master: str, slave: str) -> Iterator[None]:
         network.set_delay(master, slave, DELAY_S)
 
 
-async def _alone(run: PairRun, slave: str) -> None:
-    """Promote a slave and tell it to go on alone."""
+async def _promote_and_degrade(run: PairRun, slave: str) -> None:
+    """Promote a slave and tell it to degrade."""
     run.pair.fault("order", "promote", slave)
     await run.operator.order(slave, "promote")
     await _pause(run)
@@ -242,7 +242,7 @@ async def unkept(run: PairRun) -> None:
         await until(run.pair.is_healthy, WAIT_S, 0.02)
         await _pause(run, 0.0, 0.3)
         await run.pair.end(master, power=True)
-    await _alone(run, slave)
+    await _promote_and_degrade(run, slave)
     await run.up(master)
 
 

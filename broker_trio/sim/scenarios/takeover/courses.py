@@ -211,7 +211,7 @@ async def late_proposal(run: Unattended) -> None:
 
 
 async def equal_counters(run: Unattended) -> None:
-    """Meanwhile that master has gone on alone, in an epoch with the proposal's counter."""
+    """Meanwhile that master has degraded, in an epoch with the proposal's counter."""
     await _proposal_is_cut_off(run, sends=True)
 
 

@@ -78,7 +78,7 @@ async def master_without_power(run: Unattended) -> None:
 
 
 async def master_isolated(run: Unattended) -> None:
-    """The master still gets sends, and must not go on alone."""
+    """The master still gets sends, and must not run degraded."""
     run.isolate(MASTER)
     await replaced(run, SILENT_S)
     await run.stays(SLAVE, 1.5)

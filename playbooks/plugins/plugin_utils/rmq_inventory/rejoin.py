@@ -1,7 +1,7 @@
 """Plans how rejoin.yml brings a replica back into its pair.
 
     pair status, the hosts' stores ──▶ rejoin ──┬─ problem    why nothing may be done now
-                                                ├─ degrade    the replica that must count alone first
+                                                ├─ degrade    the replica that must degrade first
                                                 ├─ text       what is going to happen, for the plan
                                                 └─ answered   the replicas that gave a status
 
@@ -26,8 +26,8 @@ def counted(replica: Status) -> list[str]:
     return list(replica["kept"]["settled"]["members"])
 
 
-def begins_alone(replica: Status) -> bool:
-    """Whether a master was interrupted while it made the record by which it counts alone."""
+def begins_degrading(replica: Status) -> bool:
+    """Whether a master was interrupted while it made the record by which it runs degraded."""
     kept, proposed = replica["kept"], replica["kept"]["proposed"]
     mine = kept["settled"]["epoch"][1] == kept["store_id"] and not kept["fenced"]
     return mine and proposed is not None and proposed["members"] == [kept["store_id"]]
@@ -81,7 +81,7 @@ def rejoin(
     """What to do with a pair; `members` are its instances, with their hosts."""
     status, names = parsed(text), [each["replica"] for each in members]
     answered, master = rmq_pairs.named(status, pair), rmq_pairs.master_of(status, pair)
-    leader = master or next((name for name in answered if begins_alone(answered[name])), "")
+    leader = master or next((name for name in answered if begins_degrading(answered[name])), "")
     strange, lost = [], ""
     if leader:
         others = [name for name in names if name != leader]

@@ -55,7 +55,7 @@ class Pair(Lone):  # type: ignore[misc]
     def counted(self, store_id):
         return store_id == B
 
-    def may_answer_alone(self, now):
+    def may_ack_with_one_copy(self, now):
         return self.alone
 
 

@@ -45,7 +45,7 @@ class Role(Lone):  # type: ignore[misc]
             return None
         return Refused(ResponseCode.SERVICE_NOT_AVAILABLE, "no lease")
 
-    def may_answer_alone(self, now):
+    def may_ack_with_one_copy(self, now):
         return self.lease
 
 

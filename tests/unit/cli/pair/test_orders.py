@@ -24,7 +24,7 @@ def slave_down(pair: FakePair) -> None:
     pair.down.add(ADDRESSES[B])
 
 
-def alone(pair: FakePair) -> None:
+def only_slave_up(pair: FakePair) -> None:
     """Master and most nameservers are off."""
     master_down(pair)
     pair.down |= {*list(pair.witnesses)[:2]}
@@ -67,13 +67,13 @@ ORDERS = (
     Order(("promote", "broker-a/2", "--one-copy"), master_down, ["promote", "degrade"],
           slave_fenced, "broker-a/2 is fenced", "broker-trio pair rejoin broker-a/2"),
     Order(("promote", "broker-a/2", "--accept-loss", *RISK), master_down, ["force"],
-          alone, "only 1 of 3 nameservers responded", "broker-trio pair status broker-a"),
-    Order(("promote", "broker-a/2", "--fenced", "hostA", *RISK), alone, ["force"],
+          only_slave_up, "only 1 of 3 nameservers responded", "broker-trio pair status broker-a"),
+    Order(("promote", "broker-a/2", "--fenced", "hostA", *RISK), only_slave_up, ["force"],
           master_down, "--fenced is not needed", "broker-trio pair status broker-a"),
     Order(("switchover", "broker-a/1", "broker-a/2"), healthy, ["pause", "handover"],
           slave_behind, "broker-a/2 is detached", "broker-trio pair status broker-a"),
     Order(("degrade", "broker-a/1"), slave_down, ["degrade"],
-          alone, "no status of broker-a/1", "--replica HOST:PORT"),
+          only_slave_up, "no status of broker-a/1", "--replica HOST:PORT"),
     Order(("restore", "broker-a/1"), degraded, ["restore"],
           lambda pair: (degraded(pair), slave_down(pair))[0],
           "no slave is attached to broker-a/1", "broker-trio pair status broker-a"),

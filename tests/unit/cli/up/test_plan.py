@@ -62,7 +62,7 @@ def test_single_masters_have_no_peers(tmp_path: Path) -> None:
     assert "[replication]" not in toml_of(plan.brokers[0], plan.nameservers)
 
 
-def test_a_replica_does_not_go_on_alone(tmp_path: Path) -> None:
+def test_a_replica_does_not_degrade(tmp_path: Path) -> None:
     """`--single` in a folder with pairs would serve an old copy: exit code 3, both named."""
     for name in ("broker-a-1", "broker-a-2"):
         folder = tmp_path / name / "store" / "broker_trio"

@@ -82,7 +82,7 @@ def test_under_auto_no_drill_gives_an_order() -> None:
         assert fitted.faults == drill.faults
 
 
-def test_a_pair_that_refuses_to_go_on_alone_is_timed_from_the_healing() -> None:
+def test_a_pair_that_refuses_to_degrade_is_timed_from_the_healing() -> None:
     """It still takes over, and is not expected to degrade."""
     fitted = (drill_of(run_of(name, takeover="auto")) for name in ("kill_master", "cut_pair"))
     found = [(one.automatic, one.rto_max_s, one.after_heal_max_s) for one in fitted]
