@@ -48,14 +48,16 @@ async def open_replica(
         address=address,
         peer=pair.peer,
         others=pair.others,
-        witnesses=tuple(config.nameservers),
+        nameservers=tuple(config.nameservers),
         first_role=pair.role,
         mode=pair.mode,
         restore_after_s=pair.restore_after_ms / 1_000,
     )
     kept = await open_state(store, disk, entropy, early=pair.mode == "sync" and not store.is_sync)
     timing = Timing(pair.lease_ms / 1_000, pair.heartbeat_ms / 1_000)
-    return PairReplica(Machine(kept, timing, settings.witnesses), clock, disk, store.log, settings)
+    return PairReplica(
+        Machine(kept, timing, settings.nameservers), clock, disk, store.log, settings
+    )
 
 
 def takeover_settings(pair: ReplicationSection) -> TakeoverSettings:

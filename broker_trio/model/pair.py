@@ -331,9 +331,9 @@ class BalancerStatus(msgspec.Struct, frozen=True):
 
 
 class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """A replica or a witness answers PAIR_STATUS with its durable and its current state.
+    """A replica or a nameserver answers PAIR_STATUS with its durable and its current state.
 
-    A witness sets `record` if it has one for the broker name, and `forgot` if it has no file.
+    A nameserver sets `record` if it has one for the broker name, and `forgot` if it has no file.
     Offsets are those of the commit log. `lag` is a slave's own, and None without a master. `slaves`
     lists all slaves of a master, whether they count as in sync or not.
     """
@@ -362,7 +362,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     warning: str = ""
     classic: Following | None = None  # set by a slave of an Apache master, which has no records
     takeover: TakeoverStatus | None = None  # set by a replica with takeover = "auto"
-    hearing: Hearing | None = None  # set by a witness
+    hearing: Hearing | None = None  # set by a nameserver
     floating: FloatingStatus | None = None  # set by a replica with replication.floating_address
     balancer: BalancerStatus | None = None  # set by a replica with balancer.address
     pending: tuple[PendingCount, ...] = ()  # set by a replica
@@ -425,9 +425,9 @@ def is_store_id(text: str) -> bool:
     return len(text) == STORE_ID_CHARS and all(digit in "0123456789abcdef" for digit in text)
 
 
-def majority(witnesses: int) -> int:
-    """Return how many of these witnesses make a majority."""
-    return witnesses // 2 + 1
+def majority(nameservers: int) -> int:
+    """Return how many of these nameservers make a majority."""
+    return nameservers // 2 + 1
 
 
 def with_line(epochs: tuple[EpochStart, ...], line: EpochStart) -> tuple[EpochStart, ...]:

@@ -28,7 +28,7 @@ from broker_trio.namesrv.facts import FactsRequest
 from broker_trio.namesrv.hot import HotSwitches
 from broker_trio.namesrv.kv import KeyValues
 from broker_trio.namesrv.metrics import NameserverSource
-from broker_trio.namesrv.pairs.record_service import Witnessing
+from broker_trio.namesrv.pairs.record_service import EpochService
 from broker_trio.namesrv.proxies import ProxyList
 from broker_trio.namesrv.routes.live import LiveBroker
 from broker_trio.namesrv.routes.requests import BrokerRequests, RouteRequests
@@ -90,10 +90,10 @@ class NameserverApp:
         admin = AdminRequests(self.table, self.kv, self.hot, config, self.turns)
         proxies = ProxyList(clock)
         facts = FactsRequest(clock, disk, self.table, self.stats, proxies, config, self.tls)
-        self.witnessing = Witnessing(clock, disk, config.witness)
-        self.witnessing.on_master.append(self.table.fence)
+        self.epoch_service = EpochService(clock, disk, config.witness)
+        self.epoch_service.on_master.append(self.table.fence)
         self.table.master_of = self._master_of
-        asked = (brokers, routes, admin, facts, proxies, self.witnessing, self.access)
+        asked = (brokers, routes, admin, facts, proxies, self.epoch_service, self.access)
         self.dispatcher = Dispatcher(
             [route for each in asked for route in each.routes()], self.access.gate
         )
@@ -109,7 +109,7 @@ class NameserverApp:
             self.server.stats,
             self.lag,
             insecure=config.allow_insecure_listen,
-            witnessing=self.witnessing,
+            epoch_service=self.epoch_service,
         )
         self._source.has_accounts = lambda: not self.access.not_ready
 
@@ -129,12 +129,12 @@ class NameserverApp:
         self._disk.lock()
         self.kv.load()
         self.access.load(self._accounts, is_new=self._config.witness.new)
-        self.witnessing.load()
+        self.epoch_service.load()
         client = self.access.client()
         async with client, trio.open_nursery() as services:
             await self.access.start(services)
             await services.start(self.lag.run)
-            services.start_soon(self.witnessing.run, client)
+            services.start_soon(self.epoch_service.run, client)
             services.start_soon(self._expire)
             services.start_soon(self.tls.watch, self._clock)
             async with trio.open_nursery() as serving:
@@ -161,7 +161,7 @@ class NameserverApp:
         log.info("nameserver.stopped", address=self.address)
 
     def _master_of(self, broker_name: str) -> str | None:
-        return self.witnessing.witness.master_of(broker_name)
+        return self.epoch_service.epoch_table.master_of(broker_name)
 
     async def _expire(self) -> None:
         """Drop silent brokers, and close their connections unless another broker uses them."""
@@ -176,7 +176,7 @@ class NameserverApp:
     def _connection_closed(self, session: Session) -> None:
         self.access.closed(session)
         self.turns.closed(session.id)
-        self.witnessing.heard.closed(session.id, self._clock.monotonic())
+        self.epoch_service.heard.closed(session.id, self._clock.monotonic())
         lost = self.table.connection_closed(session.id)
         if self.ready:  # else the nameserver is stopping and closes the connections itself
             for live in lost:

@@ -9,7 +9,7 @@ import trio
 from broker_trio import __version__
 from broker_trio.metrics.collector import Sample, sample
 from broker_trio.model.codes import ResponseCode
-from broker_trio.namesrv.pairs.record_service import Witnessing
+from broker_trio.namesrv.pairs.record_service import EpochService
 from broker_trio.namesrv.routes import views
 from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.namesrv.stats import NameserverStats
@@ -32,11 +32,11 @@ class NameserverSource:
         loop_lag: LoopLag,
         *,
         insecure: bool = False,
-        witnessing: Witnessing | None = None,
+        epoch_service: EpochService | None = None,
     ) -> None:
         self._clock, self._table, self._stats = clock, table, stats
         self._remoting, self._loop_lag = remoting, loop_lag
-        self._insecure, self._witnessing = insecure, witnessing
+        self._insecure, self._epoch_service = insecure, epoch_service
         self.ready = False
         self.has_accounts: Callable[[], bool] = lambda: True
 
@@ -90,9 +90,9 @@ class NameserverSource:
 
     def _records(self) -> Iterator[Sample]:
         """The records of pairs that this nameserver keeps."""
-        if self._witnessing is None:
+        if self._epoch_service is None:
             return
-        known = self._witnessing.witness.state
+        known = self._epoch_service.epoch_table.state
         yield sample("brokertrio_ns_witness_forgot", float(known is None))
         if known is not None:
             for name, record in list(known.records.items()):

@@ -27,8 +27,8 @@ from broker_trio.broker.pair.stream.slave_attach import SlaveAttachment
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.model import pair
 from broker_trio.model.errors import RemoteProtocolError, StoreCorrupt
-from broker_trio.namesrv.pairs import record_service as witnessing
-from broker_trio.namesrv.pairs.records import Known, Witness
+from broker_trio.namesrv.pairs import record_service as epoch_service
+from broker_trio.namesrv.pairs.records import EpochTable, Known
 from broker_trio.remoting.client import Unreachable
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.scenarios.catalogue import run
@@ -118,24 +118,26 @@ def does_not_wait(patch: pytest.MonkeyPatch) -> None:
 def counts_one_nameserver(patch: pytest.MonkeyPatch) -> None:
     """One nameserver's word is a majority's (rule 4)."""
     patch.setattr(
-        Machine, "_find_majority_time", lambda self: max(self._witness_sent.values(), default=NEVER)
+        Machine,
+        "_find_majority_time",
+        lambda self: max(self._nameserver_sent.values(), default=NEVER),
     )
 
 
 def tells_all_of_a_handover(patch: pytest.MonkeyPatch) -> None:
     """Nameservers hear of a handover that the old master did not agree to (rule 14)."""
-    patch.setattr(Machine, "may_tell_witnesses", Machine.may_announce)
+    patch.setattr(Machine, "may_tell_nameservers", Machine.may_announce)
 
 
 def speaks_at_once(patch: pytest.MonkeyPatch) -> None:
     """A nameserver without its file asks the others and does not wait (rule 15)."""
-    patch.setattr(witnessing, "SKEW", 0.0)
-    begin = Witness.__init__
+    patch.setattr(epoch_service, "SKEW", 0.0)
+    begin = EpochTable.__init__
 
-    def hurry(self: Witness, known: Any, *, others: int, wait_until: float) -> None:
+    def hurry(self: EpochTable, known: Any, *, others: int, wait_until: float) -> None:
         begin(self, known, others=others, wait_until=min(wait_until, 0.0))
 
-    patch.setattr(Witness, "__init__", hurry)
+    patch.setattr(EpochTable, "__init__", hurry)
 
 
 def counts_from_the_answer(patch: pytest.MonkeyPatch) -> None:
@@ -144,12 +146,12 @@ def counts_from_the_answer(patch: pytest.MonkeyPatch) -> None:
     Taking out the time of sending alone does no harm: a question is given up after a heartbeat,
     and rule 12 waits for a heartbeat more than leases last. So that patience is taken out, too.
     """
-    confirmed = Machine.witness_confirmed
+    confirmed = Machine.nameserver_confirmed
 
-    def late(self: Machine, witness: str, epoch: Any, sent: float, now: float) -> None:
-        confirmed(self, witness, epoch, now, now)
+    def late(self: Machine, nameserver: str, epoch: Any, sent: float, now: float) -> None:
+        confirmed(self, nameserver, epoch, now, now)
 
-    patch.setattr(Machine, "witness_confirmed", late)
+    patch.setattr(Machine, "nameserver_confirmed", late)
 
     async def ask(self: Lease, target: Any, code: Any, asked: Any, kind: Any) -> Any:
         command = Command(code, body=bodies.encode(asked), serialize=Serialize.CBOR)
@@ -177,12 +179,12 @@ def builds_on_its_proposal(patch: pytest.MonkeyPatch) -> None:
 def starts_with_an_empty_table(patch: pytest.MonkeyPatch) -> None:
     """A nameserver without its file waits, and then asks nobody (rule 15)."""
 
-    def relearn(self: Witness, _answers: Any, now: float) -> str:
+    def relearn(self: EpochTable, _answers: Any, now: float) -> str:
         if self.state is None and now >= self.wait_until:
             self.state = Known({})
         return ""
 
-    patch.setattr(Witness, "relearn", relearn)
+    patch.setattr(EpochTable, "relearn", relearn)
 
 
 def is_the_same_store_with_an_empty_disk(patch: pytest.MonkeyPatch) -> None:

@@ -46,10 +46,10 @@ def status(number: int, store_id: str, record: Record, **more: object) -> Member
 
 def seen(*replicas: MemberStatus, record: Record = BOTH) -> PairView:
     """Those, and three nameservers that hold the record."""
-    witness = MemberStatus(broker_name=NAME, witness=True, record=record)
+    nameserver = MemberStatus(broker_name=NAME, witness=True, record=record)
     return PairView(
         NAME, {one.address: one for one in replicas},
-        {f"ns{number}:1": witness for number in range(3)}, {}, 3,
+        {f"ns{number}:1": nameserver for number in range(3)}, {}, 3,
     )  # fmt: skip
 
 
@@ -163,7 +163,7 @@ async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -
     world.network.heal_all()
     await trio.sleep(5.0)
     app = pair.nameserver_apps["ns0"]
-    assert app.witnessing.witness.master_of(NAME) == pair.kept("b0").store_id
+    assert app.epoch_service.epoch_table.master_of(NAME) == pair.kept("b0").store_id
     assert pair.kept("b0").settled.epoch.counter == epoch.counter + 3
     await pair.wait_healthy()
 
@@ -244,11 +244,11 @@ async def test_nameserver_that_lost_its_records_does_not_pick_between_two_master
     pair.node("ns2").disk.put_in(None)
     await pair.up("ns2")
     await trio.sleep(20.0)
-    witness = pair.nameserver_apps["ns2"].witnessing.witness
-    assert witness.forgot, f"it took {witness.record(NAME)}"
+    nameserver = pair.nameserver_apps["ns2"].epoch_service.epoch_table
+    assert nameserver.forgot, f"it took {nameserver.record(NAME)}"
     await told(world, above, "ns0", "ns1")
     await trio.sleep(5.0)
-    assert witness.master_of(NAME) == A
+    assert nameserver.master_of(NAME) == A
 
 
 async def told(world: World, record: Record, *names: str) -> None:

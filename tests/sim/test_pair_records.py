@@ -1,4 +1,4 @@
-"""Records, leases, witnesses and the stream together: a pair changes hands under faults.
+"""Records, leases, nameservers and the stream together: a pair changes hands under faults.
 
 Whatever operators order and machines suffer: no answered message is lost, both logs end equal.
 """

@@ -17,7 +17,7 @@ import trio
 from broker_trio.broker.pair.state_file import load_state, save_state
 from broker_trio.model.pair import DurableState, Epoch, Record
 from broker_trio.namesrv.config import WitnessSection
-from broker_trio.namesrv.pairs.record_service import Witnessing
+from broker_trio.namesrv.pairs.record_service import EpochService
 from broker_trio.sim.checkers.stored import SentJournal, check_all
 from broker_trio.sim.clock import SimClock
 from broker_trio.sim.cluster.pair_closing import bytes_of
@@ -283,32 +283,32 @@ async def crash_in_state(k: int, *, power: bool) -> bool:
     return not returned
 
 
-async def crash_in_witness(k: int, *, power: bool) -> bool:
+async def crash_in_nameserver(k: int, *, power: bool) -> bool:
     """Die at operation k of writing a record that a nameserver took."""
     disk, returned = SimDisk(random.Random(k)), False
     section = WitnessSection(others=("ns1:1", "ns2:1"), new=True)
-    witnessing = Witnessing(SimClock(), disk, section)
-    witnessing.load()
-    await witnessing._save()
+    epoch_service = EpochService(SimClock(), disk, section)
+    epoch_service.load()
+    await epoch_service._save()
     (disk.faults.power_off_at if power else disk.faults.kill_at)(k)
-    assert witnessing.witness.take("pair", RECORD) == ""
-    assert not witnessing.witness.confirms("pair", RECORD.epoch)
+    assert epoch_service.epoch_table.take("pair", RECORD) == ""
+    assert not epoch_service.epoch_table.confirms("pair", RECORD.epoch)
     try:
-        await witnessing._save()
+        await epoch_service._save()
         returned = True
         disk.crash(power=power)
     except Dead:
         pass
     disk.faults.clear()
     disk.restart()
-    again = Witnessing(SimClock(), disk, WitnessSection(others=section.others))
+    again = EpochService(SimClock(), disk, WitnessSection(others=section.others))
     again.load()
-    assert not again.witness.forgot
-    assert again.witness.confirms("pair", RECORD.epoch) or not returned
+    assert not again.epoch_table.forgot
+    assert again.epoch_table.confirms("pair", RECORD.epoch) or not returned
     return not returned
 
 
-@pytest.mark.parametrize("one", [crash_in_state, crash_in_witness])
+@pytest.mark.parametrize("one", [crash_in_state, crash_in_nameserver])
 @pytest.mark.parametrize("power", [False, True], ids=["kill", "power"])
 def test_crash_at_every_operation_of_a_record(one, power):
     """The old content or the new, and the new one once anybody was told."""

@@ -3,10 +3,10 @@
 record    says which replica is the master, which replicas are in sync, and how many SEND_OK needs
 epoch     numbers a record: each change of the master or of the copies has a higher one
 master    the replica that made the record which is in force
-witness   a nameserver, which keeps the newest record of each broker name
-lease     the master's right to write for some seconds, given by its slave or by most witnesses
+lease     the master's right to write for some seconds, from its slave or from most nameservers
 
-docs/internals/failover-rules.md has the other terms, and the rules that the code cites by number.
+The nameservers keep the newest record of each pair. docs/internals/failover-rules.md has the other
+terms, and the rules that the code cites by number.
 
 machine.py      applies the rules; replica.py: saves and acts on its decisions; state_file.py
 lease.py        asks for leases and announces records; requests.py: answers, and obeys orders

@@ -36,10 +36,10 @@ REQUESTS_A_BEAT: Final = 2  # after a record was taken, the question is repeated
 
 
 class LeaseTarget(NamedTuple):
-    """Addresses a witness or another replica."""
+    """Addresses a nameserver or another replica."""
 
     address: str
-    witness: bool
+    is_nameserver: bool
 
 
 @final
@@ -51,12 +51,14 @@ class Lease:
         self._replica = replica
         self._client = client
         self._clock = clock
-        self._targets = [LeaseTarget(address, witness=True) for address in settings.witnesses]
+        self._targets = [
+            LeaseTarget(address, is_nameserver=True) for address in settings.nameservers
+        ]
         replicas = [settings.peer, *settings.others] if settings.peer else []
-        self._targets += [LeaseTarget(address, witness=False) for address in replicas]
+        self._targets += [LeaseTarget(address, is_nameserver=False) for address in replicas]
         self._beat_s = replica.machine.timing.heartbeat_s
         self.unanswered: dict[str, str] = {}  # the last problem of each address, for the log
-        self._rejected_epoch = NO_EPOCH  # our epoch, if a witness can never accept it
+        self._rejected_epoch = NO_EPOCH  # our epoch, if a nameserver can never accept it
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run until cancelled. Raises `StoreFailed`."""
@@ -152,7 +154,7 @@ class Lease:
             machine.must_renew = False
 
     async def _create_pair(self) -> None:
-        """Make the first record, if a majority of the witnesses has none for the broker name."""
+        """Make the first record, if a majority of the nameservers has none for the broker name."""
         replica = self._replica
         statuses = await self._collect_statuses()
         known = [record for record in records_in(statuses) if record.epoch > replica.epoch]
@@ -162,7 +164,7 @@ class Lease:
             await replica.take_told(newest)
             return
         unknown_at = sum(status.witness and not status.forgot for status in statuses)
-        needed = pair.majority(len(replica.settings.witnesses))
+        needed = pair.majority(len(replica.settings.nameservers))
         if unknown_at < needed:
             text = f"{unknown_at} of {needed} nameservers reported that they do not know this pair"
             if any(status.forgot for status in statuses):
@@ -194,7 +196,7 @@ class Lease:
         machine = self._replica.machine
         if machine.state.proposed is not None and not self._replica.announces_proposal:
             return False
-        return machine.may_tell_witnesses() if target.witness else machine.may_announce()
+        return machine.may_tell_nameservers() if target.is_nameserver else machine.may_announce()
 
     async def _request_confirmation(self, target: LeaseTarget) -> bool:
         """Ask for a confirmation, and send the record if needed. Return whether to ask again."""
@@ -215,7 +217,7 @@ class Lease:
         if held is not None and held.epoch > record.epoch:
             await self._accept_higher_record(held)
             return False
-        if held is not None and held.epoch == record.epoch and not target.witness:
+        if held is not None and held.epoch == record.epoch and not target.is_nameserver:
             return False  # the member accepted the record and has not settled it yet
         return await self._announce(target, record)
 
@@ -229,22 +231,22 @@ class Lease:
         if answer is None:
             return False
         if answer.yes:
-            if target.witness:
+            if target.is_nameserver:
                 for hook in replica.on_taken:
                     hook(target.address)
             return True
         if answer.record is not None and answer.record.epoch > record.epoch:
             await self._accept_higher_record(answer.record)
-        elif target.witness and answer.record is not None:
+        elif target.is_nameserver and answer.record is not None:
             self._check_floor(record, answer.record)
         self.unanswered[target.address] = answer.why
         return False
 
     def _check_floor(self, record: Record, held: Record) -> None:
-        """Ask for a new record if a witness refuses ours because of a lower record's floor.
+        """Ask for a new record if a nameserver refuses ours because of a lower record's floor.
 
         That record is a proposal which the other member dropped before it confirmed ours. The
-        witness would never show a master again. Our next record is above that floor.
+        nameserver would never show a master again. Our next record is above that floor.
         """
         machine = self._replica.machine
         if machine.is_master and machine.current == record and record.epoch >= held.floor:
@@ -256,8 +258,8 @@ class Lease:
     ) -> None:
         machine = self._replica.machine
         now = self._clock.monotonic()
-        if target.witness:
-            machine.witness_confirmed(target.address, epoch, sent, now)
+        if target.is_nameserver:
+            machine.nameserver_confirmed(target.address, epoch, sent, now)
         else:
             machine.member_confirmed(verdict.store_id, epoch, sent, now)
         if machine.unsaved is not None:
@@ -295,6 +297,6 @@ class Lease:
 
 
 def records_in(statuses: list[MemberStatus]) -> list[Record]:
-    """Return the records that a replica has settled or a witness has accepted."""
+    """Return the records that a replica has settled or a nameserver has accepted."""
     settled = [status.kept.settled for status in statuses if status.kept is not None]
     return settled + [status.record for status in statuses if status.record is not None]

@@ -81,11 +81,11 @@ class EpochMembers(NamedTuple):
 class Machine:
     """Decides for one replica. `state` is the newest state, and `kept` the one on disk."""
 
-    def __init__(self, kept: DurableState, timing: Timing, witnesses: Sequence[str]) -> None:
+    def __init__(self, kept: DurableState, timing: Timing, nameservers: Sequence[str]) -> None:
         self.kept = kept
         self.state = kept
         self.timing = timing
-        self.witnesses = tuple(dict.fromkeys(witnesses))
+        self.nameservers = tuple(dict.fromkeys(nameservers))
         self.must_renew = self._is_restarted_master()
         self.paused_until = NEVER
         self.held = False  # while a record is being made
@@ -93,7 +93,7 @@ class Machine:
         self.has_handed_over = False  # the last record of another store was a handover
         self.agreed = False  # the other member confirmed the current epoch (handover)
         # When the last request was sent that each nameserver, and the other member, confirmed.
-        self._witness_sent: dict[str, float] = {}
+        self._nameserver_sent: dict[str, float] = {}
         self._member_sent = NEVER
         self._leased_at = NEVER
         self.active_at: float | None = None  # the end of the wait for an earlier master's lease
@@ -220,10 +220,12 @@ class Machine:
         following = self.following
         return self.confirms(epoch) and following is not None and following.epoch == epoch
 
-    def witness_confirmed(self, witness: str, epoch: Epoch, sent: float, now: float) -> None:
-        """Note that a witness confirmed this epoch, for a request that was sent at `sent`."""
-        if self.leads and epoch == self.current.epoch and witness in self.witnesses:
-            self._witness_sent[witness] = max(sent, self._witness_sent.get(witness, NEVER))
+    def nameserver_confirmed(self, nameserver: str, epoch: Epoch, sent: float, now: float) -> None:
+        """Note that a nameserver confirmed this epoch, for a request that was sent at `sent`."""
+        if self.leads and epoch == self.current.epoch and nameserver in self.nameservers:
+            self._nameserver_sent[nameserver] = max(
+                sent, self._nameserver_sent.get(nameserver, NEVER)
+            )
             self.tick(now)
 
     def member_confirmed(self, store_id: StoreId, epoch: Epoch, sent: float, now: float) -> None:
@@ -235,8 +237,8 @@ class Machine:
             self.tick(now)
 
     @property
-    def witnesses_until(self) -> float:
-        """Return when the lease from a majority of the witnesses ends."""
+    def nameservers_until(self) -> float:
+        """Return when the lease from a majority of the nameservers ends."""
         return self._find_majority_time() + self.timing.lease_s
 
     @property
@@ -244,16 +246,16 @@ class Machine:
         """Return when the lease ends. Without a lease that time is in the past."""
         if self.unleased is not None and self.unleased == self.current.epoch:
             return float("inf")
-        return max(self._member_sent + self.timing.lease_s, self.witnesses_until)
+        return max(self._member_sent + self.timing.lease_s, self.nameservers_until)
 
     def leased_at(self, now: float) -> float:
         """Return when the lease was last renewed, also if a proposal has ended it since."""
         return max(self._leased_at, min(now, self.lease_until - self.timing.lease_s))
 
     def _find_majority_time(self) -> float:
-        """Return the latest time since which a majority of the witnesses has confirmed."""
-        needed = pair.majority(len(self.witnesses))
-        times = sorted(self._witness_sent.values(), reverse=True)
+        """Return the latest time since which a majority of the nameservers has confirmed."""
+        needed = pair.majority(len(self.nameservers))
+        times = sorted(self._nameserver_sent.values(), reverse=True)
         return times[needed - 1] if len(times) >= needed else NEVER
 
     # -- rule 3, 12: a proposal comes into force -------------------------------------------------
@@ -326,10 +328,10 @@ class Machine:
 
     def _explain_missing_lease(self) -> str:
         other = self.current.other(self.store_id)
-        need = pair.majority(len(self.witnesses))
+        need = pair.majority(len(self.nameservers))
         either = f"nor the other member ({other[:8]}) " if other else ""
         return (
-            f"no lease: neither {need} of {len(self.witnesses)} nameservers {either}"
+            f"no lease: neither {need} of {len(self.nameservers)} nameservers {either}"
             f"confirmed epoch {self.current.epoch} within {self.timing.lease_s:g} s"
         )
 
@@ -431,8 +433,8 @@ class Machine:
         """Return whether the current record may be announced: it is ours, and on disk."""
         return self.leads and self.unsaved is None
 
-    def may_tell_witnesses(self) -> bool:
-        """Return whether witnesses may get the record: a handover must be agreed (rule 14)."""
+    def may_tell_nameservers(self) -> bool:
+        """Return whether nameservers may get the record: a handover must be agreed (rule 14)."""
         record = self.current
         if record.handover and self.state.proposed is not None and not self.agreed:
             return False
@@ -489,7 +491,7 @@ class Machine:
 
     def _reset_epoch_state(self) -> None:
         """Reset the lease, the pause and all else that is valid for one epoch only."""
-        self._witness_sent.clear()
+        self._nameserver_sent.clear()
         self._member_sent = NEVER
         self.active_at = None
         self.agreed = False

@@ -57,7 +57,7 @@ class PairSettings(NamedTuple):
     replica_id: int
     address: str
     peer: str
-    witnesses: tuple[str, ...]
+    nameservers: tuple[str, ...]
     first_role: str = "slave"  # "master" counts for the very first start of the name only
     mode: str = "sync"  # or "async"
     restore_after_s: float = 10.0
@@ -248,13 +248,14 @@ class PairReplica:
     def find_slave_to_restore(self, now: float) -> StoreId:
         """Return a slave that has kept up long enough to become a member, or "".
 
-        This needs a lease from the witnesses. A silent slave is skipped: it would block all sends.
+        This needs a lease from the nameservers. A silent slave is skipped: it would block
+        all sends.
         """
         machine = self.machine
         record = machine.state.settled
         if not machine.is_master or len(record.members) != 1 or machine.state.fenced:
             return ""
-        if machine.witnesses_until <= now:
+        if machine.nameservers_until <= now:
             return ""
         after_s = 0.0 if record.min == 2 else self.settings.restore_after_s
         silent_s = SILENT_BEATS * machine.timing.heartbeat_s
@@ -441,7 +442,7 @@ class PairReplica:
             replica_id=settings.replica_id,
             address=settings.address,
             peer=settings.peer,
-            witnesses=machine.witnesses,
+            witnesses=machine.nameservers,
             mode=settings.mode,
             state=machine.state_now(now),
             paused=machine.paused_until > now,

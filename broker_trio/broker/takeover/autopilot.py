@@ -175,7 +175,7 @@ class Autopilot:
         is_lost = not situation.leads and (
             situation.peer_refuses or situation.master_lost_s > 2 * BEAT_S
         )
-        self._survey.need_witnesses(needed=is_lost or situation.state.proposed is not None)
+        self._survey.need_nameservers(needed=is_lost or situation.state.proposed is not None)
         may_degrade = situation.leads and not rules.against_degrading(situation)
         self._replication.acks.expects_degrade = may_degrade
         if self._is_withheld and self.may_announce():
@@ -197,7 +197,7 @@ class Autopilot:
 
     def _is_confirmed(self, now: float) -> bool:
         """Return whether a majority of the nameservers has confirmed this master just now."""
-        confirmed_at = self._machine.witnesses_until - self._machine.timing.lease_s
+        confirmed_at = self._machine.nameservers_until - self._machine.timing.lease_s
         return now - confirmed_at < FRESH_S
 
     def describe_situation(self, now: float) -> Situation:
@@ -208,7 +208,7 @@ class Autopilot:
         return Situation(
             settings=self._settings,
             state=machine.state,
-            witness_count=len(machine.witnesses),
+            nameserver_count=len(machine.nameservers),
             leads=machine.leads,
             is_changing=is_renewing or machine.held or now < machine.paused_until,
             is_stopping=self.is_stopping,
@@ -218,7 +218,7 @@ class Autopilot:
             paused_s=max(self.memory.paused_until, self._peer_paused_until, now) - now,
             barred_s=self.memory.barred_until - now,
             outranked_s=self._looked_at - self._not_outranked_at,
-            witnesses=self._survey.witnesses(now),
+            nameservers=self._survey.nameservers(now),
             peer=peer.status,
             peer_is_auto=self.memory.peer_is_auto,
             peer_refuses=peer.refused,
@@ -232,7 +232,7 @@ class Autopilot:
 
     async def _carry_out(self, intent: Intent, situation: Situation) -> None:
         now = self._clock.monotonic()
-        seen = [one.record.epoch for one in situation.witnesses if one.record is not None]
+        seen = [one.record.epoch for one in situation.nameservers if one.record is not None]
         above = max(epoch.counter for epoch in (self._find_rival_epoch(now), *seen))
         if intent.verb == "renew":
             above += 1  # a proposal with the rival's own counter would only be repeated

@@ -45,7 +45,7 @@ class Situation(NamedTuple):
 
     settings: TakeoverSettings
     state: DurableState
-    witness_count: int
+    nameserver_count: int
     leads: bool = False  # its own record is the newest that it knows, even a proposed one
     is_changing: bool = False  # it saves a record, renews one after a start, or hands over
     is_stopping: bool = False
@@ -56,7 +56,7 @@ class Situation(NamedTuple):
     barred_s: float = 0.0
     outranked_s: float = 0.0  # for so long another program has held a higher epoch in vain
 
-    witnesses: tuple[MemberStatus, ...] = ()
+    nameservers: tuple[MemberStatus, ...] = ()
     peer: MemberStatus | None = None
     peer_is_auto: bool = True
     peer_refuses: bool = False  # its host refused a new connection
@@ -169,10 +169,10 @@ def _proves_stale(held: Record, state: DurableState) -> bool:
 
 def against_records(situation: Situation) -> str:
     """T1: a majority of all nameservers would accept the record."""
-    needed = majority(situation.witness_count)
-    records = [one.record or NO_RECORD for one in situation.witnesses if not one.forgot]
+    needed = majority(situation.nameserver_count)
+    records = [one.record or NO_RECORD for one in situation.nameservers if not one.forgot]
     if len(records) < needed:
-        total = situation.witness_count
+        total = situation.nameserver_count
         return f"{len(records)} of {total} nameservers respond, {needed} are needed"
     if sum(not _proves_stale(record, situation.state) for record in records) < needed:
         return "it may lack acknowledged messages"
@@ -181,22 +181,22 @@ def against_records(situation: Situation) -> str:
 
 def against_hearing(situation: Situation) -> str:
     """T3: a majority of all nameservers does not hear the master."""
-    needed = majority(situation.witness_count)
-    count = sum(hears_master(one, situation) is False for one in situation.witnesses)
+    needed = majority(situation.nameserver_count)
+    count = sum(hears_master(one, situation) is False for one in situation.nameservers)
     if count < needed:
         return (
-            f"{count} of {situation.witness_count} nameservers have lost contact with the master, "
-            f"{needed} are needed"
+            f"{count} of {situation.nameserver_count} nameservers have lost contact with the "
+            f"master, {needed} are needed"
         )
     return ""
 
 
-def hears_master(witness: MemberStatus, situation: Situation) -> bool | None:
+def hears_master(nameserver: MemberStatus, situation: Situation) -> bool | None:
     """T2: return whether a nameserver hears another master, or None if it has no opinion."""
     after_ms = situation.settings.after_s * 1_000
-    if witness.forgot or witness.hearing is None or witness.hearing.up_ms < after_ms:
+    if nameserver.forgot or nameserver.hearing is None or nameserver.hearing.up_ms < after_ms:
         return None
-    for master in _list_other_masters(witness, situation):
+    for master in _list_other_masters(nameserver, situation):
         # A closed connection and a host that refuses new ones prove that the process is dead.
         is_dead = situation.peer_refuses and master.closed_ms >= CLOSED_S * 1_000
         if master.silent_ms < after_ms and not is_dead:
@@ -204,15 +204,15 @@ def hears_master(witness: MemberStatus, situation: Situation) -> bool | None:
     return False
 
 
-def _list_other_masters(witness: MemberStatus, situation: Situation) -> list[HeardMaster]:
-    masters = {} if witness.hearing is None else witness.hearing.owners
+def _list_other_masters(nameserver: MemberStatus, situation: Situation) -> list[HeardMaster]:
+    masters = {} if nameserver.hearing is None else nameserver.hearing.owners
     return [heard for store_id, heard in masters.items() if store_id != situation.state.store_id]
 
 
 def against_lag(situation: Situation) -> str:
     """T1 of an asynchronous pair: the lag that the master reported last is within the limit."""
     reports = [
-        heard for one in situation.witnesses for heard in _list_other_masters(one, situation)
+        heard for one in situation.nameservers for heard in _list_other_masters(one, situation)
     ]
     last = min(reports, key=lambda heard: heard.asked_ms, default=None)
     if last is None or not 0 <= last.vitals.slave_end <= situation.log_end:
@@ -284,7 +284,7 @@ def against_announcing(situation: Situation) -> str:
             theirs.proposed is None or is_newer
         )
         return "the other replica is the master" if is_master else ""
-    if len(situation.witnesses) < majority(situation.witness_count):
+    if len(situation.nameservers) < majority(situation.nameserver_count):
         return "neither the other replica nor a majority of the nameservers responds"
-    heard = any(hears_master(one, situation) for one in situation.witnesses)
+    heard = any(hears_master(one, situation) for one in situation.nameservers)
     return "a nameserver sees the other replica as the master" if heard else ""

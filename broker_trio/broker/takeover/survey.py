@@ -41,8 +41,8 @@ class Survey:
         self._settings = settings
         self._clock = clock
         self._on_answer = on_answer
-        self._witnesses = tuple(dict.fromkeys(settings.witnesses))
-        self._last = dict.fromkeys((settings.peer, *self._witnesses), Surveyed())
+        self._nameservers = tuple(dict.fromkeys(settings.nameservers))
+        self._last = dict.fromkeys((settings.peer, *self._nameservers), Surveyed())
         self._needed = trio.Event()
         self._needed_since = NEVER
 
@@ -50,16 +50,16 @@ class Survey:
         """Return the last outcome for the other replica, or an empty one if that is stale."""
         return self._find_fresh(self._settings.peer, now)
 
-    def witnesses(self, now: float) -> tuple[MemberStatus, ...]:
+    def nameservers(self, now: float) -> tuple[MemberStatus, ...]:
         """Return the fresh statuses of nameservers."""
-        statuses = (self._find_fresh(address, now).status for address in self._witnesses)
+        statuses = (self._find_fresh(address, now).status for address in self._nameservers)
         return tuple(one for one in statuses if one is not None and one.witness)
 
     def _find_fresh(self, address: str, now: float) -> Surveyed:
         last = self._last[address]
         return last if now - last.sent < FRESH_S else Surveyed()
 
-    def need_witnesses(self, *, needed: bool) -> None:
+    def need_nameservers(self, *, needed: bool) -> None:
         """Start or stop asking the nameservers."""
         if needed and not self._needed.is_set():
             self._needed_since = self._clock.monotonic()
@@ -70,13 +70,13 @@ class Survey:
     async def run(self, client: RemotingClient) -> None:
         """Ask until cancelled."""
         async with trio.open_nursery() as nursery:
-            for address in self._witnesses:
-                nursery.start_soon(self._poll_witness, client, address)
+            for address in self._nameservers:
+                nursery.start_soon(self._poll_nameserver, client, address)
             while True:
                 await self._poll(client, self._settings.peer)
                 await trio.sleep(BEAT_S)
 
-    async def _poll_witness(self, client: RemotingClient, address: str) -> None:
+    async def _poll_nameserver(self, client: RemotingClient, address: str) -> None:
         while True:
             await self._needed.wait()
             await self._poll(client, address)

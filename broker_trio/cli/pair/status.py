@@ -56,7 +56,7 @@ def print_status(
     lags = _lag_rows(view)
     if lags:
         print_table("", ("behind", "reported by", "bytes", "messages", "seconds", ""), lags)
-    print_table("", ("nameserver", "record", "copies"), _witness_rows(view))
+    print_table("", ("nameserver", "record", "copies"), _nameserver_rows(view))
     for address, text in sorted(view.silent.items()):
         click.echo(f"silent: {address}: {text.removeprefix(f'{address}: ')}")
     click.echo("\n" + "\n".join(takeover_lines(view, nameserver_option(target))))
@@ -146,7 +146,7 @@ def _lag_rows(view: PairView) -> list[tuple[Any, ...]]:
     return sorted(rows)
 
 
-def _witness_rows(view: PairView) -> list[tuple[Any, ...]]:
+def _nameserver_rows(view: PairView) -> list[tuple[Any, ...]]:
     rows: list[tuple[Any, ...]] = []
     for address, status in view.witnesses.items():
         record = status.record

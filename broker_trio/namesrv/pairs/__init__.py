@@ -1,1 +1,1 @@
-"""Witnesses pairs: keeps the record of each pair's master, and notes when masters ask."""
+"""Keeps the record of each pair's master, and notes when masters ask."""

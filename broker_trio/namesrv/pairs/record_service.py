@@ -22,7 +22,7 @@ from broker_trio.model.errors import Refused, RemoteProtocolError, StoreFailed
 from broker_trio.model.pair import MemberStatus, Record, is_store_id
 from broker_trio.namesrv.config import WitnessSection
 from broker_trio.namesrv.pairs.hearing import HeardMasters
-from broker_trio.namesrv.pairs.records import Known, Witness, highest
+from broker_trio.namesrv.pairs.records import EpochTable, Known, highest
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock, Disk
@@ -40,14 +40,14 @@ SAVING_MAX: Final = 256  # records that wait for the file
 
 
 @final
-class Witnessing:
-    """The witness of one nameserver. Calls `on_master` with a broker name whose master changed."""
+class EpochService:
+    """Serves epoch records. Calls `on_master` with a broker name whose master changed."""
 
     def __init__(self, clock: Clock, disk: Disk, config: WitnessSection) -> None:
         self._clock = clock
         self._disk = disk
         self._config = config
-        self.witness = Witness(None, others=len(config.others), wait_until=float("inf"))
+        self.epoch_table = EpochTable(None, others=len(config.others), wait_until=float("inf"))
         self.heard = HeardMasters(clock.monotonic())
         self.taken = 0
         self.refused = 0
@@ -55,20 +55,20 @@ class Witnessing:
         self._saving = trio.Lock()
 
     def load(self) -> None:
-        """Read the file. If it is missing or damaged, this witness has lost its records."""
+        """Read the file. If it is missing or damaged, this nameserver has lost its records."""
         config = self._config
         known = snapshot.load(self._disk, FILE, Known)
         if known is None and config.new and not self._disk.exists(FILE):
             known = Known({})
         wait_s = (config.lease_ms * SKEW + config.heartbeat_ms) / 1_000
         until = self._clock.monotonic() + wait_s
-        self.witness = Witness(None, others=len(config.others), wait_until=until)
+        self.epoch_table = EpochTable(None, others=len(config.others), wait_until=until)
         if known is not None:
-            self.witness.state = known
-            self.witness.kept = known if self._disk.exists(FILE) else None
+            self.epoch_table.state = known
+            self.epoch_table.kept = known if self._disk.exists(FILE) else None
         else:
             say = log.warning if config.others else log.info  # a single one may serve no pair
-            say("witness.forgot", others=len(config.others), needed=self.witness.needed)
+            say("witness.forgot", others=len(config.others), needed=self.epoch_table.needed)
 
     async def run(self, client: RemotingClient) -> None:
         """Write a first file, or recover a lost one; return when it is on disk.
@@ -76,13 +76,13 @@ class Witnessing:
         Raises `StoreFailed`. A cancel leaves the file as it was.
         """
         while True:
-            if self.witness.forgot and self._config.others:
+            if self.epoch_table.forgot and self._config.others:
                 await self._relearn(client)
             try:
                 await self._save()
             except Refused as refusal:
                 log.warning("witness.unsaved", reason=refusal.remark)
-            if not self.witness.forgot or not self._config.others:
+            if not self.epoch_table.forgot or not self._config.others:
                 return
             await trio.sleep(self._config.heartbeat_ms / 1_000)
 
@@ -104,11 +104,11 @@ class Witnessing:
         asked = bodies.decode(request.command.body, bodies.Question)
         name = asked.broker_name
         master = asked.epoch.master
-        if (self.witness.forgot or self.witness.record(name)) and is_store_id(master):
+        if (self.epoch_table.forgot or self.epoch_table.record(name)) and is_store_id(master):
             self.heard.asked(
                 name, master, asked.vitals, request.session.id, self._clock.monotonic()
             )
-        return self._respond_with_verdict(name, yes=self.witness.confirms(name, asked.epoch))
+        return self._respond_with_verdict(name, yes=self.epoch_table.confirms(name, asked.epoch))
 
     def record(self, request: Request, _header: object) -> Later | Response:
         """PAIR_RECORD: accept a record by rule 1; answered once it is on disk."""
@@ -118,8 +118,8 @@ class Witnessing:
         if self._saving.statistics().tasks_waiting >= SAVING_MAX:
             text = f"{SAVING_MAX} records wait for {FILE}, limit {SAVING_MAX} (SAVING_MAX)"
             raise Refused(ResponseCode.SYSTEM_BUSY, text)
-        before = self.witness.master_of(name)
-        why = self.witness.take(name, record)
+        before = self.epoch_table.master_of(name)
+        why = self.epoch_table.take(name, record)
         if why:
             self.refused += 1
             log.warning("witness.refused", broker=name, epoch=str(record.epoch), reason=why)
@@ -130,7 +130,7 @@ class Witnessing:
 
         async def later() -> Response:
             await self._save()
-            held = self.witness.record(name)
+            held = self.epoch_table.record(name)
             if held is None or held.epoch < record.epoch:
                 return self._respond_with_verdict(name, yes=False, why="it could not be written")
             return self._respond_with_verdict(name, yes=True)
@@ -138,27 +138,27 @@ class Witnessing:
         return later
 
     def _respond_with_verdict(self, name: str, *, yes: bool, why: str = "") -> Response:
-        if not why and self.witness.forgot:
+        if not why and self.epoch_table.forgot:
             why = "this nameserver lost its epoch records"
-        record = self.witness.record(name)
+        record = self.epoch_table.record(name)
         return Response(body=bodies.encode(bodies.RecordAnswer(yes=yes, why=why, record=record)))
 
     def status(self, request: Request, _header: object) -> Response:
-        """PAIR_STATUS: one record, or with `table` all on disk, for a witness that lost its own."""
+        """PAIR_STATUS: one record, or with `table` all on disk, for a peer that lost its own."""
         asked = bodies.decode(request.command.body, bodies.Naming)
         if asked.table:
-            kept = self.witness.kept
+            kept = self.epoch_table.kept
             known = bodies.Table(forgot=kept is None, records=kept.records if kept else {})
             return Response(body=bodies.encode(known))
         return Response(body=bodies.encode(self._describe_status(asked.broker_name)))
 
     def _describe_status(self, name: str) -> MemberStatus:
-        witness = self.witness
+        epoch_table = self.epoch_table
         return MemberStatus(
             broker_name=name,
             witness=True,
-            forgot=witness.forgot,
-            record=witness.record(name),
+            forgot=epoch_table.forgot,
+            record=epoch_table.record(name),
             hearing=self.heard.report(name, self._clock.monotonic()),
         )
 
@@ -167,7 +167,7 @@ class Witnessing:
         body = bodies.decode(
             request.command.body, bodies.Adoption, bytes_max=bodies.TABLE_BYTES_MAX
         )
-        why = self.witness.adopt(body.records)
+        why = self.epoch_table.adopt(body.records)
         if why:
             raise Refused(ResponseCode.ILLEGAL_OPERATION, why)
         log.warning("witness.adopted", peer=request.session.peer_address, names=len(body.records))
@@ -183,10 +183,10 @@ class Witnessing:
     async def _save(self) -> None:
         """Return once every record accepted before is on disk."""
         async with self._saving:
-            while (state := self.witness.unsaved) is not None:
+            while (state := self.epoch_table.unsaved) is not None:
                 with trio.CancelScope(shield=True):
                     await self._write(state)
-                self.witness.saved(state)
+                self.epoch_table.saved(state)
                 self.taken += 1
                 log.info("witness.saved", names=len(state.records))
 
@@ -196,7 +196,7 @@ class Witnessing:
             await snapshot.save(self._disk, FILE, state)
         except OSError as error:
             if error.errno in {errno.ENOSPC, errno.EDQUOT}:
-                self.witness.revert()
+                self.epoch_table.revert()
                 text = f"no space for {path}"
                 raise Refused(ResponseCode.SYSTEM_ERROR, text) from error
             raise StoreFailed(f"{path}: {error}") from error
@@ -214,7 +214,7 @@ class Witnessing:
         async with trio.open_nursery() as nursery:
             for address in self._config.others:
                 nursery.start_soon(ask, address)
-        why = self.witness.relearn(tables, self._clock.monotonic())
+        why = self.epoch_table.relearn(tables, self._clock.monotonic())
         if why:
             log.debug("witness.silent", reason=why)
             return
@@ -225,7 +225,7 @@ class Witnessing:
 
 
 async def fetch_table(client: RemotingClient, address: str) -> dict[str, Record] | None:
-    """The records that another witness has on disk; None if it is silent or lost them as well."""
+    """The records that another nameserver has on disk; None if it is silent or lost them too."""
     body = bodies.encode(bodies.Naming(broker_name="", table=True))
     command = Command(RequestCode.PAIR_STATUS, body=body, serialize=Serialize.CBOR)
     with trio.move_on_after(ASK_S):

@@ -3,11 +3,11 @@
     start ──file──▶ knows ──────────────────────────▶ accepts (rule 1), confirms, shows the master
       └──no file──▶ forgot ──wait──▶ relearn from others ──▶ knows
 
-A witness holds one record for each broker name and confirms exactly that record's epoch. A master
-that acknowledges sends alone needs a majority of the witnesses for its lease. So a witness that
-lost its file stays silent until every lease that it may have given has run out, and then reads the
-records of the others (rule 15). It cannot tell a lost file from one that never was: an operator
-gives the nameservers of a new cluster their first records with `adopt`.
+A nameserver holds one record for each broker name and confirms exactly that record's epoch.
+A master that acknowledges sends alone needs a majority of the nameservers for its lease. So a
+nameserver that lost its file stays silent until every lease that it may have given has run out, and
+then reads the records of the others (rule 15). It cannot tell a lost file from one that never was:
+an operator gives the nameservers of a new cluster their first records with `adopt`.
 
 This module does no I/O. Nothing is confirmed before it is on disk, that is while `unsaved` is not
 None. The rules are in docs/internals/failover-rules.md.
@@ -33,8 +33,8 @@ class Known(msgspec.Struct, frozen=True):
     records: dict[str, Record] = {}
 
 
-class Witness:
-    """The records of one nameserver. `others`: how many further witnesses there are."""
+class EpochTable:
+    """The records of one nameserver. `others`: how many further nameservers there are."""
 
     def __init__(self, known: Known | None, *, others: int, wait_until: float) -> None:
         """`known` is None without a file. `wait_until`: when leases given before have run out."""
@@ -89,14 +89,14 @@ class Witness:
 
     @property
     def needed(self) -> int:
-        """How many others a witness without a file must read to meet one of each majority."""
+        """How many others a nameserver without a file must read to meet one of each majority."""
         count = self.others + 1
         return count - pair.majority(count) + 1
 
     def relearn(self, answers: Iterable[Mapping[str, Record]], now: float) -> str:
         """Take the highest record of each name (rule 15); return "" or the reason why not yet.
 
-        `answers`: the records of other witnesses that have a file.
+        `answers`: the records of other nameservers that have a file.
         """
         if self.state is not None:
             return ""

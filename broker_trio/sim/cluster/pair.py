@@ -71,8 +71,10 @@ def mode_of(world: World, letters: str = "DCBA", shift: int = 1) -> Mode:
     return modes[world.seed // shift % len(modes)]
 
 
-def as_witness(config: NameserverConfig, node: Node, nameservers: list[str]) -> NameserverConfig:
-    """Configure a witness. Only its first start counts as that of a new cluster."""
+def with_witness_section(
+    config: NameserverConfig, node: Node, nameservers: list[str]
+) -> NameserverConfig:
+    """Configure a nameserver for pairs. Only its first start counts as that of a new cluster."""
     others = tuple(f"{name}:{NAMESERVER_PORT}" for name in nameservers if name != node.name)
     witness = WitnessSection(others=others, new=node.starts == 1)
     return msgspec.structs.replace(config, witness=witness)
@@ -126,7 +128,7 @@ class Pair(SimCluster):
         self.watch.on_look.append(self.cells.look)
 
     def nameserver_config(self, node: Node) -> NameserverConfig:
-        return as_witness(super().nameserver_config(node), node, self.nameserver_names)
+        return with_witness_section(super().nameserver_config(node), node, self.nameserver_names)
 
     def broker_config(self, node: Node) -> BrokerConfig:
         """Configure a replica. The two differ only in id, first role and peer."""

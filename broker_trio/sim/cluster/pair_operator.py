@@ -54,7 +54,7 @@ class Operator:
     async def look(self) -> PairView:
         """Ask all replicas and nameservers for their statuses, for at most two seconds."""
         pair = self.pair
-        replicas, witnesses = dict[str, MemberStatus](), dict[str, MemberStatus]()
+        replicas, nameservers = dict[str, MemberStatus](), dict[str, MemberStatus]()
         silent: dict[str, str] = {}
         naming = bodies.Naming(broker_name=NAME)
 
@@ -69,12 +69,12 @@ class Operator:
             for name in pair.broker_names:
                 nursery.start_soon(ask, f"{name}:{BROKER_PORT}", replicas)
             for name in pair.nameserver_names:
-                nursery.start_soon(ask, f"{name}:{NAMESERVER_PORT}", witnesses)
-        known = {f"{n}:{BROKER_PORT}": None for n in pair.broker_names} | dict.fromkeys(witnesses)
+                nursery.start_soon(ask, f"{name}:{NAMESERVER_PORT}", nameservers)
+        known = {f"{n}:{BROKER_PORT}": None for n in pair.broker_names} | dict.fromkeys(nameservers)
         return PairView(
             NAME,
             {address: replicas[address] for address in known if address in replicas},
-            {a: witnesses[a] for a in sorted(witnesses)},
+            {a: nameservers[a] for a in sorted(nameservers)},
             {a: silent[a] for a in sorted(silent) if a.endswith(str(BROKER_PORT))},
             len(pair.nameserver_names),
         )

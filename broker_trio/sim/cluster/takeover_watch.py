@@ -64,10 +64,10 @@ class TakeoverWatch:
         """Return the records of the nameservers that kept them and can talk with this host."""
         pair = self._pair
         return [
-            app.witnessing.witness.record(NAME) or NO_RECORD
+            app.epoch_service.epoch_table.record(NAME) or NO_RECORD
             for host, app in pair.nameserver_apps.items()
             if pair.node(host).alive
-            and not app.witnessing.witness.forgot
+            and not app.epoch_service.epoch_table.forgot
             and not pair.world.network.is_cut(name, host)
         ]
 
@@ -99,7 +99,7 @@ class TakeoverWatch:
             fresh = now + machine.timing.lease_s - RENEWED_S
             is_joined = not pair.world.network.is_cut(name, pair.other(name))
             leases["slave"] = is_joined and machine.lease_until > fresh
-            leases["nameservers"] = is_heard and machine.witnesses_until > fresh
+            leases["nameservers"] = is_heard and machine.nameservers_until > fresh
         for source, holds in leases.items():
             if holds and not node.stopping.is_set():
                 self._healthy_since.setdefault((name, source), now)

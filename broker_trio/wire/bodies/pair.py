@@ -1,10 +1,10 @@
 """Encodes the requests about pairs that replicas, nameservers and the command line exchange.
 
-    26001 PAIR_CONFIRM  master ─▶ witness, member   Question ─▶ RecordAnswer   yes = this very epoch
-    26002 PAIR_RECORD   master ─▶ witness, replica  Telling  ─▶ RecordAnswer   yes = taken, or held
-    26003 PAIR_STATUS   anyone ─▶ anyone            Naming   ─▶ MemberStatus
-    26004 PAIR_ORDER    commands ─▶ replica         Order    ─▶ MemberStatus   or a refusal
-    26005 PAIR_ADOPT    commands ─▶ witness         Adoption ─▶ MemberStatus
+    26001 PAIR_CONFIRM  master ─▶ nameserver, member   Question ─▶ RecordAnswer   yes: this epoch
+    26002 PAIR_RECORD   master ─▶ nameserver, replica  Telling  ─▶ RecordAnswer   yes: taken, held
+    26003 PAIR_STATUS   anyone ─▶ anyone               Naming   ─▶ MemberStatus
+    26004 PAIR_ORDER    commands ─▶ replica            Order    ─▶ MemberStatus   or a refusal
+    26005 PAIR_ADOPT    commands ─▶ nameserver         Adoption ─▶ MemberStatus
 
 Bodies are CBOR maps, whatever the encoding of the frame's header, since only our own programs send
 them. A `malformed` record raises `RemoteProtocolError`.
@@ -29,7 +29,7 @@ from broker_trio.model.pair import (
 from broker_trio.wire import cbor
 
 QUESTION_BYTES_MAX: Final = 16 << 10
-TABLE_BYTES_MAX: Final = 8 << 20  # a witness's whole table: 4 096 names
+TABLE_BYTES_MAX: Final = 8 << 20  # a nameserver's whole table: 4 096 names
 VALUES_MAX: Final = 200_000
 NAME_CHARS_MAX: Final = 255
 
@@ -66,14 +66,14 @@ class RecordAnswer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Naming(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks for the status of a broker name. With `table` a witness sends all its records."""
+    """Asks for the status of a broker name. With `table` a nameserver sends all its records."""
 
     broker_name: str
     table: bool = False
 
 
 class Table(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds all records of a witness."""
+    """Holds all records of a nameserver."""
 
     forgot: bool
     records: dict[str, Record] = {}
@@ -98,7 +98,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Adoption(msgspec.Struct, frozen=True, kw_only=True):
-    """Gives the known records to a witness that lost its file."""
+    """Gives the known records to a nameserver that lost its file."""
 
     records: dict[str, Record]
 

@@ -57,10 +57,10 @@ def test_requests_turned_away_are_no_connections(server: Nameserver) -> None:
 
 def test_nameserver_without_its_record_file_reports_it(server: Nameserver) -> None:
     """A nameserver without its record file is on the page as one, and shows no epochs."""
-    server.app.witnessing.witness.state = None
+    server.app.epoch_service.epoch_table.state = None
     shown = samples(server)
     assert shown["brokertrio_ns_witness_forgot",] == 1
-    server.app.witnessing.witness.state = Known({"broker-a": NO_RECORD})
+    server.app.epoch_service.epoch_table.state = Known({"broker-a": NO_RECORD})
     shown = samples(server)
     assert shown["brokertrio_ns_witness_forgot",] == 0
     assert shown["brokertrio_ns_record_epoch", "broker-a"] == 0

@@ -13,7 +13,7 @@ import pytest
 from broker_trio.broker.pair.machine import EpochRequest, Machine
 from broker_trio.model import pair
 from broker_trio.model.pair import Epoch, Record
-from broker_trio.namesrv.pairs.records import Known, Witness
+from broker_trio.namesrv.pairs.records import EpochTable, Known
 
 
 class AnnouncesFirst(Machine):
@@ -39,14 +39,14 @@ class AnyNameserver(Machine):
     """Takes one nameserver's word for a majority."""
 
     def _find_majority_time(self) -> float:
-        return max(self._witness_sent.values(), default=float("-inf"))
+        return max(self._nameserver_sent.values(), default=float("-inf"))
 
 
 class CountsFromReply(Machine):
     """Counts a lease from the answer's arrival."""
 
-    def witness_confirmed(self, witness: str, epoch: Epoch, sent: float, now: float) -> None:
-        super().witness_confirmed(witness, epoch, now, now)
+    def nameserver_confirmed(self, nameserver: str, epoch: Epoch, sent: float, now: float) -> None:
+        super().nameserver_confirmed(nameserver, epoch, now, now)
 
 
 class DoesNotWait(Machine):
@@ -72,13 +72,13 @@ class GoesOn(Machine):
 
 
 class TellsAllOfHandover(Machine):
-    """Tells witnesses of a handover that the old master did not agree to."""
+    """Tells nameservers of a handover that the old master did not agree to."""
 
-    def may_tell_witnesses(self) -> bool:
+    def may_tell_nameservers(self) -> bool:
         return self.may_announce()
 
 
-class StartsEmpty(Witness):
+class StartsEmpty(EpochTable):
     """Goes on with an empty table where it should ask."""
 
     def relearn(self, answers: Any, now: float) -> str:
@@ -284,7 +284,7 @@ BUGS = [
             *ASYNC_PROMOTED, "ns0 disk lost", "tick*4", "ns0 relearns", "ns0 takes (1, 0)",
             *gives_lease(0, "(1, 0)", 0, 2), "write 0", "SEND_OK 0",
         ],
-        {"witness": StartsEmpty},
+        {"nameserver": StartsEmpty},
     ),
     Bug(
         "epoch on disk first",

@@ -1,4 +1,4 @@
-"""Replicas and witnesses that talk without a network: requests go straight to the handlers.
+"""Replicas and nameservers that talk without a network: requests go straight to the handlers.
 
 Bytes of the log are numbers here: `append` grows a log, `pump` copies and acks as a stream would.
 Links can be cut one by one (`cut`), programs can be off (`down`).
@@ -21,7 +21,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import MemberStatus, ReplicationLag
 from broker_trio.namesrv.config import WitnessSection
-from broker_trio.namesrv.pairs.record_service import Witnessing
+from broker_trio.namesrv.pairs.record_service import EpochService
 from broker_trio.remoting.client import Unreachable
 from broker_trio.remoting.dispatch import Dispatcher, Request, Response, settle
 from broker_trio.sim.disk import SimDisk
@@ -92,7 +92,7 @@ class Client:
         """Nothing is kept."""
 
 
-class WitnessNode:
+class NameserverNode:
     def __init__(self, cluster: Cluster, address: str, others: list[str], **section: Any) -> None:
         self.cluster, self.address = cluster, address
         self.disk = SimDisk(random.Random(address))
@@ -101,7 +101,7 @@ class WitnessNode:
         self.start()
 
     def start(self) -> None:
-        self.service = Witnessing(LoopClock(), self.disk, self.section)
+        self.service = EpochService(LoopClock(), self.disk, self.section)
         self.service.load()
         self.cluster.dispatchers[self.address] = Dispatcher(self.service.routes())
 
@@ -117,7 +117,7 @@ class Node:
     cluster: Cluster
     address: str
     peer: str
-    witnesses: list[str]
+    nameservers: list[str]
     replica_id: int
     first_role: str
     mode: str
@@ -134,11 +134,11 @@ class Node:
             early=False, clean=False,
         )  # fmt: skip
         settings = PairSettings(
-            NAME, self.replica_id, self.address, self.peer, tuple(self.witnesses),
+            NAME, self.replica_id, self.address, self.peer, tuple(self.nameservers),
             self.first_role, self.mode, restore_after_s=2.0,
         )  # fmt: skip
         clock = LoopClock()
-        machine = Machine(kept, Timing(), self.witnesses)
+        machine = Machine(kept, Timing(), self.nameservers)
         self.replica = PairReplica(machine, clock, self.disk, self.log, settings)
         self.replica.make_durable, self.replica.lags = self.flush, self.lags
         client = self.cluster.client(self.address)
@@ -187,17 +187,17 @@ class Node:
 
 
 class Pair:
-    """Two replicas, their witnesses, and a stream from whoever leads to the other."""
+    """Two replicas, their nameservers, and a stream from whoever leads to the other."""
 
     def __init__(self, nursery: trio.Nursery, *, mode: str = "sync") -> None:
         self.nursery, self.cluster = nursery, Cluster()
         names = [f"ns{n}:9876" for n in range(3)]
-        self.witnesses = [
-            WitnessNode(self.cluster, name, [n for n in names if n != name], new=True)
+        self.nameservers = [
+            NameserverNode(self.cluster, name, [n for n in names if n != name], new=True)
             for name in names
         ]
-        for witness in self.witnesses:
-            nursery.start_soon(witness.run)
+        for nameserver in self.nameservers:
+            nursery.start_soon(nameserver.run)
         self.a = Node(self.cluster, "a:10911", "b:10911", names, 1, "master", mode)
         self.b = Node(self.cluster, "b:10911", "a:10911", names, 2, "slave", mode)
         self.a.disk, self.b.disk = SimDisk(random.Random(1)), SimDisk(random.Random(2))

@@ -18,18 +18,20 @@ async def seen(found: Pair) -> PairView:
     """What the command line would see: who is down is silent."""
     down = found.cluster.down
     nodes = [node for node in (found.a, found.b) if node.address not in down]
-    answering = [witness for witness in found.witnesses if witness.address not in down]
-    witnesses = {
+    answering = [nameserver for nameserver in found.nameservers if nameserver.address not in down]
+    nameservers = {
         w.address: MemberStatus(
             broker_name=NAME,
             witness=True,
-            forgot=w.service.witness.forgot,
-            record=w.service.witness.record(NAME),
+            forgot=w.service.epoch_table.forgot,
+            record=w.service.epoch_table.record(NAME),
         )
         for w in answering
     }
     replicas = {node.address: node.replica.status() for node in nodes}
-    return PairView(NAME, replicas, witnesses, dict.fromkeys(down, "refused"), len(found.witnesses))
+    return PairView(
+        NAME, replicas, nameservers, dict.fromkeys(down, "refused"), len(found.nameservers)
+    )
 
 
 def of(view: PairView, node: Node) -> MemberStatus:
@@ -191,8 +193,8 @@ async def test_nameservers_that_forgot_are_named(autojump_clock, found):
     """Two of three without a file cannot learn again by themselves: adopt."""
     found.streaming = False
     found.cluster.cut |= {("a:10911", "b:10911"), ("b:10911", "a:10911")}
-    for witness in found.witnesses[:2]:
-        witness.service.witness.state = witness.service.witness.kept = None
+    for nameserver in found.nameservers[:2]:
+        nameserver.service.epoch_table.state = nameserver.service.epoch_table.kept = None
     await trio.sleep(8)
     told = verdict(await seen(found)).instruction
     assert (told.verb, told.command) == ("adopt", "broker-trio pair adopt")

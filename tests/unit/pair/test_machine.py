@@ -20,14 +20,14 @@ from broker_trio.model.pair import (
 
 A, B, C = "a" * 32, "b" * 32, "c" * 32
 E1 = Epoch(1, A)
-WITNESSES = ("n1", "n2", "n3")
+NAMESERVERS = ("n1", "n2", "n3")
 PAIR = Record(epoch=E1, members=(A, B), min=2, floor=E1, prev=NO_EPOCH, start=0)
 ALONE = Record(epoch=Epoch(2, A), members=(A,), min=1, floor=Epoch(2, A), prev=E1, start=10)
 
 
 def machine(store: str, settled: Record = PAIR, **kept: object) -> Machine:
     kept.setdefault("promised", settled.epoch)
-    return Machine(DurableState(store_id=store, settled=settled, **kept), Timing(), WITNESSES)
+    return Machine(DurableState(store_id=store, settled=settled, **kept), Timing(), NAMESERVERS)
 
 
 def master(settled: Record = PAIR, now: float = 0.0) -> Machine:
@@ -38,8 +38,8 @@ def master(settled: Record = PAIR, now: float = 0.0) -> Machine:
 
 
 def lease(of: Machine, now: float) -> None:
-    for witness in WITNESSES[:2]:
-        of.witness_confirmed(witness, of.current.epoch, now, now)
+    for nameserver in NAMESERVERS[:2]:
+        of.nameserver_confirmed(nameserver, of.current.epoch, now, now)
 
 
 def save(of: Machine, now: float = 0.0) -> None:
@@ -108,7 +108,7 @@ ROWS = [
     Row("learner", following(ALONE, PAIR)),
     Row("detached", taken()),
     Row("fenced", fenced(), confirms=True),
-    Row("new", Machine(DurableState(store_id=C), Timing(), WITNESSES)),
+    Row("new", Machine(DurableState(store_id=C), Timing(), NAMESERVERS)),
 ]
 
 
@@ -134,12 +134,12 @@ def test_age_of_the_lease_outlasts_a_proposal():
 def test_lease_starts_at_the_request_and_needs_a_majority():
     found = machine(A)
     found.must_renew = False
-    found.witness_confirmed("n1", E1, 1.0, 3.0)
-    found.witness_confirmed("n1", E1, 2.0, 3.0)
-    found.witness_confirmed("elsewhere", E1, 2.0, 3.0)
+    found.nameserver_confirmed("n1", E1, 1.0, 3.0)
+    found.nameserver_confirmed("n1", E1, 2.0, 3.0)
+    found.nameserver_confirmed("elsewhere", E1, 2.0, 3.0)
     found.member_confirmed(C, E1, 2.0, 3.0)
     assert found.may_write(3.0) is not None
-    found.witness_confirmed("n3", E1, 1.5, 3.0)
+    found.nameserver_confirmed("n3", E1, 1.5, 3.0)
     assert found.may_write(7.49) is None
     assert "no lease" in found.may_write(7.5).remark
     found.member_confirmed(B, E1, 4.0, 7.6)

@@ -24,7 +24,9 @@ async def test_a_new_pair_comes_up_and_counts_both_copies(autojump_clock, found)
     assert a.counted(b.store_id)
     assert not a.counted("f" * 32)
     assert b.may_write(trio.current_time()).code == 16
-    assert [w.service.witness.master_of("broker-a") for w in found.witnesses] == [a.store_id] * 3
+    assert [w.service.epoch_table.master_of("broker-a") for w in found.nameservers] == [
+        a.store_id
+    ] * 3
 
 
 async def test_an_async_pair_writes_with_one_copy_at_once(nursery, autojump_clock):
@@ -37,7 +39,7 @@ async def test_an_async_pair_writes_with_one_copy_at_once(nursery, autojump_cloc
 
 
 async def test_without_a_lease_nothing_is_written(autojump_clock, found):
-    """Cut from witnesses and partner the master stops within one lease, and goes on afterwards."""
+    """Cut from nameservers and peer, the master stops within one lease, and goes on afterwards."""
     far = ["ns0:9876", "ns1:9876", "ns2:9876", "b:10911"]
     found.cluster.cut |= {("a:10911", one) for one in far}
     await trio.sleep(5)
@@ -53,7 +55,7 @@ async def test_without_a_lease_nothing_is_written(autojump_clock, found):
 
 @pytest.mark.parametrize("left", ["partner", "witnesses"])
 async def test_either_half_of_the_world_is_a_lease(autojump_clock, found, left):
-    """The partner alone, or two of three witnesses alone, keep the master writing."""
+    """The partner alone, or two of three nameservers alone, keep the master writing."""
     gone = ["ns0:9876", "ns1:9876", "ns2:9876"] if left == "partner" else ["b:10911", "ns0:9876"]
     found.cluster.cut |= {("a:10911", one) for one in gone}
     await trio.sleep(30)
@@ -61,11 +63,11 @@ async def test_either_half_of_the_world_is_a_lease(autojump_clock, found, left):
 
 
 async def test_promote_after_the_master_died_needs_no_wait(autojump_clock, found):
-    """Sync: B is master as soon as two witnesses took its record; A follows when it is back."""
+    """Sync: B is master as soon as two nameservers took its record; A follows when it is back."""
     found.a.append()
     await trio.sleep(0.2)
     found.a.kill()
-    found.witnesses[0].cluster.down.add("ns0:9876")
+    found.nameservers[0].cluster.down.add("ns0:9876")
     began = trio.current_time()
     await found.order(found.b, "promote")
     await found.until(found.b, "owner")
@@ -111,7 +113,7 @@ async def test_a_silent_slave_is_not_restored(autojump_clock, found):
 
 
 async def test_the_barred_slave_cannot_be_promoted(autojump_clock, found):
-    """After degrade the witnesses refuse the old slave: it lacks what was answered alone."""
+    """After degrade the nameservers refuse the old slave: it lacks what was answered alone."""
     found.streaming = False
     found.cluster.cut |= {("a:10911", "b:10911"), ("b:10911", "a:10911")}
     await found.order(found.a, "degrade")
@@ -172,7 +174,7 @@ async def test_switchover_hands_over_without_loss(autojump_clock, found):
 
 
 async def test_a_handover_that_the_master_outran_changes_nothing(nursery, autojump_clock):
-    """A that went on writing does not take it, and no witness hears of it."""
+    """A that went on writing does not take it, and no nameserver hears of it."""
     found = await healthy_pair(nursery, mode="async")
     paused = await found.order(found.a, "pause")
     found.streaming = False
@@ -181,7 +183,7 @@ async def test_a_handover_that_the_master_outran_changes_nothing(nursery, autoju
     await found.order(found.b, "handover", end=paused.log_end)
     await trio.sleep(5)
     assert (found.a.state, found.b.state) == ("owner", "proposing")
-    masters = {w.service.witness.master_of("broker-a") for w in found.witnesses}
+    masters = {w.service.epoch_table.master_of("broker-a") for w in found.nameservers}
     assert masters == {found.a.replica.store_id}
 
 
@@ -287,15 +289,15 @@ async def test_a_damaged_state_file_stops_the_start():
 
 async def test_nameserver_that_lost_its_file_relearns_the_records(autojump_clock, found):
     """It is silent for a lease, then knows what the others know; the pair does not notice."""
-    witness = found.witnesses[0]
-    witness.scope.cancel()
-    witness.disk.unlink("witness.cbor")
-    witness.section = type(witness.section)(others=witness.section.others)
-    witness.start()
-    witness.scope = trio.CancelScope()
-    found.nursery.start_soon(witness.run)
+    nameserver = found.nameservers[0]
+    nameserver.scope.cancel()
+    nameserver.disk.unlink("witness.cbor")
+    nameserver.section = type(nameserver.section)(others=nameserver.section.others)
+    nameserver.start()
+    nameserver.scope = trio.CancelScope()
+    found.nursery.start_soon(nameserver.run)
     await trio.sleep(5)
-    assert witness.service.witness.forgot
+    assert nameserver.service.epoch_table.forgot
     await trio.sleep(5)
-    assert witness.service.witness.master_of("broker-a") == found.a.replica.store_id
+    assert nameserver.service.epoch_table.master_of("broker-a") == found.a.replica.store_id
     found.a.append()

@@ -1,4 +1,4 @@
-"""Random walks of two replicas and their witnesses break no promise."""
+"""Random walks of two replicas and their nameservers break no promise."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""Two replicas and their witnesses, our machines, in a world without mercy: for walks and scripts.
+"""Two replicas and their nameservers, our machines, in a hostile world: for walks and scripts.
 
 `actions` lists everything that may happen next as (label, thunk): deliveries, losses, crashes, lost
 pages, replaced disks, clocks that drift, operators who order anything. Logs are lists of (epoch,
@@ -9,7 +9,7 @@ message); offsets are indexes. `Bad` is a broken promise:
     P4   a follower's log is a prefix of its master's
 
 Behaviour follows the model of the failover rules, action by action; what decides is production
-code: `Machine`, `Witness`, `at_start`. A planted bug is another class of these, or a patch.
+code: `Machine`, `EpochTable`, `at_start`. A planted bug is another class of these, or a patch.
 """
 
 import copy
@@ -22,7 +22,7 @@ from broker_trio.broker.pair.machine import EpochRequest, Machine, Timing
 from broker_trio.broker.pair.state_file import at_start
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import NO_EPOCH, DurableState, Epoch, EpochStart, Record, Risk
-from broker_trio.namesrv.pairs.records import Known, Witness
+from broker_trio.namesrv.pairs.records import EpochTable, Known
 
 TIMING = Timing(lease_s=2.0, heartbeat_s=1.96)  # a wait of 4 ticks
 WAIT = 4.0
@@ -66,7 +66,7 @@ class Replica:
 @dataclass
 class Node:
     index: int
-    witness: Witness
+    epoch_table: EpochTable
     up: bool = True
     clock: float = 0.0
 
@@ -84,7 +84,7 @@ class World:
         *,
         nodes: int = 3,
         machine: type[Machine] = Machine,
-        witness: type[Witness] = Witness,
+        nameserver: type[EpochTable] = EpochTable,
         lazy: random.Random | None = None,
         force: bool = True,
         budget: dict[str, int] | None = None,
@@ -92,7 +92,7 @@ class World:
         relearn_wait: float = WAIT,
     ) -> None:
         self.mode, self.lazy, self.force = mode, lazy, force
-        self.machine_type, self.witness_type = machine, witness
+        self.machine_type, self.nameserver_type = machine, nameserver
         self.relearn_wait = relearn_wait
         self.early = mode == "mem" if early is None else early  # what rule 9 is told
         self.names = tuple(f"ns{j}" for j in range(nodes))
@@ -115,12 +115,12 @@ class World:
         self.replicas[1].machine.following = record
         self.replicas[1].attached = True
         self.nodes = [
-            Node(j, witness(Known({NAME: record}), others=nodes - 1, wait_until=0.0))
+            Node(j, nameserver(Known({NAME: record}), others=nodes - 1, wait_until=0.0))
             for j in range(nodes)
         ]
         self.net: list[tuple[Any, ...]] = []
         self.told: list[Record] = [record]  # to replicas, by anyone, ever
-        self.told_witnesses: list[Record] = [record]
+        self.told_nameservers: list[Record] = [record]
         self.acked: set[int] = set()
         self.excused: set[int] = set()
         self.excuse_all = False
@@ -146,16 +146,16 @@ class World:
             record = machine.current
             if machine.may_announce() and record not in self.told:
                 self.told.append(record)
-            if machine.may_tell_witnesses() and record not in self.told_witnesses:
-                self.told_witnesses.append(record)
+            if machine.may_tell_nameservers() and record not in self.told_nameservers:
+                self.told_nameservers.append(record)
             late = getattr(machine, "late", None)  # a planted bug announces before it promises
             if late is not None and late not in self.told:
                 self.told.append(late)
-                self.told_witnesses.append(late)
+                self.told_nameservers.append(late)
         for node in self.nodes:
-            state = node.witness.unsaved
+            state = node.epoch_table.unsaved
             if state is not None:
-                node.witness.saved(state)
+                node.epoch_table.saved(state)
 
     def _save(self, replica: Replica, *, surely: bool = False) -> None:
         state = replica.machine.unsaved
@@ -192,7 +192,7 @@ class World:
             found += self._orders(replica, other)
             found += self._records(replica, other)
         for node in self.nodes:
-            found += self._witness(node)
+            found += self._nameserver(node)
         for message in list(self.net):
             found += self._delivery(message)
         found += self._ticks()
@@ -280,10 +280,10 @@ class World:
     def _lease_questions(self, r: Replica, q: Replica) -> list[Action]:
         found: list[Action] = []
         epoch, sent = r.current.epoch, r.clock
-        known = {**r.machine._witness_sent, q.machine.store_id: r.machine._member_sent}
+        known = {**r.machine._nameserver_sent, q.machine.store_id: r.machine._member_sent}
         for node in self.nodes:
             name = f"ns{node.index}"
-            if node.up and node.witness.confirms(NAME, epoch) and known.get(name) != sent:
+            if node.up and node.epoch_table.confirms(NAME, epoch) and known.get(name) != sent:
                 message = ("conf", r.index, name, epoch, sent)
                 label = f"ns{node.index} confirms {show(epoch)} to {r.index}"
                 found.append((label, lambda m=message: self.net.append(m)))
@@ -426,7 +426,7 @@ class World:
                 found.append((f"{i} detaches", detach))
         return found
 
-    def _witness(self, n: Node) -> list[Action]:
+    def _nameserver(self, n: Node) -> list[Action]:
         found: list[Action] = []
         j = n.index
         if not n.up:
@@ -439,28 +439,28 @@ class World:
         def lost() -> None:
             self.pay("witness")
             until = n.clock + self.relearn_wait
-            n.witness = self.witness_type(None, others=len(self.nodes) - 1, wait_until=until)
+            n.epoch_table = self.nameserver_type(None, others=len(self.nodes) - 1, wait_until=until)
 
         def relearn() -> None:
-            others = [o.witness for o in self.nodes if o is not n and o.up]
+            others = [o.epoch_table for o in self.nodes if o is not n and o.up]
             tables = [o.state.records for o in others if o.state is not None]
-            n.witness.relearn(tables, n.clock)
+            n.epoch_table.relearn(tables, n.clock)
 
         if self.left["witness"]:
             found.append((f"ns{j} down", down))
-            forgetful = sum(o.witness.forgot for o in self.nodes)
+            forgetful = sum(o.epoch_table.forgot for o in self.nodes)
             count = len(self.nodes)
             if forgetful < count - (count // 2 + 1) + (count < 3):
                 found.append((f"ns{j} disk lost", lost))
-        if n.witness.forgot:
-            if n.clock >= n.witness.wait_until:
+        if n.epoch_table.forgot:
+            if n.clock >= n.epoch_table.wait_until:
                 found.append((f"ns{j} relearns", relearn))
             return found
-        held = n.witness.record(NAME)
-        for record in self.told_witnesses:
+        held = n.epoch_table.record(NAME)
+        for record in self.told_nameservers:
             if held is None or record.epoch > held.epoch:
                 label = f"ns{j} takes {show(record.epoch)}"
-                found.append((label, lambda record=record: void(n.witness.take(NAME, record))))
+                found.append((label, lambda record=record: void(n.epoch_table.take(NAME, record))))
         return found
 
     def _delivery(self, message: tuple[Any, ...]) -> list[Action]:
@@ -499,7 +499,7 @@ class World:
                     r.match = (epoch, store_id, end)
             case ("conf", _, who, epoch, sent):
                 if who.startswith("ns"):
-                    machine.witness_confirmed(who, epoch, sent, r.clock)
+                    machine.nameserver_confirmed(who, epoch, sent, r.clock)
                 else:
                     machine.member_confirmed(who, epoch, sent, r.clock)
 

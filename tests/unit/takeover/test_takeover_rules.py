@@ -31,7 +31,7 @@ def state(store: str, settled: Record = BOTH, proposed: Record | None = None) ->
     return DurableState(store_id=store, settled=settled, proposed=proposed, promised=promised)
 
 
-def witness(
+def nameserver(
     asked_ms: int, closed_ms: int = -1, *, up_ms: int = 3_000, of: str = A, **vitals: int
 ) -> MemberStatus:
     hearing = Hearing(up_ms, {of: HeardMaster(asked_ms, closed_ms, Vitals(**vitals))})
@@ -48,9 +48,9 @@ def lagging(lacks: int, end: int = 0) -> dict[str, Any]:
     return {
         "state": state(B, replace(BOTH, min=1)),
         "settings": TakeoverSettings(lag_max_messages=5),
-        "witnesses": (
-            witness(4_000, slave_end=0),
-            witness(3_000, slave_end=end, slave_lacks=lacks),
+        "nameservers": (
+            nameserver(4_000, slave_end=0),
+            nameserver(3_000, slave_end=end, slave_lacks=lacks),
         ),
     }
 
@@ -60,8 +60,8 @@ def check(expected: str, obstacle: str) -> None:
     assert bool(expected) == bool(obstacle), obstacle
 
 
-MISSES, HEARS = witness(3_000), witness(0)
-SLAVE = Situation(TakeoverSettings(), state(B), 3, witnesses=(MISSES, MISSES), master_lost_s=1.0)
+MISSES, HEARS = nameserver(3_000), nameserver(0)
+SLAVE = Situation(TakeoverSettings(), state(B), 3, nameservers=(MISSES, MISSES), master_lost_s=1.0)
 MASTER = Situation(
     TakeoverSettings(), state(A), 3, leads=True, is_confirmed=True, slave_silent_s=2.0,
     send_waits=True,
@@ -83,16 +83,17 @@ TAKEOVER: list[Row] = [
     ({"master_lost_s": 0.0, "peer_refuses": True}, ""),
     ({"peer": peer(state(A), Vitals(lease_ms=2_999))}, "the master is healthy"),
     ({"peer": peer(state(A, ALONE))}, "without it"),
-    ({"witnesses": (MISSES,)}, "1 of 3 nameservers respond"),
-    ({"witnesses": (MISSES,), "witness_count": 2}, "1 of 2 nameservers respond"),
-    ({"witnesses": (MISSES,), "witness_count": 1}, ""),
-    ({"witnesses": (MISSES, replace(MISSES, forgot=True))}, "1 of 3 nameservers respond"),
-    ({"witnesses": (MISSES, HEARS, HEARS)}, "1 of 3 nameservers have lost"),
-    ({"witnesses": (MISSES, replace(MISSES, hearing=None))}, "1 of 3 nameservers have lost"),
-    ({"witnesses": (MISSES, MISSES, HEARS)}, ""),
-    ({"witnesses": (MISSES, replace(MISSES, record=ALONE))}, "may lack"),
-    ({"witnesses": (MISSES, MISSES, replace(MISSES, record=ALONE))}, ""),
-    ({"witnesses": (MISSES, replace(MISSES, record=TAKEN))}, "may lack"),  # its disk is an old copy
+    ({"nameservers": (MISSES,)}, "1 of 3 nameservers respond"),
+    ({"nameservers": (MISSES,), "nameserver_count": 2}, "1 of 2 nameservers respond"),
+    ({"nameservers": (MISSES,), "nameserver_count": 1}, ""),
+    ({"nameservers": (MISSES, replace(MISSES, forgot=True))}, "1 of 3 nameservers respond"),
+    ({"nameservers": (MISSES, HEARS, HEARS)}, "1 of 3 nameservers have lost"),
+    ({"nameservers": (MISSES, replace(MISSES, hearing=None))}, "1 of 3 nameservers have lost"),
+    ({"nameservers": (MISSES, MISSES, HEARS)}, ""),
+    ({"nameservers": (MISSES, replace(MISSES, record=ALONE))}, "may lack"),
+    ({"nameservers": (MISSES, MISSES, replace(MISSES, record=ALONE))}, ""),
+    # Its disk is an old copy.
+    ({"nameservers": (MISSES, replace(MISSES, record=TAKEN))}, "may lack"),
     ({"state": state(B, replace(BOTH, min=1))}, "asynchronous"),
     (lagging(5), ""),
     (lagging(6), "lacks 6 messages, limit 5"),
@@ -110,8 +111,8 @@ DEGRADE: list[Row] = [
 ANNOUNCE: list[Row] = [
     ({}, "neither"),
     ({"peer_is_auto": False}, ""),
-    ({"witnesses": (HEARS, HEARS)}, ""),
-    ({"witnesses": (HEARS, HEARS, witness(0, of=B))}, "sees the other"),
+    ({"nameservers": (HEARS, HEARS)}, ""),
+    ({"nameservers": (HEARS, HEARS, nameserver(0, of=B))}, "sees the other"),
     ({"peer": peer(state(B))}, ""),
     ({"peer": peer(state(B, BOTH, TAKEN), Vitals())}, ""),
     ({"peer": peer(state(B, TAKEN), Vitals())}, "is the master"),
@@ -151,7 +152,7 @@ def test_a_takeover_is_sent_only_while_its_reasons_hold() -> None:
     check("", rules.against_announcing(proposing))
     check(
         "lost contact with the master",
-        rules.against_announcing(proposing._replace(witnesses=(HEARS,) * 2)),
+        rules.against_announcing(proposing._replace(nameservers=(HEARS,) * 2)),
     )
 
 
@@ -167,15 +168,15 @@ def test_outranked_master_renews_its_record() -> None:
 @pytest.mark.parametrize(
     ("status", "refuses", "expected"),
     [
-        (witness(2_999), False, True),
-        (witness(3_000), False, False),
-        (witness(1_000, lease_ms=2_000), False, False),
-        (witness(1_000, disk_ms=2_000), False, False),
-        (witness(0, of=B), False, False),
-        (witness(500, 500), False, True),
-        (witness(500, 499), True, True),
-        (witness(500, 500), True, False),
-        (witness(3_000, up_ms=2_999), True, None),
+        (nameserver(2_999), False, True),
+        (nameserver(3_000), False, False),
+        (nameserver(1_000, lease_ms=2_000), False, False),
+        (nameserver(1_000, disk_ms=2_000), False, False),
+        (nameserver(0, of=B), False, False),
+        (nameserver(500, 500), False, True),
+        (nameserver(500, 499), True, True),
+        (nameserver(500, 500), True, False),
+        (nameserver(3_000, up_ms=2_999), True, None),
         (replace(MISSES, forgot=True), True, None),
     ],
 )

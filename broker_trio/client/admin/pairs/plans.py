@@ -18,11 +18,11 @@ from broker_trio.client.admin.pairs.view import (
     is_the_master,
     kept_of,
     label,
+    nameservers_reached,
     not_fenced,
     promote_guards,
     rank,
     role_text,
-    witnesses_reached,
 )
 from broker_trio.model.apache_promotion import SHUTDOWN_MS, is_stopping, settings_guard
 from broker_trio.model.apache_promotion import guards as apache_guards
@@ -130,7 +130,7 @@ def _after_refused_promote(view: PairView, target: MemberStatus, name: str) -> s
     master = view.owner
     if master is not None and master is not target:
         return f"broker-trio switchover {label(master)} {label(target)}"
-    if not witnesses_reached(view).ok:
+    if not nameservers_reached(view).ok:
         return "bring a nameserver back; or, if the other host is certainly off: --fenced HOST"
     for status in view.replicas.values():
         if status is not target and not against_promoting(view, status):
@@ -175,7 +175,7 @@ def plan_force(
         guards += [is_a_member(target), above_the_floor(view, target), _majority_is_lost(view)]
         notes.append(f"if {fenced_host} is on after all, two masters write: split brain")
     else:
-        guards.append(witnesses_reached(view))
+        guards.append(nameservers_reached(view))
         notes.append("the first write comes one lease after a majority of the nameservers agreed")
     text = f"{label(target)} creates a forced epoch record with one copy"
     order = Order(
@@ -204,7 +204,7 @@ def plan_degrade(view: PairView, target: MemberStatus) -> PairPlan:
     """Plan that a master whose slave is gone acknowledges alone."""
     kept = kept_of(target)
     proposes = _proposes(kept, members=1)
-    guards = [not_fenced(target), is_the_master(target, *proposes), witnesses_reached(view)]
+    guards = [not_fenced(target), is_the_master(target, *proposes), nameservers_reached(view)]
     already = target.state in LEADING and len(kept.settled.members) == 1 and kept.settled.min == 1
     text = f"{label(target)} acknowledges with one copy until a slave is in sync"
     steps = [_step(view, target, "degrade", text, PairState.MASTER, members=1)]
@@ -220,7 +220,7 @@ def plan_restore(view: PairView, target: MemberStatus) -> PairPlan:
     """Plan that a slave which caught up counts as in sync again. Masters also do this unasked."""
     kept = kept_of(target)
     proposes = _proposes(kept, members=2)
-    guards = [not_fenced(target), is_the_master(target, *proposes), witnesses_reached(view)]
+    guards = [not_fenced(target), is_the_master(target, *proposes), nameservers_reached(view)]
     awaits_slave = bool(target.follower) and not refusal_of(guards)
     guards.append(_slave_has_caught_up(target))
     already = target.state in LEADING and len(kept.settled.members) == 2

@@ -108,11 +108,11 @@ async def ask_pair(
     members = {a: s for a, s in sorted(found.items()) if s.kept is not None}
     known = {address for status in members.values() for address in status.witnesses}
     known = known or set(nameservers)
-    witnesses = await ask(sorted(known))
+    nameserver_statuses = await ask(sorted(known))
     return PairView(
         broker_name=name,
         replicas=members,
-        witnesses={a: s for a, s in witnesses.items() if s.witness},
+        witnesses={a: s for a, s in nameserver_statuses.items() if s.witness},
         silent=silent,
         witness_count=len(known),
         classic={a: s for a, s in sorted(found.items()) if s.classic is not None},

@@ -17,10 +17,10 @@ from broker_trio.client.admin.pairs.view import (
     against_promoting,
     kept_of,
     label,
+    nameservers_reached,
     not_fenced,
     rank,
     role_text,
-    witnesses_reached,
 )
 from broker_trio.model.pair import (
     MemberStatus,
@@ -185,10 +185,10 @@ def _without_master(view: PairView) -> Instruction:
 
 
 def _without_lease(view: PairView, status: MemberStatus) -> Instruction:
-    fact = witnesses_reached(view).fact
+    fact = nameservers_reached(view).fact
     settled = kept_of(status).settled
-    for witness in view.witnesses.values():
-        held = witness.record
+    for nameserver in view.witnesses.values():
+        held = nameserver.record
         if held is not None and held.epoch > settled.epoch and not meets_floor(held, settled):
             text = f"a nameserver keeps epoch {held.epoch}, which cannot be accepted: "
             text += f"let {label(status)} create a higher epoch record"
@@ -205,7 +205,9 @@ def too_many_forgot(view: PairView) -> bool:
 
 
 def _adopt(view: PairView) -> Instruction:
-    text = f"too many nameservers have no epoch records, or are new: {witnesses_reached(view).fact}"
+    text = (
+        f"too many nameservers have no epoch records, or are new: {nameservers_reached(view).fact}"
+    )
     return Instruction("adopt", text, "broker-trio pair adopt")
 
 
@@ -220,10 +222,12 @@ def _unfinished(view: PairView, status: MemberStatus) -> Instruction:
         verb = "promote"
     refusing = [
         address
-        for address, witness in view.witnesses.items()
-        if witness.record is not None
-        and witness.record.epoch != proposed.epoch
-        and (witness.record.epoch > proposed.epoch or not meets_floor(proposed, witness.record))
+        for address, nameserver in view.witnesses.items()
+        if nameserver.record is not None
+        and nameserver.record.epoch != proposed.epoch
+        and (
+            nameserver.record.epoch > proposed.epoch or not meets_floor(proposed, nameserver.record)
+        )
     ]
     if len(refusing) > view.witness_count - majority(view.witness_count):
         return _to_promote(view)
@@ -245,8 +249,10 @@ def _to_promote(view: PairView) -> Instruction:
             return Instruction("rejoin", text, f"broker-trio pair rejoin {label(status)}")
     if too_many_forgot(view):
         return _adopt(view)
-    if not witnesses_reached(view).ok:
-        return Instruction("wait", f"no replica may become master: {witnesses_reached(view).fact}")
+    if not nameservers_reached(view).ok:
+        return Instruction(
+            "wait", f"no replica may become master: {nameservers_reached(view).fact}"
+        )
     if view.silent:
         missing = ", ".join(sorted(view.silent))
         text = f"the reachable replicas may lack acknowledged messages; bring back {missing}"

@@ -40,12 +40,12 @@ class PairView(NamedTuple):
 
     @classmethod
     def of(cls, name: str, replicas: Iterable[MemberStatus]) -> "PairView":
-        """Build a view without witnesses, which suffices to find the master and the problem."""
+        """Build a view without nameservers, which suffices to find the master and the problem."""
         return cls(name, {status.address: status for status in replicas}, {}, {}, 0)
 
     @property
     def records(self) -> list[Record]:
-        """Return all settled and proposed records of the replicas and witnesses."""
+        """Return all settled and proposed records of the replicas and nameservers."""
         found = [status.record for status in self.witnesses.values() if status.record is not None]
         for kept in self._kept:
             found.append(kept.settled)
@@ -59,12 +59,12 @@ class PairView(NamedTuple):
 
     @property
     def above(self) -> int:
-        """Return the highest epoch counter that any replica or witness knows."""
+        """Return the highest epoch counter that any replica or nameserver knows."""
         epochs = [record.epoch for record in self.records] + [kept.promised for kept in self._kept]
         return max((epoch.counter for epoch in epochs), default=0)
 
     def floor_for(self, store_id: StoreId) -> Epoch:
-        """Return the highest floor of the settled records and those at witnesses.
+        """Return the highest floor of the settled records and those at nameservers.
 
         The store's own records do not bind it (rule 1), except forced ones, which hide a loss.
         """
@@ -75,7 +75,7 @@ class PairView(NamedTuple):
 
     @property
     def knowing(self) -> int:
-        """Count the witnesses that answered and still have their records."""
+        """Count the nameservers that answered and still have their records."""
         return sum(not status.forgot for status in self.witnesses.values())
 
     @property
@@ -113,8 +113,8 @@ def kept_of(status: MemberStatus) -> DurableState:
     return status.kept
 
 
-def witnesses_reached(view: PairView) -> PairGuard:
-    """Require a majority of the witnesses, without which one replica cannot get a lease."""
+def nameservers_reached(view: PairView) -> PairGuard:
+    """Require a majority of the nameservers, without which one replica cannot get a lease."""
     need = majority(view.witness_count)
     fact = f"{view.knowing} of {view.witness_count} nameservers responded, {need} are needed"
     if view.knowing < need:
@@ -214,7 +214,7 @@ def promote_guards(view: PairView, target: MemberStatus) -> list[PairGuard]:
         above_the_floor(view, target),
         most_advanced(view, target),
         master_is_gone(view, target),
-        witnesses_reached(view),
+        nameservers_reached(view),
     ]
 
 

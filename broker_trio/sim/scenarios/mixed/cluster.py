@@ -17,7 +17,7 @@ from broker_trio.model.errors import StoreFailed
 from broker_trio.model.message import MessageExt
 from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.sim.cluster.cluster import SYNC, Plant, SimCluster
-from broker_trio.sim.cluster.pair import RESTORE_MS, Pair, as_witness, is_in_sync
+from broker_trio.sim.cluster.pair import RESTORE_MS, Pair, is_in_sync, with_witness_section
 from broker_trio.sim.scenarios.features.timers import stored_messages
 from broker_trio.sim.scenarios.mixed.model import StoredCopy
 from broker_trio.sim.scenarios.mixed.steps import BROKERS
@@ -68,7 +68,9 @@ class MixedCluster(SimCluster):
 
     def nameserver_config(self, node: Node) -> NameserverConfig:
         config = super().nameserver_config(node)
-        return as_witness(config, node, self.nameserver_names) if self.has_pairs else config
+        return (
+            with_witness_section(config, node, self.nameserver_names) if self.has_pairs else config
+        )
 
     def broker_config(self, node: Node) -> BrokerConfig:
         broker = node.name[:-1]

@@ -86,8 +86,8 @@ async def missed_by_a_minority(run: Unattended) -> None:
 
 async def nameserver_without_opinion(run: Unattended) -> None:
     """One nameserver never has an opinion, as one of an older release."""
-    witnessing = run.pair.nameserver_apps[NAMESERVERS[0]].witnessing
-    witnessing.heard = HeardMasters(trio.current_time() + 3_600)
+    epoch_service = run.pair.nameserver_apps[NAMESERVERS[0]].epoch_service
+    epoch_service.heard = HeardMasters(trio.current_time() + 3_600)
     await run.kill(MASTER, power=True)
     await run.serves(SLAVE)
 

@@ -8,7 +8,7 @@ import pytest
 
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.pair import MemberStatus, ReplicationLag
-from broker_trio.namesrv.pairs.records import Known, Witness
+from broker_trio.namesrv.pairs.records import EpochTable, Known
 from broker_trio.ops.doctor.judge import judge
 from broker_trio.wire.bodies.pair import Table
 from broker_trio.wire.bodies.route import encode_topic_list
@@ -99,10 +99,10 @@ def test_brokers_that_are_no_pair_have_no_finding(run, pair: Asked) -> None:
 
 def test_a_record_without_brokers_is_a_note(run, pair: Asked) -> None:
     """Names are never forgotten: that they are taken away for good cannot be told from a fault."""
-    record = pair.witnesses[NAMESERVERS[0]].record(NAME)
+    record = pair.nameservers[NAMESERVERS[0]].record(NAME)
     assert record is not None
     known = Known({NAME: record, "broker-z": record})
-    pair.witnesses[NAMESERVERS[1]] = Witness(known, others=2, wait_until=0.0)
+    pair.nameservers[NAMESERVERS[1]] = EpochTable(known, others=2, wait_until=0.0)
     note = {one["subject"]: one for one in found(run)}["broker-z"]
     assert note["level"] == "info"
     assert note["advice"].startswith("broker-trio pair status broker-z")

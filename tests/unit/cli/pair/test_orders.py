@@ -27,7 +27,7 @@ def slave_down(pair: FakePair) -> None:
 def only_slave_up(pair: FakePair) -> None:
     """Master and most nameservers are off."""
     master_down(pair)
-    pair.down |= {*list(pair.witnesses)[:2]}
+    pair.down |= {*list(pair.nameservers)[:2]}
 
 
 def degraded(pair: FakePair) -> None:

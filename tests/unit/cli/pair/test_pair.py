@@ -17,7 +17,7 @@ from broker_trio.model.pair import (
     ReplicationLag,
 )
 from broker_trio.model.route import BrokerData
-from broker_trio.namesrv.pairs.records import Known, Witness
+from broker_trio.namesrv.pairs.records import EpochTable, Known
 from broker_trio.remoting.client import ByteStream
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.bodies.route import ClusterInfo, encode_cluster_info
@@ -33,7 +33,7 @@ NAME = "broker-a"
 
 
 class FakePair:
-    """Two machines and three witnesses whose world is fast: what may settle has settled.
+    """Two machines and three nameservers whose world is fast: what may settle has settled.
 
     `down`: addresses that refuse; `slow`: nothing comes into force.
     """
@@ -48,8 +48,8 @@ class FakePair:
         }
         self.machines[A].must_renew = False
         self.machines[B].following = record
-        self.witnesses = {
-            address: Witness(Known({NAME: record}), others=2, wait_until=0.0)
+        self.nameservers = {
+            address: EpochTable(Known({NAME: record}), others=2, wait_until=0.0)
             for address in NAMESERVERS
         }
         self.down: set[str] = set()
@@ -64,7 +64,7 @@ class FakePair:
             if machine.unsaved is not None:
                 machine.saved(machine.unsaved)
             machine.agreed = True
-            machine.witness_confirmed("n", machine.current.epoch, 0.0, 0.0)
+            machine.nameserver_confirmed("n", machine.current.epoch, 0.0, 0.0)
 
     async def connect(self, address: str) -> ByteStream:
         if address in self.down:
@@ -72,7 +72,7 @@ class FakePair:
         return FakeStream(lambda command: self.answer(address, command))
 
     def answer(self, address: str, command: Command) -> Command:
-        if command.code == RequestCode.GET_BROKER_CLUSTER_INFO and address in self.witnesses:
+        if command.code == RequestCode.GET_BROKER_CLUSTER_INFO and address in self.nameservers:
             data = BrokerData("DefaultCluster", NAME, {0: ADDRESSES[A], 1: ADDRESSES[B]})
             info = ClusterInfo({NAME: data}, {"DefaultCluster": [NAME]})
             return yes(encode_cluster_info(info, command.serialize))
@@ -84,19 +84,19 @@ class FakePair:
         if command.code == RequestCode.PAIR_ADOPT:
             told = bodies.decode(command.body, bodies.Adoption)
             self.orders.append("adopt")
-            self.witnesses[address].adopt(told.records)
+            self.nameservers[address].adopt(told.records)
             return yes(bodies.encode(self.status(address)))
         return no(ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
 
     def status(self, address: str, *, table: bool = False) -> MemberStatus | bodies.Table:
-        witness = self.witnesses.get(address)
-        if witness is not None and table:
-            records = {} if witness.state is None else witness.state.records
-            return bodies.Table(forgot=witness.forgot, records=records)
-        if witness is not None:
-            record = witness.record(NAME)
+        nameserver = self.nameservers.get(address)
+        if nameserver is not None and table:
+            records = {} if nameserver.state is None else nameserver.state.records
+            return bodies.Table(forgot=nameserver.forgot, records=records)
+        if nameserver is not None:
+            record = nameserver.record(NAME)
             return MemberStatus(
-                broker_name=NAME, witness=True, forgot=witness.forgot, record=record
+                broker_name=NAME, witness=True, forgot=nameserver.forgot, record=record
             )
         store = next(one for one, place in ADDRESSES.items() if place == address)
         machine = self.machines[store]
@@ -257,9 +257,9 @@ def test_json_never_prompts(run, pair: FakePair):
 def test_adopt_tells_those_that_forgot(run, pair: FakePair):
     """The highest record of everybody; a silent replica needs a reason."""
     for address in NAMESERVERS[:2]:
-        pair.witnesses[address] = Witness(None, others=2, wait_until=0.0)
+        pair.nameservers[address] = EpochTable(None, others=2, wait_until=0.0)
     pair.down.add(ADDRESSES[B])
     assert run("pair", "adopt", "--yes").exit_code == 3
     run("pair", "adopt", "--yes", "--reason", "b has no disk any more", code=0)
-    assert [w.record(NAME).epoch for w in pair.witnesses.values()] == [FIRST] * 3
+    assert [w.record(NAME).epoch for w in pair.nameservers.values()] == [FIRST] * 3
     assert run("pair", "adopt", "--yes", "--reason", "x").stdout.endswith("its epoch records\n")

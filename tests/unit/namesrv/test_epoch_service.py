@@ -1,4 +1,4 @@
-"""Tests a nameserver as the witness of pairs, by docs/internals/failover-rules.md."""
+"""Tests how a nameserver keeps the epoch records of pairs, by docs/internals/failover-rules.md."""
 
 import errno
 
@@ -11,7 +11,7 @@ from broker_trio.model.errors import Refused, RemoteProtocolError, StoreFailed
 from broker_trio.model.pair import NO_EPOCH, Epoch, MemberStatus, Record
 from broker_trio.namesrv.config import NameserverConfig, NameserverHttp, WitnessSection
 from broker_trio.namesrv.pairs.record_service import FILE
-from broker_trio.namesrv.pairs.records import Known, Witness
+from broker_trio.namesrv.pairs.records import EpochTable, Known
 from broker_trio.wire.bodies import pair as bodies
 from namesrv.fakes import MASTER, SLAVE, MemoryDisk, Nameserver
 
@@ -31,8 +31,8 @@ def nameserver(disk: MemoryDisk | None = None, **section: object) -> Nameserver:
     found = Nameserver(config)
     if disk is not None:
         found.disk = disk
-        found.app.witnessing._disk = disk
-    found.app.witnessing.load()
+        found.app.epoch_service._disk = disk
+    found.app.epoch_service.load()
     return found
 
 
@@ -96,7 +96,7 @@ async def test_a_full_disk_takes_nothing():
 
 @pytest.mark.parametrize("content", [None, b"nonsense"])
 async def test_without_its_file_it_is_silent(content):
-    """Rule 15: a witness that forgot neither accept nor confirms, and says so."""
+    """Rule 15: a nameserver that forgot neither accepts nor confirms, and says so."""
     disk = MemoryDisk(files={} if content is None else {FILE: content})
     server = nameserver(disk, new=content is not None)
     verdict = await tell(server, record(1))
@@ -109,15 +109,15 @@ async def test_without_its_file_it_is_silent(content):
 
 def test_it_learns_again_after_the_wait_and_from_enough():
     """Rule 15: no sooner than its own leases end, and from N - majority + 1 others."""
-    witness = Witness(None, others=2, wait_until=10.0)
+    epoch_table = EpochTable(None, others=2, wait_until=10.0)
     old, new = {"x": record(1)}, {"x": record(2), "y": record(1)}
-    assert "expire in 1.0 s" in witness.relearn([old, new], 9.0)
-    assert "1 of 2 other nameservers" in witness.relearn([new], 10.0)
-    assert witness.relearn([old, new], 10.0) == ""
-    assert witness.unsaved == Known({"x": record(2), "y": record(1)})
-    assert not witness.confirms("x", Epoch(2, A))
-    witness.saved(witness.unsaved)
-    assert witness.confirms("x", Epoch(2, A))
+    assert "expire in 1.0 s" in epoch_table.relearn([old, new], 9.0)
+    assert "1 of 2 other nameservers" in epoch_table.relearn([new], 10.0)
+    assert epoch_table.relearn([old, new], 10.0) == ""
+    assert epoch_table.unsaved == Known({"x": record(2), "y": record(1)})
+    assert not epoch_table.confirms("x", Epoch(2, A))
+    epoch_table.saved(epoch_table.unsaved)
+    assert epoch_table.confirms("x", Epoch(2, A))
 
 
 async def test_adopt_fills_only_an_empty_nameserver():
@@ -174,7 +174,7 @@ def test_invalid_epoch_record_is_refused(change):
 def test_forgetting_is_a_warning_only_where_there_are_pairs(
     others: tuple[str, ...], level: str
 ) -> None:
-    """A nameserver without other witnesses keeps no pair: nothing is lost on its first start."""
+    """A nameserver that knows no others keeps no pair: nothing is lost on its first start."""
     with capture_logs() as logs:
         nameserver(new=False, others=others)
     found = [each["log_level"] for each in logs if each["event"] == "witness.forgot"]
