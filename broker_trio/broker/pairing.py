@@ -170,13 +170,13 @@ class Pairing:
         if self.autopilot is None:
             return self.requests.routes()
         return tuple(
-            replace(route, handle=self._order) if route.code == RequestCode.PAIR_ORDER else route
+            replace(route, handle=self._act) if route.code == RequestCode.PAIR_ORDER else route
             for route in self.requests.routes()
         )
 
-    def _order(self, request: Request, header: object) -> Later:
+    def _act(self, request: Request, header: object) -> Later:
         """Confirm a pause only once no send waits, because the handover would fail such a send."""
-        obey = self.requests.order(request, header)
+        obey = self.requests.act(request, header)
 
         async def later() -> Response | Parked:
             response = await obey()

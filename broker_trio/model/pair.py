@@ -245,8 +245,8 @@ CAUSES: Final[dict[Cause, tuple[AutomaticVerb, str]]] = {
     "slave_in_sync": ("restore", "the slave had caught up"),
     "unfinished_order": ("renew", "an interrupted failover command kept the peer from replicating"),
 }
-"""For each cause, the order that a replica gives itself, and the reason in words."""
-SUSPEND_S_MAX: Final = 86_400  # the longest pause of automatic orders
+"""For each cause, the action that a replica takes by itself, and the reason in words."""
+SUSPEND_S_MAX: Final = 86_400  # the longest pause of automatic actions
 AGE_MS_MAX: Final = 1 << 40
 AgeMs = Annotated[int, msgspec.Meta(ge=0, le=AGE_MS_MAX)]
 LogCount = Annotated[int, msgspec.Meta(ge=-1, le=COUNTER_MAX)]
@@ -288,8 +288,8 @@ class Hearing(msgspec.Struct, frozen=True):
     owners: dict[StoreId, HeardMaster]
 
 
-class AutomaticOrder(msgspec.Struct, frozen=True):
-    """Records an order that a replica gave itself. A later release may have other words."""
+class AutomaticAction(msgspec.Struct, frozen=True):
+    """Records an action that a replica took by itself. A later release may have other words."""
 
     verb: str
     cause: str
@@ -298,7 +298,7 @@ class AutomaticOrder(msgspec.Struct, frozen=True):
 
 
 class TakeoverStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """Says which order a replica `would` give itself next, and which `obstacle` prevents that.
+    """Says which action a replica `would` take next, and which `obstacle` prevents that.
 
     Only a replica that leads has `vitals`. `orders` are the last ones since the process started.
     """
@@ -313,7 +313,7 @@ class TakeoverStatus(msgspec.Struct, frozen=True, kw_only=True):
     barred_ms: AgeMs = 0  # how long the last takeover still bars another
     stopping: bool = False
     passing: bool = False  # it has handed over, and clients still send through it
-    orders: tuple[AutomaticOrder, ...] = ()
+    orders: tuple[AutomaticAction, ...] = ()
 
 
 class FloatingStatus(msgspec.Struct, frozen=True):

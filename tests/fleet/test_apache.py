@@ -34,7 +34,7 @@ def test_the_hosts_run_this_machines_java(bench: Bench) -> None:
 
 
 def test_the_benchmark_sees_a_failover(bench: Bench) -> None:
-    """Without anybody's order, and without a loss for either client."""
+    """Without anybody's command, and without a loss for either client."""
     made = bench.run("kill")
     figure("failover", **made)
     assert (made["verdict"], made["lost"], made["two_writers"]) == ("pass", 0, 0), made

@@ -1,4 +1,4 @@
-"""A healthy pair gives itself no order while other programs keep all cores busy.
+"""A healthy pair takes no action while other programs keep all cores busy.
 
 It runs for a minute, or BROKER_TRIO_QUIET_S seconds. BROKER_TRIO_BUSY is the number of busy
 loops that it starts: one for each core, or 0 on a machine that has enough other work.
@@ -33,7 +33,7 @@ def epochs(fleet):
     ]
 
 
-def test_busy_cores_cause_no_order(watched):
+def test_busy_cores_cause_no_action(watched):
     """Both replicas stay in their epoch, and every send is acknowledged."""
     before = epochs(watched)
     with watched.load("busy", rate=100) as ledger, ExitStack() as loops:

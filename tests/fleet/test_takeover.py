@@ -163,7 +163,7 @@ def test_a_stalled_master_loses_the_address(pair: Fleet, producer: Driver) -> No
 
 
 def test_a_master_without_power_is_replaced(pair: Fleet, producer: Driver) -> None:
-    """Nobody gives an order, and rejoin.yml only waits for what the pair does by itself."""
+    """Nobody runs a command, and rejoin.yml only waits for what the pair does by itself."""
     old = pair.master()
     try:
         with sending(pair, producer, "power off", old):

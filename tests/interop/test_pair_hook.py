@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.interop.pairs import NAME, Pair
-from tests.interop.test_takeover import TAKEOVER, is_armed, order
+from tests.interop.test_takeover import TAKEOVER, is_armed, run_command
 from tests.interop.waiting import wait_for
 
 
@@ -34,7 +34,7 @@ def test_hook_follows_a_switchover_and_an_automatic_failover(pair: Pair, tmp_pat
             hooks.append(stack.enter_context(hook))
             stack.callback(hook.terminate)
         wait_for_runs(a)
-        order(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
+        run_command(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
         wait_for_runs(a, b)
         pair.wait_healthy(pair.b)
         wait_for(lambda: is_armed(pair, pair.a) and is_armed(pair, pair.b), "automatic failover")

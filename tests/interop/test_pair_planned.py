@@ -8,7 +8,7 @@ import pytest
 
 from broker_trio.model.pair import PairState
 from tests.interop.pairs import NAME, slowness, tell
-from tests.interop.test_takeover import TAKEOVER, is_armed, order
+from tests.interop.test_takeover import TAKEOVER, is_armed, run_command
 from tests.interop.waiting import wait_for
 
 OPEN_COUNT = 10_000
@@ -53,7 +53,7 @@ def test_planned_changes_fail_no_send_and_repeat_no_message(pair, driver, topic,
     java("join", member="first")
     goes_on("first")
 
-    order(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
+    run_command(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
     pair.wait_healthy(pair.b)
     goes_on("first")
     java("join", member="second")

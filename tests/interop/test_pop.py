@@ -11,7 +11,7 @@ from broker_trio.wire.pop.headers import PopMessageResponseHeader
 from tests.interop import raw
 from tests.interop.differ import ext, sides
 from tests.interop.pairs import NAME, Probe, logs_agree
-from tests.interop.test_takeover import order, release  # noqa: F401 -- a fixture
+from tests.interop.test_takeover import release, run_command  # noqa: F401 -- a fixture
 from tests.interop.waiting import wait_for
 
 
@@ -104,7 +104,7 @@ def test_older_release_copies_the_leases_and_repeats_from_the_offset(release, pa
     first = popped(ask_pop(new.address, group, "jobs"))
     assert {settle(new.address, group, "jobs", first[at]).code for at in (0, 3)} == {0}
     wait_for(lambda: committed(old.address, group, "jobs") == 1, "the offset at the slave")
-    order(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
+    run_command(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
     pair.wait_healthy(old)
     old.restart()  # it opens a store with the records
     pair.wait_healthy(old)
@@ -117,7 +117,7 @@ def test_older_release_copies_the_leases_and_repeats_from_the_offset(release, pa
     assert raw.ask(old.address, Code.UPDATE_CONSUMER_OFFSET, commit).code == 0
     table = Code.GET_ALL_CONSUMER_OFFSET
     wait_for(lambda: b"{0:2}" in raw.ask(new.address, table).body, "the commit at the slave")
-    order(pair, "switchover", f"{NAME}/2", f"{NAME}/1")
+    run_command(pair, "switchover", f"{NAME}/2", f"{NAME}/1")
     pair.wait_healthy(new)
     listed = ext(consumerGroup=group, topic="jobs", queueId=0, count=9)
 

@@ -34,7 +34,7 @@ def wait_for_sends(pair: Pair, master: Program) -> None:
     wait_for(lambda: pair.log_end(master) > end + 10_000, "acknowledged sends")
 
 
-def order(pair: Pair, *words: str) -> None:
+def run_command(pair: Pair, *words: str) -> None:
     done = pair.command(*words, "--yes")
     assert done.returncode == 0, done.stdout + done.stderr
 
@@ -60,7 +60,7 @@ def test_no_send_fails_at_a_switchover_or_a_clean_stop(pair, driver, topic, caps
     """The master that got SIGTERM passes on until Java has asked for its route, and then ends."""
     with java_sending(pair, driver, topic) as told:
         for master, old, new in ((pair.b, 1, 2), (pair.a, 2, 1)):
-            order(pair, "switchover", f"{NAME}/{old}", f"{NAME}/{new}")
+            run_command(pair, "switchover", f"{NAME}/{old}", f"{NAME}/{new}")
             pair.wait_healthy(master)
             wait_for_sends(pair, master)
         os.kill(pair.a.pid, signal.SIGTERM)
@@ -129,7 +129,7 @@ def test_beside_an_older_release_the_pair_is_a_manual_one(release: Path, pair: P
     old.start()
     pair.wait_healthy(new)
     wait_for(lambda: Probe(new.address).once() == "0", "two copies")
-    order(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
+    run_command(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
     pair.wait_healthy(old)
     assert Probe(old.address).once() == "0"
     assert "not the master" in Probe(new.address).once()
@@ -138,5 +138,5 @@ def test_beside_an_older_release_the_pair_is_a_manual_one(release: Path, pair: P
     old.stop(kill=True)
     leave_time_for("an automatic failover", 4.0)  # longer than replication.takeover_after_ms
     assert pair.state(new) in {PairState.SLAVE, PairState.DETACHED}
-    order(pair, "promote", f"{NAME}/1", "--one-copy")
+    run_command(pair, "promote", f"{NAME}/1", "--one-copy")
     assert Probe(new.address).once() == "0"

@@ -97,9 +97,9 @@ async def is_closed(line: OldRoute, within_s: float = 1.0) -> bool:
 async def test_only_the_replica_that_may_acknowledge_is_the_master(world: World):
     pair = await balanced_pair(world)
     assert pair.check_masters() == ["a"]
-    end = await pair.order("a", "pause")
+    end = await pair.send_action("a", "pause")
     assert pair.check_masters() == []
-    await pair.order("b", "handover", end)
+    await pair.send_action("b", "handover", end)
     await pair.writable("b")
     assert pair.check_masters() == ["b"]
     for name in ("a", *pair.nameserver_names):

@@ -158,7 +158,7 @@ async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -
         epoch=epoch, members=settled.members, min=1, floor=epoch, prev=settled.epoch, start=0
     )
     await told(world, record, *pair.nameserver_names)
-    await operator.order("b0", "promote", above=epoch.counter + 1)
+    await operator.send_action("b0", "promote", above=epoch.counter + 1)
     await until(lambda: pair.master_name() == "b0", every_s=0.1)
     world.network.heal_all()
     await trio.sleep(5.0)
@@ -177,10 +177,10 @@ async def test_a_fenced_slave_still_counts(world: World) -> None:
     operator = Operator(pair)
     await pair.wait_healthy()
     before = pair.apps["b0"].parts.pairing.replication.stats.attached
-    await operator.order("b1", "fence")
+    await operator.send_action("b1", "fence")
     assert pair.replica("b1").machine.state_now(trio.current_time()) == "fenced"
     assert pair.is_healthy()
-    await operator.order("b1", "rejoin")
+    await operator.send_action("b1", "rejoin")
     assert pair.is_healthy()
     assert pair.apps["b0"].parts.pairing.replication.stats.attached == before
 

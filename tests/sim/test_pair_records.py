@@ -1,6 +1,6 @@
 """Records, leases, nameservers and the stream together: a pair changes hands under faults.
 
-Whatever operators order and machines suffer: no answered message is lost, both logs end equal.
+Whatever operators do and machines suffer: no answered message is lost, both logs end equal.
 """
 
 import msgspec
@@ -42,8 +42,8 @@ class SendersToPair(Senders):
                         parts.topics.put(TopicConfig(topic))
             self.append(workload, parts.store, parts.admission, parts.pairing.replication.acks)
 
-    async def order(self, name: str, verb: str, **members: int) -> MemberStatus:
-        status = await self.operator.order(name, verb, **members)
+    async def send_action(self, name: str, verb: str, **members: int) -> MemberStatus:
+        status = await self.operator.send_action(name, verb, **members)
         assert isinstance(status, MemberStatus), status
         return status
 
@@ -92,9 +92,9 @@ async def promoted(world: World, power: bool) -> float:
         await trio.sleep(0.7)
         rig.pair.kill("b0", power=power)
     began = trio.current_time()
-    await rig.order("b1", "promote")
+    await rig.send_action("b1", "promote")
     await wait_for(lambda: rig.pair.replica("b1").status().state == "owner", 60)
-    await rig.order("b1", "degrade")
+    await rig.send_action("b1", "degrade")
     await wait_for(lambda: rig.pair.replica("b1").may_ack_with_one_copy(trio.current_time()), 60)
     took = trio.current_time() - began
     async with sending(rig, "b1", 2):
@@ -119,8 +119,8 @@ async def test_a_switchover_under_load_loses_nothing(world: World) -> None:
     await rig.pair.wait_healthy()
     async with sending(rig, "b0"):
         await trio.sleep(0.5)
-        paused = await rig.order("b0", "pause")
-        await rig.order("b1", "handover", end=paused.log_end)
+        paused = await rig.send_action("b0", "pause")
+        await rig.send_action("b1", "handover", end=paused.log_end)
         await wait_for(lambda: rig.pair.replica("b1").status().state == "owner", 60)
     await wait_for(lambda: rig.is_healthy("b1", "b0"), 60)
     async with sending(rig, "b1", 2):
@@ -168,7 +168,7 @@ async def fault(rig: SendersToPair, world: World, what: str, rng) -> None:
         case "heal":
             world.network.heal_all()
         case "promote" | "degrade" if running:
-            await rig.operator.order(name, what)
+            await rig.operator.send_action(name, what)
         case "switchover" if running:
             await rig.operator.switch(name, rig.pair.other(name))
 

@@ -19,7 +19,7 @@ from broker_trio.model.message import MessageExt
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import Node, World
-from broker_trio.wire.bodies.pair import Order
+from broker_trio.wire.bodies.pair import PairAction
 from broker_trio.wire.frames.command import ONEWAY, Command, Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
@@ -38,14 +38,14 @@ class AutoPair(PairPrograms):
         auto = msgspec.structs.replace(config.replication, takeover="auto", restore_after_ms=1_000)
         return msgspec.structs.replace(config, replication=auto)
 
-    async def order(self, name: str, verb: str, end: int = 0) -> int:
-        """Give an operator's order, and return the end of that replica's log."""
-        order = Order(broker_name="pair", verb=verb, end=end)
+    async def send_action(self, name: str, verb: str, end: int = 0) -> int:
+        """Send an operator's action, and return the end of that replica's log."""
+        action = PairAction(broker_name="pair", verb=verb, end=end)
         async with RemotingClient(self.dial(self.world.network.boot("operator"))) as operator:
-            return (await ask(operator, f"{name}:10911", RequestCode.PAIR_ORDER, order)).log_end
+            return (await ask(operator, f"{name}:10911", RequestCode.PAIR_ORDER, action)).log_end
 
     async def switch(self, old: str, new: str) -> None:
-        await self.order(new, "handover", await self.order(old, "pause"))
+        await self.send_action(new, "handover", await self.send_action(old, "pause"))
         await self.writable(new)
 
     def counts(self, name: str) -> dict[str, float]:
@@ -206,7 +206,7 @@ async def test_a_deposed_master_passes_nothing_on_from_its_old_connections(world
     """Such a send may have been repeated long ago. One on a new connection is passed on."""
     pair = await auto_pair(world)
     old = await OldRoute.to(pair, "a")
-    await pair.order("b", "promote")
+    await pair.send_action("b", "promote")
     await pair.writable("b")
     await trio.sleep(1)
     await old.send(1)
@@ -277,13 +277,13 @@ async def test_a_hold_is_bounded(world: World, monkeypatch, limit, value):
     monkeypatch.setattr(held, limit, value)
     pair = await auto_pair(world)
     old = await OldRoute.to(pair, "a")
-    end = await pair.order("a", "pause")
+    end = await pair.send_action("a", "pause")
     began = trio.current_time()
     await old.send(3)
     assert [one.code for one in await old.answers(3)] == [14, 14, ResponseCode.SYSTEM_BUSY]
     assert "paused for a switchover" in (await old.ask(send_of(3))).remark
     assert held.HOLD_S <= trio.current_time() - began < 3
-    assert await pair.order("a", "resume") == end
+    assert await pair.send_action("a", "resume") == end
     assert (await old.ask(send_of(4))).code == 0
 
 
@@ -292,12 +292,12 @@ async def test_of_a_client_that_left_only_one_way_sends_are_stored(world: World)
     """It may have repeated the others, which would then come after its later messages."""
     pair = await auto_pair(world)
     old = await OldRoute.to(pair, "a")
-    await pair.order("a", "pause")
+    await pair.send_action("a", "pause")
     await old.send(2)
     await old.send(1, ONEWAY)
     await old.stream.aclose()
     await trio.sleep(0.2)
-    await pair.order("a", "resume")
+    await pair.send_action("a", "resume")
     await trio.sleep(0.2)
     assert pair.counts("a") == {"abandoned": 2, "handled": 1}
 
@@ -346,7 +346,7 @@ async def test_a_stopping_slave_is_not_restored(world: World):
         pair.node("a").stopping.set()
         await pair.writable("b")
         await trio.sleep(1)
-        await pair.order("b", "degrade")
+        await pair.send_action("b", "degrade")
         await trio.sleep(5)
         assert pair.parts("b").pairing.autopilot.status().obstacle == "the slave is stopping"
         assert len(pair.parts("b").pairing.autopilot.counts) == 1, (
@@ -400,6 +400,6 @@ async def test_a_send_that_outlives_its_client_fails_with_a_client_error(world: 
             await mq.send(TOPIC, b"m", timeout_s=1)
 
     async with trio.open_nursery() as nursery, client(pair, "ours", resend_unknown=False) as mq:
-        await pair.order("a", "pause")
+        await pair.send_action("a", "pause")
         nursery.start_soon(send)
         await until(lambda: pair.parts("a").detour.waiting_count)

@@ -121,9 +121,9 @@ async def test_lock_and_offsets_follow_a_switchover(world: World, kind):
     """A member with the new route gets the queue only when, and where, the other one leaves it."""
     pair, old, new = await with_members(world, kind)
     assert await old.lock() is True
-    end = await pair.order("a", "pause")
+    end = await pair.send_action("a", "pause")
     await old.pull(3)
-    await pair.order("b", "handover", end)
+    await pair.send_action("b", "handover", end)
     assert (await new.lock(), await new.offset()) == (False, 3)
     assert await old.lock() is True
     await old.pull(5)
@@ -297,9 +297,9 @@ async def test_waiting_one_way_decision_survives_a_switchover(world: World, monk
     slow_down(monkeypatch, "half_at", 4)
     await shop.stream.send_all(encode(decision(half, flag=ONEWAY)))
     await trio.sleep(3.9)
-    end = await pair.order("b", "pause")
+    end = await pair.send_action("b", "pause")
     await trio.sleep(0.5)
-    await pair.order("a", "handover", end)
+    await pair.send_action("a", "handover", end)
     await trio.sleep(10)
     assert pair.parts("a").transactions.writer.stats.topics[TOPIC].commits == 1
 
@@ -353,7 +353,7 @@ async def test_slave_forgets_a_rollback_that_was_cut_from_its_log(world: World):
     await until(lambda: len(pair.replica("b").members) == 2)
     world.network.cut("a", "b")
     assert (await shop.ask(decision(lost, ROLLBACK))).code == 0
-    await pair.order("b", "promote")
+    await pair.send_action("b", "promote")
     await pair.writable("b")
     await until(lambda: len(pair.parts("a").transactions._loader.table.by_key) == 1)
     world.network.heal("a", "b")

@@ -78,7 +78,7 @@ class Tap:
         for node in self._world.nodes.values():
             if node.network.streams is stream._owned:
                 return node
-        return None  # whoever gives orders
+        return None  # whoever sends actions
 
     def _read(self, node: Node, stream: SimStream, data: bytes) -> None:
         ends = (stream.peer_address, stream.other.peer_address)

@@ -249,7 +249,7 @@ async def cancels(share: float) -> None:
 
 
 def test_a_cut_is_not_given_up_half_way():
-    """pair_loss, seed 54: an order to promote cancelled the cut of a returning master. The index
+    """pair_loss, seed 54: an action to promote cancelled the cut of a returning master. The index
     still knew what had been cut, and after a crash not what came in its place; and readers' bound
     lay behind the log's end."""
     simulate(1, lambda _: cancels(0.4))

@@ -40,7 +40,7 @@ def keeps_the_address_too_long(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(AddressGrant, "answered", by_lease)
 
 
-def leaves_an_order_lying(patch: pytest.MonkeyPatch) -> None:
+def leaves_an_action_lying(patch: pytest.MonkeyPatch) -> None:
     """After a restart a proposed takeover waits for a person, as in a manual pair."""
     create = Autopilot.__init__
 
@@ -60,7 +60,7 @@ def leaves_an_order_lying(patch: pytest.MonkeyPatch) -> None:
         (takes_over_despite_its_lag, "pair_auto_variants", 4, "I22: b1 gave orders"),
         (degrades_unheard, "pair_auto_faults", 2, "I22: b0 goes on alone"),
         (keeps_the_address_too_long, "pair_auto_faults", 2, "I23: b0 keeps the address"),
-        (leaves_an_order_lying, "pair_auto_courses", 15, "I21: "),
+        (leaves_an_action_lying, "pair_auto_courses", 15, "I21: "),
     ],
 )
 def test_planted_bug_is_found(

@@ -183,7 +183,7 @@ class Classic:
         return (
             Route(RequestCode.PAIR_STATUS, None, self.answer, GET_CLUSTER, "reads", note=note,
                   processor="pair"),
-            Route(RequestCode.PAIR_ORDER, None, self.order, ADMINISTRATORS, "configures", note=note,
+            Route(RequestCode.PAIR_ORDER, None, self.act, ADMINISTRATORS, "configures", note=note,
                   processor="pair"),
         )  # fmt: skip
 
@@ -193,20 +193,20 @@ class Classic:
         self._check_name(asked.broker_name or self._config.broker_name)
         return Response(body=bodies.encode(self.status()))
 
-    def order(self, request: Request, _header: object) -> Later:
+    def act(self, request: Request, _header: object) -> Later:
         """PAIR_ORDER: promote this slave and answer with its status. Other verbs are refused."""
-        order = bodies.decode(request.command.body, bodies.Order)
-        self._check_name(order.broker_name)
-        if order.verb != "promote":
+        action = bodies.decode(request.command.body, bodies.PairAction)
+        self._check_name(action.broker_name)
+        if action.verb != "promote":
             text = (
-                f"it follows an Apache master, without epoch records: {order.verb} does not apply"
+                f"it follows an Apache master, without epoch records: {action.verb} does not apply"
             )
             raise Refused(ResponseCode.ILLEGAL_OPERATION, text)
-        risk = "" if order.risk is None else f"{order.risk.operator}: {order.risk.reason}"
-        log.warning("classic.order", verb=order.verb, peer=request.session.peer_address, risk=risk)
+        risk = "" if action.risk is None else f"{action.risk.operator}: {action.risk.reason}"
+        log.warning("classic.order", verb=action.verb, peer=request.session.peer_address, risk=risk)
 
         async def later() -> Response:
-            await self.promote(accept_loss=order.risk is not None)
+            await self.promote(accept_loss=action.risk is not None)
             return Response(body=bodies.encode(self.status()))
 
         return later

@@ -440,7 +440,7 @@ class Machine:
             return False
         return self.may_announce()
 
-    # -- orders ----------------------------------------------------------------------------------
+    # -- actions ----------------------------------------------------------------------------------
 
     def pause(self, now: float, seconds: float = PAUSE_S_MAX) -> None:
         """Stop writing for a switchover. Raises `Refused` if this is not the master."""
@@ -541,5 +541,5 @@ def _is_same_proposal(proposed: Record, wanted: Record, above: int) -> bool:
 
 
 def refuse(why: str) -> Refused:
-    """Return the refusal of an order that changed nothing."""
+    """Return the refusal of an action that changed nothing."""
     return Refused(ResponseCode.ILLEGAL_OPERATION, f"this replica cannot do that: {why}")

@@ -141,7 +141,7 @@ class PairReplica:
         self.changes = 0  # counts the changes of role, for metrics
         self.warning = ""  # describes a higher record that had to be refused
         self.refused_epoch = NO_EPOCH  # the highest epoch of such records
-        self.ordered_epoch = NO_EPOCH  # that of the last record which a PAIR_ORDER asked for
+        self.requested_epoch = NO_EPOCH  # that of the last record which a PAIR_ORDER asked for
         self.automation: Automation | None = None
         self.floating: FloatingStatus | None = None
         self.balancer: BalancerStatus | None = None

@@ -5,8 +5,8 @@
     26003 PAIR_STATUS    it reports its durable and its current state
     26004 PAIR_ORDER     it does one step of a command: a new record, a pause, a fence
 
-No order overrides the rules in docs/internals/failover-rules.md. The broker logs each order and its
-result (`pair.order`), so an audit does not depend on the operator's own notes.
+No action overrides the rules in docs/internals/failover-rules.md. The broker logs each
+action and its result (`pair.order`), so an audit does not depend on the operator's own notes.
 """
 
 from collections.abc import Callable
@@ -52,7 +52,7 @@ class PairRequests:
                   processor="pair"),
             Route(RequestCode.PAIR_STATUS, None, self.status, GET_CLUSTER, "reads", note=note,
                   processor="pair"),
-            Route(RequestCode.PAIR_ORDER, None, self.order, ADMINISTRATORS, "configures", note=note,
+            Route(RequestCode.PAIR_ORDER, None, self.act, ADMINISTRATORS, "configures", note=note,
                   processor="pair"),
         )  # fmt: skip
 
@@ -88,68 +88,68 @@ class PairRequests:
         status = msgspec.structs.replace(self._replica.status(), pending=self.pending())
         return Response(body=bodies.encode(status))
 
-    def order(self, request: Request, _header: object) -> Later:
+    def act(self, request: Request, _header: object) -> Later:
         """PAIR_ORDER: obey and answer with the new status, or refuse with the reason."""
-        order = bodies.decode(request.command.body, bodies.Order)
-        self._check_name(order.broker_name)
+        action = bodies.decode(request.command.body, bodies.PairAction)
+        self._check_name(action.broker_name)
         peer = request.session.peer_address
 
         async def later() -> Response:
-            risk = "" if order.risk is None else f"{order.risk.operator}: {order.risk.reason}"
-            log.warning("pair.order", verb=order.verb, peer=peer, above=order.above, risk=risk)
+            risk = "" if action.risk is None else f"{action.risk.operator}: {action.risk.reason}"
+            log.warning("pair.order", verb=action.verb, peer=peer, above=action.above, risk=risk)
             try:
-                await self._carry_out(order)
+                await self._carry_out(action)
             except Refused as refusal:
-                log.warning("pair.order_refused", verb=order.verb, reason=refusal.remark)
+                log.warning("pair.order_refused", verb=action.verb, reason=refusal.remark)
                 raise
             status = self._replica.status()
-            log.warning("pair.ordered", verb=order.verb, state=status.state)
+            log.warning("pair.ordered", verb=action.verb, state=status.state)
             return Response(body=bodies.encode(status))
 
         return later
 
-    async def _carry_out(self, order: bodies.Order) -> None:
+    async def _carry_out(self, action: bodies.PairAction) -> None:
         replica = self._replica
         machine = replica.machine
-        match order.verb:
+        match action.verb:
             case "pause":
                 replica.pause(self._clock.monotonic())
             case "resume":
                 machine.resume()
             case "fence" | "rejoin":
-                machine.fence(fenced=order.verb == "fence")
+                machine.fence(fenced=action.verb == "fence")
                 await replica.save()
             case "suspend":
                 if replica.automation is None:
                     raise refuse('it has no automatic failover (replication.takeover = "manual")')
-                await replica.automation.suspend(order.for_ms)
+                await replica.automation.suspend(action.for_ms)
             case verb:
-                await self._propose(verb, order)
+                await self._propose(verb, action)
 
-    async def _propose(self, purpose: EpochPurpose, order: bodies.Order) -> None:
+    async def _propose(self, purpose: EpochPurpose, action: bodies.PairAction) -> None:
         replica = self._replica
         automation = replica.automation
         if purpose == "handover":
-            await self._catch_up(order.end)
+            await self._catch_up(action.end)
             if automation is not None and automation.is_stopping:
                 raise refuse("it is stopping")
-        record = await replica.propose(self._build_request(purpose, order))
-        replica.ordered_epoch = record.epoch
-        if order.automatic and automation is not None:
+        record = await replica.propose(self._build_request(purpose, action))
+        replica.requested_epoch = record.epoch
+        if action.automatic and automation is not None:
             automation.note("handover", "master_stops")
-        if order.unleased:
+        if action.unleased:
             replica.machine.write_without_lease()
-            operator = None if order.risk is None else order.risk.operator
+            operator = None if action.risk is None else action.risk.operator
             log.error("pair.no_lease", operator=operator)
             replica.wake()
 
-    def _build_request(self, purpose: EpochPurpose, order: bodies.Order) -> EpochRequest:
+    def _build_request(self, purpose: EpochPurpose, action: bodies.PairAction) -> EpochRequest:
         return EpochRequest(
             purpose,
-            above=order.above,
-            follower=order.follower or self._replica.candidate,
+            above=action.above,
+            follower=action.follower or self._replica.candidate,
             min=self._replica.settings.copies,
-            risk=order.risk,
+            risk=action.risk,
         )
 
     async def _catch_up(self, end: int) -> None:

@@ -1,7 +1,7 @@
 """Lets a pair go on without an operator, under `replication.takeover = "auto"`.
 
-rules.py        decides which order a replica gives itself, and what keeps it from that
-autopilot.py    collects the facts for these rules, and carries out their orders
+rules.py        decides which action a replica takes by itself, and what keeps it from that
+autopilot.py    collects the facts for these rules, and carries out their actions
 survey.py       asks the other replica and the nameservers for their statuses
 slave_watch.py  measures how long the slave has been silent, or in sync
 disk_probe.py   notices a disk that hangs

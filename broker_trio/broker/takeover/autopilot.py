@@ -1,4 +1,4 @@
-"""Gives a replica the orders that an operator would give, when the takeover rules allow them.
+"""Takes the actions that an operator would take, when the takeover rules allow them.
 
     survey, disk probe, slave watch, memory ─▶ Situation ─▶ rules.intent ─▶ replica.propose
 
@@ -27,7 +27,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.pair import (
     AGE_MS_MAX,
     NO_EPOCH,
-    AutomaticOrder,
+    AutomaticAction,
     AutomaticVerb,
     Cause,
     Epoch,
@@ -38,7 +38,7 @@ from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient, Sign
 from broker_trio.runtime.seams import Clock, Disk, Network
 
-ORDERS_KEPT: Final = 8
+ACTIONS_KEPT: Final = 8
 SLAVE_READY_S: Final = 2.0  # how long a stopping master waits for a slave to hand over to
 STOPPING_S: Final = 10.0  # how long a slave that said so counts as stopping, if it falls silent
 PURPOSES: Final[dict[AutomaticVerb, EpochPurpose]] = {
@@ -84,7 +84,7 @@ class Autopilot:
         self.counts: Counter[tuple[AutomaticVerb, Cause]] = Counter()
         self.is_stopping = False
         self.is_passing: Callable[[], bool] = lambda: False  # `Lingering` sets it
-        self._orders: deque[AutomaticOrder] = deque(maxlen=ORDERS_KEPT)
+        self._actions: deque[AutomaticAction] = deque(maxlen=ACTIONS_KEPT)
         self._news = trio.Event()
         self._changed_at = now
         self._master_seen_at = now
@@ -228,7 +228,7 @@ class Autopilot:
             send_waits=self._replication.acks.send_waits,
         )
 
-    # -- orders -----------------------------------------------------------------------------------
+    # -- actions ----------------------------------------------------------------------------------
 
     async def _carry_out(self, intent: Intent, situation: Situation) -> None:
         now = self._clock.monotonic()
@@ -254,15 +254,15 @@ class Autopilot:
             self._slave.note_stall(now)
 
     def note(self, verb: AutomaticVerb, cause: Cause) -> None:
-        """Log and count an order that no person gave."""
+        """Log and count an action that no person asked for."""
         epoch = self._replica.epoch
         self._last_refusal = ""
         self.counts[verb, cause] += 1
-        self._orders.append(AutomaticOrder(verb, cause, epoch.counter, self._clock.wall_ms()))
+        self._actions.append(AutomaticAction(verb, cause, epoch.counter, self._clock.wall_ms()))
         log.warning("pair.automatic", order=verb, cause=cause, epoch=str(epoch))
 
     async def suspend(self, for_ms: int) -> None:
-        """T9: give no orders for so long; 0 ends a pause. Raises `StoreFailed`."""
+        """T9: take no actions for so long; 0 ends a pause. Raises `StoreFailed`."""
         self._peer_paused_until = NEVER
         await self.memory.pause(for_ms)
 
@@ -284,7 +284,7 @@ class Autopilot:
 
     def _has_partner(self, situation: Situation) -> bool:
         is_there = situation.peer is not None and self._peer_left is None
-        return is_there and not rules.against_any_order(situation)
+        return is_there and not rules.against_any_action(situation)
 
     def _awaits_slave(self, now: float) -> bool:
         """Return whether this master cannot hand over now, but probably can in a moment.
@@ -310,7 +310,7 @@ class Autopilot:
     def may_announce(self) -> bool:
         """T6: return whether the current record may be sent now. An operator's always may."""
         state = self._machine.state
-        is_operators = state.promised == self._replica.ordered_epoch
+        is_operators = state.promised == self._replica.requested_epoch
         if state.proposed is None or is_operators or state.settled.epoch == NO_EPOCH:
             self._is_withheld = False
         else:
@@ -366,7 +366,7 @@ class Autopilot:
             barred_ms=_to_bounded_ms(situation.barred_s),
             stopping=self.is_stopping,
             passing=self._machine.has_handed_over and self.is_passing(),
-            orders=tuple(self._orders),
+            orders=tuple(self._actions),
         )
 
 

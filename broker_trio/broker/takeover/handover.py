@@ -31,10 +31,10 @@ async def hand_over(
             replica.pause(now)
             if acks.waiting_count:  # a master that has handed over could only fail these sends
                 await acks.confirmed(commit_log.max_offset)
-            order = bodies.Order(
+            action = bodies.PairAction(
                 broker_name=name, verb="handover", end=commit_log.max_offset, automatic=True
             )
-            status = await ask(client, peer, RequestCode.PAIR_ORDER, order)
+            status = await ask(client, peer, RequestCode.PAIR_ORDER, action)
             while status.state != PairState.MASTER:
                 await trio.sleep(POLL_S)
                 naming = bodies.Naming(broker_name=name)

@@ -1,7 +1,7 @@
 """Keeps in `broker_trio/takeover.cbor` what the takeover rules must know after a restart.
 
 The file stands apart from `pair.cbor`, because sends stop while that one is written, and so that
-releases without automatic takeover never see it. Without the file a replica orders nothing until
+releases without automatic takeover never see it. Without the file a replica takes no action until
 it has heard from the other one.
 """
 
@@ -48,7 +48,7 @@ class TakeoverMemory:
         self.paused_until = now + min(left_s, SUSPEND_S_MAX)
 
     async def pause(self, for_ms: int) -> None:
-        """Pause automatic orders from now on; 0 ends a pause. Raises `StoreFailed`."""
+        """Pause automatic actions from now on; 0 ends a pause. Raises `StoreFailed`."""
         self.paused_until = self._clock.monotonic() + for_ms / 1_000
         self._paused_until_ms = self._clock.wall_ms() + for_ms if for_ms else 0
         await self._save()

@@ -67,7 +67,7 @@ class Situation(NamedTuple):
 
 
 class Intent(NamedTuple):
-    """Names the order that a replica would give itself next, and what keeps it from that now."""
+    """Names the action that a replica would take next, and what keeps it from that now."""
 
     verb: AutomaticVerb
     cause: Cause
@@ -80,14 +80,14 @@ def choose_action(situation: Situation) -> Intent:
     proposed = state.proposed
     if not situation.leads or (proposed is not None and proposed.handover):
         obstacle = (
-            against_any_order(situation)
+            against_any_action(situation)
             or _against_stale_log(situation)
             or _against_repeating(situation)
             or against_takeover(situation)
         )
         return Intent("takeover", _master_fault(situation), obstacle)
     if situation.outranked_s >= LOST_S and not is_takeover(state):
-        return Intent("renew", "unfinished_order", against_any_order(situation))
+        return Intent("renew", "unfinished_order", against_any_action(situation))
     if proposed is not None:
         obstacle = against_announcing(situation) or f"epoch {proposed.epoch} waits for its lease"
         verb: AutomaticVerb = "takeover" if is_takeover(state) else "renew"
@@ -107,7 +107,7 @@ def is_takeover(state: DurableState) -> bool:
     return state.settled.master != state.store_id
 
 
-def against_any_order(situation: Situation) -> str:
+def against_any_action(situation: Situation) -> str:
     """T9, and a pair is automatic only if both of its replicas are."""
     if not situation.peer_is_auto:
         return "the other replica is not known to run with takeover = auto"
@@ -254,7 +254,7 @@ def against_degrading(situation: Situation) -> str:
         return 'replication.alone is "refuse"'
     if not situation.is_confirmed:
         return "no majority of the nameservers is in contact with it"
-    return against_any_order(situation)
+    return against_any_action(situation)
 
 
 def _against_dropping_slave(situation: Situation) -> str:
@@ -266,7 +266,7 @@ def _against_dropping_slave(situation: Situation) -> str:
     return "" if situation.send_waits else "no send waits"
 
 
-# -- unfinished orders ---------------------------------------------------------------------------
+# -- unfinished actions ---------------------------------------------------------------------------
 
 
 def against_announcing(situation: Situation) -> str:
@@ -274,7 +274,7 @@ def against_announcing(situation: Situation) -> str:
     state = situation.state
     peer = situation.peer
     if is_takeover(state):
-        return against_any_order(situation) or against_takeover(situation)
+        return against_any_action(situation) or against_takeover(situation)
     if not situation.peer_is_auto:
         return ""
     if peer is not None and peer.kept is not None:

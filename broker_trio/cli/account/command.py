@@ -5,7 +5,7 @@ from pathlib import Path
 
 import click
 
-from broker_trio.cli.account import orders, reports
+from broker_trio.cli.account import changes, reports
 from broker_trio.cli.account.files import private_file
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.output import answer, print_facts, print_table
@@ -17,13 +17,13 @@ from broker_trio.ops.errors import Failure
 from broker_trio.wire.access.reports import AccessAnswer
 
 
-@click.group(commands=[*orders.COMMANDS, reports.gaps])
+@click.group(commands=[*changes.COMMANDS, reports.gaps])
 def account() -> None:
     """Manage accounts and their rights, and show denied requests."""
 
 
 @account.command("list")
-@click.option("--to", type=orders.FILE, help="Write a file that `account apply` reads.")
+@click.option("--to", type=changes.FILE, help="Write a file that `account apply` reads.")
 @click.option("--with-secrets", is_flag=True, help="With --to: save the secrets too.")
 @cluster_command
 def list_accounts(
@@ -34,7 +34,7 @@ def list_accounts(
         raise click.UsageError("--with-secrets needs --to FILE: secrets are not printed")
     found = run(target, lambda cluster: cluster.admin.accounts.all())
     if with_secrets and any(one.secret is None and one.name != ANONYMOUS for one in found):
-        raise Failure("this account may not see secrets", orders.AS_ROOT)
+        raise Failure("this account may not see secrets", changes.AS_ROOT)
     tree = {"accounts": [document_of(one) for one in found]}
     if to is None:
         rows = [(a.name, a.type, a.status, "; ".join(map(entry_text, a.entries))) for a in found]

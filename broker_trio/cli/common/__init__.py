@@ -1,5 +1,5 @@
 """Options, output and exit codes that all commands share.
 
 `cluster_options.py` adds -n, --timeout and --json, `watch.py` adds --watch, `guard.py` asks before
-an order that loses messages, `output.py` prints results, `exits.py` maps errors to exit codes.
+a change that loses messages, `output.py` prints results, `exits.py` maps errors to exit codes.
 """

@@ -1,7 +1,7 @@
-"""Asks for a yes before an order that makes messages unreadable: by --yes, or at the terminal.
+"""Asks for a yes before a change that makes messages unreadable: by --yes, or at the terminal.
 
-    count ─┬─ nothing would be lost ─────────────────────────▶ order
-           └─ LossRefused: printed ─┬─ --yes, or yes typed ──▶ order, loss accepted
+    count ─┬─ nothing would be lost ─────────────────────────▶ change
+           └─ LossRefused: printed ─┬─ --yes, or yes typed ──▶ change, loss accepted
                                     └─ no, or no terminal ───▶ exit code 3, the command with --yes
 
 `--dry-run` counts and prints the same, ends with the same exit code, and changes nothing.
@@ -36,7 +36,7 @@ NOT_REPEATED: Final = frozenset({"nameservers", "as_json", "yes", "dry_run", *ID
 
 
 class Carried(NamedTuple, Generic[T]):
-    """The answer to an order, and the messages that it made unreadable; None without any."""
+    """The answer to a change, and the messages that it made unreadable; None without any."""
 
     answer: T
     loss: "Loss | None"
@@ -44,7 +44,7 @@ class Carried(NamedTuple, Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class OrderGuard:
-    """The options of a command that gives a guarded order; see `guarded_command`."""
+    """The options of a command that makes a guarded change; see `guarded_command`."""
 
     target: ClusterTarget
     as_json: bool
@@ -54,7 +54,7 @@ class OrderGuard:
     def carry_out(
         self, give: "Callable[[Admin, Consent], Awaitable[T]]", about: Mapping[str, Any]
     ) -> Carried[T]:
-        """Count the loss, ask where there is any, and give the order.
+        """Count the loss, ask where there is any, and make the change.
 
         `about` names the topic or group, for JSON. Raises `GuardRefused`.
         """
@@ -86,7 +86,7 @@ class OrderGuard:
         return next_command(typed_again("--yes"), self.target)
 
     def ask(self, text: str, tree: Mapping[str, Any]) -> None:
-        """Return if the order may be given. Raises `GuardRefused` with the command that does it."""
+        """Return if the change may be made. Raises `GuardRefused` with the command that does it."""
         if self.yes:
             return
         if self.as_json:

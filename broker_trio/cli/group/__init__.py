@@ -1,4 +1,4 @@
-"""`broker-trio group`: `command.py` lists groups and their lag, `orders.py` changes them.
+"""`broker-trio group`: `command.py` lists groups and their lag, `changes.py` changes them.
 
 `why.py` prints the diagnosis of one group.
 """

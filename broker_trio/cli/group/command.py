@@ -10,7 +10,7 @@ from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import Column, Styled, answer, make_table
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
-from broker_trio.cli.group.orders import allow, bar, change, create, delete, print_configs
+from broker_trio.cli.group.changes import allow, bar, change, create, delete, print_configs
 from broker_trio.cli.group.pause import pause, resume
 from broker_trio.cli.group.why import why
 from broker_trio.cli.topic.command import problem_lines

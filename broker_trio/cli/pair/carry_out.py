@@ -1,9 +1,9 @@
 """Prints the plan of a pair command, asks for confirmation, and runs it until it is in force.
 
     look ─▶ plan ─▶ print ─┬─ nothing left to do ─▶ 0      ├─ --dry-run ─▶ 0
-                           ├─ a guard refuses ─────▶ 3      └─ yes? ─▶ orders ─▶ watched ─▶ 0 or 5
+                           ├─ a guard refuses ─────▶ 3      └─ yes? ─▶ actions ─▶ watched ─▶ 0 or 5
 
-Exit code 5 says that the order was given and is not in force yet: run the same command again.
+Exit code 5 says that the action was requested and is not in force yet: run the same command again.
 """
 
 from collections.abc import Callable

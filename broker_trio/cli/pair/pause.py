@@ -1,4 +1,4 @@
-"""`pair pause` and `pair resume` stop and allow the orders that a pair gives itself."""
+"""`pair pause` and `pair resume` stop and allow the actions that a pair takes by itself."""
 
 import click
 

@@ -78,10 +78,10 @@ def takeover_lines(view: PairView, option: str) -> list[str]:
         text = f"would {deed}, but {takeover.obstacle}" if takeover.obstacle else f"will {deed} now"
         lines.append(f"  {name} {one_line(text)}")
     reasons = {str(cause): reason for cause, (_, reason) in CAUSES.items()}
-    done = [(name, order) for name, takeover in told.items() for order in takeover.orders]
-    for name, order in sorted(done, key=lambda one: one[1].epoch):
-        text = f"{order.verb} (epoch {order.epoch}): {reasons.get(order.cause, order.cause)}"
-        lines.append(f"  {time_text(order.time_ms)} {name} started {one_line(text)}")
+    done = [(name, action) for name, takeover in told.items() for action in takeover.orders]
+    for name, action in sorted(done, key=lambda one: one[1].epoch):
+        text = f"{action.verb} (epoch {action.epoch}): {reasons.get(action.cause, action.cause)}"
+        lines.append(f"  {time_text(action.time_ms)} {name} started {one_line(text)}")
     return lines
 
 

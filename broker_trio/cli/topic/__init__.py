@@ -1,1 +1,1 @@
-"""`broker-trio topic`: `command.py` lists and describes topics, `orders.py` changes them."""
+"""`broker-trio topic`: `command.py` lists and describes topics, `changes.py` changes them."""

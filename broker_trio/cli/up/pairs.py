@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 LOOK_S: Final = 0.1  # until all are healthy, and while a replica is missing
 WATCH_S: Final = 0.5
 ASK_S: Final = 1.0
-STILL_S: Final = 3.0  # the pause of automatic orders within which all replicas get their signal
+STILL_S: Final = 3.0  # the pause of automatic actions within which all replicas get their signal
 
 
 class ReplicaSeen(NamedTuple):
@@ -116,7 +116,7 @@ class WatchedPairs:
                 await trio.sleep(WATCH_S)
 
     async def hold_still(self, tell: Callable[[str], None]) -> None:
-        """Pause automatic orders before all replicas stop, so that none hands over."""
+        """Pause automatic actions before all replicas stop, so that none hands over."""
         async with RemotingClient(self._connect) as client:
             cluster = self._cluster(client)
             await self._look(cluster)

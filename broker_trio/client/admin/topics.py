@@ -16,8 +16,8 @@ from broker_trio.client.admin.asking import Asked, ask_each, left_alone
 from broker_trio.client.admin.brokers import Brokers, headless
 from broker_trio.client.admin.guard import refuse
 from broker_trio.client.admin.loss.pending import PendingCounts
+from broker_trio.client.admin.loss.topic_change import TopicChanger
 from broker_trio.client.admin.loss.topic_loss import TopicLosses
-from broker_trio.client.admin.loss.topic_order import TopicOrder
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.problems import reasons
 from broker_trio.client.errors import InvalidName, NoRoute
@@ -173,7 +173,7 @@ class Topics:
         """
         wanted, before = await self._wanted(config.topic_name, cluster, broker)
         after = {name: config for name in wanted if name not in before.problems}
-        order = self._order(config.topic_name, wanted, before.only(wanted))
+        order = self._changer(config.topic_name, wanted, before.only(wanted))
         return list(await order.make(after, attributes, accept_loss=accept_loss, dry_run=False))
 
     async def create(
@@ -200,7 +200,7 @@ class Topics:
             for name in wanted
             if name not in before.problems
         }
-        order = self._order(topic, wanted, before.only(wanted))
+        order = self._changer(topic, wanted, before.only(wanted))
         return await order.make(after, attributes, accept_loss=accept_loss, dry_run=dry_run)
 
     async def change(
@@ -226,7 +226,7 @@ class Topics:
             name: msgspec.structs.replace(config, **changes)
             for name, config in before.answers.items()
         }
-        order = self._order(topic, masters(route), before)
+        order = self._changer(topic, masters(route), before)
         return await order.make(after, accept_loss=accept_loss, dry_run=dry_run)
 
     async def delete(
@@ -245,7 +245,7 @@ class Topics:
         if dry_run:
             return sorted(found)
         if not accept_loss:
-            await self._order(topic, found, await self._present(route, topic)).close()
+            await self._changer(topic, found, await self._present(route, topic)).close()
         header = DeleteTopicRequestHeader(topic=topic)
 
         async def on_broker(address: str) -> None:
@@ -267,10 +267,10 @@ class Topics:
         asked = await ask_each({address: address for address in every}, one)
         Asked({**dict.fromkeys(deleted), **asked.answers}, asked.problems).done()
 
-    def _order(
+    def _changer(
         self, topic: str, addresses: Mapping[str, str], before: Asked[str, TopicConfig]
-    ) -> TopicOrder:
-        return TopicOrder(self._calls, self._losses, topic, addresses, before)
+    ) -> TopicChanger:
+        return TopicChanger(self._calls, self._losses, topic, addresses, before)
 
     async def _wanted(
         self, topic: str, cluster: str, broker: str

@@ -14,7 +14,7 @@ T = TypeVar("T")
 
 
 class Consent(TypedDict):
-    """The arguments of every guarded order of the admin client."""
+    """The arguments of every guarded change of the admin client."""
 
     accept_loss: bool
     dry_run: bool

@@ -128,7 +128,7 @@ def masters(brokers: list[BrokerSeen]) -> Iterator[Finding]:
 
 
 def drained(seen: ClusterSeen) -> Iterator[Finding]:
-    """Is a broker drained? By an order, or by a decommission that was interrupted."""
+    """Is a broker drained? By a command, or by a decommission that was interrupted."""
     for name, addresses in sorted(seen.drained.items()):
         text = f"drained at {', '.join(addresses)}: producers are sent elsewhere"
         advice = f"broker-trio cluster undrain {name}, or continue the playbook decommission"

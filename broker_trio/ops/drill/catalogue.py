@@ -3,9 +3,9 @@
     Drill ─ steps ─▶ conductor/sequence.py, on a local cluster and on hosts
 
 A step is a verb and its target. `kill`, `stall` … break; `heal` undoes all faults; `promote` and
-`switchover` are orders of an operator; `refused` is a promotion that a guard must refuse; `whole`
+`switchover` are commands of an operator; `refused` is a promotion that a guard must refuse; `whole`
 waits until the slave is in sync again and every nameserver shows the pair. The rows are those of a
-manual pair; modes.py replaces their orders by `await`, which waits for the order of a replica.
+manual pair; modes.py replaces these commands by `await`, which waits for the action of a replica.
 """
 
 from dataclasses import dataclass
@@ -54,8 +54,8 @@ class Drill:
     replica must own afterwards. `errors_max`: sends that may end without an acknowledgement; None:
     any number. `causes`: the only causes of failed sends; empty: any. `reads`: reads must succeed
     from the fault to the healing. `needs_root`: the drill runs on a fleet only.
-    `automatic`: the order that an automatic pair must give itself. `by_hand`: the drill proves
-    what happens without automatic orders, so it pauses them.
+    `automatic`: the action that an automatic pair must take by itself. `by_hand`: the drill proves
+    what happens without automatic actions, so it pauses them.
     """
 
     name: str

@@ -1,20 +1,20 @@
-"""Says who gave which order during a drill, when and why. Pure.
+"""Says who took which action during a drill, when and why. Pure.
 
-statuses of replicas ─▶ OrderWatch ─▶ marks `automatic` ┐
-the drill's own orders, a person's ─▶ marks `decided`   ┴─▶ decisions_in
+statuses of replicas ─▶ ActionWatch ─▶ marks `automatic` ┐
+the drill's own actions, a person's ─▶ marks `decided`   ┴─▶ decisions_in
 """
 
 from collections.abc import Iterable
 from typing import Final, NamedTuple, final
 
-from broker_trio.model.pair import CAUSES, AutomaticOrder
+from broker_trio.model.pair import CAUSES, AutomaticAction
 from broker_trio.ops.drill.records import AUTOMATIC, DrillMark, DrillRun
 
 REASONS: Final[dict[str, str]] = {cause: words for cause, (_, words) in CAUSES.items()}
 
 
 class Decision(NamedTuple):
-    """One order. Only one that a replica gave itself has a `cause`, and NAME/ID as its `who`."""
+    """One action. Only an automatic one has a `cause`, and NAME/ID as its `who`."""
 
     at_ms: int
     who: str
@@ -24,33 +24,33 @@ class Decision(NamedTuple):
 
 
 @final
-class OrderWatch:
-    """Finds the new automatic orders in the statuses of one replica."""
+class ActionWatch:
+    """Finds the new automatic actions in the statuses of one replica."""
 
     def __init__(self, who: str) -> None:
         self._who, self._asked_ms = who, 0
-        self._known: tuple[AutomaticOrder, ...] | None = None
+        self._known: tuple[AutomaticAction, ...] | None = None
 
     def marks(
-        self, orders: tuple[AutomaticOrder, ...], asked_ms: int, now_ms: int
+        self, actions: tuple[AutomaticAction, ...], asked_ms: int, now_ms: int
     ) -> list[DrillMark]:
-        """Return a mark for each order since the last status; the first one tells of the past.
+        """Return a mark for each action since the last status; the first one tells of the past.
 
         The replica's clock counts only where it can be right: between the two statuses.
         """
-        known, since_ms = orders if self._known is None else self._known, self._asked_ms
-        self._known, self._asked_ms = orders, asked_ms
+        known, since_ms = actions if self._known is None else self._known, self._asked_ms
+        self._known, self._asked_ms = actions, asked_ms
         return [
             DrillMark(
                 at_ms=one.time_ms if since_ms <= one.time_ms <= now_ms else now_ms,
                 name=AUTOMATIC, text=one.verb, who=self._who, cause=one.cause,
             )
-            for one in orders if one not in known
+            for one in actions if one not in known
         ]  # fmt: skip
 
 
 def decisions_in(run: DrillRun, marks: Iterable[DrillMark]) -> list[Decision]:
-    """Return all orders, oldest first."""
+    """Return all actions, oldest first."""
     found = []
     for mark in marks:
         if mark.name == AUTOMATIC:
@@ -60,12 +60,12 @@ def decisions_in(run: DrillRun, marks: Iterable[DrillMark]) -> list[Decision]:
             found.append(Decision(mark.at_ms, "a person", "a new epoch", "sends failed"))
         elif mark.name == "decided":
             # The playbooks up to 0.8 noted the full command line, with path and addresses.
-            order = mark.text.partition(" --replica")[0].split("/broker-trio ")[-1]
-            found.append(Decision(mark.at_ms, "the drill", order, "it stands in for an operator"))
+            action = mark.text.partition(" --replica")[0].split("/broker-trio ")[-1]
+            found.append(Decision(mark.at_ms, "the drill", action, "it stands in for an operator"))
     return sorted(found, key=lambda one: one.at_ms)
 
 
 def decisive(decisions: Iterable[Decision], verb: str | None, fault_ms: int) -> Decision | None:
-    """Return the order that answered the fault: the first with this verb, or else an operator's."""
+    """Return the action against the fault: the first with this verb, or else an operator's."""
     since = (one for one in decisions if one.at_ms >= fault_ms)
     return next((one for one in since if (one.order == verb if verb else not one.cause)), None)

@@ -1,7 +1,7 @@
-"""Fits a drill to its pair: under automatic takeover the drill gives no orders. Pure.
+"""Fits a drill to its pair: under automatic takeover the drill only waits. Pure.
 
-manual   the pair gives itself no orders, so the drill gives those of an operator
-auto     the drill only breaks and heals, and demands the order that the pair must give itself
+manual   the pair does not act by itself, so the drill runs an operator's commands
+auto     the drill only breaks and heals, and demands the action that the pair must take by itself
 paused   the pair is automatic, but is paused for the drill, which then runs as a manual one
 """
 
@@ -22,7 +22,7 @@ IN_WORDS: Final[dict[DrillMode, str]] = {
 
 
 def mode_of(drill: Drill, view: PairView, *, human: bool) -> DrillMode:
-    """Return who gives the orders.
+    """Return who takes the actions.
 
     An asynchronous pair is paused, because its status does not say whether it would take over.
     """

@@ -76,9 +76,9 @@ class DrillRun(msgspec.Struct, frozen=True, kw_only=True):
 class DrillMark(msgspec.Struct, frozen=True, kw_only=True):
     """`name`: steady, ready, fault, decided, hit, promoted, refused, healed, whole, quiet, …
 
-    An order that failed is `not_promoted`, `not_refused`, `not_whole`. `by_host_ms`: of a `hit`,
+    An action that failed is `not_promoted`, `not_refused`, `not_whole`. `by_host_ms`: of a `hit`,
     the time of the fault on the clock of the host that was hit. `automatic`: the replica `who`
-    gave itself the order `text` for a `cause`; `not_decided`: it did not in time.
+    took the action `text` for a `cause`; `not_decided`: it did not in time.
     """
 
     at_ms: int
@@ -106,7 +106,7 @@ class StatusSample(msgspec.Struct, frozen=True, kw_only=True):
     min: int = 0
     lease_ms: int = 0
     epochs: list[tuple[int, int]] = []  # of a replica: (counter, start), when it last changed
-    obstacle: str = ""  # what keeps an automatic replica from its next order
+    obstacle: str = ""  # what keeps an automatic replica from its next action
     shows: str = ""  # of a nameserver: the master's address
     forgot: bool = False
 

@@ -84,7 +84,7 @@ def summary(outcome: DrillOutcome) -> list[str]:
 
 
 def who_decided(outcome: DrillOutcome) -> str:
-    """The order that a replica gave itself against the fault, in words; else empty."""
+    """The action that a replica took by itself against the fault, in words; else empty."""
     one, zero = outcome.decided, outcome.moments[0].at_ms
     if one is None or zero is None or not one.cause:
         return ""
@@ -93,7 +93,7 @@ def who_decided(outcome: DrillOutcome) -> str:
 
 
 def decision_rows(outcome: DrillOutcome) -> list[tuple[str, str, str, str]]:
-    """Each order under `DECISION_HEAD`; none without a fault, from which the seconds count."""
+    """Each action under `DECISION_HEAD`; none without a fault, from which the seconds count."""
     zero = outcome.moments[0].at_ms
     if zero is None:
         return []

@@ -65,6 +65,6 @@ def beyond_plan(drill: Drill, run: DrillRun, heard: Mapping[str, int], now_ms: i
 def acted(
     run: DrillRun, before: Mapping[str, StatusSample], now: Mapping[str, StatusSample]
 ) -> bool:
-    """Whether the pair has a new epoch, which shows that a person gave it an order."""
+    """Whether the pair has a new epoch, which shows that a person ran a failover command."""
     known = max((before[who].epoch for who in run.replicas if who in before), default=0)
     return any(now[who].epoch > known for who in run.replicas if who in now)

@@ -2,7 +2,7 @@
 
     T0 fault       something was broken            T5 served     sends succeed again for good
     T1 noticed     the first send that failed      T6 healed     the fault was undone
-    T2 decided     the order was given             T7 back       silent programs answer again
+    T2 decided     the action was requested        T7 back       silent programs answer again
     T3 owned       a replica is master             T8 caught up  slave in sync, as all show
     T4 routed      every nameserver that answers shows it
 

@@ -159,7 +159,7 @@ def _doubt_what_was_cut_short(
 ) -> None:
     """Turn broken goals of an aborted drill into unproved ones, because it had no time for them.
 
-    A loss stays a loss, and so does an order that failed, or a goal that had its time.
+    A loss stays a loss, and so does an action that failed, or a goal that had its time.
     """
     aborted = first_mark(folder.marks, "aborted")
     if aborted is None:
@@ -215,7 +215,7 @@ def _state(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
 
 
 def _automatic(made: DrillOutcome, folder: Folder, drill: Drill) -> list[Check]:
-    """Check that the pair gave itself the order that the fault needs, and no further takeover."""
+    """Check that the pair took the action that the fault needs, and no further takeover."""
     most = int(drill.automatic == "takeover")
     taken = [f"{one.who}, as {one.why}" for one in made.decisions if one.order == "takeover"]
     text = f"{len(taken)} ({'; '.join(taken)})" if taken else "0"
@@ -229,7 +229,7 @@ def _automatic(made: DrillOutcome, folder: Folder, drill: Drill) -> list[Check]:
 
 
 def _undecided(folder: Folder, who: str) -> str:
-    """Say what kept the replica from its order when the drill stopped waiting."""
+    """Say what kept the replica from its action when the drill stopped waiting."""
     end = first_mark(folder.marks, "not_decided") or 0
     told = [s.obstacle for s in folder.samples if s.who == who and s.obstacle and s.at_ms <= end]
     return f"no such action ({told[-1]})" if told else "no such action"

@@ -1,10 +1,10 @@
 """Simulates the operator of a pair, who works from another host, carefully or carelessly.
 
-    careful    STATUS of everybody ─▶ instruction ─▶ plan with its guards ─▶ orders, watched
-    careless   any order to any replica at any moment, without a look: the wrong one, twice, both
+    careful    STATUS of everybody ─▶ instruction ─▶ plan with its guards ─▶ actions, watched
+    careless   any action to any replica at any moment, without a look: the wrong one, twice, both
 
-Both send the command line's orders over the network, with the plans of client/admin/pairs/. The
-answer to an order is not trusted: the next status shows what happened.
+Both send the command line's actions over the network, with the plans of client/admin/pairs/. The
+answer to an action is not trusted: the next status shows what happened.
 """
 
 from collections.abc import Callable
@@ -35,14 +35,14 @@ from broker_trio.wire.frames.command import Command, Serialize
 
 HOST: Final = "operator"
 ASK_S: Final = 2.0
-ORDER_S: Final = 15.0
+ACTION_S: Final = 15.0
 POLL_S: Final = 0.2  # each poll opens a new connection
 RISK: Final = Risk("simulated", "nobody else is left", 1)
 
 
 @final
 class Operator:
-    """Gives orders to a pair. `told` lists the instructions it followed."""
+    """Sends actions to a pair. `told` lists the instructions it followed."""
 
     def __init__(self, pair: Pair, *, may_force: bool = False) -> None:
         self.pair, self.may_force = pair, may_force
@@ -96,22 +96,22 @@ class Operator:
 
     # ---- careless
 
-    async def order(self, name: str, verb: bodies.Verb, **members: Any) -> MemberStatus | str:
-        """Send one order to one host, without any guard."""
-        order = bodies.Order(broker_name=NAME, verb=verb, **members)
-        return await self._order(f"{name}:{BROKER_PORT}", order)
+    async def send_action(self, name: str, verb: bodies.Verb, **members: Any) -> MemberStatus | str:
+        """Send one action to one host, without any guard."""
+        action = bodies.PairAction(broker_name=NAME, verb=verb, **members)
+        return await self._send_to_address(f"{name}:{BROKER_PORT}", action)
 
-    async def _order(self, address: str, order: bodies.Order) -> MemberStatus | str:
-        self.pair.world.log("order", address, order.verb)
-        answer = await self._ask(address, RequestCode.PAIR_ORDER, order, ORDER_S)
-        self.pair.world.log("ordered", address, order.verb, isinstance(answer, MemberStatus))
+    async def _send_to_address(self, address: str, action: bodies.PairAction) -> MemberStatus | str:
+        self.pair.world.log("order", address, action.verb)
+        answer = await self._ask(address, RequestCode.PAIR_ORDER, action, ACTION_S)
+        self.pair.world.log("ordered", address, action.verb, isinstance(answer, MemberStatus))
         return answer
 
     async def switch(self, source: str, target: str, *, give_up: bool = False) -> None:
         """Switch over without guards. With `give_up`, stop after the first step."""
-        paused = await self.order(source, "pause")
+        paused = await self.send_action(source, "pause")
         if isinstance(paused, MemberStatus) and not give_up:
-            await self.order(target, "handover", end=paused.log_end)
+            await self.send_action(target, "handover", end=paused.log_end)
 
     # ---- careful
 
@@ -187,15 +187,15 @@ class Operator:
         """Run each step and wait until it is in force. Return whether all steps are."""
         status: MemberStatus | str = ""
         for step in plan.steps:
-            order = step.order
-            if order.verb == "handover" and isinstance(status, MemberStatus):
-                order = msgspec.structs.replace(order, end=status.log_end)
-            status = await self._order(self._address(view, step), order)
+            action = step.order
+            if action.verb == "handover" and isinstance(status, MemberStatus):
+                action = msgspec.structs.replace(action, end=status.log_end)
+            status = await self._send_to_address(self._address(view, step), action)
             if not isinstance(status, MemberStatus) or not await self._in_force(view, step):
-                if order.verb == "handover":
-                    await self._order(
+                if action.verb == "handover":
+                    await self._send_to_address(
                         self._address(view, plan.steps[0]),
-                        bodies.Order(broker_name=NAME, verb="resume"),
+                        bodies.PairAction(broker_name=NAME, verb="resume"),
                     )
                 return False
         return True
@@ -211,7 +211,7 @@ class Operator:
         if not step.then and not step.members:
             return True
         naming = bodies.Naming(broker_name=NAME)
-        with trio.move_on_after(ORDER_S):
+        with trio.move_on_after(ACTION_S):
             while True:
                 address = self._address(view, step)
                 now = await self._ask(address, RequestCode.PAIR_STATUS, naming, ASK_S)

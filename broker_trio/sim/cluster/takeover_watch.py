@@ -1,4 +1,4 @@
-"""Checks the orders that the replicas of a simulated pair give themselves, at every look.
+"""Checks the actions that a simulated pair takes by itself, at every look.
 
     I21   sends are acknowledged within 10 s of the last fault or repair, if a member may lead
     I22   no replica takes over from a healthy master, or degrades unheard
@@ -31,7 +31,7 @@ class TakeoverWatch:
     def __init__(self, pair: Pair) -> None:
         self._pair, self._needed = pair, majority(len(pair.nameserver_names))
         self.expects_acks = False
-        self.has_operator = False  # a person's orders need no reason
+        self.has_operator = False  # a person's actions need no reason
         self._waits_since = self._disturbed_at = trio.current_time()
         self._healthy_since: dict[tuple[str, str], float] = {}  # by host and source of the lease
         self._heard_at = dict.fromkeys(pair.broker_names, NEVER)

@@ -30,8 +30,8 @@ from broker_trio.sim.scenarios.features import (
     transactions,
 )
 from broker_trio.sim.scenarios.mixed.run import mixed
+from broker_trio.sim.scenarios.pair import actions, disks, promises, rules
 from broker_trio.sim.scenarios.pair import crashes as pair_crashes
-from broker_trio.sim.scenarios.pair import disks, orders, promises, rules
 from broker_trio.sim.scenarios.pair import network as pair_network
 from broker_trio.sim.scenarios.proxy import scenarios as grpc
 from broker_trio.sim.scenarios.takeover import courses, faults, variants, walks
@@ -75,9 +75,9 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "pair_slow": pair_network.pair_slow,
     "pair_clock": pair_network.pair_clock,
     "pair_nameservers": pair_network.pair_nameservers,
-    "pair_switchover": orders.pair_switchover,
-    "pair_mistakes": orders.pair_mistakes,
-    "pair_loss": orders.pair_loss,
+    "pair_switchover": actions.pair_switchover,
+    "pair_mistakes": actions.pair_mistakes,
+    "pair_loss": actions.pair_loss,
     "pair_rules": rules.pair_rules,
     "pair_promises": promises.pair_promises,
     "pair_eio": disks.pair_eio,

@@ -3,7 +3,7 @@
     26001 PAIR_CONFIRM  master ─▶ nameserver, member   Question ─▶ RecordAnswer   yes: this epoch
     26002 PAIR_RECORD   master ─▶ nameserver, replica  Telling  ─▶ RecordAnswer   yes: taken, held
     26003 PAIR_STATUS   anyone ─▶ anyone               Naming   ─▶ MemberStatus
-    26004 PAIR_ORDER    commands ─▶ replica            Order    ─▶ MemberStatus   or a refusal
+    26004 PAIR_ORDER    commands ─▶ replica            Action   ─▶ MemberStatus   or a refusal
     26005 PAIR_ADOPT    commands ─▶ nameserver         Adoption ─▶ MemberStatus
 
 Bodies are CBOR maps, whatever the encoding of the frame's header, since only our own programs send
@@ -79,8 +79,8 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     records: dict[str, Record] = {}
 
 
-class Order(msgspec.Struct, frozen=True, kw_only=True):
-    """Orders a replica to do one step. `above` is the highest counter that the command has seen.
+class PairAction(msgspec.Struct, frozen=True, kw_only=True):
+    """Tells a replica to do one step. `above` is the highest counter that the command has seen.
 
     For a handover, `end` is where the paused master's log ends. For a forced record, `unleased`
     means that the operator declared the other host off, so no lease is needed.
@@ -93,7 +93,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     end: int = 0
     risk: Risk | None = None
     unleased: bool = False
-    automatic: bool = False  # a stopping master orders this handover
+    automatic: bool = False  # a stopping master asks for this handover
     for_ms: Annotated[int, msgspec.Meta(ge=0, le=SUSPEND_S_MAX * 1_000)] = 0  # of "suspend"
 
 
@@ -127,7 +127,7 @@ def decode(data: bytes, kind: type[T], *, bytes_max: int = QUESTION_BYTES_MAX) -
 
 def names_of(value: msgspec.Struct) -> Iterator[str]:
     """Yield the broker names in a body."""
-    if isinstance(value, Question | Telling | Order):
+    if isinstance(value, Question | Telling | PairAction):
         yield value.broker_name
     if isinstance(value, Table | Adoption):
         yield from value.records

@@ -7,7 +7,7 @@ from grafana.src.alerts.alert import BROKER, BROKER_2, PAIR, PLAY, AlertRule
 from grafana.src.scrapes import last_minute
 
 REPLICA = f'{BROKER},replica="2"'
-ORDERS = "brokertrio_automatic_orders_total"
+ACTIONS = "brokertrio_automatic_orders_total"
 
 
 def counted(counter: str, window: str = "10m") -> str:
@@ -15,9 +15,9 @@ def counted(counter: str, window: str = "10m") -> str:
     return f"increase({counter}[{window}]) > 0 or ({counter} > 0 unless {counter} offset {window})"
 
 
-def order_cases(order: str, cause: str) -> dict[str, Any]:
+def action_cases(action: str, cause: str) -> dict[str, Any]:
     """The cases of an alert on an action of automatic failover."""
-    case = f'{ORDERS}{{{BROKER_2},order="{order}",cause="{cause}"}}'
+    case = f'{ACTIONS}{{{BROKER_2},order="{action}",cause="{cause}"}}'
     return {
         "checked_at": "12m",
         "fires": [{case: "0x40 1x20"}, {case: "stale _x40 1x20"}],
@@ -26,9 +26,9 @@ def order_cases(order: str, cause: str) -> dict[str, Any]:
 
 
 # A handover and a degrade for a stopped slave are planned work, and a restore is good news.
-TAKEOVERS = f'{ORDERS}{{order=~"takeover|renew"}}'
-DEGRADES = f'{ORDERS}{{order="degrade",cause!="slave_stopped"}}'
-FAILED_OVER = counted(f'{ORDERS}{{order="takeover"}}', "20m")
+TAKEOVERS = f'{ACTIONS}{{order=~"takeover|renew"}}'
+DEGRADES = f'{ACTIONS}{{order="degrade",cause!="slave_stopped"}}'
+FAILED_OVER = counted(f'{ACTIONS}{{order="takeover"}}', "20m")
 """PairTookOver reports what follows from a failover. That comes later, hence the longer range."""
 LAST_ACK = "brokertrio_replication_last_ack_timestamp_seconds"
 NO_SLAVE = last_minute('brokertrio_replication_sends_refused_total{reason="no_slave"}')
@@ -231,7 +231,7 @@ PAIRS = (
             f"If the old master is still down, repair its host and run `{PLAY}rejoin -e pair=broker-a`.",
             "Find out why it failed with `broker-trio doctor --host` on its host.",
         ],
-        **order_cases("takeover", "master_dead"),
+        **action_cases("takeover", "master_dead"),
     ),
     AlertRule(
         name="PairWentOnAlone",
@@ -248,7 +248,7 @@ PAIRS = (
             f"If the slave is still down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies automatically.",
             "For `slave_stalled`, check the slave's disk with `broker-trio doctor --host` on its host.",
         ],
-        **order_cases("degrade", "slave_gone"),
+        **action_cases("degrade", "slave_gone"),
     ),
     AlertRule(
         name="FloatingAddressMissing",

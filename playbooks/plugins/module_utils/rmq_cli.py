@@ -67,7 +67,7 @@ class Cli:
     def forget(self):
         self.answers.clear()
 
-    def order(self, accepted, *words):
+    def change(self, accepted, *words):
         """Run a command that refuses to make messages unreadable, unless that is `accepted`.
 
         Check mode only counts these messages. Older releases have no guard and cannot only count: there

@@ -56,7 +56,7 @@ class Declared:
         names = (self.cli.must(self.kind, "list") or {}).get(self.kind + "s", [])
         before = self.on_brokers() if self.params["name"] in names else {}
         if is_absent:
-            self.end(bool(before), before, {}, self.order("delete") if before else None)
+            self.end(bool(before), before, {}, self.change("delete") if before else None)
         want, coming = self.wanted(), self.params["coming"] if check else []
         rows = (self.cli.must("cluster", "list") or {}).get("brokers", [])
         brokers = {row["broker"] for row in rows if row["role"] == "master"} | {*before, *coming}
@@ -66,7 +66,7 @@ class Declared:
             for broker in sorted(before):
                 options = [*self.lite_options(), "--broker", broker]
                 self.cli.must(self.kind, "create", self.params["name"], *options)
-        plan = self.order("change", *self.change_options()) if differs else None
+        plan = self.change("change", *self.change_options()) if differs else None
         if missing and not check:
             self.create(missing if before else [])
         after = dict.fromkeys(sorted(brokers), want)
@@ -78,12 +78,12 @@ class Declared:
             options = [*self.create_options(), *self.lite_options(), *where]
             self.cli.must(self.kind, "create", self.params["name"], *options)
         if not self.is_created_so():
-            self.order("change", *self.change_options())
+            self.change("change", *self.change_options())
 
-    def order(self, verb, *options):
+    def change(self, verb, *options):
         """A command that refuses where messages get out of reach, unless the inventory accepts that."""
         accepted = self.params["even_with_messages"]
-        return self.cli.order(accepted, self.kind, verb, self.params["name"], *options)
+        return self.cli.change(accepted, self.kind, verb, self.params["name"], *options)
 
     def end(self, changed, before, after, plan):
         diff = {"before": before, "after": after}

@@ -58,5 +58,5 @@ def automatic_master_of(status: Status, pair: str) -> str:
 
 
 def took_over(replica: Status) -> bool:
-    """Whether a takeover or a handover is among the last automatic orders of a replica."""
+    """Whether a takeover or a handover is among the last automatic actions of a replica."""
     return any(each["verb"] in ("takeover", "handover") for each in replica["takeover"]["orders"])

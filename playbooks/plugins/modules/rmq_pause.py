@@ -1,5 +1,5 @@
 #!/usr/bin/python
-"""Pauses or resumes the automatic orders of a pair, around work on both of its replicas."""
+"""Pauses or resumes the automatic actions of a pair, around work on both of its replicas."""
 
 DOCUMENTATION = r"""
 module: rmq_pause

@@ -54,7 +54,7 @@ def hang_slaves_disk(site: Site) -> None:
 
 
 def operate(site: Site, *words: str) -> None:
-    """Carries out an order to the pair, as an operator types it."""
+    """Runs a failover command, as an operator types it."""
     site.run(*words, "--yes", "--wait", PATIENT_S)
 
 

@@ -8,7 +8,7 @@ import pytest
 from broker_trio.cli.up.secure import SecureFiles
 from tests.interop.monitored import COMMAND
 from tests.interop.pairs import NAME, Probe, logs_agree
-from tests.interop.test_takeover import order, release  # noqa: F401 -- a fixture
+from tests.interop.test_takeover import release, run_command  # noqa: F401 -- a fixture
 from tests.interop.waiting import wait_for
 
 
@@ -35,7 +35,7 @@ def test_older_broker_and_client_work_with_permissive_servers(release, pair, tmp
     older_command("topic", "create", "orders")
     older_command("message", "send", "orders", "one")
     assert older_command("consume", "orders", "--group=g", "--from-first", "--count=1") == "one\n"
-    order(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
+    run_command(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
     pair.wait_healthy(pair.b)
     assert Probe(pair.b.address).once() == "0"
     assert logs_agree(pair, pair.b)

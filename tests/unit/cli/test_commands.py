@@ -181,8 +181,8 @@ def test_a_second_nameserver_answers_for_a_silent_first(run: Run, cluster: FakeC
     assert result.stdout.split() == ["orders"]
 
 
-def test_an_order_without_an_answer_is_exit_code_5(run: Run, cluster: FakeCluster) -> None:
-    """The connection broke after the order left: it may have been carried out."""
+def test_a_change_without_an_answer_is_exit_code_5(run: Run, cluster: FakeCluster) -> None:
+    """The connection broke after the request left: it may have been carried out."""
     cluster.close_on.add(RequestCode.UPDATE_AND_CREATE_TOPIC)
     result = run("topic", "create", "orders", code=5)
     assert "may have been executed" in result.stderr

@@ -64,7 +64,7 @@ def test_listing_names_the_silent_broker(cluster: Live, words: tuple[str, ...]) 
     pytest.fail(f"no problems in {told}")
 
 
-def test_an_order_is_no_success_while_a_broker_has_not_taken_it(cluster: Live) -> None:
+def test_a_change_is_no_success_while_a_broker_has_not_taken_it(cluster: Live) -> None:
     """Exit code 1, who did, who did not; a loss that cannot be counted is asked about."""
     for words in (("topic", "change", "orders", "--queues", "4"), ("group", "create", "billing")):
         result = cluster.run(*words, code=1)

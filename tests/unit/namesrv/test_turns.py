@@ -103,7 +103,7 @@ def test_a_wipe_has_slices_of_so_many_topics() -> None:
 
 
 def test_topic_registered_during_a_wipe_is_wiped_too() -> None:
-    """The operator's order holds for all topics when it is answered."""
+    """The operator's command holds for all topics when it is answered."""
     table = Nameserver().app.table
     table.register(registration(*TOPICS), 0.0)
     wipe = table.wipe_write_perm("broker-a")

@@ -246,12 +246,12 @@ class Pair:
         role.followers.acked(known, ack, master.log.max_offset, now)
         role.followed(store_id, end)
 
-    async def order(self, node: Node, verb: str, **members: Any) -> MemberStatus:
-        order = bodies.Order(broker_name=NAME, verb=verb, **members)  # type: ignore[arg-type]
-        return await self.give(node.address, order)
+    async def send_action(self, node: Node, verb: str, **members: Any) -> MemberStatus:
+        action = bodies.PairAction(broker_name=NAME, verb=verb, **members)  # type: ignore[arg-type]
+        return await self.give(node.address, action)
 
-    async def give(self, address: str, order: bodies.Order) -> MemberStatus:
-        command = Command(RequestCode.PAIR_ORDER, body=bodies.encode(order))
+    async def give(self, address: str, action: bodies.PairAction) -> MemberStatus:
+        command = Command(RequestCode.PAIR_ORDER, body=bodies.encode(action))
         answer = await self.cluster.client("operator").call(address, command)
         if answer.code:
             raise Refused(answer.code, answer.remark or "")  # type: ignore[arg-type]

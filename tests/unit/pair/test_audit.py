@@ -1,4 +1,4 @@
-"""What an operator ordered, and what became of it, is in the brokers' logs and counters."""
+"""What an operator requested, and what became of it, is in the brokers' logs and counters."""
 
 from typing import Any
 
@@ -18,7 +18,7 @@ def lines(logs: list[Any], event: str) -> list[str]:
 
 
 @pytest.mark.parametrize("case", CASES, ids=[case.name for case in CASES])
-async def test_each_order_is_a_line_before_and_after(autojump_clock, found, case: Case) -> None:
+async def test_each_action_is_a_line_before_and_after(autojump_clock, found, case: Case) -> None:
     """Who asked, for what, above which epoch, at whose risk; and the state that it led to."""
     await case.prepare(found)
     plan = case.plan(found, await seen(found))
@@ -34,11 +34,11 @@ async def test_each_order_is_a_line_before_and_after(autojump_clock, found, case
             )
 
 
-async def test_a_refused_order_is_a_line_too(autojump_clock, found) -> None:
+async def test_a_refused_action_is_a_line_too(autojump_clock, found) -> None:
     """With the reason; nothing changed."""
     before = found.b.replica.changes
     with structlog.testing.capture_logs() as logs, pytest.raises(Refused):
-        await found.order(found.b, "degrade")
+        await found.send_action(found.b, "degrade")
     assert lines(logs, "pair.order") == lines(logs, "pair.order_refused") == ["degrade"]
     assert found.b.replica.changes == before
 

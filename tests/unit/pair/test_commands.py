@@ -38,7 +38,7 @@ def of(view: PairView, node: Node) -> MemberStatus:
     return view.replicas[node.address]
 
 
-def order_of(step: PairOrder, before: MemberStatus | None) -> bodies.Order:
+def action_of(step: PairOrder, before: MemberStatus | None) -> bodies.PairAction:
     """A handover begins where the log ended at the step before."""
     if step.order.verb == "handover":
         return msgspec.structs.replace(step.order, end=before.log_end)
@@ -51,7 +51,7 @@ async def carry_out(found: Pair, plan: PairPlan, steps: int | None = None) -> Me
     status = None
     for step in plan.steps[:steps]:
         node = found.a if step.address == found.a.address else found.b
-        status = await found.give(step.address, order_of(step, status))
+        status = await found.give(step.address, action_of(step, status))
         await wait_for(lambda node=node, step=step: step.is_done(node.replica.status()))
     return status
 
@@ -156,7 +156,7 @@ async def test_an_interrupted_promote_is_finished_by_running_it_again(
     view = await seen(found)
     plan = commands.plan_promote(view, of(view, found.b))
     found.cluster.cut |= {("b:10911", f"ns{n}:9876") for n in range(3)}
-    await found.order(found.b, "promote", above=view.above)
+    await found.send_action(found.b, "promote", above=view.above)
     if cut_after == "persist":
         found.b.kill()
         found.b.start(found.nursery)
@@ -175,7 +175,7 @@ async def test_a_promise_left_behind_is_lifted_over(autojump_clock, found):
     """B promised and got nowhere: A is still master, and a record of A above it takes B back."""
     far = [f"ns{n}:9876" for n in range(3)] + ["a:10911"]
     found.cluster.cut |= {("b:10911", one) for one in far}
-    await found.order(found.b, "promote")
+    await found.send_action(found.b, "promote")
     await trio.sleep(2)
     found.b.kill()
     found.cluster.cut.clear()
@@ -203,7 +203,7 @@ async def test_nameservers_that_forgot_are_named(autojump_clock, found):
 
 
 def test_commands_round_trip_on_the_wire():
-    order = bodies.Order(
+    action = bodies.PairAction(
         broker_name=NAME, verb="force", above=7, risk=Risk("me", "why", 5), unleased=True
     )
-    assert bodies.decode(bodies.encode(order), bodies.Order) == order
+    assert bodies.decode(bodies.encode(action), bodies.PairAction) == action

@@ -1,6 +1,6 @@
 """Every pair command, killed at each of its steps, and run again: it ends where it should.
 
-    before   the step's order never left              order   it left, nobody heard the answer
+    before   the step's action never left             action  it left, nobody heard the answer
     after    the step was in force, the next one never came
 
 In between and afterwards two replicas never may write at once, and nothing is half done.
@@ -21,7 +21,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.pair import Risk
 
 from .cluster import Pair, wait_for
-from .test_commands import carry_out, of, order_of, seen
+from .test_commands import action_of, carry_out, of, seen
 
 RISK = Risk("ops", "the old disk is gone", 1)
 RERUNS_MAX = 6
@@ -66,7 +66,7 @@ async def slave_back(found: Pair) -> None:
 
 
 async def fenced(found: Pair) -> None:
-    await found.order(found.b, "fence")
+    await found.send_action(found.b, "fence")
 
 
 def is_master(found: Pair, name: str, members: int) -> bool:
@@ -113,7 +113,7 @@ async def killed(found: Pair, plan: PairPlan, at: int, when: str) -> None:
 
     async def unanswered() -> None:
         with suppress(Refused):
-            await found.give(plan.steps[at].address, order_of(plan.steps[at], status))
+            await found.give(plan.steps[at].address, action_of(plan.steps[at], status))
 
     if when == "order":
         found.nursery.start_soon(unanswered)

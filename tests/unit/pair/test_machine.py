@@ -188,7 +188,7 @@ def test_a_pair_is_never_changed_to_another_in_one_record():
 
 
 def test_a_rerun_finishes_the_same_record():
-    """The same order gives the same proposal; a higher counter elsewhere gives another."""
+    """The same action gives the same proposal; a higher counter elsewhere gives another."""
     found = proposing()
     first = found.current
     assert found.propose(EpochRequest("promote", above=2), log_end=5) is first

@@ -1,4 +1,4 @@
-"""Replicas with their files, leases and orders: a pair comes up, loses parts, changes hands."""
+"""Replicas with their files, leases and actions: a pair comes up, loses parts, changes hands."""
 
 import errno
 import random
@@ -69,7 +69,7 @@ async def test_promote_after_the_master_died_needs_no_wait(autojump_clock, found
     found.a.kill()
     found.nameservers[0].cluster.down.add("ns0:9876")
     began = trio.current_time()
-    await found.order(found.b, "promote")
+    await found.send_action(found.b, "promote")
     await found.until(found.b, "owner")
     assert trio.current_time() - began < 0.5
     found.b.append()
@@ -84,7 +84,7 @@ async def test_one_copy_after_degrade_and_two_again_by_itself(autojump_clock, fo
     found.b.kill()
     found.a.append()
     assert not found.a.replica.may_ack_with_one_copy(trio.current_time())
-    await found.order(found.a, "degrade")
+    await found.send_action(found.a, "degrade")
     await found.until(found.a, "owner")
     assert found.a.replica.may_ack_with_one_copy(trio.current_time())
     degraded = found.a.replica.settled
@@ -97,7 +97,7 @@ async def test_one_copy_after_degrade_and_two_again_by_itself(autojump_clock, fo
 async def test_a_silent_slave_is_not_restored(autojump_clock, found):
     """It had caught up when last heard: were it counted as in sync, nothing could be written."""
     found.b.kill()
-    await found.order(found.a, "degrade")
+    await found.send_action(found.a, "degrade")
     await found.until(found.a, "owner")
     found.b.start(found.nursery)
     table = found.a.replica.followers.table
@@ -116,10 +116,10 @@ async def test_the_barred_slave_cannot_be_promoted(autojump_clock, found):
     """After degrade the nameservers refuse the old slave: it lacks what was answered alone."""
     found.streaming = False
     found.cluster.cut |= {("a:10911", "b:10911"), ("b:10911", "a:10911")}
-    await found.order(found.a, "degrade")
+    await found.send_action(found.a, "degrade")
     await found.until(found.a, "owner")
     found.a.append()
-    await found.order(found.b, "promote", above=found.a.replica.epoch.counter)
+    await found.send_action(found.b, "promote", above=found.a.replica.epoch.counter)
     await trio.sleep(20)
     assert (found.a.state, found.b.state) == ("owner", "proposing")
     assert "below the floor" in found.b.lease.unanswered["ns0:9876"]
@@ -133,7 +133,7 @@ async def test_async_promote_waits_for_the_old_lease(nursery, autojump_clock):
     }
     found.streaming = False
     began = trio.current_time()
-    await found.order(found.b, "promote")
+    await found.send_action(found.b, "promote")
     await found.until(found.b, "owner")
     assert trio.current_time() - began >= 6.0 * 1.02
     assert found.a.state == "detached"
@@ -149,7 +149,7 @@ async def test_a_paused_machine_learns_within_a_beat_that_its_lease_is_over(
     cut = {(one, "a:10911") for one in ("ns0:9876", "ns1:9876", "ns2:9876", "b:10911")}
     found.cluster.cut |= cut | {(other, one) for one, other in cut}
     found.streaming = False
-    await found.order(found.b, "promote")
+    await found.send_action(found.b, "promote")
     await found.until(found.b, "owner")
     clock.monotonic = lambda: trio.current_time() - resumed_at + stood_at
     resumed_at = trio.current_time()
@@ -162,11 +162,11 @@ async def test_a_paused_machine_learns_within_a_beat_that_its_lease_is_over(
 async def test_switchover_hands_over_without_loss(autojump_clock, found):
     """A pauses, B takes over at exactly A's end, A follows."""
     found.a.append()
-    paused = await found.order(found.a, "pause")
+    paused = await found.send_action(found.a, "pause")
     with pytest.raises(Refused, match="paused"):
         found.a.append()
     began = trio.current_time()
-    await found.order(found.b, "handover", end=paused.log_end)
+    await found.send_action(found.b, "handover", end=paused.log_end)
     await found.until(found.b, "owner")
     assert trio.current_time() - began < 1.0
     await found.until(found.a, "slave")
@@ -176,11 +176,11 @@ async def test_switchover_hands_over_without_loss(autojump_clock, found):
 async def test_a_handover_that_the_master_outran_changes_nothing(nursery, autojump_clock):
     """A that went on writing does not take it, and no nameserver hears of it."""
     found = await healthy_pair(nursery, mode="async")
-    paused = await found.order(found.a, "pause")
+    paused = await found.send_action(found.a, "pause")
     found.streaming = False
-    await found.order(found.a, "resume")
+    await found.send_action(found.a, "resume")
     found.a.append()
-    await found.order(found.b, "handover", end=paused.log_end)
+    await found.send_action(found.b, "handover", end=paused.log_end)
     await trio.sleep(5)
     assert (found.a.state, found.b.state) == ("owner", "proposing")
     masters = {w.service.epoch_table.master_of("broker-a") for w in found.nameservers}
@@ -203,7 +203,7 @@ async def test_an_unfinished_promote_is_not_resumed_by_a_restart(autojump_clock,
     """Its proposal stays and is shown; run again, the command finishes it."""
     found.a.kill()
     found.cluster.cut |= {("b:10911", f"ns{n}:9876") for n in range(3)}
-    await found.order(found.b, "promote")
+    await found.send_action(found.b, "promote")
     await trio.sleep(3)
     found.b.kill()
     found.cluster.cut.clear()
@@ -211,7 +211,7 @@ async def test_an_unfinished_promote_is_not_resumed_by_a_restart(autojump_clock,
     await trio.sleep(20)
     assert found.b.state == "proposing"
     epoch = found.b.replica.epoch
-    await found.order(found.b, "promote", above=epoch.counter)
+    await found.send_action(found.b, "promote", above=epoch.counter)
     await found.until(found.b, "owner")
     assert found.b.replica.settled == epoch
 
@@ -226,8 +226,8 @@ async def test_a_replaced_disk_is_a_learner_until_restored(autojump_clock, found
     await found.until(found.b, "learner")
     assert not found.a.replica.counted(found.b.replica.store_id)
     with pytest.raises(Refused, match="not a member"):
-        await found.order(found.b, "promote")
-    await found.order(found.a, "degrade")
+        await found.send_action(found.b, "promote")
+    await found.send_action(found.a, "degrade")
     await found.until(found.b, "slave")
 
 
@@ -235,9 +235,9 @@ async def test_accepted_loss_is_recorded_and_waits(autojump_clock, found):
     """A forced record needs a majority and a wait, and says who accepted it."""
     found.a.kill()
     with pytest.raises(Refused, match="must name who accepts"):
-        await found.order(found.b, "force")
+        await found.send_action(found.b, "force")
     began = trio.current_time()
-    await found.order(found.b, "force", risk=Risk("me", "the host burnt", 1))
+    await found.send_action(found.b, "force", risk=Risk("me", "the host burnt", 1))
     await found.until(found.b, "owner")
     assert trio.current_time() - began > 6
     kept = load_state(found.b.disk)
@@ -250,7 +250,7 @@ async def test_fenced_hosts_need_no_nameserver(autojump_clock, found):
     """--fenced: without any nameserver the replica writes, until its next normal record."""
     found.a.kill()
     found.cluster.down |= {f"ns{n}:9876" for n in range(3)}
-    await found.order(found.b, "force", risk=Risk("me", "a is off", 1), unleased=True)
+    await found.send_action(found.b, "force", risk=Risk("me", "a is off", 1), unleased=True)
     await found.until(found.b, "owner")
     await trio.sleep(60)
     found.b.append()
@@ -258,23 +258,23 @@ async def test_fenced_hosts_need_no_nameserver(autojump_clock, found):
 
 async def test_fence_takes_abilities_away_until_rejoin(autojump_clock, found):
     """A fenced master writes nothing, also after a restart."""
-    await found.order(found.a, "fence")
+    await found.send_action(found.a, "fence")
     with pytest.raises(Refused, match="fenced by an operator"):
         found.a.append()
     found.a.kill()
     found.a.start(found.nursery)
     await trio.sleep(5)
     assert found.a.state == "fenced"
-    await found.order(found.a, "rejoin")
+    await found.send_action(found.a, "rejoin")
     await found.until(found.a, "owner")
 
 
 async def test_a_state_that_cannot_be_written_was_never_decided(autojump_clock, found):
-    """A full disk refuses the order; the master goes on in a new epoch once there is space."""
+    """A full disk refuses the action; the master goes on in a new epoch once there is space."""
     before = found.b.replica.machine.kept
     found.b.disk.faults.fail("write", path=STATE_PATH, number=errno.ENOSPC)
     with pytest.raises(Refused, match="no space"):
-        await found.order(found.b, "promote")
+        await found.send_action(found.b, "promote")
     assert found.b.replica.machine.state == before
     assert found.a.state == "owner"
 

@@ -1,7 +1,7 @@
 """Two replicas and their nameservers, our machines, in a hostile world: for walks and scripts.
 
 `actions` lists everything that may happen next as (label, thunk): deliveries, losses, crashes, lost
-pages, replaced disks, clocks that drift, operators who order anything. Logs are lists of (epoch,
+pages, replaced disks, clocks that drift, operators who try anything. Logs are lists of (epoch,
 message); offsets are indexes. `Bad` is a broken promise:
 
     P1   who answers SEND_OK holds every message acknowledged before
@@ -189,7 +189,7 @@ class World:
                 found += self._as_master(replica, other)
             elif replica.attached:
                 found += self._as_follower(replica, other)
-            found += self._orders(replica, other)
+            found += self._actions(replica, other)
             found += self._records(replica, other)
         for node in self.nodes:
             found += self._nameserver(node)
@@ -338,8 +338,8 @@ class World:
             found.append((label, lambda: self.net.append(ack)))
         return found
 
-    def _orders(self, r: Replica, q: Replica) -> list[Action]:
-        """Anything that an operator may order, with no guard but the machine's own."""
+    def _actions(self, r: Replica, q: Replica) -> list[Action]:
+        """Anything that an operator may request, with no guard but the machine's own."""
         found: list[Action] = []
         machine, i = r.machine, r.index
         if self.left["claim"] and machine.is_member:

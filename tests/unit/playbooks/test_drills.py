@@ -232,11 +232,11 @@ def test_watchdog_does_not_kill_a_stalled_unit(
     assert host("stall", "broker.service").returncode == 0
     assert host("heal").stdout == "undone\n"
     asked = (tmp_path / "systemctl").read_text().splitlines()
-    order = [asked.index(each) for each in (
+    action = [asked.index(each) for each in (
         "service-watchdogs no", "kill --signal=SIGSTOP broker.service",
         "kill --signal=SIGCONT broker.service", "service-watchdogs yes",
     )]  # fmt: skip
-    assert order == sorted(order)
+    assert action == sorted(action)
 
 
 @pytest.mark.parametrize(("address", "rule"), [("::2", "ip6 saddr"), ("10.0.0.2", "ip saddr")])

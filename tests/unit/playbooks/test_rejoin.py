@@ -107,7 +107,7 @@ def test_the_master_is_not_rebuilt() -> None:
 
 
 def test_a_run_that_ended_while_it_degraded_is_finished() -> None:
-    """The master proposes to degrade: the same order again."""
+    """The master proposes to degrade: the same action again."""
     proposal = {"epoch": [4, MASTER], "members": [MASTER]}
     half = replica(1, "proposing", MASTER, TWO, proposed=proposal)
     found = todo(half, rebuild="broker-a/2", a1=False)

@@ -218,7 +218,7 @@ def test_a_drain_that_was_cut_short_goes_on() -> None:
 
 
 def test_a_record_of_the_lost_is_known_by_its_nameservers() -> None:
-    """Then a restored store needs an order to become master."""
+    """Then a restored store needs a command to become master."""
     told = '{"witnesses": {"ns1": {"record": %s}, "ns2": {"record": null}}}'
     assert f.recorded(told % '{"epoch": [1, "e"]}')
     assert not f.recorded(told % "null")

@@ -67,7 +67,7 @@ MASTER = Situation(
     send_waits=True,
 )  # fmt: skip
 
-ANY_ORDER: list[Row] = [
+ANY_ACTION: list[Row] = [
     ({}, ""),
     ({"peer_is_auto": False}, "takeover = auto"),
     ({"paused_s": 7.0}, "paused for another 7 s"),
@@ -120,7 +120,7 @@ ANNOUNCE: list[Row] = [
 ]
 
 
-@pytest.mark.parametrize(("change", "expected"), ANY_ORDER + TAKEOVER)
+@pytest.mark.parametrize(("change", "expected"), ANY_ACTION + TAKEOVER)
 def test_when_a_slave_takes_over(change: dict[str, Any], expected: str) -> None:
     """T1, T3, T7 and T9."""
     found = rules.choose_action(SLAVE._replace(**change))
@@ -128,7 +128,7 @@ def test_when_a_slave_takes_over(change: dict[str, Any], expected: str) -> None:
     check(expected, found.obstacle)
 
 
-@pytest.mark.parametrize(("change", "expected"), ANY_ORDER + DEGRADE)
+@pytest.mark.parametrize(("change", "expected"), ANY_ACTION + DEGRADE)
 def test_when_a_master_degrades(change: dict[str, Any], expected: str) -> None:
     """T5 and T9."""
     found = rules.choose_action(MASTER._replace(**change))

@@ -114,7 +114,7 @@ class SlaveAttachment:
     async def _cut_diverged_tail(self, common: int, master_begin: int) -> None:
         """Cut the epoch list, and then the log.
 
-        The order matters after a crash. The master sends a missing entry of the list again, but an
+        The action matters after a crash. The master sends a missing entry of the list again, but an
         extra one would describe bytes that this log no longer has.
         """
         own_begin = self._store.log.min_offset

@@ -2,5 +2,5 @@
 
 pairs.py      `mq.admin.pairs`, which programs and the command line call
 statuses.py   asks every replica and nameserver; view.py: holds their answers, and the guards
-verdict.py    judges a view; plans.py: turns a view into the orders of a command
+verdict.py    judges a view; plans.py: turns a view into the actions of a command
 """

@@ -13,14 +13,14 @@ import anyio
 import msgspec
 
 from broker_trio.client.admin.pairs.plans import PairOrder, PairPlan
-from broker_trio.client.admin.pairs.statuses import ask_pair, order, registered, status_of
+from broker_trio.client.admin.pairs.statuses import ask_pair, registered, send_action, status_of
 from broker_trio.client.admin.pairs.verdict import PairVerdict, verdict
 from broker_trio.client.admin.pairs.view import PairView, label
 from broker_trio.client.errors import AccessRefused, BrokerRefused, ClientError, InvalidArgument
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.pair import SUSPEND_S_MAX, MemberStatus, state_text
-from broker_trio.wire.bodies.pair import Order
+from broker_trio.wire.bodies.pair import PairAction
 
 POLL_S: Final = 0.05
 REPLAN_S: Final = 0.2
@@ -35,7 +35,7 @@ class PairOrderRefused(ClientError):
 
 
 class NotInForce(ClientError):
-    """The order was given, but is not in force yet. Planning it again continues it."""
+    """The action was requested, but is not in force yet. Planning it again continues it."""
 
     retriable = unknown = True
 
@@ -90,9 +90,11 @@ class Pairs:
         """
         if not 0 <= seconds <= SUSPEND_S_MAX:
             raise InvalidArgument(f"seconds={seconds!r}: allowed are 0 to {SUSPEND_S_MAX}")
-        asked = Order(broker_name=view.broker_name, verb="suspend", for_ms=int(seconds * 1_000))
+        asked = PairAction(
+            broker_name=view.broker_name, verb="suspend", for_ms=int(seconds * 1_000)
+        )
         automatic = [at for at, status in view.replicas.items() if status.takeover is not None]
-        return sorted([label(await order(self._calls, at, asked)) for at in automatic])
+        return sorted([label(await send_action(self._calls, at, asked)) for at in automatic])
 
     async def carry_out(self, plan: PairPlan, *, wait_s: float = 30.0) -> MemberStatus | None:
         """Run the plan. Return the last status, or None if nothing was left to do.
@@ -110,13 +112,13 @@ class Pairs:
                 assert status is not None, "a handover begins where its pause ended"
                 asked = msgspec.structs.replace(asked, end=status.log_end)
             try:
-                status = await order(self._calls, step.address, asked)
+                status = await send_action(self._calls, step.address, asked)
             except BrokerRefused as error:
                 if number == 0 and isinstance(error, AccessRefused):
                     raise
                 if paused is not None:
                     resume = msgspec.structs.replace(paused.order, verb="resume")
-                    await order(self._calls, paused.address, resume)
+                    await send_action(self._calls, paused.address, resume)
                 text = f"{step.address} refused: {error.remark}"
                 changed = number > 0 and paused is None
                 raise PairOrderRefused(text, changed=changed) from error

@@ -1,4 +1,4 @@
-"""Plans the orders of each pair command from the statuses, and checks its guards, without I/O.
+"""Plans the actions of each pair command from the statuses, and checks its guards, without I/O.
 
     statuses of replicas and nameservers ─▶ PairView ─▶ plan_… ─▶ PairPlan: guards, steps, loss
 
@@ -40,23 +40,23 @@ from broker_trio.model.pair import (
     refusal_of,
 )
 from broker_trio.model.parse.sizes import size_text
-from broker_trio.wire.bodies.pair import Order, Verb
+from broker_trio.wire.bodies.pair import PairAction, Verb
 
 ACK_S: Final = 5.0  # a slave has attached to a new master, and has acked, within this time
 CLOSE_S: Final = 5.0  # a slave notices within this time that Apache's master was told to stop
 
 
 class PairOrder(msgspec.Struct, frozen=True):
-    """Holds one order to one replica. The step is done when the replica is in state `then`."""
+    """Holds one action to one replica. The step is done when the replica is in state `then`."""
 
     text: str
     address: str
-    order: Order
+    order: PairAction
     then: PairState = PairState.NONE
     members: int = 0  # of the settled record at the end; 0 = any
 
     def is_done(self, status: MemberStatus) -> bool:
-        """Return whether the replica with this status has carried out the order."""
+        """Return whether the replica with this status has carried out the action."""
         if self.then and status.state != self.then:
             return False
         kept = status.kept
@@ -178,11 +178,11 @@ def plan_force(
         guards.append(nameservers_reached(view))
         notes.append("the first write comes one lease after a majority of the nameservers agreed")
     text = f"{label(target)} creates a forced epoch record with one copy"
-    order = Order(
+    action = PairAction(
         broker_name=view.broker_name, verb="force", above=view.above, risk=risk,
         unleased=bool(fenced_host),
     )  # fmt: skip
-    steps = [PairOrder(text, target.address, order, PairState.MASTER, 1)]
+    steps = [PairOrder(text, target.address, action, PairState.MASTER, 1)]
     higher = _higher(view, target)
     loss = f"everything that {label(target)} lacks" + (f": {higher}" if higher else "")
     kept = kept_of(target)
@@ -224,11 +224,11 @@ def plan_restore(view: PairView, target: MemberStatus) -> PairPlan:
     awaits_slave = bool(target.follower) and not refusal_of(guards)
     guards.append(_slave_has_caught_up(target))
     already = target.state in LEADING and len(kept.settled.members) == 2
-    order = Order(
+    action = PairAction(
         broker_name=view.broker_name, verb="restore", above=view.above, follower=target.follower
     )
     text = f"{label(target)} counts {target.follower[:8]} as in sync again"
-    steps = [PairOrder(text, target.address, order, PairState.MASTER, 2)]
+    steps = [PairOrder(text, target.address, action, PairState.MASTER, 2)]
     plan = _plan("restore", view, target, guards, steps, already=already)
     return _with_wait(plan, ACK_S) if awaits_slave else plan
 
@@ -268,7 +268,7 @@ def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) 
     pause = f"{label(source)} refuses writes for at most 10 s"
     take = f"{label(target)} takes over at the end of {label(source)}, which then follows it"
     steps = [
-        PairOrder(pause, source.address, Order(broker_name=view.broker_name, verb="pause")),
+        PairOrder(pause, source.address, PairAction(broker_name=view.broker_name, verb="pause")),
         _step(view, target, "handover", take, PairState.MASTER),
     ]
     next_ = f"broker-trio pair status {view.broker_name}"
@@ -330,9 +330,9 @@ def plan_fence(view: PairView, target: MemberStatus, *, fenced: bool) -> PairPla
         if fenced
         else "it may become master again"
     )
-    order = Order(broker_name=view.broker_name, verb=verb)
+    action = PairAction(broker_name=view.broker_name, verb=verb)
     then = PairState.FENCED if fenced else PairState.NONE
-    steps = [PairOrder(text, target.address, order, then)]
+    steps = [PairOrder(text, target.address, action, then)]
     already = kept_of(target).fenced is fenced
     return _plan(verb, view, target, [], steps, notes=notes, already=already)
 
@@ -349,7 +349,7 @@ def plan_classic(
     checks = [] if risk is not None else apache_guards(target, following)
     if following.settings and risk is None and not accept_settings:
         checks.append(settings_guard(following))
-    order = Order(broker_name=view.broker_name, verb="promote", risk=risk)
+    action = PairAction(broker_name=view.broker_name, verb="promote", risk=risk)
     text = f"{label(target)} stops following, accepts writes and registers as the master"
     notes = [*_pending_notes(target), *map(str, following.settings)]
     if risk is not None:
@@ -362,7 +362,7 @@ def plan_classic(
         broker_name=view.broker_name,
         target=label(target),
         guards=checks,
-        steps=[] if idle else [PairOrder(text, target.address, order, PairState.MASTER)],
+        steps=[] if idle else [PairOrder(text, target.address, action, PairState.MASTER)],
         loss=apache_loss(target, following),
         notes=notes,
         already=following.promoted,
@@ -399,8 +399,8 @@ def _step(
     *,
     members: int = 0,
 ) -> PairOrder:
-    order = Order(broker_name=view.broker_name, verb=verb, above=view.above)
-    return PairOrder(text, target.address, order, then, members)
+    action = PairAction(broker_name=view.broker_name, verb=verb, above=view.above)
+    return PairOrder(text, target.address, action, then, members)
 
 
 def _plan(

@@ -1,4 +1,4 @@
-"""Asks the replicas and nameservers of a pair for their statuses, and replicas to carry out orders.
+"""Asks the replicas and nameservers of a pair for their statuses, and replicas to take actions.
 
     nameservers ─▶ registered replicas ─▶ their peers and their own list of nameservers
                           └──────── STATUS of each ────────┘ ─▶ PairView
@@ -29,7 +29,7 @@ from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.bodies.route import ClusterInfo, decode_cluster_info
 
 STATUS_S_MAX: Final = 1.0  # a host that hangs must not hold up its own replacement
-ORDER_S: Final = 15.0  # beyond the timeout of a question: a replica may have to catch up first
+ACTION_S: Final = 15.0  # beyond the timeout of a question: a replica may have to catch up first
 NO_PAIR: Final = "it is no part of a pair"
 ROUNDS_MAX: Final = 3  # rounds of asking the peers that other replicas name
 
@@ -135,9 +135,9 @@ async def adopt(calls: Calls, address: str, records: dict[str, Record]) -> None:
     await calls.ask(address, RequestCode.PAIR_ADOPT, body=body)
 
 
-async def order(calls: Calls, address: str, asked: bodies.Order) -> MemberStatus:
-    """Give one order. Raises `BrokerRefused` with the replica's reason, and as `Calls.ask`."""
+async def send_action(calls: Calls, address: str, asked: bodies.PairAction) -> MemberStatus:
+    """Send one action. Raises `BrokerRefused` with the replica's reason, and as `Calls.ask`."""
     answer = await calls.ask(
-        address, RequestCode.PAIR_ORDER, body=bodies.encode(asked), longer_s=ORDER_S
+        address, RequestCode.PAIR_ORDER, body=bodies.encode(asked), longer_s=ACTION_S
     )
     return bodies.decode(answer.body, MemberStatus)

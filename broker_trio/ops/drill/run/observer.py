@@ -2,7 +2,7 @@
 
     writer ────────────▶ written.cbor     numbered sends, from before the fault to after the healing
     one task a replica ─▶ samples.jsonl   state, epoch, ends, four times a second
-                    └─▶ marks.jsonl     the orders that it gives itself
+                    └─▶ marks.jsonl     the actions that it takes by itself
     one that reads ────▶ samples.jsonl    a message of the drill's topic each time, or why not
     one a nameserver ──▶ samples.jsonl    the master that it shows, whether it forgot
     prometheus, if any ▶ alerts.jsonl     what begins and ends to fire
@@ -31,7 +31,7 @@ from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import MemberStatus
 from broker_trio.ops.drill.catalogue import WRITER_TASKS
 from broker_trio.ops.drill.conductor.marks import MarkFile
-from broker_trio.ops.drill.decisions import OrderWatch
+from broker_trio.ops.drill.decisions import ActionWatch
 from broker_trio.ops.drill.records import (
     SILENT,
     Alert,
@@ -213,15 +213,15 @@ class Observer:
             await trio.sleep(LOOK_S)
 
     async def _watch_replica(self, cluster: Cluster, who: str, address: str) -> None:
-        watch = OrderWatch(who)
+        watch = ActionWatch(who)
         while True:
             asked = self.clock.wall_ms()
             status = await status_of(cluster.calls, address, self.run.pair)
             if isinstance(status, MemberStatus):
                 self._statuses[who] = status
                 self._note(self._sample_of(who, status))
-                orders = status.takeover.orders if status.takeover else ()
-                for mark in watch.marks(orders, asked, self.clock.wall_ms()):
+                actions = status.takeover.orders if status.takeover else ()
+                for mark in watch.marks(actions, asked, self.clock.wall_ms()):
                     self.marks.append(mark)
             else:
                 self._note(StatusSample(at_ms=asked, who=who, state=SILENT))

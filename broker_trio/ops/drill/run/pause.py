@@ -1,4 +1,4 @@
-"""Pauses a pair's automatic orders during a drill that proves what an operator does."""
+"""Pauses a pair's automatic actions during a drill that proves what an operator does."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

@@ -307,7 +307,7 @@ class MixedOperator:
         if not self._cluster.has_pairs or broker not in self._cluster.in_service:
             return
         await self._wait_for_broker(broker)
-        await self._order_switchover(broker)
+        await self._run_switchover(broker)
         for group in self._model.groups.values():
             group.interrupt(FAILOVER_S)
 
@@ -316,11 +316,11 @@ class MixedOperator:
         if not self._cluster.has_pairs or broker not in self._cluster.in_service:
             return
         with suppress(ClientError):
-            await self._order_switchover(broker)
+            await self._run_switchover(broker)
         for group in self._model.groups.values():
             group.interrupt(PAUSE_S[group.kind])
 
-    async def _order_switchover(self, broker: str) -> None:
+    async def _run_switchover(self, broker: str) -> None:
         master_id = self._find_master_id(broker)
 
         def plan(view: PairView) -> PairPlan:

@@ -3,9 +3,9 @@
     seed % 48 = 8 × row + column      rows D, C, B, A, D degraded, C degraded; columns as there
 
 Each run brings a pair into the mode of its row, causes one fault, and checks the cell: from when
-until when sends are refused, which order ends that, and that no other send is refused. The checkers
-of every run find lost messages. The seed also decides which broker comes back, which way a link is
-cut, and whether one machine loses power or both.
+until when sends are refused, which action ends that, and that no other send is refused. The
+checkers of every run find lost messages. The seed also decides which broker comes back, which way
+a link is cut, and whether one machine loses power or both.
 """
 
 import errno
@@ -49,7 +49,7 @@ async def pair_promises(world: World, *, plant: Plant = sound) -> PassedRun:
 
 @final
 class Cell:
-    """One run of a cell: its pair, the faults and orders, and the checks of refusals and times."""
+    """One run of a cell: its pair, the faults and actions, and the checks of refusals and times."""
 
     def __init__(self, run: PairRun, *, degraded: bool) -> None:
         self.run, self.pair, self.rng = run, run.pair, run.rng
@@ -139,12 +139,12 @@ class Cell:
         self.claim(not other, f"refused without {' or '.join(reasons)}: {shown(other)}")
         self.claim(parts.store.log.max_offset == end, "refused messages were appended")
 
-    # ---- faults and orders
+    # ---- faults and actions
 
     async def degrade(self) -> None:
         """Kill the slave and let the master run degraded."""
         await self.pair.end(self.slave)
-        await self.operator.order(self.master, "degrade")
+        await self.operator.send_action(self.master, "degrade")
         await self.writes(self.master, SLACK_S)
         await self.acknowledged()
 
@@ -172,13 +172,13 @@ class Cell:
     async def only_by_an_accepted_loss(self) -> None:
         """Check that the slave of a degraded master cannot be promoted without an accepted loss."""
         await self.run.up(self.slave)
-        await self.operator.order(self.slave, "promote")
+        await self.operator.send_action(self.slave, "promote")
         await self.never_writes(self.slave, WAIT_S + SLACK_S)
 
     async def accept_loss(self) -> None:
         self.run.world.log("accepted", self.slave)
         self.pair.fault("accept-loss", self.slave)
-        await self.operator.order(self.slave, "force", risk=RISK)
+        await self.operator.send_action(self.slave, "force", risk=RISK)
         await self.writes(self.slave, WAIT_S + SLACK_S)
         await self.acknowledged()
 
@@ -260,7 +260,7 @@ async def slave(cell: Cell) -> None:
 
 async def _slave_again(cell: Cell) -> None:
     if cell.rng.random() < 0.5:
-        await cell.operator.order(cell.master, "degrade")
+        await cell.operator.send_action(cell.master, "degrade")
         await cell.writes(cell.master, SLACK_S)
         await cell.acknowledged(SLAVE_TIMEOUT_S)
     else:
@@ -305,7 +305,7 @@ async def both(cell: Cell) -> None:
     else:
         await cell.refused_after_a_lease()
     if cell.degraded:
-        await cell.operator.order(cell.slave, "promote")
+        await cell.operator.send_action(cell.slave, "promote")
         await cell.never_writes(cell.slave, WAIT_S + SLACK_S)
     else:
         await cell.promote()

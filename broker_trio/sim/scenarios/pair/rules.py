@@ -80,7 +80,7 @@ async def isolated(run: PairRun) -> None:
     _cut(run, master, slave, *names[1:])
     _cut(run, names[0], run.rng.choice((master, slave)))
     await _pause(run)
-    await run.operator.order(slave, "promote")
+    await run.operator.send_action(slave, "promote")
     await trio.sleep(WAIT_S + BEHIND_S)
 
 
@@ -93,7 +93,7 @@ async def late(run: PairRun) -> None:
     await _pause(run, 1.0, 2.0)
     _cut(run, master, slave)
     await _pause(run)
-    await run.operator.order(slave, "promote")
+    await run.operator.send_action(slave, "promote")
     await trio.sleep(WAIT_S + BEHIND_S)
     for name in names:
         run.world.network.set_delay_one_way(name, master, DELAY_S)
@@ -109,7 +109,7 @@ async def rivals(run: PairRun) -> None:
     _cut(run, master, slave)
     async with trio.open_nursery() as nursery:
         for name in (master, slave):
-            nursery.start_soon(partial(run.operator.order, name, "promote", above=above))
+            nursery.start_soon(partial(run.operator.send_action, name, "promote", above=above))
     await trio.sleep(WAIT_S + BEHIND_S)
 
 
@@ -122,7 +122,7 @@ async def handover(run: PairRun) -> None:
         await trio.sleep(run.rng.uniform(0.003, 0.03))
         _cut(run, master, slave)
         await _pause(run)
-        await run.operator.order(master, "resume")
+        await run.operator.send_action(master, "resume")
         nursery.cancel_scope.cancel()
     await trio.sleep(WAIT_S + BEHIND_S)
 
@@ -133,7 +133,7 @@ async def forgotten(run: PairRun) -> None:
     _cut(run, master, slave, first, second)
     _cut(run, slave, third)
     _cut(run, third, first, second)
-    await run.operator.order(slave, "promote")
+    await run.operator.send_action(slave, "promote")
     await trio.sleep(WAIT_S + BEHIND_S)
     await _emptied(run, first)
     _cut(run, first, slave, second)
@@ -147,7 +147,7 @@ async def too_soon(run: PairRun) -> None:
     master, slave, (first, second, third) = _sides(run)
     _cut(run, master, slave, second, third)
     await _pause(run)
-    await run.operator.order(master, "degrade")
+    await run.operator.send_action(master, "degrade")
     await _pause(run)
     await _emptied(run, first)
     await _pause(run)
@@ -155,9 +155,9 @@ async def too_soon(run: PairRun) -> None:
     await _pause(run)
     _cut(run, master, first, second)
     _cut(run, slave, second)
-    await run.operator.order(slave, "promote")
+    await run.operator.send_action(slave, "promote")
     await _pause(run)
-    await run.operator.order(slave, "degrade")
+    await run.operator.send_action(slave, "degrade")
     await trio.sleep(WAIT_S + BEHIND_S)
 
 
@@ -165,16 +165,16 @@ async def again(run: PairRun) -> None:
     """The slave lacks the messages that a degraded master acknowledged alone."""
     master, slave, names = _sides(run)
     _cut(run, master, slave)
-    await run.operator.order(master, "degrade")
+    await run.operator.send_action(master, "degrade")
     await _pause(run, 1.0, 2.0)
     await run.down(master, power=False)
     _cut(run, slave, *names)
     for _ in range(AGAIN):
         run.pair.fault("order", "promote", slave)
-        await run.operator.order(slave, "promote")
+        await run.operator.send_action(slave, "promote")
     run.world.network.heal_all()
     await _pause(run, 1.0, 2.0)
-    await run.operator.order(slave, "degrade")
+    await run.operator.send_action(slave, "degrade")
     await trio.sleep(BEHIND_S)
     await run.up(master)
 
@@ -190,7 +190,7 @@ async def blank(run: PairRun) -> None:
     forgets = run.rng.random() < 0.5
     for verb in ("fence", "rejoin") if forgets else ():
         run.pair.fault("order", verb, master)
-        await run.operator.order(master, verb)
+        await run.operator.send_action(master, verb)
     with _learning_slowly(run, master, slave) if forgets else nullcontext():
         await run.pair.up(slave)
         await _pause(run, 0.5, 3.0)
@@ -215,9 +215,9 @@ def _learning_slowly(run: PairRun, master: str, slave: str) -> Iterator[None]:
 async def _promote_and_degrade(run: PairRun, slave: str) -> None:
     """Promote a slave and tell it to degrade."""
     run.pair.fault("order", "promote", slave)
-    await run.operator.order(slave, "promote")
+    await run.operator.send_action(slave, "promote")
     await _pause(run)
-    await run.operator.order(slave, "degrade")
+    await run.operator.send_action(slave, "degrade")
     await trio.sleep(BEHIND_S)
 
 
@@ -229,7 +229,7 @@ async def unkept(run: PairRun) -> None:
     run.pair.fault("disk", master)
     node.disk.slow = SLOW
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(run.operator.order, master, "degrade")
+        nursery.start_soon(run.operator.send_action, master, "degrade")
         await _writes_it_down(run, master)
         await _pause(run, 0.1, 1.5)
         run.pair.kill(master, power=run.mode.flushes)
@@ -256,7 +256,7 @@ async def _writes_it_down(run: PairRun, name: str) -> None:
 
 
 async def fenced(run: PairRun) -> None:
-    """`promote SLAVE --fenced MASTER`: the slave writes without a lease, by an operator's order."""
+    """`promote SLAVE --fenced MASTER`: the slave writes without a lease, on command."""
     master, slave, names = _sides(run)
     await run.down(master, power=True)
     for name in names[:2]:
@@ -264,7 +264,7 @@ async def fenced(run: PairRun) -> None:
         await run.pair.end(name, power=run.rng.random() < 0.5)
     run.pair.fault("fenced", slave)
     run.world.log("accepted", slave)
-    await run.operator.order(slave, "force", risk=RISK, unleased=True)
+    await run.operator.send_action(slave, "force", risk=RISK, unleased=True)
     if not await until(lambda: run.pair.master_name() == slave, BEHIND_S):
         raise Violation("I19", f"{slave} does not write although {master} is fenced")
     await trio.sleep(BEHIND_S)

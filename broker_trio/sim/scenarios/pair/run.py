@@ -1,7 +1,7 @@
 """Runs a pair of brokers with producers, consumers and an operator, for all scenarios of pairs.
 
     async with trouble(world) as run:        a busy pair, in a mode that the seed decides
-        …faults on run.pair, orders by run.operator…
+        …faults on run.pair, actions by run.operator…
     return run.verdict                       after all checkers
 
 Producers and consumers go on whatever happens. Every few seconds a careful operator follows the

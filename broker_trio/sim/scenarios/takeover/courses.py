@@ -155,7 +155,7 @@ async def half_degraded(run: Unattended) -> None:
     await run.serves(SLAVE)
 
 
-# ---- unfinished orders (T6)
+# ---- unfinished actions (T6)
 
 
 async def restart_in_mid_takeover(run: Unattended) -> None:

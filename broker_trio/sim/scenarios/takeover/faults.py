@@ -31,7 +31,7 @@ SILENT_S: Final = 4.0
 
 
 async def pair_auto_faults(world: World, *, plant: Plant = sound) -> PassedRun:
-    """One fault and no operator: which replica goes on, how soon, and by which orders."""
+    """One fault and no operator: which replica goes on, how soon, and by which actions."""
     return await perform(world, plant, PLAYS)
 
 
@@ -67,14 +67,14 @@ async def master_killed(run: Unattended) -> None:
     """The slave does not wait for a master whose host refuses connections."""
     await run.kill(MASTER)
     await replaced(run, DEAD_S)
-    run.ordered(SLAVE, "master_dead", "slave_gone")
+    run.check_causes(SLAVE, "master_dead", "slave_gone")
 
 
 async def master_without_power(run: Unattended) -> None:
     """The slave waits until the nameservers miss the master."""
     await run.kill(MASTER, power=True)
     await replaced(run, SILENT_S)
-    run.ordered(SLAVE, "master_silent", "slave_gone")
+    run.check_causes(SLAVE, "master_silent", "slave_gone")
 
 
 async def master_isolated(run: Unattended) -> None:
@@ -82,14 +82,14 @@ async def master_isolated(run: Unattended) -> None:
     run.isolate(MASTER)
     await replaced(run, SILENT_S)
     await run.stays(SLAVE, 1.5)
-    run.ordered(MASTER)
+    run.check_causes(MASTER)
 
 
 async def master_disk_hangs(run: Unattended) -> None:
     """The master's process answers all the time."""
     run.hang(MASTER)
     await replaced(run, SILENT_S + DEAD_S)
-    run.ordered(SLAVE, "master_disk", "slave_gone")
+    run.check_causes(SLAVE, "master_disk", "slave_gone")
 
 
 async def master_disk_fails(run: Unattended) -> None:
@@ -106,14 +106,14 @@ async def master_stopped(run: Unattended) -> None:
     """The master hands over before it ends."""
     await run.stop(MASTER)
     await replaced(run, 0.0)
-    run.ordered(SLAVE, "master_stops", "slave_stopped")
+    run.check_causes(SLAVE, "master_stops", "slave_stopped")
 
 
 async def master_cut_from_nameservers(run: Unattended) -> None:
     """The slave confirms the lease."""
     run.cut(MASTER, *run.rng.sample(NAMESERVERS, run.rng.choice((2, 3))))
     await goes_on(run)
-    run.ordered(MASTER)
+    run.check_causes(MASTER)
 
 
 async def slave_dies(run: Unattended) -> None:
@@ -122,14 +122,14 @@ async def slave_dies(run: Unattended) -> None:
     if run.rng.random() < 0.5:
         run.empty_disk(SLAVE)
     await goes_on(run)
-    run.ordered(MASTER, "slave_gone")
+    run.check_causes(MASTER, "slave_gone")
 
 
 async def slave_isolated(run: Unattended) -> None:
-    """A slave that reaches nobody orders nothing."""
+    """A slave that reaches nobody takes no action."""
     run.isolate(SLAVE)
     await goes_on(run)
-    run.ordered(SLAVE)
+    run.check_causes(SLAVE)
 
 
 async def slave_disk_hangs(run: Unattended) -> None:
@@ -137,7 +137,7 @@ async def slave_disk_hangs(run: Unattended) -> None:
     run.hang(SLAVE)
     await goes_on(run)
     if run.pair.mode.flushes:
-        run.ordered(MASTER, "slave_stalled")
+        run.check_causes(MASTER, "slave_stalled")
 
 
 async def slave_stopped(run: Unattended) -> None:
@@ -145,14 +145,14 @@ async def slave_stopped(run: Unattended) -> None:
     with no_send_fails(run):
         await run.stop(SLAVE)
         await run.serves(MASTER)
-    run.ordered(MASTER, "slave_stopped")
+    run.check_causes(MASTER, "slave_stopped")
 
 
 async def line_cut(run: Unattended) -> None:
     """T4: the nameservers hear the master, so the slave waits."""
     run.cut(MASTER, SLAVE)
     await goes_on(run)
-    run.ordered(SLAVE)
+    run.check_causes(SLAVE)
 
 
 async def nameserver_lost(run: Unattended) -> None:
@@ -162,7 +162,7 @@ async def nameserver_lost(run: Unattended) -> None:
     run.empty_disk(name)
     await run.up(name)
     await goes_on(run)
-    run.ordered(MASTER)
+    run.check_causes(MASTER)
 
 
 async def clock_steps(run: Unattended) -> None:
@@ -172,7 +172,7 @@ async def clock_steps(run: Unattended) -> None:
     run.fault("step", name)
     run.pair.node(name).clock.step(run.rng.choice((-3_600_000, 86_400_000)))
     await goes_on(run)
-    run.ordered(MASTER)
+    run.check_causes(MASTER)
 
 
 PLAYS: Final = tuple(

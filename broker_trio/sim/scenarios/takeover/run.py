@@ -35,7 +35,7 @@ from broker_trio.wire.frames.command import Command, Serialize
 MASTER, SLAVE = BROKERS
 NAMESERVERS: Final = ("ns0", "ns1", "ns2")
 WARM_S: Final = (3.0, 3.5)  # nameservers have no opinion in their first three seconds
-DECIDED_S: Final = 5.0  # an order that a fault causes has been given by then
+DECIDED_S: Final = 5.0  # an action that a fault causes has been taken by then
 HEALTHY_S: Final = BARRED_S + 30.0
 
 
@@ -152,11 +152,11 @@ class Unattended:
             self.network.heal(name, other)
 
     async def pause(self, seconds: float, names: Sequence[str] = BROKERS) -> None:
-        """Pause automatic orders, as `pair pause` does."""
+        """Pause automatic actions, as `pair pause` does."""
         self.fault("pause", *names)
         for name in names:
             if self.pair.node(name).alive and self.pair.node(name).disk.is_well:
-                await self.base.operator.order(name, "suspend", for_ms=int(seconds * 1_000))
+                await self.base.operator.send_action(name, "suspend", for_ms=int(seconds * 1_000))
 
     async def proposal(self, name: str) -> Record:
         """Return a replica's next record at the moment when it is saved, and not yet sent."""
@@ -230,8 +230,8 @@ class Unattended:
         self.claim(self.changes == before, "a replica took over that must not", "I22")
         self.claim(not self.acked(since), "a send was acknowledged", "I22")
 
-    def ordered(self, name: str, *causes: Cause) -> None:
-        """Check the causes of all orders that this process gave itself."""
+    def check_causes(self, name: str, *causes: Cause) -> None:
+        """Check the causes of all actions that this process took by itself."""
         pilot = self.watch.autopilot(name)
         found = () if pilot is None else tuple(one.cause for one in pilot.status().orders)
         self.claim(found == causes, f"{name} gave orders for {found}, not {causes}", "I22")

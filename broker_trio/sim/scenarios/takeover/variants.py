@@ -1,4 +1,4 @@
-"""Runs automatic pairs with other settings, with slow disks, and with an operator's orders."""
+"""Runs automatic pairs with other settings, with slow disks, and with an operator's actions."""
 
 from typing import Final
 
@@ -7,7 +7,7 @@ import trio
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.cluster.pair import BROKERS, RESTORE_MS
-from broker_trio.sim.scenarios.pair.orders import MISTAKES, mistake
+from broker_trio.sim.scenarios.pair.actions import MISTAKES, mistake
 from broker_trio.sim.scenarios.pair.promises import WAIT_S
 from broker_trio.sim.scenarios.takeover.faults import goes_on, no_send_fails
 from broker_trio.sim.scenarios.takeover.run import (
@@ -66,7 +66,7 @@ async def async_without_limit(run: Unattended) -> None:
     """The slave of an asynchronous pair waits for its master."""
     await run.kill(MASTER)
     await run.refuses()
-    run.ordered(SLAVE)
+    run.check_causes(SLAVE)
     await run.up(MASTER)
     await run.serves(MASTER)
 
@@ -89,7 +89,7 @@ async def async_beyond_limit(run: Unattended) -> None:
     await trio.sleep(1.0)
     await run.kill(MASTER)
     await run.refuses()
-    run.ordered(SLAVE)
+    run.check_causes(SLAVE)
     await run.up(MASTER)
     await run.serves(MASTER)
 
@@ -104,12 +104,12 @@ async def async_clean_stop(run: Unattended) -> None:
 
 
 async def slow_disks(run: Unattended) -> None:
-    """Fsyncs of up to a quarter of a second cause no order."""
+    """Fsyncs of up to a quarter of a second cause no action."""
     for name in run.rng.sample(BROKERS, run.rng.choice((1, 2))):
         run.slow(name, 30.0)
     await goes_on(run)
-    run.ordered(MASTER)
-    run.ordered(SLAVE)
+    run.check_causes(MASTER)
+    run.check_causes(SLAVE)
 
 
 async def takeover_on_a_slow_disk(run: Unattended) -> None:
@@ -169,22 +169,22 @@ async def switchover(run: Unattended) -> None:
     run.fault("switchover", MASTER)
     await run.base.operator.switchover(MASTER)
     await run.stays(SLAVE, 3.0)
-    run.ordered(SLAVE)
+    run.check_causes(SLAVE)
     await run.kill(SLAVE)
     await run.serves(MASTER, DECIDED_S)
 
 
 async def fenced_slave(run: Unattended) -> None:
-    """A fenced replica orders nothing until it rejoins."""
-    await run.base.operator.order(SLAVE, "fence")
+    """A fenced replica takes no action until it rejoins."""
+    await run.base.operator.send_action(SLAVE, "fence")
     await run.kill(MASTER)
     await run.refuses(3.0)
-    await run.base.operator.order(SLAVE, "rejoin")
+    await run.base.operator.send_action(SLAVE, "rejoin")
     await run.serves(SLAVE)
 
 
 async def careless_operator(run: Unattended) -> None:
-    """Orders without a look cross those of the replicas, which clean up afterwards."""
+    """Actions without a look cross those of the replicas, which clean up afterwards."""
     run.watch.has_operator, run.watch.expects_acks = True, False
     for _ in range(3):
         name = run.rng.choice(BROKERS)

@@ -42,7 +42,7 @@ async def walk(run: Unattended) -> None:
 
 
 async def _gap(run: Unattended) -> None:
-    """Wait a while, and half of the time only until a replica is in the middle of an order."""
+    """Wait a while, and half of the time only until a replica is in the middle of an action."""
 
     def look() -> None:
         if is_cut_short and any(kept and kept.proposed for kept in map(run.pair.kept, BROKERS)):

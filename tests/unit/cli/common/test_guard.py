@@ -65,7 +65,7 @@ def test_a_default_is_no_wish(cluster: Live, name: str) -> None:
     assert (made["retries"], made["ordered"]) == (3, True)
 
 
-def test_a_dry_run_ends_as_the_order_would(cluster: Live, name: str) -> None:
+def test_a_dry_run_ends_as_the_change_would(cluster: Live, name: str) -> None:
     """The same count and exit code, and nothing is done."""
     filled(cluster, name)
     consumed(cluster, name, name, 1)
@@ -146,7 +146,7 @@ def test_a_group_without_places_cannot_be_copied(cluster: Live, name: str) -> No
         assert "has no offset in" in result.stderr
 
 
-def test_an_order_that_some_brokers_took_is_no_failure_without_a_trace() -> None:
+def test_a_change_that_some_brokers_took_is_no_failure_without_a_trace() -> None:
     """Its exit code never says that nothing was done."""
     silent = NoAnswer("b:1", "no answer within 5 s")
     gone = Unreachable("b:1", "refused", sent=False)

@@ -15,7 +15,7 @@ from broker_trio.wire.bodies.route import encode_topic_list
 from broker_trio.wire.frames.command import Command
 from tests.unit.cli.commands import Run
 from tests.unit.cli.doctor.test_doctor import BROKER, NAMESERVER, ClusterSeen
-from tests.unit.cli.pair.test_orders import degraded, master_down, slave_down, slave_fenced
+from tests.unit.cli.pair.test_actions import degraded, master_down, slave_down, slave_fenced
 from tests.unit.cli.pair.test_pair import ADDRESSES, NAME, NAMESERVERS, FakePair, run
 from tests.unit.client.fake_net import no, yes
 

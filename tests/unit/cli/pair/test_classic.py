@@ -31,7 +31,7 @@ class FakeFollower:
         self.following = LEVEL
         self.log_end = 900
         self.later: list[Following] = []  # one for each of the next statuses
-        self.orders: list[bodies.Order] = []
+        self.orders: list[bodies.PairAction] = []
 
     async def connect(self, address: str) -> ByteStream:
         return FakeStream(lambda command: self.answer(address, command))
@@ -44,7 +44,7 @@ class FakeFollower:
         if address != SLAVE:
             return no(ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
         if command.code == RequestCode.PAIR_ORDER:
-            self.orders.append(bodies.decode(command.body, bodies.Order))
+            self.orders.append(bodies.decode(command.body, bodies.PairAction))
             self.following = msgspec.structs.replace(self.following, promoted=True)
         elif command.code == RequestCode.PAIR_STATUS and self.later:
             self.following = self.later.pop(0)
@@ -105,7 +105,7 @@ def test_promote_shows_its_plan_and_has_nothing_to_do_again(
     done = run("promote", f"{NAME}/1", "--yes", code=0)
     for text in ("accepts writes", "lost     nothing", "rmq_sys_wheel_timer holds 3"):
         assert text in done.output
-    assert [order.verb for order in follower.orders] == ["promote"]
+    assert [action.verb for action in follower.orders] == ["promote"]
     again = run("promote", SLAVE, "--name", NAME, "--yes", code=0)
     assert "already" in again.output
     assert len(follower.orders) == 1
@@ -130,4 +130,4 @@ def test_promote_waits_until_apaches_shutdown_has_ended(run: Run, follower: Fake
     follower.later = [stopping, msgspec.structs.replace(stopping, following=False)]
     done = run("promote", f"{NAME}/1", "--yes", code=0)
     assert f"waiting: the old master {MASTER} does not respond, but still replicates" in done.stderr
-    assert [(order.verb, order.risk) for order in follower.orders] == [("promote", None)]
+    assert [(action.verb, action.risk) for action in follower.orders] == [("promote", None)]

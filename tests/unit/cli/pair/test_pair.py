@@ -80,7 +80,7 @@ class FakePair:
             asked = bodies.decode(command.body, bodies.Naming)
             return yes(bodies.encode(self.status(address, table=asked.table)))
         if command.code == RequestCode.PAIR_ORDER:
-            return self.order(address, bodies.decode(command.body, bodies.Order))
+            return self.act(address, bodies.decode(command.body, bodies.PairAction))
         if command.code == RequestCode.PAIR_ADOPT:
             told = bodies.decode(command.body, bodies.Adoption)
             self.orders.append("adopt")
@@ -118,20 +118,20 @@ class FakePair:
             level=store == A,
         )
 
-    def order(self, address: str, order: bodies.Order) -> Command:
-        self.orders.append(order.verb)
+    def act(self, address: str, action: bodies.PairAction) -> Command:
+        self.orders.append(action.verb)
         store = next(one for one, place in ADDRESSES.items() if place == address)
         machine = self.machines[store]
         try:
-            if order.verb == "pause":
+            if action.verb == "pause":
                 machine.pause(0.0)
-            elif order.verb == "resume":
+            elif action.verb == "resume":
                 machine.resume()
-            elif order.verb in {"fence", "rejoin"}:
-                machine.fence(fenced=order.verb == "fence")
+            elif action.verb in {"fence", "rejoin"}:
+                machine.fence(fenced=action.verb == "fence")
                 machine.saved(machine.state)
             else:
-                wish = EpochRequest(order.verb, order.above, order.follower, 2, order.risk)
+                wish = EpochRequest(action.verb, action.above, action.follower, 2, action.risk)
                 machine.propose(wish, log_end=100)
                 machine.saved(machine.state)
         except Refused as refusal:
@@ -177,7 +177,7 @@ def test_a_refused_plan_does_nothing_and_exits_with_3(run, pair: FakePair):
 
 
 def test_promote_prints_its_plan_asks_and_watches(run, pair: FakePair):
-    """Dry runs order nothing; a no ends it; a yes ends with the new master; again, it is done."""
+    """Dry runs change nothing; a no ends it; a yes ends with the new master; again, it is done."""
     pair.down.add(ADDRESSES[A])
     dry = run("promote", "broker-a/2", "--one-copy", "--dry-run")
     assert (dry.exit_code, pair.orders) == (0, [])

@@ -5,7 +5,7 @@ import json
 import pytest
 from msgspec.structs import replace
 
-from broker_trio.model.pair import AutomaticOrder, TakeoverStatus
+from broker_trio.model.pair import AutomaticAction, TakeoverStatus
 from broker_trio.ops.survival import survival
 from broker_trio.wire.bodies import pair as bodies
 from tests.unit.cli.doctor.test_pairs import Asked
@@ -19,9 +19,9 @@ class Automatic(Asked):
     def __init__(self):
         super().__init__()
         both = TakeoverStatus(peer_is_auto=True, goes_on_alone=True)
-        orders = (AutomaticOrder("takeover", "master_disk", 7, 1_700_000_000_000),)
+        actions = (AutomaticAction("takeover", "master_disk", 7, 1_700_000_000_000),)
         self.told = {
-            ADDRESSES[A]: replace(both, would="degrade", obstacle="no send waits", orders=orders),
+            ADDRESSES[A]: replace(both, would="degrade", obstacle="no send waits", orders=actions),
             ADDRESSES[B]: replace(both, would="takeover", obstacle="the master is healthy"),
         }
 
@@ -29,9 +29,9 @@ class Automatic(Asked):
         found = super().status(address, table=table)
         return replace(found, takeover=self.told[address]) if address in self.told else found
 
-    def order(self, address, order):
-        assert order.verb == "suspend"
-        self.told[address] = replace(self.told[address], paused_ms=order.for_ms)
+    def act(self, address, action):
+        assert action.verb == "suspend"
+        self.told[address] = replace(self.told[address], paused_ms=action.for_ms)
         return yes(bodies.encode(self.status(address)))
 
 

@@ -136,7 +136,7 @@ async def test_topic_create_keeps_unnamed_settings(cluster: Running) -> None:
 def sends_after_the_count(
     cluster: Running, monkeypatch: pytest.MonkeyPatch, queue: int
 ) -> Callable[[], int]:
-    """A producer that is quicker than the order: one message when the first count is made."""
+    """A producer that is quicker than the change: one message when the first count is made."""
     real, counts = TopicLosses.of, 0
 
     async def of(self: TopicLosses, *args: Any, **named: Any) -> Loss:
@@ -259,7 +259,7 @@ async def test_a_silent_broker_is_left_as_it_is_and_named(
 async def test_a_broker_without_a_master_is_named(
     cluster: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its slave still shows the topic and takes no orders, so that the topic would come back."""
+    """Its slave still shows the topic and takes no changes, so that the topic would come back."""
     await cluster.topic("orders")
     real = cluster.nameservers.route
 

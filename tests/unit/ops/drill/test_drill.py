@@ -262,7 +262,7 @@ def test_a_full_disk_refuses_by_its_name() -> None:
 
 
 def test_a_person_is_timed_and_has_no_goal_but_to_bring_it_back() -> None:
-    """Five times the goal of an order is a pass; the metrics keep the machine's figure."""
+    """Five times the goal of an action is a pass; the metrics keep the machine's figure."""
     late = (FAULT_S, FAULT_S + 16)
     assert Made(outage=late).outcome().verdict == "fail"
     person = Made(outage=late, run=run_of(human=True))

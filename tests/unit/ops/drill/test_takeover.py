@@ -8,10 +8,10 @@ import pytest
 import trio
 
 from broker_trio.client.admin.pairs.view import PairView
-from broker_trio.model.pair import AutomaticOrder, MemberStatus, TakeoverStatus
+from broker_trio.model.pair import AutomaticAction, MemberStatus, TakeoverStatus
 from broker_trio.ops.drill.catalogue import BY_NAME, DRILLS
 from broker_trio.ops.drill.compare import compare
-from broker_trio.ops.drill.decisions import OrderWatch, decisions_in
+from broker_trio.ops.drill.decisions import ActionWatch, decisions_in
 from broker_trio.ops.drill.guards import StateBefore, guards_of, refused_by
 from broker_trio.ops.drill.modes import drill_of, mode_of
 from broker_trio.ops.drill.page import page
@@ -72,13 +72,13 @@ def test_the_mode_follows_from_the_pairs_status(
     assert mode_of(BY_NAME[name], PairView.of("broker-a", pair.values()), human=human) == mode
 
 
-def test_under_auto_no_drill_gives_an_order() -> None:
+def test_under_auto_no_drill_runs_a_failover_command() -> None:
     """The faults stay, and in the other modes every step does."""
     for drill in DRILLS:
         assert drill_of(run_of(drill.name, takeover="paused")).steps == drill.steps
         fitted = drill_of(automatic(drill.name).run)
-        orders = {step.do for step in fitted.steps} & {"promote", "switchover", "degrade"}
-        assert drill.by_hand or not orders, drill.name
+        actions = {step.do for step in fitted.steps} & {"promote", "switchover", "degrade"}
+        assert drill.by_hand or not actions, drill.name
         assert fitted.faults == drill.faults
 
 
@@ -90,7 +90,7 @@ def test_a_pair_that_refuses_to_degrade_is_timed_from_the_healing() -> None:
 
 
 def test_report_names_the_deciding_replica_time_and_reason() -> None:
-    """The replica's order is T2."""
+    """The replica's action is T2."""
     made = automatic("kill_master", TAKEOVER)
     outcome, why = made.outcome(), "the master did not respond"
     told = document(made.run, outcome)
@@ -106,7 +106,7 @@ def test_moments_within_a_second_do_not_cover_each_other() -> None:
 
 
 def test_a_pair_that_did_not_decide_fails_with_its_obstacle() -> None:
-    """After an interruption, the missing order is merely not proved."""
+    """After an interruption, the missing action is merely not proved."""
     aborted = DrillMark(at_ms=wall(FAULT_S + 2), name="aborted", text="early")
     assert automatic("kill_master", aborted).outcome().verdict == "inconclusive"
     made = automatic("kill_master", DrillMark(at_ms=aborted.at_ms, name="not_decided"), aborted)
@@ -122,16 +122,16 @@ def test_a_takeover_that_the_fault_does_not_need_fails() -> None:
     assert [check.name for check in outcome.checks if check.ok is False] == ["takeovers"]
 
 
-def test_each_new_order_is_marked_once_and_a_wrong_clock_is_not_believed() -> None:
-    """Orders from before the drill are left out."""
-    old, new, skewed = (AutomaticOrder("degrade", "slave_gone", t, t) for t in (5, 150, 9_000))
-    watch = OrderWatch(ONE)
+def test_each_new_action_is_marked_once_and_a_wrong_clock_is_not_believed() -> None:
+    """Actions from before the drill are left out."""
+    old, new, skewed = (AutomaticAction("degrade", "slave_gone", t, t) for t in (5, 150, 9_000))
+    watch = ActionWatch(ONE)
     assert watch.marks((old,), 100, 110) == []
     assert [mark.at_ms for mark in watch.marks((old, new), 200, 210)] == [150]
     assert [mark.at_ms for mark in watch.marks((old, new, skewed), 300, 310)] == [310]
 
 
-def test_a_playbooks_order_is_shown_without_paths_and_addresses() -> None:
+def test_a_playbooks_command_is_shown_without_paths_and_addresses() -> None:
     """It reads as it does on a laptop."""
     text = "/opt/broker-trio/current/bin/broker-trio promote broker-a/2 --replica a;b -n c --yes"
     (found,) = decisions_in(run_of(), [DrillMark(at_ms=1, name="decided", text=text)])
@@ -166,7 +166,7 @@ async def test_tickets_about_the_past_refuse_no_drill(monkeypatch: pytest.Monkey
 
 
 async def test_a_pause_outlasts_the_fault_and_ends_with_an_interrupted_drill() -> None:
-    """A drill under auto orders no pause."""
+    """A drill under auto asks for no pause."""
     asked: list[float] = []
 
     async def look(_name: str) -> None:

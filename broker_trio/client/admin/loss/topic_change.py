@@ -47,7 +47,7 @@ def attribute_changes(asked: str, wanted: Mapping[str, str], present: Mapping[st
 
 
 @final
-class TopicOrder:
+class TopicChanger:
     """Changes one topic. By broker name: the `masters`, the configurations `before`."""
 
     def __init__(

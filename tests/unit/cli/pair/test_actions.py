@@ -1,4 +1,4 @@
-"""Every order to a pair: planned first, dry, for programs, refused with a way on, done once."""
+"""Every action to a pair: planned first, dry, for programs, refused with a way on, done once."""
 
 import json
 from collections.abc import Callable
@@ -50,7 +50,7 @@ RISK = ("--reason", "a burnt")
 World = Callable[[FakePair], None]
 
 
-class Order(NamedTuple):
+class Case(NamedTuple):
     """`orders`: what leaves. `refused`: where a guard says no, which, and what to type then."""
 
     words: tuple[str, ...]
@@ -61,50 +61,50 @@ class Order(NamedTuple):
     next: str = ""
 
 
-ORDERS = (
-    Order(("promote", "broker-a/2"), master_down, ["promote"],
+CASES = (
+    Case(("promote", "broker-a/2"), master_down, ["promote"],
           healthy, "is still the master", "broker-trio switchover broker-a/1 broker-a/2"),
-    Order(("promote", "broker-a/2", "--one-copy"), master_down, ["promote", "degrade"],
+    Case(("promote", "broker-a/2", "--one-copy"), master_down, ["promote", "degrade"],
           slave_fenced, "broker-a/2 is fenced", "broker-trio pair rejoin broker-a/2"),
-    Order(("promote", "broker-a/2", "--accept-loss", *RISK), master_down, ["force"],
+    Case(("promote", "broker-a/2", "--accept-loss", *RISK), master_down, ["force"],
           only_slave_up, "only 1 of 3 nameservers responded", "broker-trio pair status broker-a"),
-    Order(("promote", "broker-a/2", "--fenced", "hostA", *RISK), only_slave_up, ["force"],
+    Case(("promote", "broker-a/2", "--fenced", "hostA", *RISK), only_slave_up, ["force"],
           master_down, "--fenced is not needed", "broker-trio pair status broker-a"),
-    Order(("switchover", "broker-a/1", "broker-a/2"), healthy, ["pause", "handover"],
+    Case(("switchover", "broker-a/1", "broker-a/2"), healthy, ["pause", "handover"],
           slave_behind, "broker-a/2 is detached", "broker-trio pair status broker-a"),
-    Order(("degrade", "broker-a/1"), slave_down, ["degrade"],
+    Case(("degrade", "broker-a/1"), slave_down, ["degrade"],
           only_slave_up, "no status of broker-a/1", "--replica HOST:PORT"),
-    Order(("restore", "broker-a/1"), degraded, ["restore"],
+    Case(("restore", "broker-a/1"), degraded, ["restore"],
           lambda pair: (degraded(pair), slave_down(pair))[0],
           "no slave is attached to broker-a/1", "broker-trio pair status broker-a"),
-    Order(("fence", "broker-a/2"), healthy, ["fence"], None),
-    Order(("pair", "rejoin", "broker-a/2"), slave_fenced, ["rejoin"], None),
+    Case(("fence", "broker-a/2"), healthy, ["fence"], None),
+    Case(("pair", "rejoin", "broker-a/2"), slave_fenced, ["rejoin"], None),
 )  # fmt: skip
-NAMES = [" ".join(order.words[:3]) for order in ORDERS]
+NAMES = [" ".join(case.words[:3]) for case in CASES]
 
 
-@pytest.mark.parametrize("order", ORDERS, ids=NAMES)
-def test_a_dry_run_shows_the_plan_and_orders_nothing(run, pair: FakePair, order: Order):
+@pytest.mark.parametrize("case", CASES, ids=NAMES)
+def test_a_dry_run_shows_the_plan_and_sends_no_action(run, pair: FakePair, case: Case):
     """For people and for programs."""
-    order.before(pair)
-    shown = run(*order.words, "--dry-run", code=0)
+    case.before(pair)
+    shown = run(*case.words, "--dry-run", code=0)
     assert "step 1" in shown.stdout
     assert "lost " in shown.stdout
-    told = run.json(*order.words, "--dry-run")
+    told = run.json(*case.words, "--dry-run")
     assert told["verdict"] == "planned"
-    assert [step["order"]["verb"] for step in told["plan"]["steps"]] == order.orders
+    assert [step["order"]["verb"] for step in told["plan"]["steps"]] == case.orders
     assert pair.orders == []
 
 
-@pytest.mark.parametrize("order", ORDERS, ids=NAMES)
-def test_plan_is_shown_before_the_prompt(run, pair: FakePair, order: Order):
+@pytest.mark.parametrize("case", CASES, ids=NAMES)
+def test_plan_is_shown_before_the_prompt(run, pair: FakePair, case: Case):
     """A no changes nothing; a yes does it."""
-    order.before(pair)
-    no = run(*order.words, stdin="n\n", code=1)
+    case.before(pair)
+    no = run(*case.words, stdin="n\n", code=1)
     assert no.stdout.index("step 1") < no.stdout.index("Do it?")
     assert pair.orders == []
-    assert run(*order.words, stdin="y\n").exit_code == 0
-    assert pair.orders == order.orders
+    assert run(*case.words, stdin="y\n").exit_code == 0
+    assert pair.orders == case.orders
 
 
 @pytest.mark.parametrize("answer", ["n\n", ""], ids=["no", "nobody there"])
@@ -120,31 +120,31 @@ def test_unconfirmed_command_prints_the_confirming_command(run, pair: FakePair, 
     assert pair.orders == []
 
 
-@pytest.mark.parametrize("order", ORDERS, ids=NAMES)
-def test_once_done_it_is_done(run, pair: FakePair, order: Order):
-    """A program is told the state; the same words again order nothing."""
-    order.before(pair)
-    done = run(*order.words, "--yes", "--json", code=0)
+@pytest.mark.parametrize("case", CASES, ids=NAMES)
+def test_once_done_it_is_done(run, pair: FakePair, case: Case):
+    """A program is told the state; the same words again change nothing."""
+    case.before(pair)
+    done = run(*case.words, "--yes", "--json", code=0)
     told = json.loads(done.stdout)
     assert (told["verdict"], bool(told["status"]["state"])) == ("done", True)
-    again = run(*order.words, "--yes", "--json")
+    again = run(*case.words, "--yes", "--json")
     assert (again.exit_code, json.loads(again.stdout)["verdict"]) == (0, "already")
-    assert pair.orders == order.orders
+    assert pair.orders == case.orders
 
 
 @pytest.mark.parametrize(
-    "order", [order for order in ORDERS if order.refused], ids=lambda order: " ".join(order.words)
+    "case", [case for case in CASES if case.refused], ids=lambda case: " ".join(case.words)
 )
-def test_a_guard_refuses_with_the_reason_and_the_next_step(run, pair: FakePair, order: Order):
-    """Nothing is ordered; a program gets the plan with the guard that said no."""
-    assert order.refused is not None
-    order.refused(pair)
-    result = run(*order.words, "--yes", "--wait", "0.1")
+def test_a_guard_refuses_with_the_reason_and_the_next_step(run, pair: FakePair, case: Case):
+    """Nothing is sent; a program gets the plan with the guard that said no."""
+    assert case.refused is not None
+    case.refused(pair)
+    result = run(*case.words, "--yes", "--wait", "0.1")
     assert result.exit_code in {3, 4}, result.output
-    assert order.guard in result.stderr
-    assert order.next in result.stderr
+    assert case.guard in result.stderr
+    assert case.next in result.stderr
     if result.exit_code == 3:
-        told = run.json(*order.words, "--yes", "--wait", "0.1")
+        told = run.json(*case.words, "--yes", "--wait", "0.1")
         assert told["verdict"] == "refused"
         wanted = [one["name"] for one in told["plan"]["guards"] if not one["ok"]]
         assert wanted

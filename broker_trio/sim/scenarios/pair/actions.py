@@ -1,7 +1,7 @@
-"""Gives orders to a pair as operators do, right and wrong ones.
+"""Sends actions to a pair as operators do, right and wrong ones.
 
 pair_switchover   planned switchovers again and again, some of them interrupted by a fault
-pair_mistakes     orders without a look at `pair status`: the wrong broker is promoted, twice,
+pair_mistakes     actions without a look at `pair status`: the wrong broker is promoted, twice,
                   or both are; degrades, unfinished handovers, fences; machines die meanwhile
 pair_loss         an operator accepts a loss, which must be no larger than announced
 """
@@ -50,7 +50,7 @@ async def _interrupt(run: PairRun, victim: str) -> None:
 
 
 async def pair_mistakes(world: World, *, plant: Plant = sound) -> PassedRun:
-    """Random orders to random brokers at any time, without the checks of the command line."""
+    """Random actions to random brokers at any time, without the checks of the command line."""
     async with trouble(world, plant, on_call=False) as run:
         for _ in range(ROUNDS):
             await mistake(run, run.rng.choice(MISTAKES))
@@ -64,35 +64,35 @@ async def pair_mistakes(world: World, *, plant: Plant = sound) -> PassedRun:
             if chance(run.rng, 0.4):
                 await run.operator.follow()
         for name in run.pair.broker_names:
-            await run.operator.order(name, "rejoin")
+            await run.operator.send_action(name, "rejoin")
     return run.verdict
 
 
 async def mistake(run: PairRun, what: str) -> None:
-    """Give one of the orders in `MISTAKES` to a random replica."""
-    pair, rng, order = run.pair, run.rng, run.operator.order
+    """Send one of the actions in `MISTAKES` to a random replica."""
+    pair, rng, action = run.pair, run.rng, run.operator.send_action
     one = rng.choice(pair.broker_names)
     other = pair.other(one)
     pair.fault("order", what, one)
     if what == "both":
         async with trio.open_nursery() as nursery:
             for name in (one, other):
-                nursery.start_soon(order, name, "promote")
+                nursery.start_soon(action, name, "promote")
     elif what in {"half", "handover"}:
         await run.operator.switch(one, other, give_up=what == "half")
     elif what == "twice":
-        await order(one, "promote")
-        await order(one, "promote")
+        await action(one, "promote")
+        await action(one, "promote")
     elif what == "fence":
-        await order(one, "fence")
+        await action(one, "fence")
         await trio.sleep(rng.choice((0.1, 3.0)))
-        await order(one, "rejoin")
+        await action(one, "rejoin")
     elif what == "degrade":
-        await order(one, "degrade")
+        await action(one, "degrade")
     elif what == "restore":
-        await order(one, "restore")
+        await action(one, "restore")
     else:
-        await order(one, "promote")
+        await action(one, "promote")
 
 
 async def pair_loss(world: World, *, plant: Plant = sound) -> PassedRun:
@@ -109,7 +109,7 @@ async def pair_loss(world: World, *, plant: Plant = sound) -> PassedRun:
         await trio.sleep(rng.choice((0.0, 3.0)))
         world.log("accepted", pair.other(name))
         pair.fault("accept-loss", pair.other(name))
-        await run.operator.order(pair.other(name), "force", risk=RISK)
+        await run.operator.send_action(pair.other(name), "force", risk=RISK)
         await trio.sleep(rng.choice((1.0, 9.0)))
         await run.up(name)
         await trio.sleep(rng.choice((0.1, 3.0)))
