@@ -9,6 +9,8 @@ from typing import Any, final
 
 from broker_trio.broker.config import BrokerConfig, ReplicationSection
 from broker_trio.broker.consume.held_pulls import HeldPulls
+from broker_trio.broker.failover.autopilot import Autopilot
+from broker_trio.broker.failover.rules import FailoverSettings
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.lease import Lease
 from broker_trio.broker.pair.machine import Machine, Timing
@@ -24,8 +26,6 @@ from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.broker.produce.delays import Schedule
 from broker_trio.broker.registrar import Registrar
 from broker_trio.broker.role import BrokerRole
-from broker_trio.broker.takeover.autopilot import Autopilot
-from broker_trio.broker.takeover.rules import TakeoverSettings
 from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.route import MASTER_ID
@@ -60,9 +60,9 @@ async def open_replica(
     )
 
 
-def takeover_settings(pair: ReplicationSection) -> TakeoverSettings:
+def failover_settings(pair: ReplicationSection) -> FailoverSettings:
     """Convert the settings. A master degrades before the sends that wait have timed out."""
-    return TakeoverSettings(
+    return FailoverSettings(
         after_s=pair.takeover_after_ms / 1_000,
         may_degrade=pair.alone == "go_on",
         lag_max_messages=pair.takeover_lag_max_messages,
@@ -129,7 +129,7 @@ class Pairing:
         )  # fmt: skip
         autopilot = None
         if pair.takeover == "auto":
-            settings = takeover_settings(pair)
+            settings = failover_settings(pair)
             autopilot = role.automation = Autopilot(
                 role,
                 replication,

@@ -297,7 +297,7 @@ class AutomaticAction(msgspec.Struct, frozen=True):
     time_ms: int
 
 
-class TakeoverStatus(msgspec.Struct, frozen=True, kw_only=True):
+class FailoverStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Says which action a replica `would` take next, and which `obstacle` prevents that.
 
     Only a replica that leads has `vitals`. `orders` are the last ones since the process started.
@@ -310,7 +310,7 @@ class TakeoverStatus(msgspec.Struct, frozen=True, kw_only=True):
     vitals: Vitals | None = None
     disk_ms: AgeMs = 0
     paused_ms: AgeMs = 0  # how long the pause that this replica was given still lasts
-    barred_ms: AgeMs = 0  # how long the last takeover still bars another
+    barred_ms: AgeMs = 0  # how long the last failover still bars another
     stopping: bool = False
     passing: bool = False  # it has handed over, and clients still send through it
     orders: tuple[AutomaticAction, ...] = ()
@@ -361,7 +361,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     level: bool = False
     warning: str = ""
     classic: Following | None = None  # set by a slave of an Apache master, which has no records
-    takeover: TakeoverStatus | None = None  # set by a replica with takeover = "auto"
+    takeover: FailoverStatus | None = None  # set by a replica with takeover = "auto"
     hearing: Hearing | None = None  # set by a nameserver
     floating: FloatingStatus | None = None  # set by a replica with replication.floating_address
     balancer: BalancerStatus | None = None  # set by a replica with balancer.address

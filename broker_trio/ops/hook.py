@@ -16,7 +16,7 @@ import structlog
 import trio
 
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.takeover.local import local_status
+from broker_trio.broker.failover.local import local_status
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.pair import LEADING, Epoch, MemberStatus, Record
 from broker_trio.remoting.client import Unreachable

@@ -1,6 +1,6 @@
-"""Says which faults a pair with automatic takeover survives, by where its nameservers run.
+"""Says which faults a pair with automatic failover survives, by where its nameservers run.
 
-Both a takeover and running degraded need a majority of the nameservers. `doctor` and the playbooks'
+Both a failover and running degraded need a majority of the nameservers. `doctor` and the playbooks'
 preflight print this. Ansible's Python imports it, so it uses the standard library alone.
 """
 

@@ -1,4 +1,4 @@
-"""Deploys a pair of ours under automatic takeover on hosts of a lab, and asks for its state."""
+"""Deploys a pair of ours under automatic failover on hosts of a lab, and asks for its state."""
 
 from collections.abc import Iterable
 from typing import Any, Final
@@ -52,7 +52,7 @@ class OurPair:
         return f" {FLOATING['broker_address']}/" in addresses
 
     def ready(self) -> bool:
-        """Return whether the pair is healthy, and its last takeover does not bar the next."""
+        """Return whether the pair is healthy, and its last failover does not bar the next."""
         view = self._view()
         barred = any(one.takeover and one.takeover.barred_ms for one in view.replicas.values())
         return verdict(view).whole and view.is_automatic and not barred

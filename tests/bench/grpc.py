@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from unittest.mock import patch
 
-from broker_trio.broker.takeover.rules import IN_SYNC_S
+from broker_trio.broker.failover.rules import IN_SYNC_S
 from broker_trio.client import blocking
 from tests.bench import compare, peers
 from tests.bench.turns import say

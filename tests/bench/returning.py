@@ -19,7 +19,7 @@ from pathlib import Path
 
 import trio
 
-from broker_trio.broker.takeover import survey
+from broker_trio.broker.failover import survey
 from broker_trio.model.codes import RequestCode
 from broker_trio.remoting.client import Unreachable
 from broker_trio.runtime.host import raise_open_files

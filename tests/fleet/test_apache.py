@@ -1,4 +1,4 @@
-"""The failover benchmark runs on Apache's pair; test_takeover.py has the same for ours."""
+"""Benchmarks the failover of Apache's pair; test_automatic_failover.py has the same for ours."""
 
 from collections.abc import Iterator
 from pathlib import Path

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from tests.interop.pairs import NAME, Pair
-from tests.interop.test_takeover import TAKEOVER, is_armed, run_command
+from tests.interop.test_automatic_failover import FAILOVER, is_armed, run_command
 from tests.interop.waiting import wait_for
 
 
-@pytest.mark.parametrize("pair", [{"settings": {TAKEOVER: "auto"}}], indirect=True, ids=["auto"])
+@pytest.mark.parametrize("pair", [{"settings": {FAILOVER: "auto"}}], indirect=True, ids=["auto"])
 def test_hook_follows_a_switchover_and_an_automatic_failover(pair: Pair, tmp_path: Path) -> None:
     runs = tmp_path / "runs"
     runs.touch()

@@ -8,12 +8,12 @@ import pytest
 
 from broker_trio.model.pair import PairState
 from tests.interop.pairs import NAME, slowness, tell
-from tests.interop.test_takeover import TAKEOVER, is_armed, run_command
+from tests.interop.test_automatic_failover import FAILOVER, is_armed, run_command
 from tests.interop.waiting import wait_for
 
 OPEN_COUNT = 10_000
 QUEUES = 4
-SETTINGS = {TAKEOVER: "auto", "BROKER_TRIO__TRANSACTIONS__CHECK_INTERVAL_MS": "3600000"}
+SETTINGS = {FAILOVER: "auto", "BROKER_TRIO__TRANSACTIONS__CHECK_INTERVAL_MS": "3600000"}
 """No check may make up for a decision that was lost on its way."""
 
 

@@ -11,7 +11,7 @@ from broker_trio.wire.pop.headers import PopMessageResponseHeader
 from tests.interop import raw
 from tests.interop.differ import ext, sides
 from tests.interop.pairs import NAME, Probe, logs_agree
-from tests.interop.test_takeover import release, run_command  # noqa: F401 -- a fixture
+from tests.interop.test_automatic_failover import release, run_command  # noqa: F401 -- a fixture
 from tests.interop.waiting import wait_for
 
 

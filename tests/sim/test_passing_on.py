@@ -1,4 +1,4 @@
-"""Under automatic takeover sends are held or passed on, and our client finds the new master."""
+"""Under automatic failover sends are held or passed on, and our client finds the new master."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -9,9 +9,9 @@ import pytest
 import trio
 
 from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.failover.survey import ask
 from broker_trio.broker.passing import held
 from broker_trio.broker.passing.lingering import LINGER_S_MAX, QUIET_S
-from broker_trio.broker.takeover.survey import ask
 from broker_trio.client.errors import ClientError
 from broker_trio.metrics.collector import Identity, MetricsCollector
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -31,7 +31,7 @@ from tests.simulated import simulated
 
 
 class AutoPair(PairPrograms):
-    """The pair `a` and `b` under automatic takeover."""
+    """The pair `a` and `b` under automatic failover."""
 
     def broker_config(self, node: Node) -> BrokerConfig:
         config = super().broker_config(node)
@@ -368,7 +368,7 @@ async def test_a_stop_is_quick_without_senders_or_without_a_master(world: World,
 async def test_our_client_is_soon_at_the_new_master(world: World, fault, limit_s):
     """A single sender with default options has no failure, and no longer gap than promised."""
     pair = await auto_pair(world)
-    await trio.sleep(3)  # younger nameservers support no takeover
+    await trio.sleep(3)  # younger nameservers support no failover
     times = []
 
     async def keep_sending() -> None:

@@ -1,4 +1,4 @@
-"""Whole programs under the simulator's TLS: replication, takeover, passing on, the address."""
+"""Whole programs under the simulator's TLS: replication, failover, passing on, the address."""
 
 from functools import partial
 from unittest.mock import Mock
@@ -89,7 +89,7 @@ class TlsClassic(WithTls, ClassicPrograms):
 
 
 @pytest.mark.parametrize("seed", [0, 1, *drawn(4, pytest.mark.slow)])
-def test_a_takeover_needs_no_plaintext_and_no_valid_date(seed: int):
+def test_a_failover_needs_no_plaintext_and_no_valid_date(seed: int):
     """Certificates expire before or during it; the address moves, and sends are passed on."""
 
     async def scenario(world: World) -> None:

@@ -26,8 +26,8 @@ WITHOUT_RIGHT: Final = frozenset(
 class AddressGrant:
     """Knows `until` when the host may have the address, and the `reason` why no longer."""
 
-    def __init__(self, takeover_after_s: float) -> None:
-        self._takeover_after_s = takeover_after_s
+    def __init__(self, failover_after_s: float) -> None:
+        self._failover_after_s = failover_after_s
         self._leads = False
         self.until = self._led_at = float("-inf")
         self.yields = False  # the other replica's host may keep the address if it has it
@@ -36,13 +36,13 @@ class AddressGrant:
     def answered(self, asked_at: float, status: MemberStatus) -> None:
         """Take the broker's status. Times count from the question, since answers may be late."""
         self._leads = status.state in LEADING
-        takeover, kept = status.takeover, status.kept
-        self.yields = bool(takeover and takeover.peer_is_auto and kept and kept.settled.handover)
+        failover, kept = status.takeover, status.kept
+        self.yields = bool(failover and failover.peer_is_auto and kept and kept.settled.handover)
         if not self._leads:
             self.reason = f"the broker's state is {status.state}"
             if status.state in WITHOUT_RIGHT:
                 self.until = min(self.until, asked_at)
-            elif takeover is not None and takeover.passing:
+            elif failover is not None and failover.passing:
                 self.until = min(asked_at + GRANT_S, self._led_at + LINGER_S_MAX)
             else:
                 self.until = min(self.until, self._led_at + GRANT_S)
@@ -52,9 +52,9 @@ class AddressGrant:
             (GRANT_S, f"the broker has not responded for {GRANT_S:g} s"),
             (status.lease_ms / 1_000, "the broker's lease has ended"),
         ]
-        if takeover is not None and (vitals := takeover.vitals) is not None:
+        if failover is not None and (vitals := failover.vitals) is not None:
             # A slave takes over without waiting for the end of the lease.
-            after_s = self._takeover_after_s
+            after_s = self._failover_after_s
             limits += [
                 (after_s - vitals.lease_ms / 1_000, "the broker's lease is not renewed"),
                 (after_s - vitals.disk_ms / 1_000, "the broker's disk hangs"),

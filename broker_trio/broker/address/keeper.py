@@ -12,7 +12,7 @@ import trio
 
 from broker_trio.broker.address.holding import ASK_EVERY_S, GRANT_S, AddressGrant
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.takeover.local import local_status
+from broker_trio.broker.failover.local import local_status
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.pair import MemberStatus
 from broker_trio.remoting.client import Unreachable

@@ -31,12 +31,12 @@ from broker_trio.model.pair import (
     DurableState,
     Epoch,
     EpochStart,
+    FailoverStatus,
     FloatingStatus,
     MemberStatus,
     Record,
     ReplicationLag,
     StoreId,
-    TakeoverStatus,
     Vitals,
     with_line,
 )
@@ -90,14 +90,14 @@ class PairLog(Protocol):
 
 
 class Automation(Protocol):
-    """A replica with automatic takeover asks this of `broker/takeover/autopilot.py`."""
+    """A replica with automatic failover asks this of `broker/failover/autopilot.py`."""
 
     beat_s: float
     is_stopping: bool
 
     def vitals(self) -> Vitals: ...
 
-    def status(self) -> TakeoverStatus: ...
+    def status(self) -> FailoverStatus: ...
 
     def may_announce(self) -> bool: ...
 

@@ -22,13 +22,13 @@ from typing import Final, final
 import structlog
 import trio
 
+from broker_trio.broker.failover.memory import FailoverMemory
 from broker_trio.broker.pair.acks import Acks
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.broker.passing.distant import DistantSession
 from broker_trio.broker.passing.held import HOLD_S, HeldSend, HeldSends, Replay
 from broker_trio.broker.passing.link import PassLink, RoundFailure
-from broker_trio.broker.takeover.memory import TakeoverMemory
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import PairState
@@ -76,7 +76,7 @@ class Detour:
         self,
         replica: PairReplica,
         acks: Acks,
-        memory: TakeoverMemory,
+        memory: FailoverMemory,
         clock: Clock,
         *,
         send_link: PassLink,

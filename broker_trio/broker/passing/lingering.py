@@ -5,12 +5,12 @@ from typing import Final, final
 import structlog
 import trio
 
+from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.passing.consumers import ConsumerForwarder
 from broker_trio.broker.passing.detour import POLL_S, Detour
 from broker_trio.broker.passing.held import HOLD_S
-from broker_trio.broker.takeover.autopilot import Autopilot
 from broker_trio.runtime.seams import Clock
 
 QUIET_S: Final = 5.0

@@ -5,6 +5,7 @@ from functools import partial
 from typing import Any, final
 
 from broker_trio.access.gate import AccessGate
+from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.metrics.counters import BrokerStats
 from broker_trio.broker.pair.acks import Acks
 from broker_trio.broker.pair.replica import PairReplica
@@ -22,7 +23,6 @@ from broker_trio.broker.produce.send import Send
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.broker.tables.queue_locks import Locks
-from broker_trio.broker.takeover.autopilot import Autopilot
 from broker_trio.model.codes import RequestCode
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.remoting.dispatch import Effect, Route

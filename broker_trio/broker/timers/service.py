@@ -6,7 +6,7 @@
   recall or a copy counts even while it still waits for its flush or for the slave.
 * A timer is done only after its message was appended. A refused append is tried again.
 * A batch and its progress go to the log in one write. Only a log that ends between the two, after a
-  power loss or a takeover, repeats messages, and at most `BATCH_MAX`.
+  power loss or a failover, repeats messages, and at most `BATCH_MAX`.
 * Once the log has a timer the task wakes every second, because the wall clock may step.
 """
 

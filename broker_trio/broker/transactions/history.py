@@ -1,6 +1,6 @@
 """Reads from the commit log which transactions are open, and how a closed one ended.
 
-A commit is one record, so no crash and no takeover can tear it. The op record that closes its half
+A commit is one record, so no crash and no failover can tear it. The op record that closes its half
 message follows within a second, and may be missing. So a half message without an op record counts
 as open only if the key index knows no commit of it. That also repairs the stores of Apache, whose
 op records are up to three seconds late.
@@ -173,7 +173,7 @@ class TransactionHistory:
     async def open_from(self, apache: OpenFrom) -> OpenFrom:
         """Return where reading begins; `apache` has the offsets of the group that checks there.
 
-        Offsets in a table may be ahead of the log after a crash or a takeover. Those in the last op
+        Offsets in a table may be ahead of the log after a crash or a failover. Those in the last op
         record cannot be, and so come first.
         """
         queues, stated = self._store.queues, OpenFrom(0, 0)

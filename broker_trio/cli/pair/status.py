@@ -59,26 +59,26 @@ def print_status(
     print_table("", ("nameserver", "record", "copies"), _nameserver_rows(view))
     for address, text in sorted(view.silent.items()):
         click.echo(f"silent: {address}: {text.removeprefix(f'{address}: ')}")
-    click.echo("\n" + "\n".join(takeover_lines(view, nameserver_option(target))))
+    click.echo("\n" + "\n".join(failover_lines(view, nameserver_option(target))))
     click.echo(f"\n{todo.verb}: {todo.text}")
     if command:
         click.echo(f" next: {command}")
 
 
-def takeover_lines(view: PairView, option: str) -> list[str]:
+def failover_lines(view: PairView, option: str) -> list[str]:
     """Say what each replica would do by itself, what keeps it from that, and what it has done."""
     lines = [
         "takeover: auto" if view.is_automatic else "takeover: manual, an operator must fail over"
     ]
     told = {label(one): one.takeover for one in view.replicas.values() if one.takeover is not None}
-    if any(takeover.paused_ms for takeover in told.values()):
+    if any(failover.paused_ms for failover in told.values()):
         lines[0] += f", paused; to resume: broker-trio pair resume {view.broker_name}{option}"
-    for name, takeover in sorted(told.items()):
-        deed = DEEDS.get(takeover.would, takeover.would)
-        text = f"would {deed}, but {takeover.obstacle}" if takeover.obstacle else f"will {deed} now"
+    for name, failover in sorted(told.items()):
+        deed = DEEDS.get(failover.would, failover.would)
+        text = f"would {deed}, but {failover.obstacle}" if failover.obstacle else f"will {deed} now"
         lines.append(f"  {name} {one_line(text)}")
     reasons = {str(cause): reason for cause, (_, reason) in CAUSES.items()}
-    done = [(name, action) for name, takeover in told.items() for action in takeover.orders]
+    done = [(name, action) for name, failover in told.items() for action in failover.orders]
     for name, action in sorted(done, key=lambda one: one[1].epoch):
         text = f"{action.verb} (epoch {action.epoch}): {reasons.get(action.cause, action.cause)}"
         lines.append(f"  {time_text(action.time_ms)} {name} started {one_line(text)}")

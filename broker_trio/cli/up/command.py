@@ -39,7 +39,7 @@ from broker_trio.ops.user_folders import user_folder
 
 LOCK: Final = "up.lock"
 RESTART_AFTER_S: Final = 30.0  # long enough to look, and to promote the other one
-TAKEOVER: Final = "BROKER_TRIO__REPLICATION__TAKEOVER"
+FAILOVER: Final = "BROKER_TRIO__REPLICATION__TAKEOVER"
 INSECURE: Final = "BROKER_TRIO__ALLOW_INSECURE_LISTEN"
 PORT: Final = click.IntRange(0, 65_000)
 
@@ -122,7 +122,7 @@ def with_variables(command: click.Command) -> click.Command:
     "--takeover",
     type=click.Choice(("auto", "manual"), case_sensitive=False),
     default="auto",
-    envvar=TAKEOVER,
+    envvar=FAILOVER,
     show_default=True,
     help="Whether failover is automatic or manual.",
 )
@@ -241,7 +241,7 @@ def run_fleet(
     view = JsonView(plan.secure) if as_json else screen
     view.starting(folder, ephemeral=ephemeral)
     start = functools.partial(run, restart_after_s=restart_after_s)
-    return trio.run(start, plan, view, {**os.environ, TAKEOVER: takeover})
+    return trio.run(start, plan, view, {**os.environ, FAILOVER: takeover})
 
 
 @contextmanager

@@ -1,7 +1,7 @@
 """Finds the new master of a pair soon after a send has failed or was passed on.
 
 One task for each topic asks for the route, however many sends wait. It asks ten times a second at
-first, when a takeover is likely, and slows down to once a second in a long outage.
+first, when a failover is likely, and slows down to once a second in a long outage.
 """
 
 from collections.abc import Iterator

@@ -30,7 +30,7 @@ def pairs(seen: ClusterSeen) -> Iterator[Finding]:
         registered = [each.address for each in seen.brokers if each.name == view.broker_name]
         if is_pair(view, registered):
             yield state_of(view)
-            yield from takeover_of(view)
+            yield from failover_of(view)
             yield from floating_of(view)
             yield from balancer_of(view)
             yield from java_wait_of(view)
@@ -66,8 +66,8 @@ def state_of(view: PairView) -> Finding:
     return Finding("fail", CHECK, name, text, advice_of(name))
 
 
-def takeover_of(view: PairView) -> Iterator[Finding]:
-    """Which faults does a pair with automatic takeover survive, and does anything suspend that?"""
+def failover_of(view: PairView) -> Iterator[Finding]:
+    """Which faults does a pair with automatic failover survive, and does anything suspend that?"""
     name = view.broker_name
     told = [one.takeover for one in view.replicas.values() if one.takeover is not None]
     if not told:

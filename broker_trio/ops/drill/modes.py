@@ -1,4 +1,4 @@
-"""Fits a drill to its pair: under automatic takeover the drill only waits. Pure.
+"""Fits a drill to its pair: under automatic failover the drill only waits. Pure.
 
 manual   the pair does not act by itself, so the drill runs an operator's commands
 auto     the drill only breaks and heals, and demands the action that the pair must take by itself

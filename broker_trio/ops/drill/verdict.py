@@ -215,7 +215,7 @@ def _state(folder: Folder, drill: Drill, fault: int | None) -> list[Check]:
 
 
 def _automatic(made: DrillOutcome, folder: Folder, drill: Drill) -> list[Check]:
-    """Check that the pair took the action that the fault needs, and no further takeover."""
+    """Check that the pair took the action that the fault needs, and no further failover."""
     most = int(drill.automatic == "takeover")
     taken = [f"{one.who}, as {one.why}" for one in made.decisions if one.order == "takeover"]
     text = f"{len(taken)} ({'; '.join(taken)})" if taken else "0"

@@ -9,13 +9,13 @@ from typing import Final, final
 import trio
 
 from broker_trio.broker.address.holding import ASK_EVERY_S, AddressGrant
+from broker_trio.broker.failover.rules import FailoverSettings
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.passing.lingering import LINGER_S_MAX
-from broker_trio.broker.takeover.rules import TakeoverSettings
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.pair import Pair
 
-AFTER_S: Final = TakeoverSettings().after_s  # then the slave may take over
+AFTER_S: Final = FailoverSettings().after_s  # then the slave may take over
 SLACK_S: Final = 0.5
 
 

@@ -18,6 +18,7 @@ from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.scenarios import crashes, network, plain, resources, retries
 from broker_trio.sim.scenarios.access import migration, partition, rotation
+from broker_trio.sim.scenarios.failover import courses, faults, variants, walks
 from broker_trio.sim.scenarios.features import (
     filters,
     pending,
@@ -34,7 +35,6 @@ from broker_trio.sim.scenarios.pair import actions, disks, promises, rules
 from broker_trio.sim.scenarios.pair import crashes as pair_crashes
 from broker_trio.sim.scenarios.pair import network as pair_network
 from broker_trio.sim.scenarios.proxy import scenarios as grpc
-from broker_trio.sim.scenarios.takeover import courses, faults, variants, walks
 from broker_trio.sim.simulate import SimResult, simulate
 from broker_trio.sim.world import World
 

@@ -46,7 +46,7 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
 
     broker_name: str
     epoch: Epoch
-    vitals: Vitals = Vitals()  # a master without automatic takeover counts as sound while it asks
+    vitals: Vitals = Vitals()  # a master without automatic failover counts as sound while it asks
 
 
 class Telling(msgspec.Struct, frozen=True, kw_only=True):

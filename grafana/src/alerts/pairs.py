@@ -26,7 +26,7 @@ def action_cases(action: str, cause: str) -> dict[str, Any]:
 
 
 # A handover and a degrade for a stopped slave are planned work, and a restore is good news.
-TAKEOVERS = f'{ACTIONS}{{order=~"takeover|renew"}}'
+FAILOVERS = f'{ACTIONS}{{order=~"takeover|renew"}}'
 DEGRADES = f'{ACTIONS}{{order="degrade",cause!="slave_stopped"}}'
 FAILED_OVER = counted(f'{ACTIONS}{{order="takeover"}}', "20m")
 """PairTookOver reports what follows from a failover. That comes later, hence the longer range."""
@@ -219,7 +219,7 @@ PAIRS = (
     AlertRule(
         name="PairTookOver",
         severity="ticket",
-        expr=counted(TAKEOVERS),
+        expr=counted(FAILOVERS),
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} failed over automatically ({{ $labels.cause }})",
         description="{{ $labels.instance }} is now the master.",
         examples={"cause": "master_dead"},

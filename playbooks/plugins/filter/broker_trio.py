@@ -6,6 +6,7 @@ from ..plugin_utils.rmq_inventory import (
     cluster,
     controller,
     drills,
+    failover,
     firewall,
     hosts,
     hosts_down,
@@ -25,7 +26,6 @@ from ..plugin_utils.rmq_inventory import (
     status,
     summary,
     systems,
-    takeover,
     variables,
 )
 from ..plugin_utils.rmq_inventory.security import changes, files, modes, recovery, rotation
@@ -78,8 +78,8 @@ FILTERS = (
     summary.summary,
     systems.bundle_options, systems.missing_packages, systems.monitoring_of,
     systems.protected_files, systems.system_of,
-    takeover.floating_obstacles, takeover.floating_of, takeover.package_file,
-    takeover.pairs_to_pause,
+    failover.floating_obstacles, failover.floating_of, failover.package_file,
+    failover.pairs_to_pause,
     variables.read_option,
     certificates_in,
     changes.change_problems, changes.lockout_questions, changes.lockouts, changes.mode_steps,

@@ -50,7 +50,7 @@ def last_master_of(status: Status, pair: str) -> str:
 
 
 def automatic_master_of(status: Status, pair: str) -> str:
-    """The master of a pair with automatic takeover, if its disk works; else empty."""
+    """The master of a pair with automatic failover, if its disk works; else empty."""
     master = master_of(status, pair)
     if not master or status.get("takeover") != "auto":
         return ""
@@ -58,5 +58,5 @@ def automatic_master_of(status: Status, pair: str) -> str:
 
 
 def took_over(replica: Status) -> bool:
-    """Whether a takeover or a handover is among the last automatic actions of a replica."""
+    """Whether a failover or a handover is among the last automatic actions of a replica."""
     return any(each["verb"] in ("takeover", "handover") for each in replica["takeover"]["orders"])

@@ -8,7 +8,7 @@ import pytest
 from broker_trio.cli.up.secure import SecureFiles
 from tests.interop.monitored import COMMAND
 from tests.interop.pairs import NAME, Probe, logs_agree
-from tests.interop.test_takeover import release, run_command  # noqa: F401 -- a fixture
+from tests.interop.test_automatic_failover import release, run_command  # noqa: F401 -- a fixture
 from tests.interop.waiting import wait_for
 
 

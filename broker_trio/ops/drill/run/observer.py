@@ -120,7 +120,7 @@ class Observer:
         return 0 if self._writer is None else self._writer.tally.fail + self._writer.tally.unknown
 
     def is_barred(self) -> bool:
-        """Whether a recent takeover, such as that of the last drill, still bars the next one."""
+        """Whether a recent failover, such as that of the last drill, still bars the next one."""
         return any(one.takeover and one.takeover.barred_ms for one in self._statuses.values())
 
     def quiet_s(self) -> float:

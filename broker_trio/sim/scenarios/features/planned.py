@@ -20,7 +20,7 @@ from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.sim.checkers.verdict import PassedRun, Violation
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.cluster.pair import NAME
-from broker_trio.sim.scenarios.takeover.run import MASTER, SLAVE, Play, Unattended, perform
+from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE, Play, Unattended, perform
 from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 from broker_trio.wire.bodies.lock import LockRequest, decode_lock_result, encode_lock_request

@@ -21,10 +21,10 @@ from broker_trio.sim.clock import START_MS
 from broker_trio.sim.cluster.closing import conclude
 from broker_trio.sim.cluster.cluster import SYNC, Plant, SimCluster
 from broker_trio.sim.cluster.producer import SimProducer
+from broker_trio.sim.scenarios.failover.faults import PLAYS
+from broker_trio.sim.scenarios.failover.run import MASTER, Play, Unattended, perform
+from broker_trio.sim.scenarios.failover.walks import walk
 from broker_trio.sim.scenarios.plain import TOPIC, always
-from broker_trio.sim.scenarios.takeover.faults import PLAYS
-from broker_trio.sim.scenarios.takeover.run import MASTER, Play, Unattended, perform
-from broker_trio.sim.scenarios.takeover.walks import walk
 from broker_trio.sim.world import World
 
 Faults = Callable[[], Awaitable[None]]

@@ -190,6 +190,6 @@ async def transactions(world: World, *, plant: Plant = sound) -> PassedRun:
 
 
 async def pair_transactions(world: World, *, plant: Plant = sound) -> PassedRun:
-    """Transactions at a pair under any fault: the first decision wins over a takeover."""
+    """Transactions at a pair under any fault: the first decision wins over a failover."""
     world.broker_settings["transactions"] = QUICK
     return await in_pair(world, plant, _workload)

@@ -8,6 +8,7 @@ import difflib
 from collections.abc import Sequence
 
 from .balancers import balancer_problems
+from .failover import floating_problems
 from .instances import (
     OURS,
     Groups,
@@ -23,7 +24,6 @@ from .releases import SETTINGS_FILE
 from .security.modes import mode_problems
 from .shipped_yaml import read_yaml
 from .stateless import stateless_problems
-from .takeover import floating_problems
 from .validation import Known, mistakes, sound, unreadable
 
 KEY_CHARS_MIN = 16

@@ -105,8 +105,8 @@ def drill_steps(
 ) -> list[Step]:
     """Each step with its `targets`: the hosts on which fault.sh runs, and its arguments there.
 
-    The run's own steps fit its pair's takeover; `steps` count where an older release wrote none.
-    With `human`, the play's output does not show which host is hit.
+    The run's own steps fit its pair's failover mode; `steps` count where an older release
+    wrote none. With `human`, the play's output does not show which host is hit.
     """
     found = []
     for step in run.get("steps") or steps:

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from .failover import pairs_of
 from .instances import (
     Groups,
     HostVars,
@@ -11,7 +12,6 @@ from .instances import (
     nameserver_of,
     proxy_hosts,
 )
-from .takeover import pairs_of
 from .variables import option
 
 Silence = dict[str, list[str]]

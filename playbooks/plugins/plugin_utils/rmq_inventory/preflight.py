@@ -7,6 +7,7 @@ from typing import Any
 
 from ...module_utils.rmq_bundles import manifest_in, served
 from .cluster import misspelt
+from .failover import survival_notes
 from .hosts_down import down_notes
 from .instances import (
     OF_INSTANCES,
@@ -20,7 +21,6 @@ from .instances import (
 from .messages import Found, per_mistake
 from .programs import can_judge
 from .security.changes import mode_notes
-from .takeover import survival_notes
 from .variables import SECRETS, Variables, option, specs
 
 EXAMPLE_KEY = "an example that nobody should use"

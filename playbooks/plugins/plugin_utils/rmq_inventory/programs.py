@@ -198,7 +198,7 @@ def refused_settings(hostvars: HostVars, groups: Groups, host: str) -> Iterator[
         text = nameserver_file(hostvars, groups, host)
         files += [("nameserver_settings", nameserver.NameserverConfig, nameserver.check, text)]
     if host in groups.get("brokers", []):
-        # Mistakes in these two are reported under their variables, by takeover.py and balancers.py.
+        # Mistakes in these two are reported under their variables, by failover.py and balancers.py.
         mine = [{**one, "floating": "", "balancer": ""} for one in instances_of(hostvars[host])]
         texts = [broker_file(hostvars, groups, host, one) for one in mine]
         files += [("broker_settings", broker.BrokerConfig, broker.check, text) for text in texts]

@@ -42,8 +42,8 @@ def lacking_settings(role: str, release: str) -> set[str]:
     }
 
 
-def knows_takeover(release: str) -> bool:
-    """Whether a release has automatic takeover and floating addresses; "" is this checkout."""
+def knows_failover(release: str) -> bool:
+    """Whether a release has automatic failover and floating addresses; "" is this checkout."""
     return "replication.takeover" not in lacking_settings("broker", release)
 
 

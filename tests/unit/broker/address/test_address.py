@@ -12,9 +12,9 @@ from broker_trio.broker.passing.lingering import LINGER_S_MAX
 from broker_trio.model.pair import (
     NO_RECORD,
     DurableState,
+    FailoverStatus,
     MemberStatus,
     PairState,
-    TakeoverStatus,
     Vitals,
 )
 from broker_trio.remoting.client import Unreachable
@@ -24,8 +24,8 @@ from tests.unit.broker.test_registrar import Kit
 
 
 def status(state=PairState.MASTER, lease_ms=6_000, **vitals):
-    takeover = TakeoverStatus(vitals=Vitals(**vitals)) if vitals else None
-    return MemberStatus(broker_name="b", state=state, lease_ms=lease_ms, takeover=takeover)
+    failover = FailoverStatus(vitals=Vitals(**vitals)) if vitals else None
+    return MemberStatus(broker_name="b", state=state, lease_ms=lease_ms, takeover=failover)
 
 
 class Host:
@@ -116,9 +116,9 @@ async def test_former_master_keeps_the_address_while_clients_use_it(
 ):
     """It drops the address when they have left, or when every route has been renewed."""
     await host.after(1.05, status())
-    used = replace(status(PairState.SLAVE), takeover=TakeoverStatus(passing=True))
+    used = replace(status(PairState.SLAVE), takeover=FailoverStatus(passing=True))
     assert await host.after(LINGER_S_MAX - 3, used)
-    assert not await host.after(within_s, replace(used, takeover=TakeoverStatus(passing=passing)))
+    assert not await host.after(within_s, replace(used, takeover=FailoverStatus(passing=passing)))
 
 
 @pytest.mark.parametrize("handover", [False, True])
@@ -127,7 +127,7 @@ async def test_new_master_waits_for_the_address_only_after_a_switchover(
 ):
     """After a failover the former master serves no client, even if its kernel answers."""
     kept = DurableState(store_id="1" * 16, settled=replace(NO_RECORD, handover=handover))
-    master = replace(status(), kept=kept, takeover=TakeoverStatus(peer_is_auto=True))
+    master = replace(status(), kept=kept, takeover=FailoverStatus(peer_is_auto=True))
     host.is_at_peer = True
     assert await host.after(5, master) != handover
     host.is_at_peer = False
@@ -143,12 +143,12 @@ async def test_an_address_with_an_obstacle_is_taken_once_that_is_gone(host, auto
     assert await host.after(1.5, status())
 
 
-def test_a_grant_ends_with_the_lease_and_before_a_takeover():
+def test_a_grant_ends_with_the_lease_and_before_a_failover():
     """Both count from the question."""
     grant = AddressGrant(3.0)
     grant.answered(10.0, status(lease_ms=500))
     assert grant.until == 10.5
-    unheard = TakeoverStatus(vitals=Vitals(lease_ms=2_750))
+    unheard = FailoverStatus(vitals=Vitals(lease_ms=2_750))
     grant.answered(
         10.0,
         MemberStatus(broker_name="b", state=PairState.MASTER, lease_ms=3_250, takeover=unheard),

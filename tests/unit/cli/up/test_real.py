@@ -104,10 +104,10 @@ def test_messages_survive_a_restart_of_everything(tmp_path: Path) -> None:
         assert sorted(got.stdout.split()) == ["one", "three", "two"], got.stderr
 
 
-@pytest.mark.parametrize("takeover", ["manual", "auto"])
-def test_a_slave_takes_over_and_the_old_master_returns(tmp_path: Path, takeover: str) -> None:
+@pytest.mark.parametrize("failover", ["manual", "auto"])
+def test_a_slave_takes_over_and_the_old_master_returns(tmp_path: Path, failover: str) -> None:
     """kill -9, promote, and the dead one comes back as the slave; Ctrl-C hands nothing over."""
-    with running(tmp_path, "--restart-after", "3", "--takeover", takeover) as up:
+    with running(tmp_path, "--restart-after", "3", "--takeover", failover) as up:
         ready = up.line()
         master, slave = ready["brokers"]
         option = ("-n", ready["nameservers"][0])

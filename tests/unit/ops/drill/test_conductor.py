@@ -28,7 +28,7 @@ from tests.unit.playbooks.playbooks import PLAYBOOKS, filters
 
 KILL = Step("kill", "master")
 HEAL = Step("heal")
-TAKEOVER = DrillMark(at_ms=1, name="automatic", text="takeover", who=TWO)
+FAILOVER = DrillMark(at_ms=1, name="automatic", text="takeover", who=TWO)
 
 
 class Rig:
@@ -143,9 +143,9 @@ async def test_a_command_is_repeated_until_its_time_is_over(rig, tmp_path, monke
 async def test_only_an_automatic_action_after_the_fault_counts(tmp_path, autojump_clock, is_after):
     rig = Rig(tmp_path)
     if is_after:
-        rig.after_fault = [TAKEOVER]
+        rig.after_fault = [FAILOVER]
     else:
-        rig.marks.append(TAKEOVER)
+        rig.marks.append(FAILOVER)
     names = await rig.conduct(KILL, Step("await", "slave"), HEAL)
     assert ("not_decided" in names, "aborted" in names) == (not is_after, not is_after)
 

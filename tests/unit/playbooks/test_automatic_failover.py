@@ -1,4 +1,4 @@
-"""What the playbooks write and say for pairs with automatic takeover."""
+"""What the playbooks write and say for pairs with automatic failover."""
 
 import json
 import tomllib
@@ -116,10 +116,10 @@ def test_a_failover_leaves_a_pair_alone_that_was_faster(
     verb: str, state: str, disk_ms: int, to: str, commands: int
 ) -> None:
     """Unless the disk of its master hangs."""
-    takeover = {"disk_ms": disk_ms, "orders": [{"verb": "takeover"}]}
+    failover = {"disk_ms": disk_ms, "orders": [{"verb": "takeover"}]}
     replicas = {
         "h:1": {"replica_id": 1, "state": state},
-        "h:2": {"replica_id": 2, "state": "owner", "takeover": takeover},
+        "h:2": {"replica_id": 2, "state": "owner", "takeover": failover},
     }
     status = {"takeover": "auto", "replicas": replicas, "instruction": {"verb": verb, "text": ""}}
     played = Played(

@@ -1,4 +1,4 @@
-"""Drills on a pair under automatic takeover: their steps, their demands, and who decided."""
+"""Drills on a pair under automatic failover: their steps, their demands, and who decided."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from broker_trio.client.admin.pairs.view import PairView
-from broker_trio.model.pair import AutomaticAction, MemberStatus, TakeoverStatus
+from broker_trio.model.pair import AutomaticAction, FailoverStatus, MemberStatus
 from broker_trio.ops.drill.catalogue import BY_NAME, DRILLS
 from broker_trio.ops.drill.compare import compare
 from broker_trio.ops.drill.decisions import ActionWatch, decisions_in
@@ -33,14 +33,14 @@ from tests.unit.ops.drills import (
 )
 from tests.unit.ops.ledgers import wall
 
-ARMED = TakeoverStatus(peer_is_auto=True, goes_on_alone=True)
-TAKEOVER = DrillMark(
+ARMED = FailoverStatus(peer_is_auto=True, goes_on_alone=True)
+FAILOVER = DrillMark(
     at_ms=wall(FAULT_S + 2.5), name="automatic", text="takeover", who=TWO, cause="master_silent"
 )
 
 
 def replicas(
-    one: TakeoverStatus | None, two: TakeoverStatus | None, mode: str = "sync"
+    one: FailoverStatus | None, two: FailoverStatus | None, mode: str = "sync"
 ) -> dict[str, MemberStatus]:
     return {
         ONE: msgspec.structs.replace(status_of(1, "owner"), takeover=one, mode=mode),
@@ -91,7 +91,7 @@ def test_a_pair_that_refuses_to_degrade_is_timed_from_the_healing() -> None:
 
 def test_report_names_the_deciding_replica_time_and_reason() -> None:
     """The replica's action is T2."""
-    made = automatic("kill_master", TAKEOVER)
+    made = automatic("kill_master", FAILOVER)
     outcome, why = made.outcome(), "the master did not respond"
     told = document(made.run, outcome)
     assert (told["verdict"], told["moments"][2]["seconds"]) == ("pass", 2.5)
@@ -116,9 +116,9 @@ def test_a_pair_that_did_not_decide_fails_with_its_obstacle() -> None:
     assert f"no such action (it is fenced), wanted takeover by {TWO}" in outcome.reasons[0]
 
 
-def test_a_takeover_that_the_fault_does_not_need_fails() -> None:
+def test_a_failover_that_the_fault_does_not_need_fails() -> None:
     """The master of a slow slave is well."""
-    outcome = automatic("slow_disk", TAKEOVER).outcome()
+    outcome = automatic("slow_disk", FAILOVER).outcome()
     assert [check.name for check in outcome.checks if check.ok is False] == ["takeovers"]
 
 
@@ -138,7 +138,7 @@ def test_a_playbooks_command_is_shown_without_paths_and_addresses() -> None:
     assert (found.who, found.order) == ("the drill", "promote broker-a/2")
 
 
-def test_a_run_of_a_release_without_takeover_is_a_manual_one() -> None:
+def test_a_run_of_a_release_without_automatic_failover_is_a_manual_one() -> None:
     """It is read, and differs in nothing from the same run today."""
     now = document(run_of(), Made().outcome())
     old = {k: v for k, v in now["run"].items() if k not in {"takeover", "goes_on_alone", "steps"}}

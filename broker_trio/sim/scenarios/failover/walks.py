@@ -7,9 +7,9 @@ import trio
 
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
+from broker_trio.sim.cluster.failover_watch import AVAILABLE_S
 from broker_trio.sim.cluster.pair import BROKERS
-from broker_trio.sim.cluster.takeover_watch import AVAILABLE_S
-from broker_trio.sim.scenarios.takeover.run import NAMESERVERS, Play, Unattended, perform
+from broker_trio.sim.scenarios.failover.run import NAMESERVERS, Play, Unattended, perform
 from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 

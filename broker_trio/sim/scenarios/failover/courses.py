@@ -1,4 +1,4 @@
-"""Plays sequences of faults at chosen moments, each of which needs one of the takeover rules.
+"""Plays sequences of faults at chosen moments, each of which needs one of the failover rules.
 
 Courses in which a replica must be the master after a power loss run with SYNC_FLUSH only: with
 ASYNC_FLUSH it no longer counts as in sync then (failover rule 9).
@@ -11,7 +11,7 @@ import trio
 from broker_trio.namesrv.pairs.hearing import HeardMasters
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
-from broker_trio.sim.scenarios.takeover.run import (
+from broker_trio.sim.scenarios.failover.run import (
     DECIDED_S,
     MASTER,
     NAMESERVERS,
@@ -25,7 +25,7 @@ from broker_trio.sim.world import World
 
 
 async def pair_auto_courses(world: World, *, plant: Plant = sound) -> PassedRun:
-    """Faults at the worst moments and no operator: in mid-takeover, one way, one after another."""
+    """Faults at the worst moments and no operator: in mid-failover, one way, one after another."""
     return await perform(world, plant, PLAYS)
 
 
@@ -243,7 +243,7 @@ async def _second_death(run: Unattended, in_sync_s: float) -> None:
 
 
 async def second_death_soon(run: Unattended) -> None:
-    """The new master dies before ten seconds in sync, so the next takeover waits for a minute."""
+    """The new master dies before ten seconds in sync, so the next failover waits for a minute."""
     first_at = trio.current_time()
     await _second_death(run, 1.0)
     await run.idle()
@@ -252,7 +252,7 @@ async def second_death_soon(run: Unattended) -> None:
 
 
 async def second_death_later(run: Unattended) -> None:
-    """After ten seconds in sync nothing bars the next takeover."""
+    """After ten seconds in sync nothing bars the next failover."""
     await _second_death(run, 11.0)
     await run.serves(MASTER, DECIDED_S)
 

@@ -4,15 +4,15 @@
     I22   no replica takes over from a healthy master, or degrades unheard
 
 It judges by the true state of links, disks and processes, which no replica knows. Only for pauses
-(T9) and the bar after a takeover (T7) does it believe the replicas; courses check their lengths.
+(T9) and the bar after a failover (T7) does it believe the replicas; courses check their lengths.
 """
 
 from typing import Final, final
 
 import trio
 
+from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.pair.machine import NEVER, Machine
-from broker_trio.broker.takeover.autopilot import Autopilot
 from broker_trio.model.pair import NO_EPOCH, NO_RECORD, Epoch, Record, majority
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.history import AttemptOutcome
@@ -25,7 +25,7 @@ LATE_S: Final = 0.5  # what a cut link or a hung disk held back takes effect so 
 
 
 @final
-class TakeoverWatch:
+class FailoverWatch:
     """Watches a pair under `takeover = "auto"`. Scenarios call `disturbed` at each step."""
 
     def __init__(self, pair: Pair) -> None:

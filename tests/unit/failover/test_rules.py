@@ -1,21 +1,21 @@
-"""Each fact that a takeover rule asks for decides alone: one change of a situation in each row."""
+"""Each fact that a failover rule asks for decides alone: one change of a situation in each row."""
 
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
-from broker_trio.broker.takeover import rules
-from broker_trio.broker.takeover.rules import Situation, TakeoverSettings
+from broker_trio.broker.failover import rules
+from broker_trio.broker.failover.rules import FailoverSettings, Situation
 from broker_trio.model.pair import (
     NO_EPOCH,
     DurableState,
     Epoch,
+    FailoverStatus,
     HeardMaster,
     Hearing,
     MemberStatus,
     Record,
-    TakeoverStatus,
     Vitals,
 )
 
@@ -39,15 +39,15 @@ def nameserver(
 
 
 def peer(kept: DurableState, vitals: Vitals | None = None) -> MemberStatus:
-    takeover = TakeoverStatus(vitals=vitals, disk_ms=vitals.disk_ms if vitals else 0)
-    return MemberStatus(broker_name="p", kept=kept, takeover=takeover)
+    failover = FailoverStatus(vitals=vitals, disk_ms=vitals.disk_ms if vitals else 0)
+    return MemberStatus(broker_name="p", kept=kept, takeover=failover)
 
 
 def lagging(lacks: int, end: int = 0) -> dict[str, Any]:
     """An asynchronous pair with a limit of 5, whose master reported no lag before this one."""
     return {
         "state": state(B, replace(BOTH, min=1)),
-        "settings": TakeoverSettings(lag_max_messages=5),
+        "settings": FailoverSettings(lag_max_messages=5),
         "nameservers": (
             nameserver(4_000, slave_end=0),
             nameserver(3_000, slave_end=end, slave_lacks=lacks),
@@ -61,9 +61,9 @@ def check(expected: str, obstacle: str) -> None:
 
 
 MISSES, HEARS = nameserver(3_000), nameserver(0)
-SLAVE = Situation(TakeoverSettings(), state(B), 3, nameservers=(MISSES, MISSES), master_lost_s=1.0)
+SLAVE = Situation(FailoverSettings(), state(B), 3, nameservers=(MISSES, MISSES), master_lost_s=1.0)
 MASTER = Situation(
-    TakeoverSettings(), state(A), 3, leads=True, is_confirmed=True, slave_silent_s=2.0,
+    FailoverSettings(), state(A), 3, leads=True, is_confirmed=True, slave_silent_s=2.0,
     send_waits=True,
 )  # fmt: skip
 
@@ -74,7 +74,7 @@ ANY_ACTION: list[Row] = [
     ({"disk_silent_s": 3.0}, "its own disk hangs"),
     ({"is_changing": True}, "under way"),
 ]
-TAKEOVER: list[Row] = [
+FAILOVER: list[Row] = [
     ({"state": replace(state(B), fenced=True)}, "fenced"),
     ({"state": state("c" * 32)}, "not an in-sync member"),
     ({"is_stopping": True}, "stopping"),
@@ -102,7 +102,7 @@ TAKEOVER: list[Row] = [
 ]
 DEGRADE: list[Row] = [
     ({"state": state(A, ALONE)}, "one copy already"),
-    ({"settings": TakeoverSettings(may_degrade=False)}, '"refuse"'),
+    ({"settings": FailoverSettings(may_degrade=False)}, '"refuse"'),
     ({"is_confirmed": False}, "no majority"),
     ({"slave_silent_s": 1.9}, "the slave acknowledges"),
     ({"slave_silent_s": 0.0, "slave_left": "slave_stopped"}, ""),
@@ -120,7 +120,7 @@ ANNOUNCE: list[Row] = [
 ]
 
 
-@pytest.mark.parametrize(("change", "expected"), ANY_ACTION + TAKEOVER)
+@pytest.mark.parametrize(("change", "expected"), ANY_ACTION + FAILOVER)
 def test_when_a_slave_takes_over(change: dict[str, Any], expected: str) -> None:
     """T1, T3, T7 and T9."""
     found = rules.choose_action(SLAVE._replace(**change))
@@ -146,7 +146,7 @@ def test_master_proposes_only_if_the_peer_cannot_be_master(
     )
 
 
-def test_a_takeover_is_sent_only_while_its_reasons_hold() -> None:
+def test_a_failover_is_sent_only_while_its_reasons_hold() -> None:
     """T6: the master may have recovered since the proposal was made."""
     proposing = SLAVE._replace(state=state(B, BOTH, TAKEN), leads=True)
     check("", rules.against_announcing(proposing))
@@ -196,6 +196,6 @@ def test_nameserver_hears_only_connected_masters(
         ({"peer": peer(state(A), Vitals(lease_ms=3_000))}, "master_idle"),
     ],
 )
-def test_a_takeover_names_its_cause(change: dict[str, Any], expected: str) -> None:
+def test_a_failover_names_its_cause(change: dict[str, Any], expected: str) -> None:
     """The cause chooses the runbook."""
     assert rules.choose_action(SLAVE._replace(**change)) == ("takeover", expected, "")

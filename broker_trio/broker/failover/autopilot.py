@@ -1,4 +1,4 @@
-"""Takes the actions that an operator would take, when the takeover rules allow them.
+"""Takes the actions that an operator would take, when the rules of automatic failover allow them.
 
     survey, disk probe, slave watch, memory ─▶ Situation ─▶ rules.intent ─▶ replica.propose
 
@@ -13,16 +13,16 @@ from typing import Final, final
 import structlog
 import trio
 
+from broker_trio.broker.failover import rules
+from broker_trio.broker.failover.disk_probe import DiskProbe
+from broker_trio.broker.failover.handover import hand_over
+from broker_trio.broker.failover.memory import FailoverMemory
+from broker_trio.broker.failover.rules import BEAT_S, LOST_S, FailoverSettings, Intent, Situation
+from broker_trio.broker.failover.slave_watch import SlaveWatch
+from broker_trio.broker.failover.survey import FRESH_S, URGENT_S, Survey
 from broker_trio.broker.pair.machine import NEVER, EpochPurpose, EpochRequest
 from broker_trio.broker.pair.replica import SILENT_BEATS, PairLog, PairReplica
 from broker_trio.broker.pair.stream.streams import Replication
-from broker_trio.broker.takeover import rules
-from broker_trio.broker.takeover.disk_probe import DiskProbe
-from broker_trio.broker.takeover.handover import hand_over
-from broker_trio.broker.takeover.memory import TakeoverMemory
-from broker_trio.broker.takeover.rules import BEAT_S, LOST_S, Intent, Situation, TakeoverSettings
-from broker_trio.broker.takeover.slave_watch import SlaveWatch
-from broker_trio.broker.takeover.survey import FRESH_S, URGENT_S, Survey
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import (
     AGE_MS_MAX,
@@ -31,7 +31,7 @@ from broker_trio.model.pair import (
     AutomaticVerb,
     Cause,
     Epoch,
-    TakeoverStatus,
+    FailoverStatus,
     Vitals,
 )
 from broker_trio.remoting.bridge import through
@@ -61,7 +61,7 @@ class Autopilot:
         replica: PairReplica,
         replication: Replication,
         commit_log: PairLog,
-        settings: TakeoverSettings,
+        settings: FailoverSettings,
         *,
         clock: Clock,
         disk: Disk,
@@ -80,7 +80,7 @@ class Autopilot:
         self._survey = Survey(replica.settings, clock, self._note_survey)
         self._disk = DiskProbe(disk, commit_log, clock)
         self._slave = SlaveWatch(replication.followers, replication.acks, idle_s, now)
-        self.memory = TakeoverMemory(disk, clock)
+        self.memory = FailoverMemory(disk, clock)
         self.counts: Counter[tuple[AutomaticVerb, Cause]] = Counter()
         self.is_stopping = False
         self.is_passing: Callable[[], bool] = lambda: False  # `Lingering` sets it
@@ -95,12 +95,12 @@ class Autopilot:
         self._peer_left: Cause | None = None
         self._is_withheld = False  # whether the rules have kept a proposal from being sent
         self._last_refusal = ""
-        self._takeover: Epoch | None = None  # this proposal bars the next takeover once it settles
+        self._failover: Epoch | None = None  # this proposal bars the next failover once it settles
         proposed = self._machine.state.proposed
         if proposed is not None and not proposed.forced:  # T6; only a person accepts a loss
             replica.announces_proposal = True
-            if rules.is_takeover(self._machine.state) and not proposed.handover:
-                self._takeover = proposed.epoch
+            if rules.is_failover(self._machine.state) and not proposed.handover:
+                self._failover = proposed.epoch
         replica.on_change.append(self._note_role_change)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -155,8 +155,8 @@ class Autopilot:
         if not self._machine.leads:
             self._master_seen_at = now
             self._replication.slave.hurry()
-        elif self._machine.state.settled.epoch == self._takeover:
-            self._takeover = None
+        elif self._machine.state.settled.epoch == self._failover:
+            self._failover = None
             self.memory.barred_until = now + rules.BARRED_S
         self._news.set()
 
@@ -248,7 +248,7 @@ class Autopilot:
             return
         self.note(intent.verb, intent.cause)
         if intent.verb == "takeover":
-            self._takeover = record.epoch
+            self._failover = record.epoch
             self._peer_left = "slave_gone"
         elif intent.cause == "slave_stalled":
             self._slave.note_stall(now)
@@ -344,7 +344,7 @@ class Autopilot:
             slave_lacks=lacks if end >= 0 else 0,
         )
 
-    def status(self) -> TakeoverStatus:
+    def status(self) -> FailoverStatus:
         """Return what this replica would do by itself, and what it has done."""
         now = self._clock.monotonic()
         situation = self.describe_situation(now)
@@ -355,7 +355,7 @@ class Autopilot:
             after_s = self._replica.settings.restore_after_s
             verb = "restore"
             obstacle = self.against_restoring() or f"no slave has kept up for {after_s:g} s"
-        return TakeoverStatus(
+        return FailoverStatus(
             would=verb,
             obstacle=obstacle,
             peer_is_auto=situation.peer_is_auto,

@@ -1,4 +1,4 @@
-"""A pair with automatic takeover and a floating address, on hosts, with a Java producer.
+"""A pair with automatic failover and a floating address, on hosts, with a Java producer.
 
 The tests share one lab. How long the producer waited is printed and kept as figures.
 """
@@ -22,7 +22,7 @@ FLOATING = NETWORK + "200"
 ADDRESS = {"broker_address": FLOATING}
 HOSTS = HostCounts(pairs=1, nameservers=1)
 NUMBERS = {"broker-a0": 1, "broker-a1": 2}
-WITHOUT_TAKEOVER = "0a10e2e"  # the commit of release 0.4.0
+WITHOUT_FAILOVER = "0a10e2e"  # the commit of release 0.4.0
 
 
 @pytest.fixture(scope="module")
@@ -198,8 +198,8 @@ def test_destroy_hands_nothing_over_and_removes_the_address(pair: Fleet) -> None
 
 @pytest.fixture
 def old_bundle(lab_can_run: None, tmp_path: Path) -> Path:
-    """The bundle of a release that refuses the settings of automatic takeover."""
-    source = export(WITHOUT_TAKEOVER, tmp_path / "source")
+    """The bundle of a release that refuses the settings of automatic failover."""
+    source = export(WITHOUT_FAILOVER, tmp_path / "source")
     run(installed().program("broker-trio"), "bundle", "bundle", "--project", source, cwd=tmp_path)
     (tar,) = tmp_path.glob("bundle/*.tar")
     return tar

@@ -1,11 +1,11 @@
-"""`pair status`, `pair pause` and `doctor` on a pair with automatic takeover."""
+"""`pair status`, `pair pause` and `doctor` on a pair with automatic failover."""
 
 import json
 
 import pytest
 from msgspec.structs import replace
 
-from broker_trio.model.pair import AutomaticAction, TakeoverStatus
+from broker_trio.model.pair import AutomaticAction, FailoverStatus
 from broker_trio.ops.survival import survival
 from broker_trio.wire.bodies import pair as bodies
 from tests.unit.cli.doctor.test_pairs import Asked
@@ -18,7 +18,7 @@ __all__ = ["run"]  # a fixture
 class Automatic(Asked):
     def __init__(self):
         super().__init__()
-        both = TakeoverStatus(peer_is_auto=True, goes_on_alone=True)
+        both = FailoverStatus(peer_is_auto=True, goes_on_alone=True)
         actions = (AutomaticAction("takeover", "master_disk", 7, 1_700_000_000_000),)
         self.told = {
             ADDRESSES[A]: replace(both, would="degrade", obstacle="no send waits", orders=actions),

@@ -1,4 +1,4 @@
-"""Real pairs under automatic takeover: with a stock Java producer, and beside an older release."""
+"""Real pairs under automatic failover: with a stock Java producer, and beside an older release."""
 
 import os
 import signal
@@ -16,10 +16,10 @@ from tests.interop.driver import Driver
 from tests.interop.pairs import NAME, Pair, Probe, logs_agree, tell
 from tests.interop.waiting import leave_time_for, wait_for
 
-TAKEOVER: Final = "BROKER_TRIO__REPLICATION__TAKEOVER"
-RELEASE: Final = "0a10e2e"  # the last one without takeover
+FAILOVER: Final = "BROKER_TRIO__REPLICATION__TAKEOVER"
+RELEASE: Final = "0a10e2e"  # the last one without automatic failover
 pytestmark = pytest.mark.parametrize(
-    "pair", [{"settings": {TAKEOVER: "auto"}}], indirect=True, ids=["auto"]
+    "pair", [{"settings": {FAILOVER: "auto"}}], indirect=True, ids=["auto"]
 )
 
 
@@ -113,7 +113,7 @@ def test_beside_an_older_release_the_pair_is_a_manual_one(release: Path, pair: P
     new, old = pair.a, pair.b
     wait_for(lambda: Probe(old.address).once() == "0", "a send that is passed on")
     old.stop(kill=True)
-    del old.environment[TAKEOVER]
+    del old.environment[FAILOVER]
     old.environment |= {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1"}
     old.start()
     assert str(release) in subprocess.check_output(

@@ -7,10 +7,8 @@ import trio
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.cluster.pair import BROKERS, RESTORE_MS
-from broker_trio.sim.scenarios.pair.actions import MISTAKES, mistake
-from broker_trio.sim.scenarios.pair.promises import WAIT_S
-from broker_trio.sim.scenarios.takeover.faults import goes_on, no_send_fails
-from broker_trio.sim.scenarios.takeover.run import (
+from broker_trio.sim.scenarios.failover.faults import goes_on, no_send_fails
+from broker_trio.sim.scenarios.failover.run import (
     DECIDED_S,
     MASTER,
     SLAVE,
@@ -18,6 +16,8 @@ from broker_trio.sim.scenarios.takeover.run import (
     Unattended,
     perform,
 )
+from broker_trio.sim.scenarios.pair.actions import MISTAKES, mistake
+from broker_trio.sim.scenarios.pair.promises import WAIT_S
 from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 
@@ -26,7 +26,7 @@ LAG_LIMIT: Final = {"takeover_lag_max_messages": LAG_MAX}
 
 
 async def pair_auto_variants(world: World, *, plant: Plant = sound) -> PassedRun:
-    """Automatic takeover with async replication, a manual replica, slow disks or an operator."""
+    """Automatic failover with async replication, a manual replica, slow disks or an operator."""
     return await perform(world, plant, PLAYS)
 
 
@@ -34,7 +34,7 @@ async def pair_auto_variants(world: World, *, plant: Plant = sound) -> PassedRun
 
 
 async def beside_a_manual_replica(run: Unattended) -> None:
-    """One replica restarts as a manual one, whose status is that of a release without takeover."""
+    """One replica restarts as a manual one, whose status is that of a release without failover."""
     manual = run.rng.choice(BROKERS)
     await run.idle()
     await run.kill(manual)
@@ -113,7 +113,7 @@ async def slow_disks(run: Unattended) -> None:
 
 
 async def takeover_on_a_slow_disk(run: Unattended) -> None:
-    """A slow disk delays a takeover and does not prevent it."""
+    """A slow disk delays a failover and does not prevent it."""
     run.slow(SLAVE, 15.0)
     await run.kill(MASTER, power=True)
     await run.serves(SLAVE)
@@ -165,7 +165,7 @@ async def both_stopped(run: Unattended) -> None:
 
 
 async def switchover(run: Unattended) -> None:
-    """No replica undoes a switchover, and it does not bar a takeover."""
+    """No replica undoes a switchover, and it does not bar a failover."""
     run.fault("switchover", MASTER)
     await run.base.operator.switchover(MASTER)
     await run.stays(SLAVE, 3.0)

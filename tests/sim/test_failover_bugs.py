@@ -1,4 +1,4 @@
-"""Plants bugs in automatic takeover, each of which a scenario finds within 40 seeds."""
+"""Plants bugs in automatic failover, each of which a scenario finds within 40 seeds."""
 
 from collections.abc import Callable
 from typing import Any
@@ -7,9 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from broker_trio.broker.address.holding import AddressGrant
+from broker_trio.broker.failover import rules
+from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.pair.replica import PairReplica
-from broker_trio.broker.takeover import rules
-from broker_trio.broker.takeover.autopilot import Autopilot
 from broker_trio.model.pair import MemberStatus
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.scenarios.catalogue import run
@@ -41,7 +41,7 @@ def keeps_the_address_too_long(patch: pytest.MonkeyPatch) -> None:
 
 
 def leaves_an_action_lying(patch: pytest.MonkeyPatch) -> None:
-    """After a restart a proposed takeover waits for a person, as in a manual pair."""
+    """After a restart a proposed failover waits for a person, as in a manual pair."""
     create = Autopilot.__init__
 
     def forgetful(self: Autopilot, replica: PairReplica, *args: Any, **seams: Any) -> None:

@@ -10,9 +10,9 @@ from typing import Final, NamedTuple, final
 import msgspec
 import trio
 
+from broker_trio.broker.failover.rules import BEAT_S
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.pair.replica import PairSettings
-from broker_trio.broker.takeover.rules import BEAT_S
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.pair import MemberStatus

@@ -1,4 +1,4 @@
-"""Finds the pairs with automatic takeover or a floating address, and their mistakes."""
+"""Finds the pairs with automatic failover or a floating address, and their mistakes."""
 
 from collections.abc import Mapping, Sequence
 from importlib import resources
@@ -9,7 +9,7 @@ from broker_trio.ops.survival import ADVICE, survival
 
 from .instances import Groups, HostVars, Instance, address_of, all_instances
 from .programs import broker_tree
-from .releases import knows_takeover
+from .releases import knows_failover
 
 Pairs = dict[str, list[Instance]]
 
@@ -51,7 +51,7 @@ def floating_of(
         for both in pairs_of(hostvars, groups).values()
         for mine, peer in (both, both[::-1])
         if mine["host"] == host
-        and knows_takeover(release)
+        and knows_failover(release)
         and not floating_problem(mine["floating"], mine["address"], peer["address"])
     }
 

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, final
 
 import trio
 
-from broker_trio.broker.takeover.rules import BARRED_S
+from broker_trio.broker.failover.rules import BARRED_S
 from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.pair import Cause, Record
@@ -22,10 +22,10 @@ from broker_trio.sim.checkers.verdict import PassedRun, Violation
 from broker_trio.sim.cluster.address_watch import AddressWatch
 from broker_trio.sim.cluster.cluster import Plant
 from broker_trio.sim.cluster.direct_sender import ANSWER_S, DirectSender
+from broker_trio.sim.cluster.failover_watch import AVAILABLE_S, FailoverWatch
 from broker_trio.sim.cluster.history import AttemptOutcome, SendAttempt
 from broker_trio.sim.cluster.pair import BROKERS, NAME, Mode, mode_of
 from broker_trio.sim.cluster.pair_operator import HOST
-from broker_trio.sim.cluster.takeover_watch import AVAILABLE_S, TakeoverWatch
 from broker_trio.sim.scenarios.pair.run import ENDLESS, TOPIC, PairRun
 from broker_trio.sim.time import until
 from broker_trio.sim.world import World
@@ -50,7 +50,7 @@ class Unattended:
         self.producer.send_timeout_s = ANSWER_S
         base.producers = [self.producer]
         self.senders = [DirectSender(self.pair, name, TOPIC) for name in BROKERS]
-        self.watch = TakeoverWatch(self.pair)
+        self.watch = FailoverWatch(self.pair)
 
     # ---- load
 

@@ -31,7 +31,7 @@ IN_SYNC_S: Final = 10.0
 BARRED_S: Final = 60.0
 
 
-class TakeoverSettings(NamedTuple):
+class FailoverSettings(NamedTuple):
     """Holds the settings of the rules. A `lag_max_messages` below 0 means that none is set."""
 
     after_s: float = 3.0
@@ -43,7 +43,7 @@ class TakeoverSettings(NamedTuple):
 class Situation(NamedTuple):
     """Holds all that one replica knows at one moment. Statuses are at most a second old."""
 
-    settings: TakeoverSettings
+    settings: FailoverSettings
     state: DurableState
     nameserver_count: int
     leads: bool = False  # its own record is the newest that it knows, even a proposed one
@@ -83,14 +83,14 @@ def choose_action(situation: Situation) -> Intent:
             against_any_action(situation)
             or _against_stale_log(situation)
             or _against_repeating(situation)
-            or against_takeover(situation)
+            or against_failover(situation)
         )
         return Intent("takeover", _master_fault(situation), obstacle)
-    if situation.outranked_s >= LOST_S and not is_takeover(state):
+    if situation.outranked_s >= LOST_S and not is_failover(state):
         return Intent("renew", "unfinished_order", against_any_action(situation))
     if proposed is not None:
         obstacle = against_announcing(situation) or f"epoch {proposed.epoch} waits for its lease"
-        verb: AutomaticVerb = "takeover" if is_takeover(state) else "renew"
+        verb: AutomaticVerb = "takeover" if is_failover(state) else "renew"
         return Intent(verb, "unfinished_order", obstacle)
     obstacle = against_degrading(situation) or _against_dropping_slave(situation)
     return Intent("degrade", _name_slave_fault(situation), obstacle)
@@ -102,7 +102,7 @@ def _name_slave_fault(situation: Situation) -> Cause:
     return "slave_gone" if situation.peer is None else "slave_stalled"
 
 
-def is_takeover(state: DurableState) -> bool:
+def is_failover(state: DurableState) -> bool:
     """Return whether a proposal of this store would change the master."""
     return state.settled.master != state.store_id
 
@@ -125,11 +125,11 @@ def against_any_action(situation: Situation) -> str:
 # -- taking over ---------------------------------------------------------------------------------
 
 
-def against_takeover(situation: Situation) -> str:
+def against_failover(situation: Situation) -> str:
     """T1 and T3: this store holds all that was acknowledged, and the master is gone."""
     state = situation.state
     settled = state.settled
-    is_async = settled.min == 1 and is_takeover(state)
+    is_async = settled.min == 1 and is_failover(state)
     if situation.is_stopping:
         return "it is stopping"
     if not is_member(state.store_id, settled):
@@ -153,7 +153,7 @@ def _against_stale_log(situation: Situation) -> str:
     return ""
 
 
-def is_working_master(status: MemberStatus | None, settings: TakeoverSettings) -> bool:
+def is_working_master(status: MemberStatus | None, settings: FailoverSettings) -> bool:
     """Return whether a replica says that it leads, with a young lease and a disk that answers."""
     if status is None or status.takeover is None or status.takeover.vitals is None:
         return False
@@ -273,13 +273,13 @@ def against_announcing(situation: Situation) -> str:
     """T6: a proposal may have lain for long, so its reasons must still hold when it is sent."""
     state = situation.state
     peer = situation.peer
-    if is_takeover(state):
-        return against_any_action(situation) or against_takeover(situation)
+    if is_failover(state):
+        return against_any_action(situation) or against_failover(situation)
     if not situation.peer_is_auto:
         return ""
     if peer is not None and peer.kept is not None:
         theirs = peer.kept
-        is_newer = not is_takeover(theirs) and theirs.settled.epoch > state.settled.epoch
+        is_newer = not is_failover(theirs) and theirs.settled.epoch > state.settled.epoch
         is_master = is_working_master(peer, situation.settings) and (
             theirs.proposed is None or is_newer
         )

@@ -1,11 +1,11 @@
-"""Keeps what simulated runs have found in automatic takeover, as scripts that need no luck."""
+"""Keeps what simulated runs have found in automatic failover, as scripts that need no luck."""
 
 import pytest
 import trio
 
 from broker_trio.sim.cluster.cluster import sound
 from broker_trio.sim.scenarios.catalogue import silence
-from broker_trio.sim.scenarios.takeover.run import MASTER, SLAVE, Play, Unattended, perform
+from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE, Play, Unattended, perform
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.time import until
 

@@ -12,9 +12,9 @@ import trio
 
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
+from broker_trio.sim.cluster.failover_watch import AVAILABLE_S
 from broker_trio.sim.cluster.history import AttemptOutcome
-from broker_trio.sim.cluster.takeover_watch import AVAILABLE_S
-from broker_trio.sim.scenarios.takeover.run import (
+from broker_trio.sim.scenarios.failover.run import (
     DECIDED_S,
     MASTER,
     NAMESERVERS,

@@ -5,9 +5,9 @@ from typing import Final
 import structlog
 import trio
 
+from broker_trio.broker.failover.survey import ask
 from broker_trio.broker.pair.acks import Acks
 from broker_trio.broker.pair.replica import PairLog, PairReplica
-from broker_trio.broker.takeover.survey import ask
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.pair import PairState

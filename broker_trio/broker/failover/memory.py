@@ -1,7 +1,7 @@
-"""Keeps in `broker_trio/takeover.cbor` what the takeover rules must know after a restart.
+"""Keeps in `broker_trio/takeover.cbor` what the failover rules must know after a restart.
 
 The file stands apart from `pair.cbor`, because sends stop while that one is written, and so that
-releases without automatic takeover never see it. Without the file a replica takes no action until
+releases without automatic failover never see it. Without the file a replica takes no action until
 it has heard from the other one.
 """
 
@@ -11,9 +11,9 @@ import msgspec
 import structlog
 import trio
 
+from broker_trio.broker.failover.disk_probe import SHORTAGES
+from broker_trio.broker.failover.rules import BARRED_S, BEAT_S
 from broker_trio.broker.pair.machine import NEVER
-from broker_trio.broker.takeover.disk_probe import SHORTAGES
-from broker_trio.broker.takeover.rules import BARRED_S, BEAT_S
 from broker_trio.model.errors import StoreFailed
 from broker_trio.model.pair import SUSPEND_S_MAX
 from broker_trio.runtime.seams import Clock, Disk
@@ -33,7 +33,7 @@ class Remembered(msgspec.Struct, frozen=True):
 
 
 @final
-class TakeoverMemory:
+class FailoverMemory:
     """Holds the remembered facts, with times on the monotonic clock, and saves their changes."""
 
     def __init__(self, disk: Disk, clock: Clock) -> None:

@@ -8,7 +8,7 @@ import trio
 
 from broker_trio.access.secret_file import inner_identity
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.takeover import survey
+from broker_trio.broker.failover import survey
 from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.pair import MemberStatus

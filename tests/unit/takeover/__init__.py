@@ -1,1 +1,0 @@
-"""Tests the decisions of automatic takeover."""
