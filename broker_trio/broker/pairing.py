@@ -150,7 +150,7 @@ class Pairing:
         self.replica.before_pause = role.before_pause
         self.replication.slave.on_source.append(held.wake_all)
         self.replica.on_change.append(lambda: self._register(registrar))
-        self.replica.on_taken.append(registrar.again)  # nameservers get a handover's record late
+        self.replica.on_taken.append(registrar.again)  # nameservers get a switchover's record late
         self._register(registrar)
 
     def _register(self, registrar: Registrar) -> None:
@@ -175,7 +175,7 @@ class Pairing:
         )
 
     def _act(self, request: Request, header: object) -> Later:
-        """Confirm a pause only once no send waits, because the handover would fail such a send."""
+        """Confirm a pause only once no send waits, because the switchover would fail that send."""
         obey = self.requests.act(request, header)
 
         async def later() -> Response | Parked:

@@ -124,8 +124,8 @@ def counts_one_nameserver(patch: pytest.MonkeyPatch) -> None:
     )
 
 
-def tells_all_of_a_handover(patch: pytest.MonkeyPatch) -> None:
-    """Nameservers hear of a handover that the old master did not agree to (rule 14)."""
+def tells_all_of_a_switchover(patch: pytest.MonkeyPatch) -> None:
+    """Nameservers hear of a switchover that the old master did not agree to (rule 14)."""
     patch.setattr(Machine, "may_tell_nameservers", Machine.may_announce)
 
 
@@ -272,7 +272,7 @@ DIRECTED: list[tuple[Patch, str, int]] = [
     (does_not_wait, "isolated", 0),
     (counts_one_nameserver, "isolated", 0),
     (epochs_without_a_master, "rivals", 2),
-    (tells_all_of_a_handover, "handover", 3),
+    (tells_all_of_a_switchover, "handover", 3),
     (speaks_at_once, "too_soon", 5),
     (ignores_the_floor, "again", 26),
     (counts_from_the_answer, "late", 1),

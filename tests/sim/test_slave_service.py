@@ -117,7 +117,7 @@ def test_readers_move_to_the_slave_and_back():
 
 
 @simulated(3)
-async def test_a_handover_hears_when_the_slave_has_it_all(world: World) -> None:
+async def test_a_switchover_hears_when_the_slave_has_it_all(world: World) -> None:
     """Of a slave that is a member, too: a switchover under load waited its ten seconds out."""
     programs = await started(world, SYNC, "sync")
     await programs.send(1)

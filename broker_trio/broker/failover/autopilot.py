@@ -15,11 +15,11 @@ import trio
 
 from broker_trio.broker.failover import rules
 from broker_trio.broker.failover.disk_probe import DiskProbe
-from broker_trio.broker.failover.handover import hand_over
 from broker_trio.broker.failover.memory import FailoverMemory
 from broker_trio.broker.failover.rules import BEAT_S, LOST_S, FailoverSettings, Intent, Situation
 from broker_trio.broker.failover.slave_watch import SlaveWatch
 from broker_trio.broker.failover.survey import FRESH_S, URGENT_S, Survey
+from broker_trio.broker.failover.switchover import switch_over
 from broker_trio.broker.pair.machine import NEVER, EpochPurpose, EpochRequest
 from broker_trio.broker.pair.replica import SILENT_BEATS, PairLog, PairReplica
 from broker_trio.broker.pair.stream.streams import Replication
@@ -278,7 +278,7 @@ class Autopilot:
         if not self._has_partner(situation):
             return
         if situation.leads and replication.followers.look(situation.log_end, now):
-            await hand_over(self._replica, replication.acks, self._log, self._client, now)
+            await switch_over(self._replica, replication.acks, self._log, self._client, now)
         if not self._machine.leads:
             await trio.sleep(2 * BEAT_S)
 
@@ -365,7 +365,7 @@ class Autopilot:
             paused_ms=_to_bounded_ms(self.memory.paused_until - now),
             barred_ms=_to_bounded_ms(situation.barred_s),
             stopping=self.is_stopping,
-            passing=self._machine.has_handed_over and self.is_passing(),
+            passing=self._machine.has_switched_over and self.is_passing(),
             orders=tuple(self._actions),
         )
 

@@ -90,8 +90,8 @@ class Machine:
         self.paused_until = NEVER
         self.held = False  # while a record is being made
         self.following: Record | None = None  # the record of the master that this slave follows
-        self.has_handed_over = False  # the last record of another store was a handover
-        self.agreed = False  # the other member confirmed the current epoch (handover)
+        self.has_switched_over = False  # the last record of another store was a switchover
+        self.agreed = False  # the other member confirmed the current epoch (switchover)
         # When the last request was sent that each nameserver, and the other member, confirmed.
         self._nameserver_sent: dict[str, float] = {}
         self._member_sent = NEVER
@@ -146,7 +146,7 @@ class Machine:
     def take(self, record: Record, *, log_end: int) -> str:
         """Accept a record of another store. Return why it is refused, or "".
 
-        A member accepts a handover only if that starts exactly at `log_end`, the end of its log.
+        A member accepts a switchover only if that starts exactly at `log_end`, the end of its log.
         """
         state = self.state
         if record.epoch == state.promised:
@@ -163,7 +163,7 @@ class Machine:
         if record.handover and member and record.start != log_end:
             return f"the switchover begins at {record.start}, but this log ends at {log_end}"
         self._change_state(promised=record.epoch, proposed=None)
-        self.has_handed_over = record.handover
+        self.has_switched_over = record.handover
         self._reset_epoch_state()
         return ""
 
@@ -434,7 +434,7 @@ class Machine:
         return self.leads and self.unsaved is None
 
     def may_tell_nameservers(self) -> bool:
-        """Return whether nameservers may get the record: a handover must be agreed (rule 14)."""
+        """Return whether nameservers may get the record: a switchover must be agreed (rule 14)."""
         record = self.current
         if record.handover and self.state.proposed is not None and not self.agreed:
             return False

@@ -28,7 +28,7 @@ from broker_trio.wire.bodies import pair as bodies
 
 log = structlog.get_logger()
 
-CATCH_UP_S: Final = 10.0  # how long a handover waits for the paused master's last bytes
+CATCH_UP_S: Final = 10.0  # how long a switchover waits for the paused master's last bytes
 
 
 @final

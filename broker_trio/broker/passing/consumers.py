@@ -34,7 +34,7 @@ from broker_trio.wire.headers.offset import UpdateConsumerOffsetRequestHeader
 from broker_trio.wire.headers.pull import PullMessageRequestHeader
 from broker_trio.wire.sends.passed import ROUND_SENDS_MAX, encode_send
 
-HANDOVER_S: Final = 2.0  # A former master has so long to attach to the new one.
+SWITCHOVER_S: Final = 2.0  # A former master has so long to attach to the new one.
 POLL_S: Final = 0.01
 BACK_OFF_S: Final = 1.0  # Nothing is forwarded for so long after a failed round.
 
@@ -95,10 +95,10 @@ class ConsumerForwarder:
         if machine.leads == self._leads:
             return
         self._leads = machine.leads
-        is_switchover = machine.current.handover if self._leads else machine.has_handed_over
-        self._switchover_until = self._clock.monotonic() + HANDOVER_S if is_switchover else NEVER
+        is_switchover = machine.current.handover if self._leads else machine.has_switched_over
+        self._switchover_until = self._clock.monotonic() + SWITCHOVER_S if is_switchover else NEVER
         self._back_off_until = NEVER
-        self._locks.expect_handover(expected=self._leads and is_switchover)
+        self._locks.expect_switchover(expected=self._leads and is_switchover)
         self._has_work.set()
 
     def _has_master(self) -> bool:
@@ -114,7 +114,7 @@ class ConsumerForwarder:
 
     def must_queue(self) -> bool:
         """Return whether a request for a lock or an offset has to wait, or go to the master."""
-        if self._queued or self._in_flight_count or self._locks.awaits_handover:
+        if self._queued or self._in_flight_count or self._locks.awaits_switchover:
             return True
         return self._may_forward()
 
@@ -164,15 +164,15 @@ class ConsumerForwarder:
             task_status.started()
             while True:
                 await self._has_work.wait()
-                while self._locks.awaits_handover or self._queued or self._commits:
+                while self._locks.awaits_switchover or self._queued or self._commits:
                     await self._handle_or_forward(replay)
                 self._has_work = trio.Event()
 
     async def _handle_or_forward(self, replay: Replay) -> None:
-        if self._locks.awaits_handover:
+        if self._locks.awaits_switchover:
             has_attached = self._replica.followers.counted() is not None
             if has_attached or self._clock.monotonic() >= self._switchover_until:
-                self._locks.expect_handover(expected=False)
+                self._locks.expect_switchover(expected=False)
             else:
                 await trio.sleep(POLL_S)
         elif self._may_forward():

@@ -113,7 +113,7 @@ class Detour:
 
     def _follow_role(self) -> None:
         machine = self._replica.machine
-        if self._leads and not machine.leads and not machine.has_handed_over:
+        if self._leads and not machine.leads and not machine.has_switched_over:
             self._deposed_at = trio.current_time()
         self._leads = machine.leads
         for lane in self._lanes:

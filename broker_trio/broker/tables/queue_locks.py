@@ -54,7 +54,7 @@ class Locks:
         self.locks_max = locks_max
         self.held = self.refused = 0
         self._swept, self._sweep_at = float("-inf"), SWEEP_MIN
-        self.awaits_handover = False
+        self.awaits_switchover = False
         self.is_member: Callable[[str, str], bool] = lambda _group, _client_id: True
 
     def routes(self) -> tuple[Route[Any], ...]:
@@ -150,15 +150,15 @@ class Locks:
             if now - renewed <= LOCK_S
         ]
 
-    def expect_handover(self, *, expected: bool) -> None:
+    def expect_switchover(self, *, expected: bool) -> None:
         """Begin or end the time in which the former master's locks replace those of this table."""
-        self.awaits_handover = expected
+        self.awaits_switchover = expected
         if expected:
             self._groups, self.held = {}, 0
 
     def adopt(self, handed: Iterable[HandedLock]) -> None:
-        """Take the locks of an attaching slave, which are outdated except at a handover."""
-        if self.awaits_handover:
+        """Take the locks of an attaching slave, which are outdated except at a switchover."""
+        if self.awaits_switchover:
             now = self._clock.monotonic()
             for group, topic, broker_name, queue_id, client_id, age_s in handed:
                 queue = MessageQueue(topic, broker_name, queue_id)

@@ -180,7 +180,7 @@ def _back(samples: Sequence[StatusSample], fault: int, healed: int | None) -> in
 def two_masters(run: DrillRun, samples: Sequence[StatusSample], within_ms: int = 400) -> list[str]:
     """The times when two replicas reported to own with a lease at once.
 
-    Samples of different replicas are not taken at one instant; a handover inside `within_ms` is
+    Samples of different replicas are not taken at one instant; a switchover inside `within_ms` is
     none of these. The proof is in the epochs below; this is what a person would have seen.
     """
     masters: dict[str, StatusSample] = {}

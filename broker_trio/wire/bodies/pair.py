@@ -82,7 +82,7 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
 class PairAction(msgspec.Struct, frozen=True, kw_only=True):
     """Tells a replica to do one step. `above` is the highest counter that the command has seen.
 
-    For a handover, `end` is where the paused master's log ends. For a forced record, `unleased`
+    For a switchover, `end` is where the paused master's log ends. For a forced record, `unleased`
     means that the operator declared the other host off, so no lease is needed.
     """
 
@@ -93,7 +93,7 @@ class PairAction(msgspec.Struct, frozen=True, kw_only=True):
     end: int = 0
     risk: Risk | None = None
     unleased: bool = False
-    automatic: bool = False  # a stopping master asks for this handover
+    automatic: bool = False  # a stopping master asks for this switchover
     for_ms: Annotated[int, msgspec.Meta(ge=0, le=SUSPEND_S_MAX * 1_000)] = 0  # of "suspend"
 
 

@@ -25,7 +25,7 @@ def action_cases(action: str, cause: str) -> dict[str, Any]:
     }
 
 
-# A handover and a degrade for a stopped slave are planned work, and a restore is good news.
+# A switchover and a degrade for a stopped slave are planned work, and a restore is good news.
 FAILOVERS = f'{ACTIONS}{{order=~"takeover|renew"}}'
 DEGRADES = f'{ACTIONS}{{order="degrade",cause!="slave_stopped"}}'
 FAILED_OVER = counted(f'{ACTIONS}{{order="takeover"}}', "20m")

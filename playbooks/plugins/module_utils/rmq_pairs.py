@@ -58,5 +58,5 @@ def automatic_master_of(status: Status, pair: str) -> str:
 
 
 def took_over(replica: Status) -> bool:
-    """Whether a failover or a handover is among the last automatic actions of a replica."""
+    """Whether a failover or a switchover is among the last automatic actions of a replica."""
     return any(each["verb"] in ("takeover", "handover") for each in replica["takeover"]["orders"])

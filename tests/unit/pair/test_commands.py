@@ -39,7 +39,7 @@ def of(view: PairView, node: Node) -> MemberStatus:
 
 
 def action_of(step: PairOrder, before: MemberStatus | None) -> bodies.PairAction:
-    """A handover begins where the log ended at the step before."""
+    """A switchover begins where the log ended at the step before."""
     if step.order.verb == "handover":
         return msgspec.structs.replace(step.order, end=before.log_end)
     return step.order

@@ -173,7 +173,7 @@ async def test_switchover_hands_over_without_loss(autojump_clock, found):
     found.b.append()
 
 
-async def test_a_handover_that_the_master_outran_changes_nothing(nursery, autojump_clock):
+async def test_a_switchover_that_the_master_outran_changes_nothing(nursery, autojump_clock):
     """A that went on writing does not take it, and no nameserver hears of it."""
     found = await healthy_pair(nursery, mode="async")
     paused = await found.send_action(found.a, "pause")

@@ -95,7 +95,7 @@ async def async_beyond_limit(run: Unattended) -> None:
 
 
 async def async_clean_stop(run: Unattended) -> None:
-    """A handover loses nothing, so it needs no limit and no wait."""
+    """A switchover loses nothing, so it needs no limit and no wait."""
     await run.stop(MASTER)
     await run.serves(SLAVE, 2.0)
 
@@ -146,7 +146,7 @@ async def slave_stalls_again(run: Unattended) -> None:
 
 
 async def rolling_restart(run: Unattended) -> None:
-    """Each replica in turn is stopped and started. Handovers do not bar each other."""
+    """Each replica in turn is stopped and started. Switchovers do not bar each other."""
     for name in BROKERS:
         await run.stop(name)
         await run.serves(run.pair.other(name), DECIDED_S)

@@ -216,7 +216,7 @@ def test_degrade_and_restore(run, pair: FakePair):
 
 
 def test_switchover_pauses_first_and_resumes_where_the_slave_refuses(run, pair: FakePair):
-    """The pause ends where its handover begins; a refusal ends the pause."""
+    """The pause ends where its second step begins; a refusal ends the pause."""
     run("switchover", "broker-a/1", "broker-a/2", "--yes", "--json", code=0)
     assert pair.orders == ["pause", "handover"]
     assert pair.machines[B].is_master

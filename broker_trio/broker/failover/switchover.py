@@ -14,20 +14,20 @@ from broker_trio.model.pair import PairState
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.wire.bodies import pair as bodies
 
-HANDOVER_S: Final = 3.0
+SWITCHOVER_S: Final = 3.0
 POLL_S: Final = 0.01
 
 log = structlog.get_logger()
 
 
-async def hand_over(
+async def switch_over(
     replica: PairReplica, acks: Acks, commit_log: PairLog, client: RemotingClient, now: float
 ) -> None:
     """Return when the slave is the master. After a failure it takes over as from a dead master."""
     name = replica.settings.broker_name
     peer = replica.settings.peer
     try:
-        with trio.fail_after(HANDOVER_S):
+        with trio.fail_after(SWITCHOVER_S):
             replica.pause(now)
             if acks.waiting_count:  # a master that has handed over could only fail these sends
                 await acks.confirmed(commit_log.max_offset)
@@ -40,7 +40,7 @@ async def hand_over(
                 naming = bodies.Naming(broker_name=name)
                 status = await ask(client, peer, RequestCode.PAIR_STATUS, naming)
     except (Refused, Unreachable, RemoteProtocolError, trio.TooSlowError) as error:
-        log.warning("pair.not_handed_over", reason=str(error) or f"not within {HANDOVER_S:g} s")
+        log.warning("pair.not_handed_over", reason=str(error) or f"not within {SWITCHOVER_S:g} s")
         replica.machine.resume()
     else:
         log.info("pair.handed_over", to=peer)
