@@ -156,8 +156,8 @@ class Pairing:
     def _register(self, registrar: Registrar) -> None:
         """Register as the master while this replica has that role, and else as a slave.
 
-        A master stays registered while it makes its next record. Otherwise a client that asked for
-        the route in that moment would have no master for half a minute.
+        A master stays registered while it makes its next epoch record. Otherwise a client that
+        asked for the route in that moment would have no master for half a minute.
         """
         replica = self.replica
         state, store_id = replica.machine.state, replica.store_id

@@ -1,7 +1,7 @@
-"""Defines the epochs, records and statuses of a pair, and the rule for accepting a record.
+"""Defines the epochs, epoch records and statuses of a pair, and the rule for accepting a record.
 
     Epoch    (counter, master)                only a future master makes one; none makes it twice
-    Record   epoch, members, min, floor …     what an epoch means: who is in sync from now on
+    record   epoch, members, min, floor …     what an epoch means: who is in sync from now on
     state    settled ≤ promised, proposed     what a replica has on disk: `DurableState`
 
       counter  1            2              3
@@ -22,7 +22,7 @@ from broker_trio.model.message import PendingCount
 
 STORE_ID_CHARS: Final = 32  # hex digits: 128 random bits, made with the store
 COUNTER_MAX: Final = (1 << 63) - 1
-TEXT_CHARS_MAX: Final = 255  # of names and reasons that a record carries
+TEXT_CHARS_MAX: Final = 255  # of names and reasons that an epoch record carries
 EPOCHS_MAX: Final = 1_024  # entries of an epoch list; the oldest are dropped
 
 StoreId = str
@@ -49,18 +49,18 @@ class Risk(msgspec.Struct, frozen=True):
     time_ms: int
 
 
-class Record(msgspec.Struct, frozen=True, kw_only=True):
+class EpochRecord(msgspec.Struct, frozen=True, kw_only=True):
     """Says what an epoch means. `start` is the master's fsynced log end when it made the record."""
 
     epoch: Epoch
     members: tuple[StoreId, ...]  # one or two, the master among them
     min: int  # copies that SEND_OK needs; 2 with one member acknowledges nothing until a restore
     floor: Epoch
-    prev: Epoch  # the master's settled epoch when it made this record
+    prev: Epoch  # the master's settled epoch when it made this epoch record
     start: int
     wait: bool = False  # one lease must pass before the first write
     handover: bool = False
-    risk: Risk | None = None  # a forced record has one
+    risk: Risk | None = None  # a forced epoch record has one
 
     @property
     def master(self) -> StoreId:
@@ -75,8 +75,10 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
         return next((member for member in self.members if member != store_id), "")
 
 
-NO_RECORD: Final = Record(epoch=NO_EPOCH, members=(), min=2, floor=NO_EPOCH, prev=NO_EPOCH, start=0)
-"""A store that never was in a pair holds this record. Every real record is above it."""
+NO_EPOCH_RECORD: Final = EpochRecord(
+    epoch=NO_EPOCH, members=(), min=2, floor=NO_EPOCH, prev=NO_EPOCH, start=0
+)
+"""A store that never was in a pair holds this epoch record. Every real record is above it."""
 
 
 class EpochStart(NamedTuple):
@@ -90,16 +92,16 @@ class DurableState(msgspec.Struct, frozen=True, kw_only=True):
     """A replica saves this state before it sends anything that depends on it."""
 
     store_id: StoreId
-    settled: Record = NO_RECORD
-    proposed: Record | None = None
+    settled: EpochRecord = NO_EPOCH_RECORD
+    proposed: EpochRecord | None = None
     promised: Epoch = NO_EPOCH
     epochs: tuple[EpochStart, ...] = ()
     fenced: bool = False
     cache: str = ""  # identifies the page cache in which the log was written (rule 9)
 
     @property
-    def current(self) -> Record:
-        """Return the newest record that the replica made or settled."""
+    def current(self) -> EpochRecord:
+        """Return the newest epoch record that the replica made or settled."""
         return self.proposed or self.settled
 
 
@@ -112,8 +114,8 @@ class PairState(StrEnum):
     MASTER = "owner"
     PAUSED = "owner, paused"  # for a switchover, at most ten seconds
     NO_LEASE = "owner, no lease"  # another replica may be the master by now
-    RESTARTED = "restarted owner"  # makes a new record before it writes again
-    PROPOSING = "proposing"  # made a record that is not in force yet
+    RESTARTED = "restarted owner"  # makes a new epoch record before it writes again
+    PROPOSING = "proposing"  # made an epoch record that is not in force yet
     SLAVE = "slave"  # follows its master, and counts as in sync
     CATCHING_UP = "catching up"  # follows, and counts as in sync once it has settled the record
     LEARNER = "learner"  # follows, and does not count as in sync
@@ -341,7 +343,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     broker_name: str
     witness: bool = False
     forgot: bool = False
-    record: Record | None = None
+    record: EpochRecord | None = None
     kept: DurableState | None = None
     replica_id: int = 0
     address: str = ""
@@ -351,7 +353,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     state: PairState = PairState.NONE
     paused: bool = False
     lease_ms: int = 0  # how long the lease still lasts; 0 = none
-    wait_ms: int = 0  # how long until the first write of a record that waits
+    wait_ms: int = 0  # how long until the first write of an epoch record that waits
     log_end: int = 0
     durable_end: int = 0
     confirm_offset: int = 0
@@ -377,17 +379,17 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
         return ""
 
 
-def is_member(store_id: StoreId, record: Record) -> bool:
+def is_member(store_id: StoreId, record: EpochRecord) -> bool:
     """Return whether this store counts as in sync. A replica with a new disk is another store."""
     return store_id in record.members
 
 
-def meets_floor(record: Record, held: Record) -> bool:
+def meets_floor(record: EpochRecord, held: EpochRecord) -> bool:
     """Return whether the record's master is sure to hold every acknowledged message (rule 1)."""
     return record.forced or record.prev >= held.floor or record.master == held.master
 
 
-def why_not(record: Record, held: Record, highest: Epoch) -> str:
+def why_not(record: EpochRecord, held: EpochRecord, highest: Epoch) -> str:
     """Return why rule 1 refuses `record` after `held` and the epoch `highest`, or ""."""
     if record.epoch <= highest:
         return f"epoch {record.epoch} is not above {highest}, which is known here"
@@ -399,8 +401,8 @@ def why_not(record: Record, held: Record, highest: Epoch) -> str:
     return ""
 
 
-def malformed(record: Record) -> str:
-    """Return what is wrong with a received record, or "" if it is well-formed."""
+def malformed(record: EpochRecord) -> str:
+    """Return what is wrong with a received epoch record, or "" if it is well-formed."""
     ids = (*record.members, *(e.master for e in (record.epoch, record.floor, record.prev)))
     problems = {
         "counter out of range": not 1 <= record.epoch.counter <= COUNTER_MAX,

@@ -5,8 +5,8 @@
     stop    accept no connections -> send the last answers -> close HTTP
 
 Nameservers share no routes: brokers register with each of them. Only the key-value settings and the
-records of pairs are on disk. After a restart the route table is empty, and complete again within
-one registration interval.
+epoch records of pairs are on disk. After a restart the route table is empty, and complete
+again within one registration interval.
 """
 
 from collections.abc import Sequence
@@ -28,7 +28,7 @@ from broker_trio.namesrv.facts import FactsRequest
 from broker_trio.namesrv.hot import HotSwitches
 from broker_trio.namesrv.kv import KeyValues
 from broker_trio.namesrv.metrics import NameserverSource
-from broker_trio.namesrv.pairs.record_service import EpochService
+from broker_trio.namesrv.pairs.epoch_service import EpochService
 from broker_trio.namesrv.proxies import ProxyList
 from broker_trio.namesrv.routes.live import LiveBroker
 from broker_trio.namesrv.routes.requests import BrokerRequests, RouteRequests

@@ -9,7 +9,7 @@ import trio
 from broker_trio import __version__
 from broker_trio.metrics.collector import Sample, sample
 from broker_trio.model.codes import ResponseCode
-from broker_trio.namesrv.pairs.record_service import EpochService
+from broker_trio.namesrv.pairs.epoch_service import EpochService
 from broker_trio.namesrv.routes import views
 from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.namesrv.stats import NameserverStats
@@ -89,7 +89,7 @@ class NameserverSource:
         yield from self._heartbeats()
 
     def _records(self) -> Iterator[Sample]:
-        """The records of pairs that this nameserver keeps."""
+        """The epoch records of pairs that this nameserver keeps."""
         if self._epoch_service is None:
             return
         known = self._epoch_service.epoch_table.state

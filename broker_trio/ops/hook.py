@@ -18,7 +18,7 @@ import trio
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.failover.local import local_status
 from broker_trio.model.errors import Refused, RemoteProtocolError
-from broker_trio.model.pair import LEADING, Epoch, MemberStatus, Record
+from broker_trio.model.pair import LEADING, Epoch, EpochRecord, MemberStatus
 from broker_trio.remoting.client import Unreachable
 from broker_trio.runtime import host
 from broker_trio.runtime.clock import RealClock
@@ -32,7 +32,7 @@ RETRY_S: Final = 5.0
 log = structlog.get_logger()
 
 
-def continues(record: Record, last: Epoch | None) -> bool:
+def continues(record: EpochRecord, last: Epoch | None) -> bool:
     """Whether no other replica can have been the master between the epoch `last` and this record.
 
     A master also makes records when it degrades, restores or restarts. A gap counts as a change,
@@ -68,7 +68,7 @@ class MasterHook:
                 await trio.sleep(POLL_S)
             nursery.cancel_scope.cancel()
 
-    async def _masters_record(self) -> Record | None:
+    async def _masters_record(self) -> EpochRecord | None:
         """The broker's epoch record if it is the master with a lease."""
         try:
             with trio.fail_after(RESPONSE_S):
@@ -82,7 +82,7 @@ class MasterHook:
         self._problem = ""
         return status.kept.settled if status.kept and status.state in LEADING else None
 
-    def _follow(self, record: Record | None, nursery: trio.Nursery) -> None:
+    def _follow(self, record: EpochRecord | None, nursery: trio.Nursery) -> None:
         is_new = record is not None and not continues(record, self._last)
         # A late command of a former master could undo what that of the new master has done.
         if self._running is not None and (record is None or is_new):

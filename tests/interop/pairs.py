@@ -87,7 +87,7 @@ class Pair:
         return self
 
     def _nameserver(self) -> Program:
-        """Its folder is new, so it forgot no record."""
+        """Its folder is new, so it forgot no epoch record."""
         folder = self.folder / "nameserver"
         port, host = take_port(), self.hosts.nameserver
         folder.mkdir(parents=True)

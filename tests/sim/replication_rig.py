@@ -1,7 +1,7 @@
 """Two replicas on simulated machines: real stores and streams, roles by script.
 
-What a record means is kept here in the plainest form: one `Truth` that everybody is told of when
-they attach or when the test says so. The machine that decides has tests of its own.
+What an epoch record means is kept here in the plainest form: one `Truth` that everybody is
+told of when they attach or when the test says so. The machine that decides has tests of its own.
 """
 
 import random
@@ -49,7 +49,7 @@ QUICK = Streaming(chunk_bytes=700, catch_up_bytes_per_s=10 << 20, caught_up_byte
 
 
 class Truth(msgspec.Struct, frozen=True):
-    """A record, as far as streams are concerned."""
+    """An epoch record, as far as streams are concerned."""
 
     counter: int
     master: str
@@ -66,7 +66,7 @@ NOTHING = Truth(0, "", (), 2, 0)
 
 
 class Durable:
-    """What a replica has on disk about records; it outlives every process."""
+    """What a replica has on disk about epoch records; it outlives every process."""
 
     def __init__(self, store_id: str) -> None:
         self.store_id = store_id

@@ -27,8 +27,8 @@ from broker_trio.broker.pair.stream.slave_attach import SlaveAttachment
 from broker_trio.broker.tables.offsets import ConsumerOffsets
 from broker_trio.model import pair
 from broker_trio.model.errors import RemoteProtocolError, StoreCorrupt
-from broker_trio.namesrv.pairs import record_service as epoch_service
-from broker_trio.namesrv.pairs.records import EpochTable, Known
+from broker_trio.namesrv.pairs import epoch_service
+from broker_trio.namesrv.pairs.epoch_table import EpochTable, Known
 from broker_trio.remoting.client import Unreachable
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.scenarios.catalogue import run
@@ -64,7 +64,7 @@ def acks_before_it_wrote(patch: pytest.MonkeyPatch) -> None:
 
 
 def accepts_an_old_epoch(patch: pytest.MonkeyPatch) -> None:
-    """Nameservers and replicas take any record."""
+    """Nameservers and replicas take any epoch record."""
     patch.setattr(pair, "why_not", lambda _record, _held, _highest: "")
 
 
@@ -91,7 +91,7 @@ def cuts_to_the_confirm_offset(patch: pytest.MonkeyPatch) -> None:
 
 
 def goes_on_in_its_epoch(patch: pytest.MonkeyPatch) -> None:
-    """A master that starts again writes on under the same record (rule 8)."""
+    """A master that starts again writes on under the same epoch record (rule 8)."""
     patch.setattr(Machine, "_is_restarted_master", lambda _self: False)
 
 
@@ -235,7 +235,7 @@ def does_not_clamp(patch: pytest.MonkeyPatch) -> None:
 
 
 def announces_before_it_kept(patch: pytest.MonkeyPatch) -> None:
-    """A record is told, and acted on, while it is being written."""
+    """An epoch record is told, and acted on, while it is being written."""
 
     async def save(self: replicas.PairReplica) -> None:
         if self.machine.state is not self.machine.kept:

@@ -12,8 +12,8 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.pair import (
     DurableState,
     Epoch,
+    EpochRecord,
     MemberStatus,
-    Record,
     ReplicationLag,
     Risk,
 )
@@ -30,13 +30,13 @@ from tests.simulated import simulated
 
 A, B, NEW = "a" * 32, "b" * 32, "c" * 32
 FIRST = Epoch(2, A)
-BOTH = Record(epoch=FIRST, members=(A, B), min=2, floor=FIRST, prev=Epoch(1, A), start=0)
+BOTH = EpochRecord(epoch=FIRST, members=(A, B), min=2, floor=FIRST, prev=Epoch(1, A), start=0)
 
 IN_SYNC = (ReplicationLag(replica_id=2, bytes=0, messages=0, ms=0, in_sync=True),)
 
 
-def status(number: int, store_id: str, record: Record, **more: object) -> MemberStatus:
-    """A replica that settled a record."""
+def status(number: int, store_id: str, record: EpochRecord, **more: object) -> MemberStatus:
+    """A replica that settled an epoch record."""
     kept = more.pop("kept", None) or DurableState(
         store_id=store_id, settled=record, promised=record.epoch
     )
@@ -44,8 +44,8 @@ def status(number: int, store_id: str, record: Record, **more: object) -> Member
     return msgspec.structs.replace(base, **more)
 
 
-def seen(*replicas: MemberStatus, record: Record = BOTH) -> PairView:
-    """Those, and three nameservers that hold the record."""
+def seen(*replicas: MemberStatus, record: EpochRecord = BOTH) -> PairView:
+    """Those, and three nameservers that hold the epoch record."""
     nameserver = MemberStatus(broker_name=NAME, witness=True, record=record)
     return PairView(
         NAME, {one.address: one for one in replicas},
@@ -65,10 +65,11 @@ def test_a_replaced_disk_is_named_though_it_follows() -> None:
 
 
 def test_a_promotion_that_its_slave_took_can_be_finished() -> None:
-    """pair_eio, seed 3: a promoted slave died before its record was in force; the old master had
-    settled that record meanwhile. The rerun was refused, because the other "held more"."""
+    """pair_eio, seed 3: a promoted slave died before its epoch record was in force; the old
+    master had settled that record meanwhile. The rerun was refused, because the other "held more".
+    """
     lone = msgspec.structs.replace(BOTH, min=1)
-    mine = Record(
+    mine = EpochRecord(
         epoch=Epoch(3, B), members=(A, B), min=1, floor=Epoch(3, B), prev=FIRST, start=9, wait=True
     )
     kept = DurableState(store_id=B, settled=lone, proposed=mine, promised=mine.epoch)
@@ -81,10 +82,10 @@ def test_a_promotion_that_its_slave_took_can_be_finished() -> None:
 def test_a_forced_record_is_finished_as_one() -> None:
     """pair_loss, seed 13: a forced promotion waited for its lease, and `pair status` said to finish
     it by a plain `promote`, whose plan promised that nothing is lost."""
-    degraded = Record(
+    degraded = EpochRecord(
         epoch=Epoch(3, A), members=(A,), min=1, floor=Epoch(3, A), prev=FIRST, start=9
     )
-    forced = Record(
+    forced = EpochRecord(
         epoch=Epoch(4, B), members=(B,), min=1, floor=Epoch(4, B), prev=FIRST, start=5, wait=True,
         risk=Risk("me", "a burnt", 1),
     )  # fmt: skip
@@ -144,9 +145,9 @@ async def test_delay_offsets_go_back_with_a_log_that_is_cut(world: World) -> Non
 @simulated(1)
 async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -> None:
     """pair_kill, seed 2: the promoted slave dropped its proposal for the restarted master's. The
-    nameservers had taken it, refused the master's record below its floor, and showed no master
-    until somebody made a new record by hand: the master makes it now."""
-    # A record of the other member that never came into force stands at all nameservers.
+    nameservers had taken it, refused the master's epoch record below its floor, and showed
+    no master until somebody made a new record by hand: the master makes it now."""
+    # An epoch record of the other member that never came into force stands at all nameservers.
     pair = Pair(world, MODES[3])
     operator = Operator(pair)
     await pair.wait_healthy()
@@ -154,7 +155,7 @@ async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -
     for name in pair.nameserver_names:
         world.network.cut("b0", name)
     epoch = Epoch(settled.epoch.counter + 1, other)
-    record = Record(
+    record = EpochRecord(
         epoch=epoch, members=settled.members, min=1, floor=epoch, prev=settled.epoch, start=0
     )
     await told(world, record, *pair.nameserver_names)
@@ -227,7 +228,7 @@ async def test_nameserver_that_lost_its_records_does_not_pick_between_two_master
     world: World,
 ) -> None:
     """pair_rules, seed 5: a degraded master had two of three nameservers, of which one lost its
-    disk. It read the master's record and a higher one of the slave, proposed before, took the
+    disk. It read the master's epoch record and a higher one of the slave, proposed before, took the
     higher one and gave the slave a majority: a second master, without the messages of the first."""
     # Only nameservers: one holds a lone master's record, one a proposal that lacks what it has.
     pair = Pair(world, MODES[1])
@@ -235,8 +236,8 @@ async def test_nameserver_that_lost_its_records_does_not_pick_between_two_master
         pair.begin(name)
         await pair.ready(name)
     lone = Epoch(3, A)
-    degraded = Record(epoch=lone, members=(A,), min=1, floor=lone, prev=FIRST, start=9)
-    behind = Record(epoch=Epoch(4, B), members=(A, B), min=2, floor=FIRST, prev=FIRST, start=5)
+    degraded = EpochRecord(epoch=lone, members=(A,), min=1, floor=lone, prev=FIRST, start=9)
+    behind = EpochRecord(epoch=Epoch(4, B), members=(A, B), min=2, floor=FIRST, prev=FIRST, start=5)
     above = msgspec.structs.replace(degraded, epoch=Epoch(5, A), floor=Epoch(5, A), prev=lone)
     await told(world, degraded, "ns0", "ns2")
     await told(world, behind, "ns1")
@@ -251,12 +252,12 @@ async def test_nameserver_that_lost_its_records_does_not_pick_between_two_master
     assert nameserver.master_of(NAME) == A
 
 
-async def told(world: World, record: Record, *names: str) -> None:
-    """These nameservers have taken the record."""
+async def told(world: World, record: EpochRecord, *names: str) -> None:
+    """These nameservers have taken the epoch record."""
     body = bodies.encode(bodies.Telling(broker_name=NAME, record=record))
     command = Command(RequestCode.PAIR_RECORD, body=body, serialize=Serialize.CBOR)
     async with RemotingClient(through(world.network.host("operator"))) as client:
         for name in names:
             answer = await client.call(f"{name}:{NAMESERVER_PORT}", command)
             assert answer.code == 0
-            assert bodies.decode(answer.body, bodies.RecordAnswer).yes
+            assert bodies.decode(answer.body, bodies.EpochRecordAnswer).yes

@@ -28,8 +28,8 @@ from broker_trio.broker.pair.state_file import STATE_PATH
 from broker_trio.model.addresses import BROKER_PORT
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.pair import DurableState, Epoch
-from broker_trio.namesrv.pairs.record_service import FILE as EPOCH_TABLE_PATH
-from broker_trio.namesrv.pairs.records import Known
+from broker_trio.namesrv.pairs.epoch_service import FILE as EPOCH_TABLE_PATH
+from broker_trio.namesrv.pairs.epoch_table import Known
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.pair import NAME
 from broker_trio.sim.scenarios.catalogue import run
@@ -145,7 +145,7 @@ class Tap:
 
     def _of_answer(self, node: Node, stream: SimStream, command: Command) -> None:
         what, epoch = self._asked.pop((stream, command.opaque), ("", Epoch(0, "")))
-        if what and not command.code and bodies.decode(command.body, bodies.RecordAnswer).yes:
+        if what and not command.code and bodies.decode(command.body, bodies.EpochRecordAnswer).yes:
             if node.name.startswith("ns"):
                 known = self._durable(node, EPOCH_TABLE_PATH, Known).records.get(NAME)
                 held = [] if known is None else [known.epoch]

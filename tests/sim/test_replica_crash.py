@@ -15,9 +15,9 @@ import pytest
 import trio
 
 from broker_trio.broker.pair.state_file import load_state, save_state
-from broker_trio.model.pair import DurableState, Epoch, Record
+from broker_trio.model.pair import DurableState, Epoch, EpochRecord
 from broker_trio.namesrv.config import WitnessSection
-from broker_trio.namesrv.pairs.record_service import EpochService
+from broker_trio.namesrv.pairs.epoch_service import EpochService
 from broker_trio.sim.checkers.stored import SentJournal, check_all
 from broker_trio.sim.clock import SimClock
 from broker_trio.sim.cluster.pair_closing import bytes_of
@@ -259,7 +259,7 @@ def test_a_cut_is_not_given_up_half_way():
 
 ONE = DurableState(store_id="a" * 32, promised=Epoch(1, "a" * 32))
 TWO = DurableState(store_id="a" * 32, promised=Epoch(2, "b" * 32))
-RECORD = Record(
+RECORD = EpochRecord(
     epoch=Epoch(2, "b" * 32), members=("b" * 32,), min=1, floor=Epoch(2, "b" * 32),
     prev=Epoch(1, "a" * 32), start=0,
 )  # fmt: skip

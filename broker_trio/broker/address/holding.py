@@ -3,7 +3,7 @@
 Each status of a master with a lease grants the address for a short time. Silence
 grants nothing, so a stalled broker loses the address before its slave may take over.
 
-A broker that changes its record uses up its last grant, without announcing the address.
+A broker that changes its epoch record uses up its last grant, without announcing the address.
 
 A send that is under way when the address moves may fail. So after a switchover the former master
 keeps the address while it passes sends on, and the new one waits for it. Routes show the new

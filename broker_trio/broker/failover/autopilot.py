@@ -331,7 +331,7 @@ class Autopilot:
         return ""
 
     def vitals(self) -> Vitals:
-        """T2: return how well this master is. A record just proposed counts as a lease."""
+        """T2: return how well this master is. An epoch record just proposed counts as a lease."""
         machine = self._machine
         now = self._clock.monotonic()
         end = self._slave.end

@@ -12,13 +12,13 @@ operator, or "" if there is none.
 from typing import Final, NamedTuple
 
 from broker_trio.model.pair import (
-    NO_RECORD,
+    NO_EPOCH_RECORD,
     AutomaticVerb,
     Cause,
     DurableState,
+    EpochRecord,
     HeardMaster,
     MemberStatus,
-    Record,
     is_member,
     majority,
 )
@@ -46,8 +46,8 @@ class Situation(NamedTuple):
     settings: FailoverSettings
     state: DurableState
     nameserver_count: int
-    leads: bool = False  # its own record is the newest that it knows, even a proposed one
-    is_changing: bool = False  # it saves a record, renews one after a start, or hands over
+    leads: bool = False  # its own epoch record is the newest that it knows, even a proposed one
+    is_changing: bool = False  # it saves an epoch record, renews one after a start, or hands over
     is_stopping: bool = False
     is_confirmed: bool = False  # by a majority of the nameservers, within the last second
     log_end: int = 0
@@ -141,7 +141,7 @@ def against_failover(situation: Situation) -> str:
     was_just_seen = situation.master_lost_s < LOST_S and not situation.peer_refuses
     if was_just_seen or is_working_master(situation.peer, situation.settings):
         return "the master is healthy"
-    if obstacle := against_records(situation) or against_hearing(situation):
+    if obstacle := against_epoch_records(situation) or against_hearing(situation):
         return obstacle
     return against_lag(situation) if is_async else ""
 
@@ -160,17 +160,17 @@ def is_working_master(status: MemberStatus | None, settings: FailoverSettings) -
     return status.takeover.vitals.silent_ms < settings.after_s * 1_000
 
 
-def _proves_stale(held: Record, state: DurableState) -> bool:
-    """Return whether a record shows that this store may lack acknowledged messages."""
+def _proves_stale(held: EpochRecord, state: DurableState) -> bool:
+    """Return whether an epoch record shows that this store may lack acknowledged messages."""
     if held.master == state.store_id and not held.forced:
         return held.epoch > state.promised  # the store has forgotten it, so this is an old disk
     return state.settled.epoch < held.floor
 
 
-def against_records(situation: Situation) -> str:
-    """T1: a majority of all nameservers would accept the record."""
+def against_epoch_records(situation: Situation) -> str:
+    """T1: a majority of all nameservers would accept the epoch record."""
     needed = majority(situation.nameserver_count)
-    records = [one.record or NO_RECORD for one in situation.nameservers if not one.forgot]
+    records = [one.record or NO_EPOCH_RECORD for one in situation.nameservers if not one.forgot]
     if len(records) < needed:
         total = situation.nameserver_count
         return f"{len(records)} of {total} nameservers respond, {needed} are needed"

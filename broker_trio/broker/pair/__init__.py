@@ -1,6 +1,6 @@
 """A pair is a master and its slave: this package decides who writes, and when a send is copied.
 
-record    says which replica is the master, which replicas are in sync, and how many SEND_OK needs
+record    an epoch record: names the master, the in-sync replicas, and the copies that SEND_OK needs
 epoch     numbers a record: each change of the master or of the copies has a higher one
 master    the replica that made the record which is in force
 lease     the master's right to write for some seconds, from its slave or from most nameservers

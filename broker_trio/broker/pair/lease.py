@@ -23,7 +23,7 @@ from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.model import pair
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
-from broker_trio.model.pair import NO_EPOCH, Epoch, MemberStatus, Record, StoreId, Vitals
+from broker_trio.model.pair import NO_EPOCH, Epoch, EpochRecord, MemberStatus, StoreId, Vitals
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.runtime.seams import Clock
 from broker_trio.wire.bodies import pair as bodies
@@ -32,7 +32,7 @@ from broker_trio.wire.frames.command import Command, Serialize
 log = structlog.get_logger()
 
 START_STATUS_S: Final = 2.0
-REQUESTS_A_BEAT: Final = 2  # after a record was taken, the question is repeated at once
+REQUESTS_A_BEAT: Final = 2  # after an epoch record was taken, the question is repeated at once
 
 
 class LeaseTarget(NamedTuple):
@@ -44,7 +44,7 @@ class LeaseTarget(NamedTuple):
 
 @final
 class Lease:
-    """Runs the tasks in which a replica makes records and has them confirmed."""
+    """Runs the tasks in which a replica makes epoch records and has them confirmed."""
 
     def __init__(self, replica: PairReplica, client: RemotingClient, clock: Clock) -> None:
         settings = replica.settings
@@ -141,7 +141,7 @@ class Lease:
         replica = self._replica
         machine = replica.machine
         statuses = await self._collect_statuses()
-        for record in sorted(records_in(statuses), key=lambda one: one.epoch):
+        for record in sorted(epoch_records_in(statuses), key=lambda one: one.epoch):
             if record.epoch > replica.epoch and record.master != replica.store_id:
                 await replica.take_told(record)
         state = machine.state
@@ -157,7 +157,7 @@ class Lease:
         """Make the first record, if a majority of the nameservers has none for the broker name."""
         replica = self._replica
         statuses = await self._collect_statuses()
-        known = [record for record in records_in(statuses) if record.epoch > replica.epoch]
+        known = [record for record in epoch_records_in(statuses) if record.epoch > replica.epoch]
         if known:
             newest = max(known, key=lambda one: one.epoch)
             log.warning("pair.known", epoch=str(newest.epoch), reason="it is followed, not begun")
@@ -207,7 +207,9 @@ class Lease:
         name = replica.settings.broker_name
         vitals = Vitals() if replica.automation is None else replica.automation.vitals()
         question = bodies.Question(broker_name=name, epoch=record.epoch, vitals=vitals)
-        verdict = await self._call(target, RequestCode.PAIR_CONFIRM, question, bodies.RecordAnswer)
+        verdict = await self._call(
+            target, RequestCode.PAIR_CONFIRM, question, bodies.EpochRecordAnswer
+        )
         if verdict is None or machine.current.epoch != record.epoch:
             return False
         if verdict.yes:
@@ -218,16 +220,18 @@ class Lease:
             await self._accept_higher_record(held)
             return False
         if held is not None and held.epoch == record.epoch and not target.is_nameserver:
-            return False  # the member accepted the record and has not settled it yet
+            return False  # the member accepted the epoch record and has not settled it yet
         return await self._announce(target, record)
 
-    async def _announce(self, target: LeaseTarget, record: Record) -> bool:
-        """Send the record. Return whether the target has accepted it."""
+    async def _announce(self, target: LeaseTarget, record: EpochRecord) -> bool:
+        """Send the epoch record. Return whether the target has accepted it."""
         replica = self._replica
         if replica.automation is not None and not replica.automation.may_announce():
             return False
         telling = bodies.Telling(broker_name=replica.settings.broker_name, record=record)
-        answer = await self._call(target, RequestCode.PAIR_RECORD, telling, bodies.RecordAnswer)
+        answer = await self._call(
+            target, RequestCode.PAIR_RECORD, telling, bodies.EpochRecordAnswer
+        )
         if answer is None:
             return False
         if answer.yes:
@@ -242,10 +246,10 @@ class Lease:
         self.unanswered[target.address] = answer.why
         return False
 
-    def _check_floor(self, record: Record, held: Record) -> None:
+    def _check_floor(self, record: EpochRecord, held: EpochRecord) -> None:
         """Ask for a new record if a nameserver refuses ours because of a lower record's floor.
 
-        That record is a proposal which the other member dropped before it confirmed ours. The
+        That epoch record is a proposal which the other member dropped before it confirmed ours. The
         nameserver would never show a master again. Our next record is above that floor.
         """
         machine = self._replica.machine
@@ -254,7 +258,7 @@ class Lease:
             self._replica.wake()
 
     def _note_confirmation(
-        self, target: LeaseTarget, verdict: bodies.RecordAnswer, epoch: Epoch, sent: float
+        self, target: LeaseTarget, verdict: bodies.EpochRecordAnswer, epoch: Epoch, sent: float
     ) -> None:
         machine = self._replica.machine
         now = self._clock.monotonic()
@@ -265,7 +269,7 @@ class Lease:
         if machine.unsaved is not None:
             self._replica.wake()
 
-    async def _accept_higher_record(self, record: Record) -> None:
+    async def _accept_higher_record(self, record: EpochRecord) -> None:
         try:
             await self._replica.take_told(record)
         except Refused as refusal:
@@ -296,7 +300,7 @@ class Lease:
         return None
 
 
-def records_in(statuses: list[MemberStatus]) -> list[Record]:
-    """Return the records that a replica has settled or a nameserver has accepted."""
+def epoch_records_in(statuses: list[MemberStatus]) -> list[EpochRecord]:
+    """Return the epoch records that a replica has settled or a nameserver has accepted."""
     settled = [status.kept.settled for status in statuses if status.kept is not None]
     return settled + [status.record for status in statuses if status.record is not None]

@@ -36,9 +36,9 @@ from broker_trio.model.pair import (
     NO_EPOCH,
     DurableState,
     Epoch,
+    EpochRecord,
     EpochStart,
     PairState,
-    Record,
     Risk,
     StoreId,
 )
@@ -88,9 +88,9 @@ class Machine:
         self.nameservers = tuple(dict.fromkeys(nameservers))
         self.must_renew = self._is_restarted_master()
         self.paused_until = NEVER
-        self.held = False  # while a record is being made
-        self.following: Record | None = None  # the record of the master that this slave follows
-        self.has_switched_over = False  # the last record of another store was a switchover
+        self.held = False  # while an epoch record is being made
+        self.following: EpochRecord | None = None  # the epoch record of this slave's master
+        self.has_switched_over = False  # the last epoch record of another store was a switchover
         self.agreed = False  # the other member confirmed the current epoch (switchover)
         # When the last request was sent that each nameserver, and the other member, confirmed.
         self._nameserver_sent: dict[str, float] = {}
@@ -107,7 +107,7 @@ class Machine:
         return self.state.store_id
 
     @property
-    def current(self) -> Record:
+    def current(self) -> EpochRecord:
         return self.state.current
 
     @property
@@ -143,8 +143,8 @@ class Machine:
 
     # -- rule 1, 2: taking a record --------------------------------------------------------------
 
-    def take(self, record: Record, *, log_end: int) -> str:
-        """Accept a record of another store. Return why it is refused, or "".
+    def take(self, record: EpochRecord, *, log_end: int) -> str:
+        """Accept an epoch record of another store. Return why it is refused, or "".
 
         A member accepts a switchover only if that starts exactly at `log_end`, the end of its log.
         """
@@ -167,8 +167,8 @@ class Machine:
         self._reset_epoch_state()
         return ""
 
-    def follow(self, record: Record, *, log_end: int) -> str:
-        """Accept the record that a master sends to an attaching slave (rule 10)."""
+    def follow(self, record: EpochRecord, *, log_end: int) -> str:
+        """Accept the epoch record that a master sends to an attaching slave (rule 10)."""
         why = self.take(record, log_end=log_end)
         if not why and self.following != record:
             self.following = record
@@ -337,8 +337,8 @@ class Machine:
 
     # -- making a record --------------------------------------------------------------------------
 
-    def propose(self, request: EpochRequest, *, log_end: int) -> Record:
-        """Make the next record of this store. The log must be on disk up to `log_end`.
+    def propose(self, request: EpochRequest, *, log_end: int) -> EpochRecord:
+        """Make the next epoch record of this store. The log must be on disk up to `log_end`.
 
         A repeated request returns the pending proposal. Raises `Refused`, and changes nothing, if
         this store may not make such a record.
@@ -407,13 +407,13 @@ class Machine:
         changes_master = settled.master not in {"", self.store_id}
         return changes_master and settled.min == 1 and purpose in {"promote", "handover"}
 
-    def _build_record(self, request: EpochRequest, log_end: int) -> Record:
+    def _build_record(self, request: EpochRequest, log_end: int) -> EpochRecord:
         purpose = request.purpose
         membership = self._choose_membership(request)
         epoch = self._next_epoch(request.above)
         # A replica that has settled nothing since the floor may lack acknowledged messages.
         raises_floor = membership.min_copies == 1 or purpose in {"first", "restore", "force"}
-        return Record(
+        return EpochRecord(
             epoch=epoch,
             members=membership.members,
             min=membership.min_copies,
@@ -430,7 +430,7 @@ class Machine:
         return self.state.settled.epoch
 
     def may_announce(self) -> bool:
-        """Return whether the current record may be announced: it is ours, and on disk."""
+        """Return whether the current epoch record may be announced: it is ours, and on disk."""
         return self.leads and self.unsaved is None
 
     def may_tell_nameservers(self) -> bool:
@@ -454,7 +454,7 @@ class Machine:
         self.paused_until = NEVER
 
     def hold(self, *, held: bool) -> None:
-        """Stop or allow writes. They stop while the log is fsynced for a new record."""
+        """Stop or allow writes. They stop while the log is fsynced for a new epoch record."""
         self.held = held
         self._writable_until = NEVER
 
@@ -528,7 +528,7 @@ class Machine:
         return PairState.PAUSED if now < self.paused_until else PairState.MASTER
 
 
-def _is_same_proposal(proposed: Record, wanted: Record, above: int) -> bool:
+def _is_same_proposal(proposed: EpochRecord, wanted: EpochRecord, above: int) -> bool:
     """Return whether a repeated command may finish this proposal instead of making another."""
     return (
         proposed.epoch.counter >= above

@@ -5,8 +5,8 @@
                                ├──▶ pair.cbor     fsynced before anything that depends on it
                                └──▶ on_change     streams end, the registrar registers again
 
-Sends and streams use it as a `PairRole`. Every record is made by `propose`, which stops appends,
-fsyncs the whole log, and then makes and saves the record.
+Sends and streams use it as a `PairRole`. Every epoch record is made by `propose`, which stops
+appends, fsyncs the whole log, and then makes and saves the record.
 """
 
 import errno
@@ -30,11 +30,11 @@ from broker_trio.model.pair import (
     Cause,
     DurableState,
     Epoch,
+    EpochRecord,
     EpochStart,
     FailoverStatus,
     FloatingStatus,
     MemberStatus,
-    Record,
     ReplicationLag,
     StoreId,
     Vitals,
@@ -47,7 +47,7 @@ log = structlog.get_logger()
 
 SILENT_BEATS: Final = 1.5  # a slave that has not acked for so many heartbeats is not restored
 EPOCHS_SHOWN: Final = 128  # a status with all epochs could exceed the limit of its readers
-RECORD_NAME: Final = "record"  # stands for the broker name when a record is sent on a stream
+RECORD_NAME: Final = "record"  # stands for the broker name when an epoch record is sent on a stream
 
 
 class PairSettings(NamedTuple):
@@ -65,7 +65,7 @@ class PairSettings(NamedTuple):
 
     @property
     def copies(self) -> int:
-        """Return the `min` of a record with two members."""
+        """Return the `min` of an epoch record with two members."""
         return 2 if self.mode == "sync" else 1
 
 
@@ -75,7 +75,7 @@ class RoleSummary(NamedTuple):
     leads: bool
     is_master: bool
     promised: Epoch
-    settled: Record
+    settled: EpochRecord
     is_fenced: bool
 
 
@@ -139,8 +139,8 @@ class PairReplica:
         self.announces_proposal = state.proposed is None or state.settled.master == state.store_id
         self.confirm_offset = 0
         self.changes = 0  # counts the changes of role, for metrics
-        self.warning = ""  # describes a higher record that had to be refused
-        self.refused_epoch = NO_EPOCH  # the highest epoch of such records
+        self.warning = ""  # describes a higher epoch record that had to be refused
+        self.refused_epoch = NO_EPOCH  # the highest epoch of such epoch records
         self.requested_epoch = NO_EPOCH  # that of the last record which a PAIR_ORDER asked for
         self.automation: Automation | None = None
         self.floating: FloatingStatus | None = None
@@ -151,7 +151,7 @@ class PairReplica:
         self.before_pause: list[Callable[[], None]] = []
         self.lag: Callable[[], ReplicationLag | None] = lambda: None  # `Pairing` sets these two
         self.lags: Callable[[float], tuple[ReplicationLag, ...]] = lambda _now: ()
-        self.on_taken: list[Callable[[str], None]] = []  # a nameserver accepted our record
+        self.on_taken: list[Callable[[str], None]] = []  # a nameserver accepted our epoch record
 
     # -- PairRole: state --------------------------------------------------------------------------
 
@@ -237,7 +237,7 @@ class PairReplica:
             self.wake()
 
     def confirm(self, offset: int) -> None:
-        """Note that the log up to `offset` has the copies that the record requires."""
+        """Note that the log up to `offset` has the copies that the epoch record requires."""
         self.confirm_offset = max(self.confirm_offset, offset)
 
     @property
@@ -304,7 +304,7 @@ class PairReplica:
         await self.save()
 
     async def note_fsynced(self, fsynced_end: int) -> None:
-        """Note how far the log is fsynced, and settle the record if rule 11 allows it."""
+        """Note how far the log is fsynced, and settle the epoch record if rule 11 allows it."""
         self._progress.set()
         self._progress = trio.Event()
         if self.machine.note_fsynced(fsynced_end):
@@ -329,7 +329,7 @@ class PairReplica:
 
     # -- records ---------------------------------------------------------------------------------
 
-    async def take_told(self, record: Record) -> str:
+    async def take_told(self, record: EpochRecord) -> str:
         """Accept and save a record from a request or a peer's answer. Return why not, or ""."""
         why = self.machine.take(record, log_end=self._log.max_offset)
         if why and record.epoch > self.epoch:
@@ -341,8 +341,8 @@ class PairReplica:
 
     async def propose(
         self, request: EpochRequest, *, only_in: DurableState | None = None
-    ) -> Record:
-        """Make and save the next record. Raises `Refused`, `StoreFailed`.
+    ) -> EpochRecord:
+        """Make and save the next epoch record. Raises `Refused`, `StoreFailed`.
 
         `only_in` is the state that the request assumes, which may change while the log is fsynced.
         """
@@ -462,8 +462,8 @@ class PairReplica:
         )
 
     @property
-    def known_record(self) -> Record | None:
-        """Return the settled record, or None if there never was one."""
+    def known_record(self) -> EpochRecord | None:
+        """Return the settled epoch record, or None if there never was one."""
         settled = self.machine.kept.settled
         return None if settled.epoch == NO_EPOCH else settled
 

@@ -64,7 +64,7 @@ class PairRequests:
         return self._respond_with_verdict(yes=machine.confirms(asked.epoch))
 
     def record(self, request: Request, _header: object) -> Later:
-        """PAIR_RECORD: accept or refuse a record (rules 1 and 2)."""
+        """PAIR_RECORD: accept or refuse an epoch record (rules 1 and 2)."""
         told = bodies.decode(request.command.body, bodies.Telling)
         self._check_name(told.broker_name)
 
@@ -76,7 +76,7 @@ class PairRequests:
 
     def _respond_with_verdict(self, *, yes: bool, why: str = "") -> Response:
         replica = self._replica
-        verdict = bodies.RecordAnswer(
+        verdict = bodies.EpochRecordAnswer(
             yes=yes, why=why, record=replica.known_record, store_id=replica.store_id
         )
         return Response(body=bodies.encode(verdict))
@@ -153,7 +153,7 @@ class PairRequests:
         )
 
     async def _catch_up(self, end: int) -> None:
-        """Wait for the whole log of the paused master. Making the record then fsyncs it."""
+        """Wait for the whole log of the paused master. Making the epoch record then fsyncs it."""
         proposed = self._replica.machine.state.proposed
         if proposed is not None and proposed.handover:
             return

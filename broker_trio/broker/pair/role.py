@@ -4,8 +4,8 @@
     stream to slaves    ──▶ record, epochs, refuse_attach ───┤  PairRole: the replica machine
     stream from a master ─▶ take, entered, note_fsynced … ───┘
 
-The machine decides about epochs and records by docs/internals/failover-rules.md, and saves them.
-The streams copy bytes and report their progress. They carry a record as opaque bytes.
+The machine decides about epochs and epoch records by docs/internals/failover-rules.md, and
+saves them. The streams copy bytes and report their progress. They carry a record as opaque bytes.
 
 An `async` method returns when its change is on disk. Nothing that depends on it may be sent before.
 """
@@ -58,7 +58,7 @@ class PairRole(Protocol):
 
     @property
     def record(self) -> bytes:
-        """Return the encoded record for attaching slaves. It is read only while `leads`."""
+        """Return the encoded epoch record for attaching slaves. It is read only while `leads`."""
         ...
 
     @property
@@ -89,7 +89,7 @@ class PairRole(Protocol):
         ...
 
     def confirm(self, offset: int) -> None:
-        """Note that the log up to `offset` has the copies that the record requires."""
+        """Note that the log up to `offset` has the copies that the epoch record requires."""
         ...
 
     # -- as a slave -------------------------------------------------------------------------------
@@ -99,7 +99,7 @@ class PairRole(Protocol):
         ...
 
     async def take(self, record: bytes) -> str:
-        """Accept the master's record (rule 1). Return why it is refused, or ""."""
+        """Accept the master's epoch record (rule 1). Return why it is refused, or ""."""
         ...
 
     async def cut(self, physical_end: int) -> None:
@@ -111,7 +111,7 @@ class PairRole(Protocol):
         ...
 
     async def note_fsynced(self, fsynced_end: int) -> None:
-        """Note how far the log is fsynced, and settle the record if rule 11 allows it."""
+        """Note how far the log is fsynced, and settle the epoch record if rule 11 allows it."""
         ...
 
     def detached(self) -> None:

@@ -1,8 +1,8 @@
 """`pair adopt` gives the known records to nameservers that have no record file (failover rule 15).
 
 A new cluster needs it once, and so does one in which no majority still has its file. For each
-broker name it takes the highest record that a replica settled or a nameserver keeps. All replicas
-must answer, unless the operator states why a silent one cannot know more.
+broker name it takes the highest epoch record that a replica settled or a nameserver keeps. All
+replicas must answer, unless the operator states why a silent one cannot know more.
 """
 
 from typing import NamedTuple
@@ -14,20 +14,20 @@ from broker_trio.cli.common.output import print_json
 from broker_trio.cli.pair.carry_out import How
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import adopt, ask_pair, records_of, registered
-from broker_trio.model.pair import NO_EPOCH, Record
+from broker_trio.model.pair import NO_EPOCH, EpochRecord
 from broker_trio.ops.access.run import run
 from broker_trio.ops.errors import GuardRefused, NobodyReached
 
 
-class KnownRecords(NamedTuple):
-    """Holds the nameservers without records, the known records, and the silent addresses."""
+class KnownEpochRecords(NamedTuple):
+    """Holds the nameservers without epoch records, the known records, and the silent addresses."""
 
     forgot: list[str]
-    records: dict[str, Record]
+    records: dict[str, EpochRecord]
     silent: dict[str, str]
 
-    def heard(self, name: str, record: Record) -> None:
-        """Keep the highest record of each name."""
+    def heard(self, name: str, record: EpochRecord) -> None:
+        """Keep the highest epoch record of each name."""
         held = self.records.get(name)
         if record.epoch != NO_EPOCH and (held is None or record.epoch > held.epoch):
             self.records[name] = record
@@ -59,7 +59,7 @@ def adopt_all(how: How, reason: str) -> None:
     how.say(plan, "done", f"done: {', '.join(found.forgot)}")
 
 
-def _show(found: KnownRecords) -> None:
+def _show(found: KnownEpochRecords) -> None:
     click.echo("adopt")
     for address in found.forgot:
         click.echo(f"  forgot   {address}")
@@ -70,9 +70,9 @@ def _show(found: KnownRecords) -> None:
         click.echo(f"  silent   {address}: {why}")
 
 
-async def _find(cluster: Cluster, how: How) -> KnownRecords:
+async def _find(cluster: Cluster, how: How) -> KnownEpochRecords:
     nameservers = how.target.nameservers
-    found = KnownRecords([], {}, {})
+    found = KnownEpochRecords([], {}, {})
     for address in nameservers:
         table = await records_of(cluster.calls, address)
         if isinstance(table, str):
@@ -96,7 +96,7 @@ async def _find(cluster: Cluster, how: How) -> KnownRecords:
     return found
 
 
-async def _tell(cluster: Cluster, found: KnownRecords) -> None:
+async def _tell(cluster: Cluster, found: KnownEpochRecords) -> None:
     async with trio.open_nursery() as nursery:
         for address in found.forgot:
             nursery.start_soon(adopt, cluster.calls, address, found.records)

@@ -207,7 +207,7 @@ def toml_of(
 ) -> str:
     """The child's configuration file. Strings are written as JSON, which TOML reads alike.
 
-    `new`: the cluster had no store before, so that its nameservers have lost no records.
+    `new`: the cluster had no store before, so that its nameservers have lost no epoch records.
     """
     data, hosts = process.store.absolute(), process.hosts
     lines = ["# Written by `broker-trio up` at each start: changes here are lost."]

@@ -1,1 +1,1 @@
-"""Keeps the record of each pair's master, and notes when masters ask."""
+"""Keeps the epoch record of each pair's master, and notes when masters ask."""

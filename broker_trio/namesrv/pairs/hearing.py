@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final, final
 
 from broker_trio.model.pair import HeardMaster, Hearing, StoreId, Vitals
-from broker_trio.namesrv.pairs.records import NAMES_MAX
+from broker_trio.namesrv.pairs.epoch_table import NAMES_MAX
 
 MASTERS_MAX: Final = 4  # of one broker name; the one that asked longest ago is dropped
 

@@ -77,7 +77,7 @@ class RouteTable:
 
         1. Add the broker name to the cluster.
         2. Remove the address from its old id, as when a slave became the master. Then (not in
-           RocketMQ) refuse a master that the record of its pair does not name.
+           RocketMQ) refuse a master that the epoch record of its pair does not name.
         3. Ignore it if the id's present address has a higher state version.
         4. Refuse a new broker that brings a single topic: its other topics would be missing.
         5. Store the topics, if this broker's topics count.
@@ -160,7 +160,7 @@ class RouteTable:
         return broker_id == MASTER_ID and master is not None and store_id != master
 
     def fence(self, broker_name: str) -> None:
-        """Remove a master that the changed record of its pair does not name."""
+        """Remove a master that the changed epoch record of its pair does not name."""
         for live in [live for live in self.live if live.broker_name == broker_name]:
             if self._fenced(broker_name, live.broker_id, live.store_id):
                 self.unregister(broker_name, live.broker_addr)

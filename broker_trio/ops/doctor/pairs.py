@@ -44,8 +44,8 @@ def pairs(seen: ClusterSeen) -> Iterator[Finding]:
 
 
 def is_pair(view: PairView, registered: list[str]) -> bool:
-    """Whether this name is one of a pair now. A record alone may be that of an earlier one, and
-    slaves of Apache's masters have none."""
+    """Whether this name is one of a pair now. An epoch record alone may be that of an earlier
+    one, and slaves of Apache's masters have none."""
     if view.replicas:
         return True
     recorded = any(status.record is not None for status in view.witnesses.values())

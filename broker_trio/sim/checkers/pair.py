@@ -6,13 +6,13 @@
                         starts at or before its log offset, and is not that of a switchover
     A                   the same; or if the power was lost before the flush
 
-A record excuses only messages that were sent before it came into force. So an old master that runs
-degraded is found by the messages that it acknowledged after that (I9).
+An epoch record excuses only messages that were sent before it came into force. So an old master
+that runs degraded is found by the messages that it acknowledged after that (I9).
 """
 
 from typing import final
 
-from broker_trio.model.pair import Record
+from broker_trio.model.pair import EpochRecord
 from broker_trio.sim.checkers.acknowledged import ASYNC_FLUSH_S, final_by_body
 from broker_trio.sim.checkers.contents import SHOWN, check_dense
 from broker_trio.sim.checkers.verdict import Violation
@@ -45,7 +45,7 @@ class Promised:
             life.may_lose(began, ended, ASYNC_FLUSH_S) for life in lives
         )
 
-    def _was_left_behind(self, later: list[Record], physical_offset: int) -> bool:
+    def _was_left_behind(self, later: list[EpochRecord], physical_offset: int) -> bool:
         """Whether an async pair promoted a slave that did not have the message."""
         if self._mode.copies == 2:
             return False

@@ -13,7 +13,7 @@ import trio
 
 from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.pair.machine import NEVER, Machine
-from broker_trio.model.pair import NO_EPOCH, NO_RECORD, Epoch, Record, majority
+from broker_trio.model.pair import NO_EPOCH, NO_EPOCH_RECORD, Epoch, EpochRecord, majority
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.history import AttemptOutcome
 from broker_trio.sim.cluster.pair import NAME, Pair
@@ -60,11 +60,11 @@ class FailoverWatch:
 
     # ---- the truth
 
-    def _records(self, name: str) -> list[Record]:
+    def _records(self, name: str) -> list[EpochRecord]:
         """Return the records of the nameservers that kept them and can talk with this host."""
         pair = self._pair
         return [
-            app.epoch_service.epoch_table.record(NAME) or NO_RECORD
+            app.epoch_service.epoch_table.record(NAME) or NO_EPOCH_RECORD
             for host, app in pair.nameserver_apps.items()
             if pair.node(host).alive
             and not app.epoch_service.epoch_table.forgot
@@ -72,7 +72,7 @@ class FailoverWatch:
         ]
 
     def may_own(self, name: str) -> bool:
-        """Return whether this is a working member whose record a majority would accept."""
+        """Return whether this is a working member whose epoch record a majority would accept."""
         state, node = self._pair.kept(name), self._pair.node(name)
         if state is None or state.fenced or not node.disk.is_well or node.stopping.is_set():
             return False
@@ -108,8 +108,8 @@ class FailoverWatch:
 
     # ---- I22
 
-    def _check_proposal(self, name: str, record: Record, now: float) -> None:
-        """Judge a record when it is made, and again when a nameserver first holds it."""
+    def _check_proposal(self, name: str, record: EpochRecord, now: float) -> None:
+        """Judge an epoch record when it is made, and again when a nameserver first holds it."""
         if record.handover or record.prev == NO_EPOCH:
             return
         if record.epoch not in self._proposed:
@@ -121,7 +121,7 @@ class FailoverWatch:
             if now - self._disturbed_at > LATE_S:
                 self._check_no_healthy_master(name, record, now)
 
-    def _check_reason(self, name: str, record: Record, now: float) -> None:
+    def _check_reason(self, name: str, record: EpochRecord, now: float) -> None:
         unheard_s, before = now - self._heard_at[name], self._pair.watch.records.get(record.prev)
         if record.prev.master != record.master:
             self._check_no_healthy_master(name, record, now)
@@ -129,7 +129,7 @@ class FailoverWatch:
             text = f"{name} goes on alone in epoch {record.epoch}"
             raise Violation("I22", f"{text}, and has reached no majority for {unheard_s:.1f} s")
 
-    def _check_no_healthy_master(self, name: str, record: Record, now: float) -> None:
+    def _check_no_healthy_master(self, name: str, record: EpochRecord, now: float) -> None:
         for (master, source), since in self._healthy_since.items():
             if master != name and now - since > KNOWN_S:
                 raise Violation(

@@ -9,8 +9,8 @@
     C      ASYNC   sync          in the page cache of both
     D      SYNC    sync          on the disks of both
 
-The seed chooses the mode, so four consecutive seeds cover all four. `watch` notes every record that
-comes into force, and checks both replicas many times a second.
+The seed chooses the mode, so four consecutive seeds cover all four. `watch` notes every epoch
+record that comes into force, and checks both replicas many times a second.
 """
 
 from typing import ClassVar, Final, NamedTuple, final

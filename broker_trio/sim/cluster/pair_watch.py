@@ -8,7 +8,7 @@
     I9    two replicas never settle different records of one epoch
     I10   each in-sync replica holds the log up to the confirm offset
 
-It also keeps every record that came into force, for the checkers at the end of the run.
+It also keeps every epoch record that came into force, for the checkers at the end of the run.
 
 A check only reads attributes. docs/internals/promises-proved.md lists the invariants by number.
 """
@@ -22,7 +22,7 @@ from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.broker.tables.offsets import ConsumerOffsets
-from broker_trio.model.pair import NO_EPOCH, Epoch, Record
+from broker_trio.model.pair import NO_EPOCH, Epoch, EpochRecord
 from broker_trio.sim.checkers.verdict import Violation
 
 LOOK_S: Final = 0.05
@@ -33,9 +33,9 @@ Place = tuple[str, str, int]
 
 
 class InForce(NamedTuple):
-    """Holds a record, and the time when it was first seen settled."""
+    """Holds an epoch record, and the time when it was first seen settled."""
 
-    record: Record
+    record: EpochRecord
     at: float
 
 

@@ -1,13 +1,13 @@
 """Encodes the requests about pairs that replicas, nameservers and the command line exchange.
 
-    26001 PAIR_CONFIRM  master ─▶ nameserver, member   Question ─▶ RecordAnswer   yes: this epoch
-    26002 PAIR_RECORD   master ─▶ nameserver, replica  Telling  ─▶ RecordAnswer   yes: taken, held
+    26001 PAIR_CONFIRM  master ─▶ nameserver, member   Question ─▶ EpochRecordAnswer
+    26002 PAIR_RECORD   master ─▶ nameserver, replica  Telling  ─▶ EpochRecordAnswer
     26003 PAIR_STATUS   anyone ─▶ anyone               Naming   ─▶ MemberStatus
     26004 PAIR_ORDER    commands ─▶ replica            Action   ─▶ MemberStatus   or a refusal
     26005 PAIR_ADOPT    commands ─▶ nameserver         Adoption ─▶ MemberStatus
 
 Bodies are CBOR maps, whatever the encoding of the frame's header, since only our own programs send
-them. A `malformed` record raises `RemoteProtocolError`.
+them. A `malformed` epoch record raises `RemoteProtocolError`.
 """
 
 from collections.abc import Iterator
@@ -19,8 +19,8 @@ from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import (
     SUSPEND_S_MAX,
     Epoch,
+    EpochRecord,
     MemberStatus,
-    Record,
     Risk,
     StoreId,
     Vitals,
@@ -50,18 +50,18 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Telling(msgspec.Struct, frozen=True, kw_only=True):
-    """Announces a record that the sender made."""
+    """Announces an epoch record that the sender made."""
 
     broker_name: str
-    record: Record
+    record: EpochRecord
 
 
-class RecordAnswer(msgspec.Struct, frozen=True, kw_only=True):
+class EpochRecordAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """Answers yes or no, with the reason and the record held. A replica adds its `store_id`."""
 
     yes: bool
     why: str = ""
-    record: Record | None = None
+    record: EpochRecord | None = None
     store_id: StoreId = ""
 
 
@@ -73,17 +73,17 @@ class Naming(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Table(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds all records of a nameserver."""
+    """Holds all epoch records of a nameserver."""
 
     forgot: bool
-    records: dict[str, Record] = {}
+    records: dict[str, EpochRecord] = {}
 
 
 class PairAction(msgspec.Struct, frozen=True, kw_only=True):
     """Tells a replica to do one step. `above` is the highest counter that the command has seen.
 
-    For a switchover, `end` is where the paused master's log ends. For a forced record, `unleased`
-    means that the operator declared the other host off, so no lease is needed.
+    For a switchover, `end` is where the paused master's log ends. For a forced epoch record,
+    `unleased` means that the operator declared the other host off, so no lease is needed.
     """
 
     broker_name: str
@@ -98,9 +98,9 @@ class PairAction(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Adoption(msgspec.Struct, frozen=True, kw_only=True):
-    """Gives the known records to a nameserver that lost its file."""
+    """Gives the known epoch records to a nameserver that lost its file."""
 
-    records: dict[str, Record]
+    records: dict[str, EpochRecord]
 
 
 def encode(value: msgspec.Struct) -> bytes:
@@ -119,7 +119,7 @@ def decode(data: bytes, kind: type[T], *, bytes_max: int = QUESTION_BYTES_MAX) -
     for name in names_of(value):
         if not 1 <= len(name) <= NAME_CHARS_MAX or not name.isprintable():
             raise RemoteProtocolError(f"{kind.__name__}: {name[:40]!r} is no broker name")
-    for record in records_of(value):
+    for record in epoch_records_of(value):
         if problem := malformed(record):
             raise RemoteProtocolError(f"{kind.__name__}: a record is malformed: {problem}")
     return value
@@ -133,11 +133,11 @@ def names_of(value: msgspec.Struct) -> Iterator[str]:
         yield from value.records
 
 
-def records_of(value: msgspec.Struct) -> Iterator[Record]:
-    """Yield the records in a body, except the empty record of a new store."""
+def epoch_records_of(value: msgspec.Struct) -> Iterator[EpochRecord]:
+    """Yield the epoch records in a body, except the empty record of a new store."""
     if isinstance(value, Telling):
         yield value.record
     if isinstance(value, Table | Adoption):
         yield from value.records.values()
-    if isinstance(value, RecordAnswer | MemberStatus) and value.record is not None:
+    if isinstance(value, EpochRecordAnswer | MemberStatus) and value.record is not None:
         yield value.record

@@ -88,7 +88,7 @@ def choose(pair, status, wanted):
     """
     names = named(status, pair)
     newest = max(map(settled_counter, names.values()), default=0)
-    successors = [  # without its master a learner is detached too, but has an older record
+    successors = [  # without its master a learner is detached too, but has an older epoch record
         name
         for name in with_state(status, pair, *SUCCESSORS)
         if names[name]["state"] != DETACHED or settled_counter(names[name]) == newest

@@ -3,8 +3,8 @@
 import pytest
 
 from broker_trio.model.pair import HeardMaster, Hearing, Vitals
+from broker_trio.namesrv.pairs.epoch_table import NAMES_MAX
 from broker_trio.namesrv.pairs.hearing import MASTERS_MAX, HeardMasters
-from broker_trio.namesrv.pairs.records import NAMES_MAX
 
 WELL = Vitals(lease_ms=250)
 

@@ -11,22 +11,26 @@ from broker_trio.model.pair import (
     NO_EPOCH,
     DurableState,
     Epoch,
+    EpochRecord,
     FailoverStatus,
     HeardMaster,
     Hearing,
     MemberStatus,
-    Record,
     Vitals,
 )
 
 A, B = "a" * 32, "b" * 32
-BOTH = Record(epoch=Epoch(2, A), members=(A, B), min=2, floor=Epoch(2, A), prev=NO_EPOCH, start=0)
+BOTH = EpochRecord(
+    epoch=Epoch(2, A), members=(A, B), min=2, floor=Epoch(2, A), prev=NO_EPOCH, start=0
+)
 ALONE = replace(BOTH, epoch=Epoch(3, A), members=(A,), min=1, floor=Epoch(3, A), prev=BOTH.epoch)
 TAKEN = replace(BOTH, epoch=Epoch(3, B), prev=BOTH.epoch)
 Row = tuple[dict[str, Any], str]
 
 
-def state(store: str, settled: Record = BOTH, proposed: Record | None = None) -> DurableState:
+def state(
+    store: str, settled: EpochRecord = BOTH, proposed: EpochRecord | None = None
+) -> DurableState:
     promised = (proposed or settled).epoch
     return DurableState(store_id=store, settled=settled, proposed=proposed, promised=promised)
 

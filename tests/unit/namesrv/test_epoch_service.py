@@ -8,21 +8,23 @@ from structlog.testing import capture_logs
 
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError, StoreFailed
-from broker_trio.model.pair import NO_EPOCH, Epoch, MemberStatus, Record
+from broker_trio.model.pair import NO_EPOCH, Epoch, EpochRecord, MemberStatus
 from broker_trio.namesrv.config import NameserverConfig, NameserverHttp, WitnessSection
-from broker_trio.namesrv.pairs.record_service import FILE
-from broker_trio.namesrv.pairs.records import EpochTable, Known
+from broker_trio.namesrv.pairs.epoch_service import FILE
+from broker_trio.namesrv.pairs.epoch_table import EpochTable, Known
 from broker_trio.wire.bodies import pair as bodies
 from namesrv.fakes import MASTER, SLAVE, MemoryDisk, Nameserver
 
 A, B = "a" * 32, "b" * 32
 
 
-def record(counter: int, master: str = A, *, prev: Epoch = NO_EPOCH, **members: object) -> Record:
-    """A record of {A, B}; two copies unless it says else."""
+def record(
+    counter: int, master: str = A, *, prev: Epoch = NO_EPOCH, **members: object
+) -> EpochRecord:
+    """An epoch record of {A, B}; two copies unless it says else."""
     epoch = Epoch(counter, master)
     values = {"members": (A, B), "min": 2, "floor": epoch, "start": 0} | members
-    return Record(epoch=epoch, prev=prev, **values)
+    return EpochRecord(epoch=epoch, prev=prev, **values)
 
 
 def nameserver(disk: MemoryDisk | None = None, **section: object) -> Nameserver:
@@ -36,22 +38,24 @@ def nameserver(disk: MemoryDisk | None = None, **section: object) -> Nameserver:
     return found
 
 
-async def tell(server: Nameserver, told: Record, name: str = "broker-a") -> bodies.RecordAnswer:
+async def tell(
+    server: Nameserver, told: EpochRecord, name: str = "broker-a"
+) -> bodies.EpochRecordAnswer:
     body = bodies.encode(bodies.Telling(broker_name=name, record=told))
     answer = server.start(RequestCode.PAIR_RECORD, None, body)
     answer = await answer() if callable(answer) else answer
-    return bodies.decode(answer.body, bodies.RecordAnswer)
+    return bodies.decode(answer.body, bodies.EpochRecordAnswer)
 
 
 def confirms(server: Nameserver, epoch: Epoch, name: str = "broker-a") -> bool:
     body = bodies.encode(bodies.Question(broker_name=name, epoch=epoch))
     return bodies.decode(
-        server.ask(RequestCode.PAIR_CONFIRM, None, body).body, bodies.RecordAnswer
+        server.ask(RequestCode.PAIR_CONFIRM, None, body).body, bodies.EpochRecordAnswer
     ).yes
 
 
 async def test_a_record_is_confirmed_once_it_is_on_disk():
-    """Rule 13: exactly the epoch of the durable record is confirmed, and no other."""
+    """Rule 13: exactly the epoch of the durable epoch record is confirmed, and no other."""
     server = nameserver()
     first = record(1)
     later = server.start(
@@ -82,7 +86,7 @@ async def test_records_go_up_and_never_below_the_floor():
 
 
 async def test_a_full_disk_takes_nothing():
-    """A record that cannot be written was never taken; a broken disk ends the process."""
+    """An epoch record that cannot be written was never taken; a broken disk ends the process."""
     server = nameserver()
     assert (await tell(server, record(1))).yes
     server.disk.failing = OSError(errno.ENOSPC, "full")

@@ -2,8 +2,8 @@
 
 from broker_trio.metrics.collector import Identity, MetricsCollector
 from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.model.pair import NO_RECORD
-from broker_trio.namesrv.pairs.records import Known
+from broker_trio.model.pair import NO_EPOCH_RECORD
+from broker_trio.namesrv.pairs.epoch_table import Known
 from namesrv.fakes import SLAVE, Nameserver
 
 
@@ -56,11 +56,11 @@ def test_requests_turned_away_are_no_connections(server: Nameserver) -> None:
 
 
 def test_nameserver_without_its_record_file_reports_it(server: Nameserver) -> None:
-    """A nameserver without its record file is on the page as one, and shows no epochs."""
+    """A nameserver without its epoch record file is on the page as one, and shows no epochs."""
     server.app.epoch_service.epoch_table.state = None
     shown = samples(server)
     assert shown["brokertrio_ns_witness_forgot",] == 1
-    server.app.epoch_service.epoch_table.state = Known({"broker-a": NO_RECORD})
+    server.app.epoch_service.epoch_table.state = Known({"broker-a": NO_EPOCH_RECORD})
     shown = samples(server)
     assert shown["brokertrio_ns_witness_forgot",] == 0
     assert shown["brokertrio_ns_record_epoch", "broker-a"] == 0

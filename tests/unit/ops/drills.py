@@ -10,9 +10,9 @@ import msgspec
 from broker_trio.model.pair import (
     DurableState,
     Epoch,
+    EpochRecord,
     MemberStatus,
     PairState,
-    Record,
     ReplicationLag,
 )
 from broker_trio.ops.drill.records import SILENT, DrillMark, DrillRun, StatusSample
@@ -40,7 +40,7 @@ def run_of(drill: str = "kill_master", **changes: object) -> DrillRun:
 
 def status_of(number: int, state: str, end: int = 1_000, members: int = 2) -> MemberStatus:
     """What a replica says before a drill; replica 1 is master."""
-    record = Record(
+    record = EpochRecord(
         epoch=Epoch(1, A), members=(A, B)[:members], min=members, floor=Epoch(0, ""),
         prev=Epoch(0, ""), start=0,
     )  # fmt: skip

@@ -10,7 +10,7 @@ import trio
 from trio.testing import MockClock
 
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.model.pair import NO_RECORD, DurableState, Epoch, MemberStatus, PairState
+from broker_trio.model.pair import NO_EPOCH_RECORD, DurableState, Epoch, MemberStatus, PairState
 from broker_trio.ops.hook import MasterHook, run_command
 from broker_trio.remoting.client import Unreachable
 
@@ -19,7 +19,7 @@ STEP_S = 8.0
 
 
 def status(state: PairState, epoch: Epoch, prev: Epoch) -> MemberStatus:
-    record = msgspec.structs.replace(NO_RECORD, epoch=epoch, prev=prev)
+    record = msgspec.structs.replace(NO_EPOCH_RECORD, epoch=epoch, prev=prev)
     return MemberStatus(
         broker_name="a", state=state, kept=DurableState(store_id="A", settled=record)
     )

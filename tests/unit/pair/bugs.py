@@ -12,17 +12,17 @@ import pytest
 
 from broker_trio.broker.pair.machine import EpochRequest, Machine
 from broker_trio.model import pair
-from broker_trio.model.pair import Epoch, Record
-from broker_trio.namesrv.pairs.records import EpochTable, Known
+from broker_trio.model.pair import Epoch, EpochRecord
+from broker_trio.namesrv.pairs.epoch_table import EpochTable, Known
 
 
 class AnnouncesFirst(Machine):
     """Tells others of a proposal, and promises only afterwards."""
 
-    late: Record | None = None
+    late: EpochRecord | None = None
     promise_at: float | None = None
 
-    def propose(self, request: EpochRequest, *, log_end: int) -> Record:
+    def propose(self, request: EpochRequest, *, log_end: int) -> EpochRecord:
         self.late = self._build_record(request, log_end)
         return self.late
 
@@ -135,7 +135,7 @@ def ignores_the_floor(patch: pytest.MonkeyPatch) -> None:
 def names_not_stores(patch: pytest.MonkeyPatch) -> None:
     """Members by replica, not by store: an empty disk under an old name counts."""
 
-    def is_member(store_id: str, record: Record) -> bool:
+    def is_member(store_id: str, record: EpochRecord) -> bool:
         return any(member[0] == store_id[0] for member in record.members)
 
     patch.setattr(pair, "is_member", is_member)

@@ -21,7 +21,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import MemberStatus, ReplicationLag
 from broker_trio.namesrv.config import WitnessSection
-from broker_trio.namesrv.pairs.record_service import EpochService
+from broker_trio.namesrv.pairs.epoch_service import EpochService
 from broker_trio.remoting.client import Unreachable
 from broker_trio.remoting.dispatch import Dispatcher, Request, Response, settle
 from broker_trio.sim.disk import SimDisk

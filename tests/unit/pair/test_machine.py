@@ -1,4 +1,4 @@
-"""Checks by table what each state of a replica may do, and what its records say."""
+"""Checks by table what each state of a replica may do, and what its epoch records say."""
 
 from dataclasses import dataclass
 
@@ -11,8 +11,8 @@ from broker_trio.model.pair import (
     NO_EPOCH,
     DurableState,
     Epoch,
+    EpochRecord,
     EpochStart,
-    Record,
     Risk,
     cut_lines,
     with_line,
@@ -21,16 +21,16 @@ from broker_trio.model.pair import (
 A, B, C = "a" * 32, "b" * 32, "c" * 32
 E1 = Epoch(1, A)
 NAMESERVERS = ("n1", "n2", "n3")
-PAIR = Record(epoch=E1, members=(A, B), min=2, floor=E1, prev=NO_EPOCH, start=0)
-ALONE = Record(epoch=Epoch(2, A), members=(A,), min=1, floor=Epoch(2, A), prev=E1, start=10)
+PAIR = EpochRecord(epoch=E1, members=(A, B), min=2, floor=E1, prev=NO_EPOCH, start=0)
+ALONE = EpochRecord(epoch=Epoch(2, A), members=(A,), min=1, floor=Epoch(2, A), prev=E1, start=10)
 
 
-def machine(store: str, settled: Record = PAIR, **kept: object) -> Machine:
+def machine(store: str, settled: EpochRecord = PAIR, **kept: object) -> Machine:
     kept.setdefault("promised", settled.epoch)
     return Machine(DurableState(store_id=store, settled=settled, **kept), Timing(), NAMESERVERS)
 
 
-def master(settled: Record = PAIR, now: float = 0.0) -> Machine:
+def master(settled: EpochRecord = PAIR, now: float = 0.0) -> Machine:
     found = machine(A, settled)
     found.must_renew = False
     lease(found, now)
@@ -59,7 +59,7 @@ class Row:
     acks: bool = False
 
 
-def following(record: Record, settled: Record, *, store: str = B) -> Machine:
+def following(record: EpochRecord, settled: EpochRecord, *, store: str = B) -> Machine:
     found = machine(store, settled)
     assert found.follow(record, log_end=0) == ""
     save(found)
@@ -88,13 +88,13 @@ def fenced() -> Machine:
 
 def taken() -> Machine:
     found = master()
-    record = Record(epoch=Epoch(2, B), members=(A, B), min=2, floor=E1, prev=E1, start=0)
+    record = EpochRecord(epoch=Epoch(2, B), members=(A, B), min=2, floor=E1, prev=E1, start=0)
     assert found.take(record, log_end=0) == ""
     save(found)
     return found
 
 
-NEWER = Record(
+NEWER = EpochRecord(
     epoch=Epoch(3, A), members=(A, B), min=2, floor=Epoch(3, A), prev=Epoch(2, A), start=9
 )
 ROWS = [
@@ -171,7 +171,7 @@ def test_only_durable_state_gives_rights():
     ],
 )
 def test_record_fields_follow_from_the_command(want, settled, members, least, wait, own_floor):
-    """Members, copies, floor and wait follow from the command and the settled record."""
+    """Members, copies, floor and wait follow from the command and the settled epoch record."""
     found = master(settled)
     wish = EpochRequest(want, above=8, follower=B, risk=Risk("me", "why", 0))
     record = found.propose(wish, log_end=77)
@@ -197,7 +197,7 @@ def test_a_rerun_finishes_the_same_record():
 
 def test_a_store_that_never_made_it_refuses_its_own_record():
     """A rolled back disk under its old id: an epoch of its own that it does not know."""
-    alien = Record(epoch=Epoch(9, A), members=(A,), min=1, floor=Epoch(9, A), prev=E1, start=0)
+    alien = EpochRecord(epoch=Epoch(9, A), members=(A,), min=1, floor=Epoch(9, A), prev=E1, start=0)
     assert "never created it" in master().take(alien, log_end=0)
 
 

@@ -30,7 +30,7 @@ async def test_a_new_pair_comes_up_and_counts_both_copies(autojump_clock, found)
 
 
 async def test_an_async_pair_writes_with_one_copy_at_once(nursery, autojump_clock):
-    """One copy is enough there: the first record can write before a slave came."""
+    """One copy is enough there: the first epoch record can write before a slave came."""
     found = Pair(nursery, mode="async")
     found.streaming = False
     await found.until(found.a, "owner")
@@ -232,7 +232,7 @@ async def test_a_replaced_disk_is_a_learner_until_restored(autojump_clock, found
 
 
 async def test_accepted_loss_is_recorded_and_waits(autojump_clock, found):
-    """A forced record needs a majority and a wait, and says who accepted it."""
+    """A forced epoch record needs a majority and a wait, and says who accepted it."""
     found.a.kill()
     with pytest.raises(Refused, match="must name who accepts"):
         await found.send_action(found.b, "force")
@@ -247,7 +247,7 @@ async def test_accepted_loss_is_recorded_and_waits(autojump_clock, found):
 
 
 async def test_fenced_hosts_need_no_nameserver(autojump_clock, found):
-    """--fenced: without any nameserver the replica writes, until its next normal record."""
+    """--fenced: without any nameserver the replica writes, until its next normal epoch record."""
     found.a.kill()
     found.cluster.down |= {f"ns{n}:9876" for n in range(3)}
     await found.send_action(found.b, "force", risk=Risk("me", "a is off", 1), unleased=True)

@@ -21,8 +21,8 @@ from typing import Any
 from broker_trio.broker.pair.machine import EpochRequest, Machine, Timing
 from broker_trio.broker.pair.state_file import at_start
 from broker_trio.model.errors import Refused
-from broker_trio.model.pair import NO_EPOCH, DurableState, Epoch, EpochStart, Record, Risk
-from broker_trio.namesrv.pairs.records import EpochTable, Known
+from broker_trio.model.pair import NO_EPOCH, DurableState, Epoch, EpochRecord, EpochStart, Risk
+from broker_trio.namesrv.pairs.epoch_table import EpochTable, Known
 
 TIMING = Timing(lease_s=2.0, heartbeat_s=1.96)  # a wait of 4 ticks
 WAIT = 4.0
@@ -52,7 +52,7 @@ class Replica:
     cache: int = 0
 
     @property
-    def current(self) -> Record:
+    def current(self) -> EpochRecord:
         return self.machine.current
 
     def common(self, other: list[tuple[Epoch, int]]) -> int:
@@ -97,7 +97,7 @@ class World:
         self.early = mode == "mem" if early is None else early  # what rule 9 is told
         self.names = tuple(f"ns{j}" for j in range(nodes))
         first = Epoch(1, "0.0")
-        record = Record(
+        record = EpochRecord(
             epoch=first,
             members=("0.0", "1.0"),
             min=1 if mode == "async" else 2,
@@ -119,8 +119,8 @@ class World:
             for j in range(nodes)
         ]
         self.net: list[tuple[Any, ...]] = []
-        self.told: list[Record] = [record]  # to replicas, by anyone, ever
-        self.told_nameservers: list[Record] = [record]
+        self.told: list[EpochRecord] = [record]  # to replicas, by anyone, ever
+        self.told_nameservers: list[EpochRecord] = [record]
         self.acked: set[int] = set()
         self.excused: set[int] = set()
         self.excuse_all = False
@@ -134,7 +134,7 @@ class World:
     # -- after every step --------------------------------------------------------------------------
 
     def settle_down(self) -> None:
-        """What happens by itself: time acts, states reach the disk, records are told."""
+        """What happens by itself: time acts, states reach the disk, epoch records are told."""
         for replica in self.replicas:
             if not replica.up:
                 continue
@@ -386,11 +386,11 @@ class World:
             self.excuse_all = True  # loss up to the lag is the mode's; two writers are not
 
     def _records(self, r: Replica, q: Replica) -> list[Action]:
-        """Any record, however old, can reach anyone at any time; and followers attach."""
+        """Any epoch record, however old, can reach anyone at any time; and followers attach."""
         found: list[Action] = []
         machine, i = r.machine, r.index
 
-        def learn(record: Record) -> None:
+        def learn(record: EpochRecord) -> None:
             if not machine.take(record, log_end=len(r.log)) and machine.following is None:
                 r.attached, r.match = False, (NO_EPOCH, "", 0)
 

@@ -116,7 +116,7 @@ class Followers:
         return [one for one in self.table.values() if one.acks and one.replica_id <= PAIR_IDS_MAX]
 
     def restart_caught_up_times(self) -> None:
-        """Restart the time for which each slave has kept up, because the record changed."""
+        """Restart the time for which each slave has kept up, because the epoch record changed."""
         for follower in self.table.values():
             follower.caught_up_since = None
 

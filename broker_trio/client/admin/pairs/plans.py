@@ -2,8 +2,8 @@
 
     statuses of replicas and nameservers ─▶ PairView ─▶ plan_… ─▶ PairPlan: guards, steps, loss
 
-A command holds no state: its steps ask a replica for its next record, above every counter seen, so
-that running it again is always right. A refused plan has no steps and changes nothing.
+A command holds no state: its steps ask a replica for its next epoch record, above every counter
+seen, so that running it again is always right. A refused plan has no steps and changes nothing.
 """
 
 from typing import Final
@@ -53,7 +53,7 @@ class PairOrder(msgspec.Struct, frozen=True):
     address: str
     order: PairAction
     then: PairState = PairState.NONE
-    members: int = 0  # of the settled record at the end; 0 = any
+    members: int = 0  # of the settled epoch record at the end; 0 = any
 
     def is_done(self, status: MemberStatus) -> bool:
         """Return whether the replica with this status has carried out the action."""
@@ -168,7 +168,7 @@ def _higher(view: PairView, target: MemberStatus) -> str:
 def plan_force(
     view: PairView, target: MemberStatus, risk: Risk, *, fenced_host: str = ""
 ) -> PairPlan:
-    """Plan a forced record, for `--accept-loss` or, without nameservers, `--fenced HOST`."""
+    """Plan a forced epoch record, for `--accept-loss` or, without nameservers, `--fenced HOST`."""
     guards = [not_fenced(target)]
     notes = [f"recorded: {risk.operator} accepted it: {risk.reason}", *_pending_notes(target)]
     if fenced_host:

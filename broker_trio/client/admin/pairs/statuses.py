@@ -23,7 +23,7 @@ from broker_trio.client.errors import (
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
-from broker_trio.model.pair import MemberStatus, Record
+from broker_trio.model.pair import EpochRecord, MemberStatus
 from broker_trio.remoting.client import Unreachable
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.bodies.route import ClusterInfo, decode_cluster_info
@@ -120,7 +120,7 @@ async def ask_pair(
 
 
 async def records_of(calls: Calls, address: str) -> bodies.Table | str:
-    """Return all records of a nameserver, or why it did not answer."""
+    """Return all epoch records of a nameserver, or why it did not answer."""
     body = bodies.encode(bodies.Naming(broker_name="", table=True))
     try:
         answer = await calls.ask(address, RequestCode.PAIR_STATUS, body=body)
@@ -129,7 +129,7 @@ async def records_of(calls: Calls, address: str) -> bodies.Table | str:
         return str(error)
 
 
-async def adopt(calls: Calls, address: str, records: dict[str, Record]) -> None:
+async def adopt(calls: Calls, address: str, records: dict[str, EpochRecord]) -> None:
     """Give a nameserver that forgot its records those that are known. Raises as `Calls.ask`."""
     body = bodies.encode(bodies.Adoption(records=records))
     await calls.ask(address, RequestCode.PAIR_ADOPT, body=body)

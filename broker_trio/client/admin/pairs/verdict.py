@@ -126,7 +126,7 @@ def _with_master(view: PairView, master: MemberStatus) -> tuple[str, Instruction
 
 
 def _with_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instruction]:
-    """Judge a pair whose record has two members."""
+    """Judge a pair whose epoch record has two members."""
     member = kept_of(master).settled.other(kept_of(master).store_id)
     if master.follower != member:
         problem = "the in-sync slave is not attached"
@@ -199,7 +199,7 @@ def _without_lease(view: PairView, status: MemberStatus) -> Instruction:
 
 
 def too_many_forgot(view: PairView) -> bool:
-    """Return whether so many nameservers lost their records that the rest is no majority."""
+    """Return whether so many nameservers lost their epoch records that the rest is no majority."""
     forgot = sum(one.forgot for one in view.witnesses.values())
     return forgot > view.witness_count - majority(view.witness_count)
 

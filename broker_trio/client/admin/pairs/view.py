@@ -14,10 +14,10 @@ from broker_trio.model.pair import (
     NO_EPOCH,
     DurableState,
     Epoch,
+    EpochRecord,
     MemberStatus,
     PairGuard,
     PairState,
-    Record,
     StoreId,
     is_member,
     majority,
@@ -28,7 +28,7 @@ from broker_trio.model.pair import (
 class PairView(NamedTuple):
     """Holds the statuses by address. `silent` says why other addresses gave none.
 
-    `classic` holds the slaves of an Apache master, which have no records.
+    `classic` holds the slaves of an Apache master, which have no epoch records.
     """
 
     broker_name: str
@@ -44,8 +44,8 @@ class PairView(NamedTuple):
         return cls(name, {status.address: status for status in replicas}, {}, {}, 0)
 
     @property
-    def records(self) -> list[Record]:
-        """Return all settled and proposed records of the replicas and nameservers."""
+    def records(self) -> list[EpochRecord]:
+        """Return all settled and proposed epoch records of the replicas and nameservers."""
         found = [status.record for status in self.witnesses.values() if status.record is not None]
         for kept in self._kept:
             found.append(kept.settled)
@@ -64,7 +64,7 @@ class PairView(NamedTuple):
         return max((epoch.counter for epoch in epochs), default=0)
 
     def floor_for(self, store_id: StoreId) -> Epoch:
-        """Return the highest floor of the settled records and those at nameservers.
+        """Return the highest floor of the settled epoch records and those at nameservers.
 
         The store's own records do not bind it (rule 1), except forced ones, which hide a loss.
         """
@@ -75,7 +75,7 @@ class PairView(NamedTuple):
 
     @property
     def knowing(self) -> int:
-        """Count the nameservers that answered and still have their records."""
+        """Count the nameservers that answered and still have their epoch records."""
         return sum(not status.forgot for status in self.witnesses.values())
 
     @property

@@ -147,7 +147,7 @@ async def alone_then_disk_lost(run: Unattended) -> None:
 
 
 async def half_degraded(run: Unattended) -> None:
-    """The master dies when one nameserver has its record for one copy."""
+    """The master dies when one nameserver has its epoch record for one copy."""
     run.cut(MASTER, SLAVE)
     record = await run.proposal(MASTER)
     await run.kill(MASTER, power=True)
@@ -280,7 +280,7 @@ async def paused(run: Unattended) -> None:
 
 
 PLAYS: Final = (
-    Play(back_at_once, changes_max=2),  # the records of both may cross on the wire
+    Play(back_at_once, changes_max=2),  # the epoch records of both may cross on the wire
     Play(cut_while_nameservers_restart, changes_max=0),
     Play(master_gets_no_answers, changes_max=1),
     Play(cut_from_slave, changes_max=0),

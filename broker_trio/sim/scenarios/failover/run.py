@@ -15,7 +15,7 @@ import trio
 from broker_trio.broker.failover.rules import BARRED_S
 from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT
 from broker_trio.model.codes import RequestCode
-from broker_trio.model.pair import Cause, Record
+from broker_trio.model.pair import Cause, EpochRecord
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.checkers.verdict import PassedRun, Violation
@@ -158,9 +158,9 @@ class Unattended:
             if self.pair.node(name).alive and self.pair.node(name).disk.is_well:
                 await self.base.operator.send_action(name, "suspend", for_ms=int(seconds * 1_000))
 
-    async def proposal(self, name: str) -> Record:
+    async def proposal(self, name: str) -> EpochRecord:
         """Return a replica's next record at the moment when it is saved, and not yet sent."""
-        saved, found = trio.Event(), list[Record]()
+        saved, found = trio.Event(), list[EpochRecord]()
 
         def look() -> None:
             kept = self.pair.kept(name)
@@ -175,14 +175,14 @@ class Unattended:
         self.claim(found, f"{name} proposes nothing")
         return found[0]
 
-    async def deliver(self, record: Record, name: str) -> None:
-        """Bring a record to one host, as the last message of its master that got through."""
+    async def deliver(self, record: EpochRecord, name: str) -> None:
+        """Bring an epoch record to one host, as the last message of its master that got through."""
         body = bodies.encode(bodies.Telling(broker_name=NAME, record=record))
         command = Command(RequestCode.PAIR_RECORD, body=body, serialize=Serialize.CBOR)
         port = BROKER_PORT if name in BROKERS else NAMESERVER_PORT
         async with RemotingClient(through(self.network.host(HOST))) as client:
             answer = await client.call(f"{name}:{port}", command)
-        verdict = bodies.decode(answer.body, bodies.RecordAnswer)
+        verdict = bodies.decode(answer.body, bodies.EpochRecordAnswer)
         self.claim(verdict.yes, f"{name} refuses the record: {verdict.why}")
 
     # ---- claims

@@ -136,7 +136,7 @@ async def pair_nameservers(world: World, *, plant: Plant = sound) -> PassedRun:
                 await run.down(name, power=chance(rng, 0.5))
                 await run.operator.promote(pair.other(name))
                 await run.up(name)
-            await trio.sleep(RELEARN_S)  # only one nameserver at a time may lack its records
+            await trio.sleep(RELEARN_S)  # only one nameserver at a time may lack its epoch records
             world.network.heal_all()
             await trio.sleep(rng.choice((0.1, 3.0)))
     return run.verdict

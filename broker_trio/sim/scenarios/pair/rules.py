@@ -45,7 +45,7 @@ BEHIND_S: Final = 3.0  # time for it to write
 LATE_S: Final = (5.0, 8.0)
 AGAIN: Final = 3  # promotions in a row
 NARROW_BYTES: Final = 4 << 10
-SLOW: Final = 200.0  # factor of a disk's waits, so that saving a record takes seconds
+SLOW: Final = 200.0  # factor of a disk's waits, so that saving an epoch record takes seconds
 
 
 async def pair_rules(world: World, *, plant: Plant = sound) -> PassedRun:
@@ -128,7 +128,7 @@ async def handover(run: PairRun) -> None:
 
 
 async def forgotten(run: PairRun) -> None:
-    """One of the two nameservers that know the new master loses its records."""
+    """One of the two nameservers that know the new master loses its epoch records."""
     master, slave, (first, second, third) = _sides(run)
     _cut(run, master, slave, first, second)
     _cut(run, slave, third)
@@ -247,7 +247,7 @@ async def unkept(run: PairRun) -> None:
 
 
 async def _writes_it_down(run: PairRun, name: str) -> None:
-    """Wait until a replica saves a record, for ten seconds at most."""
+    """Wait until a replica saves an epoch record, for ten seconds at most."""
     with trio.move_on_after(10.0):
         while (replica := run.pair.replica(name)) is not None:
             if replica.machine.state is not replica.machine.kept:

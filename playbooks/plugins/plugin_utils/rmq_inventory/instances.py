@@ -1,7 +1,8 @@
 """Computes the nameservers and brokers of hosts, with their addresses, ports and folders.
 
 An instance is called `<broker name>-<replica id>`; its replica id is the inventory's broker_id + 1.
-The broker_id 0 is the master of a new cluster. Afterwards the pair's own record says which replica is.
+The broker_id 0 is the master of a new cluster. Afterwards the pair's own epoch record says which
+replica is.
 """
 
 from collections.abc import Mapping, Sequence

@@ -126,7 +126,7 @@ def answered(hostvars: HostVars) -> list[str]:
 
 
 def stores_of(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
-    """The stores and records on hosts, as HOST:PATH."""
+    """The stores and epoch records on hosts, as HOST:PATH."""
     known = {host: hostvars[host].get("host_read", {}).get("facts", {}) for host in hosts}
     return [f"{host}:{path}" for host in hosts for path in known[host].get("stores", [])]
 

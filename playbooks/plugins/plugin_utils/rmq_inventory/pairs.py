@@ -102,5 +102,5 @@ def failback_plan(results: Sequence[Answer], instances: Sequence[Instance]) -> d
 
 
 def recorded(text: str) -> bool:
-    """Whether any nameserver has a record of this broker name."""
+    """Whether any nameserver has an epoch record of this broker name."""
     return any(each["record"] for each in parsed(text).get("witnesses", {}).values())

@@ -6,8 +6,8 @@
                                                 └─ answered   the replicas that gave a status
 
 A new store never replaces a counted one by itself: the counted one may only be offline, and may be the
-only one with acknowledged messages. So the operator names the replica to rebuild, and a new record
-stops its old store from counting as in sync before the empty one starts.
+only one with acknowledged messages. So the operator names the replica to rebuild, and a new
+epoch record stops its old store from counting as in sync before the empty one starts.
 """
 
 from collections.abc import Sequence
@@ -22,7 +22,7 @@ SHOWN = 8  # characters of a store id, as the command line shows them
 
 
 def counted(replica: Status) -> list[str]:
-    """The store ids that count as in sync, of the record in force."""
+    """The store ids that count as in sync, of the epoch record in force."""
     return list(replica["kept"]["settled"]["members"])
 
 

@@ -10,7 +10,7 @@ from broker_trio.broker.address.listening import floating_addresses, register_fl
 from broker_trio.broker.config import BrokerConfig, ReplicationSection, check
 from broker_trio.broker.passing.lingering import LINGER_S_MAX
 from broker_trio.model.pair import (
-    NO_RECORD,
+    NO_EPOCH_RECORD,
     DurableState,
     FailoverStatus,
     MemberStatus,
@@ -126,7 +126,7 @@ async def test_new_master_waits_for_the_address_only_after_a_switchover(
     host, autojump_clock, handover
 ):
     """After a failover the former master serves no client, even if its kernel answers."""
-    kept = DurableState(store_id="1" * 16, settled=replace(NO_RECORD, handover=handover))
+    kept = DurableState(store_id="1" * 16, settled=replace(NO_EPOCH_RECORD, handover=handover))
     master = replace(status(), kept=kept, takeover=FailoverStatus(peer_is_auto=True))
     host.is_at_peer = True
     assert await host.after(5, master) != handover

@@ -8,7 +8,7 @@ import pytest
 
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.pair import MemberStatus, ReplicationLag
-from broker_trio.namesrv.pairs.records import EpochTable, Known
+from broker_trio.namesrv.pairs.epoch_table import EpochTable, Known
 from broker_trio.ops.doctor.judge import judge
 from broker_trio.wire.bodies.pair import Table
 from broker_trio.wire.bodies.route import encode_topic_list
@@ -92,7 +92,7 @@ def test_a_fenced_slave_is_a_warning(run, pair: Asked) -> None:
 
 
 def test_brokers_that_are_no_pair_have_no_finding(run, pair: Asked) -> None:
-    """Also where nameservers keep the record of an earlier pair of that name."""
+    """Also where nameservers keep the epoch record of an earlier pair of that name."""
     pair.lone = True
     assert found(run) == []
 

@@ -12,12 +12,12 @@ from broker_trio.model.pair import (
     NO_EPOCH,
     DurableState,
     Epoch,
+    EpochRecord,
     MemberStatus,
-    Record,
     ReplicationLag,
 )
 from broker_trio.model.route import BrokerData
-from broker_trio.namesrv.pairs.records import EpochTable, Known
+from broker_trio.namesrv.pairs.epoch_table import EpochTable, Known
 from broker_trio.remoting.client import ByteStream
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.bodies.route import ClusterInfo, encode_cluster_info
@@ -39,7 +39,9 @@ class FakePair:
     """
 
     def __init__(self) -> None:
-        record = Record(epoch=FIRST, members=(A, B), min=2, floor=FIRST, prev=NO_EPOCH, start=0)
+        record = EpochRecord(
+            epoch=FIRST, members=(A, B), min=2, floor=FIRST, prev=NO_EPOCH, start=0
+        )
         self.machines = {
             store: Machine(
                 DurableState(store_id=store, settled=record, promised=FIRST), Timing(), ("n",)
@@ -223,7 +225,7 @@ def test_switchover_pauses_first_and_resumes_where_the_slave_refuses(run, pair: 
 
 
 def test_a_risk_needs_a_reason(run, pair: FakePair):
-    """Accepted loss is kept in the record, with who and why."""
+    """Accepted loss is kept in the epoch record, with who and why."""
     pair.down.add(ADDRESSES[A])
     assert run("promote", "broker-a/2", "--accept-loss", "--yes").exit_code == 2
     words = ("--accept-loss", "--reason", "a burnt", "--operator", "me", "--yes")
@@ -255,7 +257,7 @@ def test_json_never_prompts(run, pair: FakePair):
 
 
 def test_adopt_tells_those_that_forgot(run, pair: FakePair):
-    """The highest record of everybody; a silent replica needs a reason."""
+    """The highest epoch record of everybody; a silent replica needs a reason."""
     for address in NAMESERVERS[:2]:
         pair.nameservers[address] = EpochTable(None, others=2, wait_until=0.0)
     pair.down.add(ADDRESSES[B])

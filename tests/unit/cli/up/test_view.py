@@ -24,9 +24,9 @@ from broker_trio.cli.up.view import (
 from broker_trio.model.pair import (
     DurableState,
     Epoch,
+    EpochRecord,
     MemberStatus,
     PairState,
-    Record,
     ReplicationLag,
 )
 
@@ -216,7 +216,7 @@ def test_the_promise_is_the_one_of_flush_and_replication(child: Callable[..., Ch
 
 def status_of(state: str, master: str, members: tuple[str, ...], me: str) -> MemberStatus:
     epoch = Epoch(2, master)
-    record = Record(epoch=epoch, members=members, min=2, floor=epoch, prev=epoch, start=0)
+    record = EpochRecord(epoch=epoch, members=members, min=2, floor=epoch, prev=epoch, start=0)
     kept = DurableState(store_id=me, settled=record, promised=epoch)
     slave = ReplicationLag(replica_id=2, bytes=0, messages=0, ms=0, in_sync=True)
     return MemberStatus(

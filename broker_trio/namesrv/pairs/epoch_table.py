@@ -1,4 +1,4 @@
-"""Decides which records of pairs a nameserver accepts and confirms, by the failover rules.
+"""Decides which epoch records of pairs a nameserver accepts and confirms, by the failover rules.
 
     start ──file──▶ knows ──────────────────────────▶ accepts (rule 1), confirms, shows the master
       └──no file──▶ forgot ──wait──▶ relearn from others ──▶ knows
@@ -19,22 +19,22 @@ from typing import Final
 import msgspec
 
 from broker_trio.model import pair
-from broker_trio.model.pair import NO_RECORD, Epoch, Record
+from broker_trio.model.pair import NO_EPOCH_RECORD, Epoch, EpochRecord
 
-NAMES_MAX: Final = 4_096  # broker names with a record
+NAMES_MAX: Final = 4_096  # broker names with an epoch record
 NO_FILE: Final = (
     "this nameserver has no record file: it can neither accept nor confirm epoch records"
 )
 
 
 class Known(msgspec.Struct, frozen=True):
-    """The contents of the file: all records."""
+    """The contents of the file: all epoch records."""
 
-    records: dict[str, Record] = {}
+    records: dict[str, EpochRecord] = {}
 
 
 class EpochTable:
-    """The records of one nameserver. `others`: how many further nameservers there are."""
+    """The epoch records of one nameserver. `others`: how many further nameservers there are."""
 
     def __init__(self, known: Known | None, *, others: int, wait_until: float) -> None:
         """`known` is None without a file. `wait_until`: when leases given before have run out."""
@@ -52,38 +52,38 @@ class EpochTable:
         return None if self.state is self.kept else self.state
 
     def saved(self, state: Known) -> None:
-        """Note that these records are on disk."""
+        """Note that these epoch records are on disk."""
         self.kept = state
 
     def revert(self) -> None:
-        """Go back to the records on disk, because newer ones could not be written."""
+        """Go back to the epoch records on disk, because newer ones could not be written."""
         self.state = self.kept
 
-    def record(self, name: str) -> Record | None:
-        """The record of a broker name, on disk or not yet."""
+    def record(self, name: str) -> EpochRecord | None:
+        """The epoch record of a broker name, on disk or not yet."""
         return None if self.state is None else self.state.records.get(name)
 
     def master_of(self, name: str) -> str | None:
-        """The only store that routes may show as master (rule 13); None without a record."""
+        """The only store that routes may show as master (rule 13); None without an epoch record."""
         record = self.record(name)
         return None if record is None else record.master
 
-    def take(self, name: str, record: Record) -> str:
-        """Accept a record by rule 1; return "" or the reason why not."""
+    def take(self, name: str, record: EpochRecord) -> str:
+        """Accept an epoch record by rule 1; return "" or the reason why not."""
         if self.state is None:
             return NO_FILE
-        held = self.state.records.get(name, NO_RECORD)
+        held = self.state.records.get(name, NO_EPOCH_RECORD)
         if record.epoch == held.epoch:
             return ""
         why = pair.why_not(record, held, held.epoch)
-        if not why and held is NO_RECORD and len(self.state.records) >= NAMES_MAX:
+        if not why and held is NO_EPOCH_RECORD and len(self.state.records) >= NAMES_MAX:
             why = f"{NAMES_MAX} broker names have records here, limit {NAMES_MAX} (NAMES_MAX)"
         if not why:
             self._replace({**self.state.records, name: record})
         return why
 
     def confirms(self, name: str, epoch: Epoch) -> bool:
-        """Whether the record on disk has this epoch (rule 13)."""
+        """Whether the epoch record on disk has this epoch (rule 13)."""
         record = self.record(name)
         return self.unsaved is None and record is not None and record.epoch == epoch
 
@@ -93,10 +93,10 @@ class EpochTable:
         count = self.others + 1
         return count - pair.majority(count) + 1
 
-    def relearn(self, answers: Iterable[Mapping[str, Record]], now: float) -> str:
+    def relearn(self, answers: Iterable[Mapping[str, EpochRecord]], now: float) -> str:
         """Take the highest record of each name (rule 15); return "" or the reason why not yet.
 
-        `answers`: the records of other nameservers that have a file.
+        `answers`: the epoch records of other nameservers that have a file.
         """
         if self.state is not None:
             return ""
@@ -120,20 +120,20 @@ class EpochTable:
         self._replace(found)
         return ""
 
-    def adopt(self, records: Mapping[str, Record]) -> str:
+    def adopt(self, records: Mapping[str, EpochRecord]) -> str:
         """Take an operator's records: in a new cluster, or after too many files were lost."""
         if self.state is not None:
             return "this nameserver did not lose its epoch records: there is nothing to adopt"
         self._replace(dict(records))
         return ""
 
-    def _replace(self, records: dict[str, Record]) -> None:
+    def _replace(self, records: dict[str, EpochRecord]) -> None:
         self.state = Known(records)
 
 
-def highest(tables: Iterable[Mapping[str, Record]]) -> dict[str, Record]:
-    """For each broker name the record with the highest epoch."""
-    found: dict[str, Record] = {}
+def highest(tables: Iterable[Mapping[str, EpochRecord]]) -> dict[str, EpochRecord]:
+    """For each broker name the epoch record with the highest epoch."""
+    found: dict[str, EpochRecord] = {}
     for table in tables:
         for name, record in table.items():
             if name not in found or record.epoch > found[name].epoch:

@@ -19,10 +19,10 @@ import trio
 
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError, StoreFailed
-from broker_trio.model.pair import MemberStatus, Record, is_store_id
+from broker_trio.model.pair import EpochRecord, MemberStatus, is_store_id
 from broker_trio.namesrv.config import WitnessSection
+from broker_trio.namesrv.pairs.epoch_table import EpochTable, Known, highest
 from broker_trio.namesrv.pairs.hearing import HeardMasters
-from broker_trio.namesrv.pairs.records import EpochTable, Known, highest
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock, Disk
@@ -36,7 +36,7 @@ log = structlog.get_logger("namesrv")
 FILE: Final = "witness.cbor"
 ASK_S: Final = 3.0
 SKEW: Final = 1.02
-SAVING_MAX: Final = 256  # records that wait for the file
+SAVING_MAX: Final = 256  # epoch records that wait for the file
 
 
 @final
@@ -100,7 +100,7 @@ class EpochService:
         )  # fmt: skip
 
     def confirm(self, request: Request, _header: object) -> Response:
-        """PAIR_CONFIRM: whether an epoch is that of the record on disk (rule 13)."""
+        """PAIR_CONFIRM: whether an epoch is that of the epoch record on disk (rule 13)."""
         asked = bodies.decode(request.command.body, bodies.Question)
         name = asked.broker_name
         master = asked.epoch.master
@@ -111,7 +111,7 @@ class EpochService:
         return self._respond_with_verdict(name, yes=self.epoch_table.confirms(name, asked.epoch))
 
     def record(self, request: Request, _header: object) -> Later | Response:
-        """PAIR_RECORD: accept a record by rule 1; answered once it is on disk."""
+        """PAIR_RECORD: accept an epoch record by rule 1; answered once it is on disk."""
         body = bodies.decode(request.command.body, bodies.Telling)
         name = body.broker_name
         record = body.record
@@ -141,7 +141,9 @@ class EpochService:
         if not why and self.epoch_table.forgot:
             why = "this nameserver lost its epoch records"
         record = self.epoch_table.record(name)
-        return Response(body=bodies.encode(bodies.RecordAnswer(yes=yes, why=why, record=record)))
+        return Response(
+            body=bodies.encode(bodies.EpochRecordAnswer(yes=yes, why=why, record=record))
+        )
 
     def status(self, request: Request, _header: object) -> Response:
         """PAIR_STATUS: one record, or with `table` all on disk, for a peer that lost its own."""
@@ -163,7 +165,7 @@ class EpochService:
         )
 
     def adopt(self, request: Request, _header: object) -> Later:
-        """PAIR_ADOPT: take an operator's records in place of lost ones."""
+        """PAIR_ADOPT: take an operator's epoch records in place of lost ones."""
         body = bodies.decode(
             request.command.body, bodies.Adoption, bytes_max=bodies.TABLE_BYTES_MAX
         )
@@ -181,7 +183,7 @@ class EpochService:
     # -- the file --------------------------------------------------------------------------------
 
     async def _save(self) -> None:
-        """Return once every record accepted before is on disk."""
+        """Return once every epoch record accepted before is on disk."""
         async with self._saving:
             while (state := self.epoch_table.unsaved) is not None:
                 with trio.CancelScope(shield=True):
@@ -204,7 +206,7 @@ class EpochService:
     # -- after a loss ----------------------------------------------------------------------------
 
     async def _relearn(self, client: RemotingClient) -> None:
-        tables: list[dict[str, Record]] = []
+        tables: list[dict[str, EpochRecord]] = []
 
         async def ask(address: str) -> None:
             table = await fetch_table(client, address)
@@ -224,7 +226,7 @@ class EpochService:
                 master_changed(name)
 
 
-async def fetch_table(client: RemotingClient, address: str) -> dict[str, Record] | None:
+async def fetch_table(client: RemotingClient, address: str) -> dict[str, EpochRecord] | None:
     """The records that another nameserver has on disk; None if it is silent or lost them too."""
     body = bodies.encode(bodies.Naming(broker_name="", table=True))
     command = Command(RequestCode.PAIR_STATUS, body=body, serialize=Serialize.CBOR)

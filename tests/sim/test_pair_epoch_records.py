@@ -1,4 +1,4 @@
-"""Records, leases, nameservers and the stream together: a pair changes hands under faults.
+"""Epoch records, leases, nameservers and the stream together: a pair changes hands under faults.
 
 Whatever operators do and machines suffer: no answered message is lost, both logs end equal.
 """
