@@ -1,4 +1,4 @@
-"""Verbs in a secured cluster whose first hosts have no settings, so that they cannot sign in.
+"""Playbooks in a secured cluster whose first hosts have no settings, so that they cannot sign in.
 
 broker-a0, broker-a1   decommissioned, and still in the inventory
 ns1                    wiped, then without power, in the last tests

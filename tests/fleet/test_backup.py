@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.fleet.plays import figure
-from tests.fleet.verbs import KEPT, READER, SENT, Saved, Small, agree, places_now, unharmed
+from tests.fleet.small_cluster import KEPT, READER, SENT, Saved, Small, agree, places_now, unharmed
 
 pytestmark = pytest.mark.fleet
 OTHERS = ("broker-c0", "broker-c1")

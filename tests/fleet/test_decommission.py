@@ -9,7 +9,7 @@ import pytest
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.plays import TOPIC, figure
-from tests.fleet.verbs import GROUP, Small, workers_gone
+from tests.fleet.small_cluster import GROUP, Small, workers_gone
 from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet

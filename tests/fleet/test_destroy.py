@@ -3,7 +3,7 @@
 import pytest
 
 from tests.fleet.plays import figure
-from tests.fleet.verbs import CLUSTER, SENT, Saved, Small
+from tests.fleet.small_cluster import CLUSTER, SENT, Saved, Small
 
 pytestmark = pytest.mark.fleet
 PATHS = ("/opt/broker-trio", "/etc/broker-trio", "/etc/sysctl.d/60-broker-trio.conf")

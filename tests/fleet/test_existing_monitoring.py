@@ -13,7 +13,7 @@ import yaml
 
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts
-from tests.fleet.verbs import Small
+from tests.fleet.small_cluster import Small
 from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet

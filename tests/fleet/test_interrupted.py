@@ -20,7 +20,7 @@ import pytest
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.plays import PLAY_SECONDS, TOPIC, Fleet, Play, figure
-from tests.fleet.verbs import workers_gone
+from tests.fleet.small_cluster import workers_gone
 
 pytestmark = pytest.mark.fleet
 LAB = HostCounts(pairs=1, nameservers=1)

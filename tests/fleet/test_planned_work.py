@@ -11,8 +11,8 @@ from typing import Final
 import pytest
 
 from tests.fleet.plays import AGAIN, TOPIC, figure
+from tests.fleet.small_cluster import unharmed
 from tests.fleet.test_host_runbooks import type_all
-from tests.fleet.verbs import unharmed
 from tests.fleet.watched import NAMESERVER, UNITS, Watched, serve_planted, slave_of
 from tests.interop.waiting import wait_for
 

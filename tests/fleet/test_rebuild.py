@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.fleet.plays import AGAIN, TOPIC, Fleet, figure
-from tests.fleet.verbs import Small, unharmed
+from tests.fleet.small_cluster import Small, unharmed
 from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet

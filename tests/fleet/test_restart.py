@@ -4,7 +4,7 @@ import pytest
 
 from broker_trio.ops.lab.faults import Faults
 from tests.fleet.plays import figure
-from tests.fleet.verbs import Small, started, unharmed
+from tests.fleet.small_cluster import Small, started, unharmed
 
 pytestmark = pytest.mark.fleet
 

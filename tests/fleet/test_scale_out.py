@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.fleet.plays import TOPIC, figure
-from tests.fleet.verbs import Growth, Small, agree, unharmed
+from tests.fleet.small_cluster import Growth, Small, agree, unharmed
 
 pytestmark = pytest.mark.fleet
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fleet.verbs import Small
+from tests.fleet.small_cluster import Small
 
 pytestmark = pytest.mark.fleet
 SECRETS = "/etc/broker-trio/secrets"

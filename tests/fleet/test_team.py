@@ -13,8 +13,8 @@ import yaml
 
 from tests.fleet.controller import operator_environment
 from tests.fleet.plays import TOPIC, Play, figure
+from tests.fleet.small_cluster import unharmed
 from tests.fleet.snapshots import restored
-from tests.fleet.verbs import unharmed
 from tests.fleet.watched import WANTED, Planted, slave_of
 from tests.interop.waiting import wait_for
 

@@ -18,7 +18,7 @@ from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.controller import operator_environment, run
 from tests.fleet.plays import COMMAND_SECONDS, TOPIC, Fleet, figure
-from tests.fleet.verbs import unharmed
+from tests.fleet.small_cluster import unharmed
 from tests.interop.waiting import wait_for
 
 pytestmark = pytest.mark.fleet

@@ -137,8 +137,8 @@ def test_the_plan_names_a_bundle_without_the_native_module(
     ) == lacks
 
 
-@pytest.mark.parametrize("verb", ["site", "scale_out", "restore"])
-def test_a_bundle_is_asked_for_where_it_is_installed(verb: str) -> None:
+@pytest.mark.parametrize("playbook", ["site", "scale_out", "restore"])
+def test_a_bundle_is_asked_for_where_it_is_installed(playbook: str) -> None:
     """A cluster that runs is changed from any checkout, with or without a bundle in it."""
-    (first,) = [each for each in tree(PLAYBOOKS / f"{verb}.yml") if each["name"] == "Preflight"]
+    (first,) = [each for each in tree(PLAYBOOKS / f"{playbook}.yml") if each["name"] == "Preflight"]
     assert first["vars"]["preflight_needs_bundle"].startswith("{{ takes_bundle and ")

@@ -243,7 +243,7 @@ def test_every_file_of_yaml_can_be_read() -> None:
 
 
 def test_every_playbook_has_its_page_line() -> None:
-    """The table in docs/operating names each verb that there is, and no other."""
+    """The table in docs/operating names each playbook that there is, and no other."""
     text = (ROOT / "docs/operating/playbooks.md").read_text()
     told = set(re.findall(r"^\| `(\w+)\.yml", text, re.MULTILINE))
     assert told == {path.stem for path in PLAYBOOKS.glob("*.yml")}
@@ -256,19 +256,19 @@ CHANGES = re.compile(
 
 
 @pytest.mark.parametrize(
-    "verb", ["switchover", "failover", "rejoin", "hosts", "scale_out", "topics"]
+    "playbook", ["switchover", "failover", "rejoin", "hosts", "scale_out", "topics"]
 )
-def test_plan_is_shown_before_the_first_change(verb: str) -> None:
+def test_plan_is_shown_before_the_first_change(playbook: str) -> None:
     """One line that begins with `plan: `; site, upgrade and rollback say that of hosts.yml."""
     names = []
-    for play in tree(PLAYBOOKS / f"{verb}.yml"):
+    for play in tree(PLAYBOOKS / f"{playbook}.yml"):
         for task in [*play.get("pre_tasks", []), *play.get("roles", []), *play.get("tasks", [])]:
             message = str(task.get("ansible.builtin.debug", {}).get("msg", ""))
             planned = message.startswith("plan: ") or "_plan" in message
             changing = "role" in task or any(CHANGES.match(key) for key in task)
             names += ["plan"] * planned + ["change"] * changing
     assert names[0] == "plan", names
-    assert "change" in names or verb == "scale_out"
+    assert "change" in names or playbook == "scale_out"
 
 
 def ansible(*words: str) -> subprocess.CompletedProcess[str]:

@@ -1,4 +1,4 @@
-"""One small cluster for the tests of verbs that add, save and take away: a pair and a nameserver.
+"""One small cluster for tests of playbooks that add, save and take away: a pair and a nameserver.
 
     small    deployed, with messages in it
     manual   the same, while its pair waits for an operator's commands
@@ -39,7 +39,7 @@ CLUSTER = "lab"
 PLAN = re.compile(r"""^ *"?msg"?: (?:>-)?\s*['"]?plan: """, re.MULTILINE)
 CHANGED = re.compile(r"^changed: \[", re.MULTILINE)
 
-# What a verb may leave on a host. Of what programs write by themselves the names only, without
+# What a playbook may leave on a host. Of what programs write by themselves the names only, without
 # contents and times; none of what is there for the moment of a rename.
 TRACES = r"""
 for path in /opt/broker-trio /etc/broker-trio /etc/systemd/system /etc/sysctl.d /var/backups; do
@@ -114,7 +114,7 @@ class Small(Fleet):
     # -- check mode --------------------------------------------------------------------------------
 
     def traces(self) -> dict[str, list[str]]:
-        """What a verb could change: of each host, and of the cluster as it shows itself."""
+        """What a playbook could change: of each host, and of the cluster as it shows itself."""
         found = {
             host: sorted(self.lab.execute(host, "sh", "-c", TRACES, check=False).stdout.split("\n"))
             for host in self.hosts

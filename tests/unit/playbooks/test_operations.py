@@ -1,4 +1,4 @@
-"""The verbs that add and take away: what they refuse, what they plan, what their modules do."""
+"""The playbooks that add and take away: what they refuse, what they plan, what their modules do."""
 
 import importlib
 import json
@@ -564,7 +564,7 @@ def test_each_lab_has_one_lock(begins: Callable[..., Any], monkeypatch: pytest.M
 
 @pytest.mark.parametrize("book", sorted(path.stem for path in PLAYBOOKS.glob("*.yml")))
 def test_one_run_at_a_time_changes_a_cluster(book: str, begins: Callable[..., Any]) -> None:
-    """Every verb but those that read; a look, and another cluster's run, are free."""
+    """Every playbook but those that read; a look, and another cluster's run, are free."""
     first = begins("site")
     if book in READING:
         assert not begins(book).locks
@@ -620,16 +620,16 @@ def test_modules_here_are_loaded_by_their_own_names() -> None:
 
 
 @pytest.mark.parametrize(
-    "verb",
+    "playbook",
     ["scale_out", "decommission", "backup", "restore", "destroy", "restart", "status", "health"],
 )
-def test_every_play_has_a_tag(verb: str) -> None:
+def test_every_play_has_a_tag(playbook: str) -> None:
     """Parts can then be run alone; the checks always run."""
-    plays = [play for play in tree(PLAYBOOKS / f"{verb}.yml") if "hosts" in play]
+    plays = [play for play in tree(PLAYBOOKS / f"{playbook}.yml") if "hosts" in play]
     assert [play["name"] for play in plays if not play.get("tags")] == []
     own = {tag for play in plays for tag in play["tags"]} - {"always"}
     assert own
-    assert all(tag.startswith((verb, "nameserver_", "broker_", "scale_")) for tag in own)
+    assert all(tag.startswith((playbook, "nameserver_", "broker_", "scale_")) for tag in own)
 
 
 # -- pages ---------------------------------------------------------------------------------------
@@ -637,25 +637,27 @@ def test_every_play_has_a_tag(verb: str) -> None:
 PARTS = {"nameservers", "brokers", "hosts", "owners"}  # of other playbooks
 
 
-@pytest.mark.parametrize("verb", sorted({path.stem for path in PLAYBOOKS.glob("*.yml")} - PARTS))
-def test_table_of_playbooks_links_to_a_page_with_the_command(verb: str) -> None:
-    page = page_of(f"{verb}.yml")
-    assert f"broker_trio.cluster.{verb}" in page
+@pytest.mark.parametrize(
+    "playbook", sorted({path.stem for path in PLAYBOOKS.glob("*.yml")} - PARTS)
+)
+def test_table_of_playbooks_links_to_a_page_with_the_command(playbook: str) -> None:
+    page = page_of(f"{playbook}.yml")
+    assert f"broker_trio.cluster.{playbook}" in page
 
 
-def options_of(verb: str) -> set[str]:
-    """What -e may say: the variables of the verb's plays."""
-    return {name for play in tree(PLAYBOOKS / f"{verb}.yml") for name in play.get("vars", {})}
+def options_of(playbook: str) -> set[str]:
+    """What -e may say: the variables of the playbook's plays."""
+    return {name for play in tree(PLAYBOOKS / f"{playbook}.yml") for name in play.get("vars", {})}
 
 
-@pytest.mark.parametrize("verb", ["decommission", "backup", "support_bundle", "destroy"])
-def test_options_of_a_page_exist(verb: str) -> None:
-    """Each row of its table of options is a default of the verb, or what it asks for."""
-    text = page_of(f"{verb}.yml")
+@pytest.mark.parametrize("playbook", ["decommission", "backup", "support_bundle", "destroy"])
+def test_options_of_a_page_exist(playbook: str) -> None:
+    """Each row of its table of options is a default of the playbook, or what it asks for."""
+    text = page_of(f"{playbook}.yml")
     rows = [line.split("`")[1] for line in text.splitlines() if line.startswith("| `")]
-    named = {row for row in rows if row.startswith((f"{verb}_", "support_"))}
+    named = {row for row in rows if row.startswith((f"{playbook}_", "support_"))}
     assert len(named) >= 2
-    assert named <= options_of(verb)
+    assert named <= options_of(playbook)
 
 
 def rollback_refusal(release, *answers):
